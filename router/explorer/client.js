@@ -1,6 +1,5 @@
-// Requests to the router. The key lives in a private field and leaves it only in a header. Whoever
-// makes a request need not think of it: a request that is answered 401 waits for a key and is sent
-// again, so an expired key never costs a reader's place or a writer's text.
+// Requests to the router. The key is private and is sent only in a header. After a 401, a request
+// waits for a new key and is sent again, so an expired key loses no text.
 
 /** Maximum wait for the head of an answer, in milliseconds. */
 const HEAD_MS_MAX = 30_000;

@@ -70,9 +70,8 @@ const app = {
       waiting: 'Not connected: trying again',
       off: '',
     }[app.watch.state];
-    if (!change) return start.changed();
     start.changed();
-    phext.changed(change);
+    if (change) phext.changed(change);
   }),
 };
 const start = new StartView(app);
@@ -214,6 +213,7 @@ function show() {
   client.tenant = route.params.tenant ?? '';
   const { view, p, params } = route;
   const next = views[view];
+  if (view !== 'phext') phext.leave();
   const current = document.querySelector('body > main');
   if (current !== next.element) current?.replaceWith(next.element);
   replace(

@@ -26,11 +26,11 @@ export class PhextView {
   #contents = null;
   #scope = '';
   #address = '';
-  /** Counts what was asked for: an answer to an older wish is not shown. */
+  /** Numbers the routes, to ignore late responses. */
   #turn = 0;
   #refresh = 0;
   #pause = REFRESH_MS;
-  /** Counts the ways of going elsewhere than by moves: they overtake moves under way. */
+  /** Numbers the jumps, which cancel pending moves. */
   #jumps = 0;
   /** Where the newest move leads. @type {string | null} */
   #target = null;
@@ -86,8 +86,10 @@ export class PhextView {
           () => this.#draw(),
           () => {},
         );
+        const { hash } = location;
         const found = await contents.first(address);
-        if (turn !== this.#turn) return;
+        // The address bar changes a moment before the page is told.
+        if (turn !== this.#turn || hash !== location.hash) return;
         const empty = [...(numbers(address) ?? []), ...Array(9).fill(1)].slice(0, 9);
         return this.#app.go({ p, address: found ?? show(empty), params }, 'replace');
       }
@@ -113,6 +115,12 @@ export class PhextView {
       this.#app.say(error.message);
       if (error.isTemporary) setTimeout(() => turn === this.#turn && this.show(route), RETRY_MS);
     }
+  }
+
+  /** Cancels pending navigation, which would lead back here. */
+  leave() {
+    this.#turn += 1;
+    this.#jumps += 1;
   }
 
   #draw() {

@@ -231,19 +231,40 @@ test('markup in texts, names and results is shown as text', async () => {
   const page = await open();
   await page.locator('.phexts a').first().waitFor();
   await page.locator('.changes li[data-revision]').first().waitFor();
-  for (const place of [
-    '#plain',
-    `#${encodeURIComponent(markup.replaceAll('/', '|'))}`,
-    '#?q=hay',
-  ]) {
+  const injected = page.locator('#injected, img[src=x], a[href^=javascript]');
+  assert.equal(await injected.count(), 0);
+  for (const [place, shown] of Object.entries({
+    [`#${encodeURIComponent(markup.replaceAll('/', '|'))}`]: text(page).getByText('onerror'),
+    '#?q=injected': page.locator('.results .snippet').getByText('<script>').first(),
+    '#plain': text(page).getByText('javascript:'),
+  })) {
     await page.goto(mock.url + place);
-    await page.getByText('onerror').first().waitFor();
+    await shown.waitFor();
+    assert.equal(await injected.count(), 0, place);
   }
-  await page.goto(`${mock.url}#plain/${ORIGIN}`);
-  await text(page).getByText('javascript:').waitFor();
   assert.equal(await text(page).innerText(), `${markup}\njavascript:window.hit=1`);
-  assert.equal(await page.locator('#injected, img[src=x], a[href^=javascript]').count(), 0);
   assert.equal(await page.evaluate(() => /** @type {any} */ (window).hit), undefined);
+});
+
+test('a late response does not lead back to a phext that the user has left', async () => {
+  mock.isOpen = true;
+  const page = await open();
+  await page.locator('.phexts a').first().waitFor();
+  /** @type {(route: import('playwright-core').Route) => void} */
+  let hold = () => {};
+  const held = new Promise((resolve) => {
+    hold = resolve;
+  });
+  await page.route(/list\?p=letters&limit=1$/, hold);
+  await page.goto(`${mock.url}#letters`);
+  const route = await held;
+  await page.goto(`${mock.url}#?q=hay`);
+  await page.getByText('First 30 results').waitFor();
+  await route.continue();
+  await (await route.request().response()).finished();
+  await page.getByText('More results').click();
+  await page.locator('.results li').nth(30).waitFor();
+  assert.equal(hash(page), '#?q=hay');
 });
 
 test('no typed text is lost while writes fail', async () => {
