@@ -135,8 +135,8 @@ impl<S: Shards> Forward<S> {
         if !self.shards.directory().read().allows(Feature::CommandAge) {
             return None;
         }
-        let what = Some(read_request::What::Usages(ListUsages { limit: 1, ..Default::default() }));
-        let read = ReadRequest { what, stale: true, ..ReadRequest::default() };
+        let kind = Some(read_request::Kind::Usages(ListUsages { limit: 1, ..Default::default() }));
+        let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
         let request = request(shard, request::Body::Read(read));
         // Without the index, a write that is sent twice may have an unknown outcome.
         let asked =
@@ -430,11 +430,11 @@ fn request(group: GroupId, body: request::Body) -> Request {
 /// How long a node may take for a request besides waiting and sending.
 fn work_time(request: &Request) -> Duration {
     let Some(request::Body::Read(read)) = &request.body else { return Duration::ZERO };
-    match &read.what {
-        Some(read_request::What::Search(search)) => {
+    match &read.kind {
+        Some(read_request::Kind::Search(search)) => {
             SEARCH_WAIT_MAX + Duration::from_millis(search.time_ms.into())
         }
-        Some(read_request::What::Changes(list)) => Duration::from_millis(list.wait_ms.into()),
+        Some(read_request::Kind::Changes(list)) => Duration::from_millis(list.wait_ms.into()),
         _ => Duration::ZERO,
     }
 }

@@ -61,7 +61,7 @@ impl CallCounters {
         let counters = self.shard(shard.core().group());
         let _flushing = counters.flushing.lock().await;
         let mut reply = shard.read(read).await?;
-        if let Some(read_reply::What::Usage(usage)) = &mut reply.what {
+        if let Some(read_reply::Kind::Usage(usage)) = &mut reply.kind {
             counters.add_pending(&tenant, now_ms(), usage);
         }
         Ok(reply)
@@ -76,7 +76,7 @@ impl CallCounters {
         let counters = self.shard(shard.core().group());
         let _flushing = counters.flushing.lock().await;
         let mut reply = shard.read(read).await?;
-        if let Some(read_reply::What::Usages(page)) = &mut reply.what {
+        if let Some(read_reply::Kind::Usages(page)) = &mut reply.kind {
             let now_ms = now_ms();
             for row in &mut page.tenants {
                 let usage = row.usage.get_or_insert_default();

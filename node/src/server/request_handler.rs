@@ -311,11 +311,11 @@ impl RequestHandler {
     ) -> HandlerResult {
         let shard = self.replicas.shard(group).ok_or(ShardError::NoReplica)?;
         self.verifier.check(group)?;
-        match &read.what {
-            Some(read_request::What::Usages(_)) if read.tenant.is_empty() => {
+        match &read.kind {
+            Some(read_request::Kind::Usages(_)) if read.tenant.is_empty() => {
                 return self.calls.read_usages(&shard, read).await.map(reply::Body::Read);
             }
-            Some(read_request::What::Usage(_)) => {
+            Some(read_request::Kind::Usage(_)) => {
                 self.admit(TenantRef::current(group, &read.tenant))?;
                 return self.calls.read_usage(&shard, read).await.map(reply::Body::Read);
             }

@@ -19,12 +19,12 @@ async fn changes(
     tenant: &Tenant,
     list: ListChanges,
 ) -> ChangesReply {
-    let what = Some(read_request::What::Changes(list));
-    let read = ReadRequest { tenant: tenant.id.clone(), stale: false, what };
+    let kind = Some(read_request::Kind::Changes(list));
+    let read = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
     let limit = Duration::from_millis(u64::from(WAIT_MS)) + SOON;
     let answer = client.ask(leader, tenant.group, request::Body::Read(read), limit).await;
     let Ok(reply::Body::Read(read)) = answer else { panic!("unexpected reply: {answer:?}") };
-    let Some(read_reply::What::Changes(changes)) = read.what else { panic!("{read:?}") };
+    let Some(read_reply::Kind::Changes(changes)) = read.kind else { panic!("{read:?}") };
     changes
 }
 

@@ -226,8 +226,8 @@ fn append(tenant: &Tenant, id: RequestId, text: &str) -> request::Body {
 fn read(tenant: &Tenant, stale: bool) -> request::Body {
     let coordinate = Coordinate::ORIGIN.to_key().into();
     let get = GetScroll { phext: PHEXT.to_owned(), coordinate };
-    let what = Some(read_request::What::Get(get));
-    request::Body::Read(ReadRequest { tenant: tenant.id.clone(), stale, what })
+    let kind = Some(read_request::Kind::Get(get));
+    request::Body::Read(ReadRequest { tenant: tenant.id.clone(), stale, kind })
 }
 
 fn applied(answer: reply::Body) {
@@ -238,7 +238,7 @@ fn applied(answer: reply::Body) {
 
 fn text_of(answer: reply::Body) -> String {
     let reply::Body::Read(read) = answer else { panic!("not a reading: {answer:?}") };
-    let Some(read_reply::What::Get(get)) = read.what else { panic!("not a scroll: {read:?}") };
+    let Some(read_reply::Kind::Get(get)) = read.kind else { panic!("not a scroll: {read:?}") };
     let text = get.scroll.and_then(|scroll| scroll.text).unwrap_or_default();
     String::from_utf8(text.to_vec()).expect("scrolls are UTF-8")
 }

@@ -43,11 +43,11 @@ async fn exhaust(ranch: &Ranch, among: &[NodeId], tenant: &Tenant) -> u64 {
 }
 
 async fn usage(client: &Client, tenant: &Tenant) -> Usage {
-    let what = Some(read_request::What::Usage(TenantUsage {}));
-    let read = ReadRequest { tenant: tenant.id.clone(), stale: false, what };
+    let kind = Some(read_request::Kind::Usage(TenantUsage {}));
+    let read = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
     let answer = client.call(tenant.group, request::Body::Read(read), SOON).await;
     let Ok(reply::Body::Read(read)) = answer else { panic!("unexpected reply: {answer:?}") };
-    let Some(read_reply::What::Usage(usage)) = read.what else {
+    let Some(read_reply::Kind::Usage(usage)) = read.kind else {
         panic!("unexpected reply: {read:?}")
     };
     usage
@@ -91,13 +91,13 @@ async fn daily_limits_hold_after_a_change_of_leaders() {
 /// Waits until the rows of a replica contain this number of calls.
 async fn wait_until_stored(ranch: &Ranch, node: NodeId, tenant: &Tenant, calls: u64) {
     let is_stored = async || {
-        let what = Some(read_request::What::Usage(TenantUsage {}));
-        let read = ReadRequest { tenant: tenant.id.clone(), stale: true, what };
+        let kind = Some(read_request::Kind::Usage(TenantUsage {}));
+        let read = ReadRequest { tenant: tenant.id.clone(), stale: true, kind };
         let client = ranch.client(node);
         let limit = Duration::from_secs(1);
         let answer = client.ask(node, tenant.group, request::Body::Read(read), limit).await;
         let Ok(reply::Body::Read(read)) = answer else { return false };
-        matches!(read.what, Some(read_reply::What::Usage(usage)) if usage.calls_today == calls)
+        matches!(read.kind, Some(read_reply::Kind::Usage(usage)) if usage.calls_today == calls)
     };
     wait_until(SOON, is_stored, || format!("node {node} has not stored {calls} calls")).await;
 }

@@ -39,7 +39,7 @@ pub(super) async fn search(
         let applied = reader.applied();
         let found = reader.search(&tenant, &request, permit.helpers(), &may_continue);
         drop(permit);
-        let reply = |found| ReadReply { applied, what: Some(read_reply::What::Search(found)) };
+        let reply = |found| ReadReply { applied, kind: Some(read_reply::Kind::Search(found)) };
         // The caller may have gone away.
         let _ = sender.send(found.map(reply));
     };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::RaftNetworkFactory;
 use prost::Message as _;
-use ranch_proto::schema::read_request::What;
+use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{
     Command, CommandResult, GroupStatus, ReadReply, ReadRequest, ShardEntry, read_reply,
 };
@@ -123,13 +123,13 @@ impl ShardGroup {
         if is_lookup(&request) {
             return self.reader.read(&request).map_err(|error| self.read_error(&error));
         }
-        if let Some(What::Changes(list)) = &request.what
+        if let Some(Kind::Changes(list)) = &request.kind
             && list.wait_ms > 0
         {
             let wait = Duration::from_millis(list.wait_ms.into());
             return self.read_changes(request, wait).await;
         }
-        if let Some(What::Search(asked)) = request.what {
+        if let Some(Kind::Search(asked)) = request.kind {
             let found = search(&self.reader, request.tenant, asked).await?;
             return found.map_err(|error| self.read_error(&error));
         }
@@ -152,12 +152,12 @@ impl ShardGroup {
             let mut notified = std::pin::pin!(waiter.notified());
             notified.as_mut().enable();
             let reply = self.read_blocking(request.clone()).await?;
-            let Some(read_reply::What::Changes(changes)) = &reply.what else { return Ok(reply) };
+            let Some(read_reply::Kind::Changes(changes)) = &reply.kind else { return Ok(reply) };
             let is_complete = changes.complete_to >= changes.revision;
             if !changes.changes.is_empty() || changes.too_old || !is_complete {
                 return Ok(reply);
             }
-            if let Some(What::Changes(list)) = &mut request.what {
+            if let Some(Kind::Changes(list)) = &mut request.kind {
                 // The examined changes do not match the request.
                 list.after = changes.complete_to;
             }
@@ -241,5 +241,5 @@ impl ShardGroup {
 
 /// Whether a read is a single lookup, which takes less time than a switch to another thread.
 fn is_lookup(request: &ReadRequest) -> bool {
-    matches!(request.what, Some(What::Get(_) | What::Part(_) | What::Usage(_)) | None)
+    matches!(request.kind, Some(Kind::Get(_) | Kind::Part(_) | Kind::Usage(_)) | None)
 }

@@ -154,42 +154,42 @@ impl ShardReader {
     pub fn read(&self, request: &ReadRequest) -> Result<ReadReply, ReadError> {
         let applied = self.applied();
         let tenant = request.tenant.as_str();
-        let what = match &request.what {
-            Some(read_request::What::Get(get)) => {
-                read_reply::What::Get(GetReply { scroll: self.get_scroll(tenant, get)? })
+        let kind = match &request.kind {
+            Some(read_request::Kind::Get(get)) => {
+                read_reply::Kind::Get(GetReply { scroll: self.get_scroll(tenant, get)? })
             }
-            Some(read_request::What::Scan(scan)) => {
-                read_reply::What::Scan(self.scan(tenant, scan)?)
+            Some(read_request::Kind::Scan(scan)) => {
+                read_reply::Kind::Scan(self.scan(tenant, scan)?)
             }
-            Some(read_request::What::Usage(_)) => read_reply::What::Usage(self.usage(tenant)?),
-            Some(read_request::What::Phexts(_)) => read_reply::What::Phexts(self.phexts(tenant)?),
-            Some(read_request::What::Usages(list)) => {
-                read_reply::What::Usages(usage_page::page(&self.store, self.group(), list)?)
+            Some(read_request::Kind::Usage(_)) => read_reply::Kind::Usage(self.usage(tenant)?),
+            Some(read_request::Kind::Phexts(_)) => read_reply::Kind::Phexts(self.phexts(tenant)?),
+            Some(read_request::Kind::Usages(list)) => {
+                read_reply::Kind::Usages(usage_page::page(&self.store, self.group(), list)?)
             }
-            Some(read_request::What::Many(many)) => {
-                read_reply::What::Many(self.many(tenant, many)?)
+            Some(read_request::Kind::Many(many)) => {
+                read_reply::Kind::Many(self.many(tenant, many)?)
             }
-            Some(read_request::What::Part(part)) => {
-                read_reply::What::Part(PartReply { text: self.part(tenant, part)? })
+            Some(read_request::Kind::Part(part)) => {
+                read_reply::Kind::Part(PartReply { text: self.part(tenant, part)? })
             }
-            Some(read_request::What::Changes(list)) => {
-                read_reply::What::Changes(self.changes(tenant, list, request.stale)?)
+            Some(read_request::Kind::Changes(list)) => {
+                read_reply::Kind::Changes(self.changes(tenant, list, request.stale)?)
             }
-            Some(read_request::What::Versions(list)) => {
-                read_reply::What::Versions(self.versions(tenant, list)?)
+            Some(read_request::Kind::Versions(list)) => {
+                read_reply::Kind::Versions(self.versions(tenant, list)?)
             }
-            Some(read_request::What::Version(get)) => {
-                read_reply::What::Version(self.version(tenant, get)?)
+            Some(read_request::Kind::Version(get)) => {
+                read_reply::Kind::Version(self.version(tenant, get)?)
             }
-            Some(read_request::What::Search(search)) => {
-                read_reply::What::Search(self.search(tenant, search, 0, &|| true)?)
+            Some(read_request::Kind::Search(search)) => {
+                read_reply::Kind::Search(self.search(tenant, search, 0, &|| true)?)
             }
-            Some(read_request::What::Counts(request)) => {
-                read_reply::What::Counts(self.counts(tenant, request)?)
+            Some(read_request::Kind::Counts(request)) => {
+                read_reply::Kind::Counts(self.counts(tenant, request)?)
             }
             None => return Err(ReadError::UnknownRequest),
         };
-        Ok(ReadReply { applied, what: Some(what) })
+        Ok(ReadReply { applied, kind: Some(kind) })
     }
 
     /// A scroll with its whole text, however large. `coordinate` is encoded.

@@ -22,9 +22,9 @@ fn report(pairs: &[(&str, CallMethod, u64)]) -> Command {
 
 fn page(replica: &Replica, after: &str, limit: u32) -> UsagesReply {
     let list = ListUsages { after: after.to_owned(), limit };
-    let what = Some(read_request::What::Usages(list));
-    let reply = replica.reader().read(&ReadRequest { what, ..ReadRequest::default() }).unwrap();
-    let Some(read_reply::What::Usages(page)) = reply.what else { panic!("{reply:?}") };
+    let kind = Some(read_request::Kind::Usages(list));
+    let reply = replica.reader().read(&ReadRequest { kind, ..ReadRequest::default() }).unwrap();
+    let Some(read_reply::Kind::Usages(page)) = reply.kind else { panic!("{reply:?}") };
     page
 }
 

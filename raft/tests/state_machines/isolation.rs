@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::{
     Command, CountScrolls, GetScroll, ListPhexts, Op, ReadRequest, ScanReply, ScanScrolls,
-    TenantUsage, read_reply, read_request::What,
+    TenantUsage, read_reply, read_request::Kind,
 };
 use ranch_raft::state::ReadError;
 
@@ -104,26 +104,26 @@ fn malformed_names_are_refused() {
 #[test]
 fn requests_are_answered_with_the_applied_index() {
     let replica = filled();
-    let request = |what| ReadRequest { tenant: "a".into(), what: Some(what), ..Default::default() };
-    let read = |what| replica.reader().read(&request(what)).unwrap();
+    let request = |kind| ReadRequest { tenant: "a".into(), kind: Some(kind), ..Default::default() };
+    let read = |kind| replica.reader().read(&request(kind)).unwrap();
     let get = GetScroll { phext: "a".into(), coordinate: key(COORDINATES[0]).into() };
-    let reply = read(What::Get(get));
+    let reply = read(Kind::Get(get));
     assert_eq!(reply.applied, TENANTS.len() as u64 - 1);
-    let Some(read_reply::What::Get(get)) = reply.what else { panic!("not a scroll") };
+    let Some(read_reply::Kind::Get(get)) = reply.kind else { panic!("not a scroll") };
     let scroll = get.scroll.unwrap();
     assert_eq!(scroll.coordinate, key(COORDINATES[0]));
     assert_eq!(scroll.text.unwrap(), "a|a|1.1.1/1.1.1/1.1.1");
     assert_eq!((scroll.revision, scroll.modified_ms, scroll.length), (1, 1, 21));
-    let Some(read_reply::What::Usage(usage)) = read(What::Usage(TenantUsage {})).what else {
+    let Some(read_reply::Kind::Usage(usage)) = read(Kind::Usage(TenantUsage {})).kind else {
         panic!("not usage")
     };
     assert_eq!(usage.phexts, 4);
-    let Some(read_reply::What::Phexts(phexts)) = read(What::Phexts(ListPhexts {})).what else {
+    let Some(read_reply::Kind::Phexts(phexts)) = read(Kind::Phexts(ListPhexts {})).kind else {
         panic!("not phexts")
     };
     assert_eq!(phexts.phexts.len(), 4);
     let scan = ScanScrolls { phext: "a".into(), ..Default::default() };
-    let Some(read_reply::What::Scan(scan)) = read(What::Scan(scan)).what else {
+    let Some(read_reply::Kind::Scan(scan)) = read(Kind::Scan(scan)).kind else {
         panic!("not a page")
     };
     assert_eq!(scan.scrolls[0].first_line, "a|a|1.1.1/1.1.1/1.1.1");

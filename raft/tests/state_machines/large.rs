@@ -29,9 +29,9 @@ fn without_history(ops: Vec<Op>) -> Command {
     Command { quota_bytes: Some(0), ..limited(ops) }
 }
 
-fn answer(replica: &Replica, what: read_request::What) -> read_reply::What {
-    let request = ReadRequest { tenant: TENANT.into(), what: Some(what), ..Default::default() };
-    replica.reader().read(&request).unwrap().what.unwrap()
+fn answer(replica: &Replica, kind: read_request::Kind) -> read_reply::Kind {
+    let request = ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..Default::default() };
+    replica.reader().read(&request).unwrap().kind.unwrap()
 }
 
 fn get(coordinate: &str) -> GetScroll {
@@ -39,15 +39,15 @@ fn get(coordinate: &str) -> GetScroll {
 }
 
 fn scroll(replica: &Replica, coordinate: &str) -> Option<Scroll> {
-    let reply = answer(replica, read_request::What::Get(get(coordinate)));
-    let read_reply::What::Get(reply) = reply else { panic!("not a scroll") };
+    let reply = answer(replica, read_request::Kind::Get(get(coordinate)));
+    let read_reply::Kind::Get(reply) = reply else { panic!("not a scroll") };
     reply.scroll
 }
 
 fn part(replica: &Replica, revision: u64, part: u32) -> Option<bytes::Bytes> {
     let GetScroll { phext, coordinate } = get(A);
-    let what = read_request::What::Part(GetPart { phext, coordinate, revision, part });
-    let read_reply::What::Part(reply) = answer(replica, what) else { panic!("not a part") };
+    let kind = read_request::Kind::Part(GetPart { phext, coordinate, revision, part });
+    let read_reply::Kind::Part(reply) = answer(replica, kind) else { panic!("not a part") };
     reply.text
 }
 
@@ -155,8 +155,8 @@ fn answers_with_many_scrolls_omit_texts_beyond_a_limit() {
     let absent = "9.1.1/1.1.1/1.1.1";
     let requested = [B, A, absent, A, A, A, A, B];
     let many = GetMany { scrolls: requested.iter().map(|c| get(c)).collect() };
-    let reply = answer(&replica, read_request::What::Many(many));
-    let read_reply::What::Many(reply) = reply else { panic!("not many scrolls") };
+    let reply = answer(&replica, read_request::Kind::Many(many));
+    let read_reply::Kind::Many(reply) = reply else { panic!("not many scrolls") };
     let found: Vec<_> = reply.scrolls.into_iter().map(|reply| reply.scroll).collect();
     assert_eq!(found.len(), requested.len());
     assert_eq!(found[2], None);

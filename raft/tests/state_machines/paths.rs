@@ -65,11 +65,11 @@ fn scrolls_of_earlier_versions_are_found_by_the_path_that_stored_them() {
         assert_eq!(replica.text(path).as_deref(), Some("seven"), "{path}");
     }
     let get = |path: &str| GetScroll { phext: PHEXT.into(), coordinate: key(path).into() };
-    let ask = |what| {
-        let request = ReadRequest { tenant: TENANT.into(), stale: false, what: Some(what) };
-        replica.reader().read(&request).unwrap().what.unwrap()
+    let ask = |kind| {
+        let request = ReadRequest { tenant: TENANT.into(), stale: false, kind: Some(kind) };
+        replica.reader().read(&request).unwrap().kind.unwrap()
     };
-    let read_reply::What::Get(got) = ask(read_request::What::Get(get("log/2026/01/02"))) else {
+    let read_reply::Kind::Get(got) = ask(read_request::Kind::Get(get("log/2026/01/02"))) else {
         panic!("not a scroll")
     };
     let scroll = got.scroll.unwrap();

@@ -90,10 +90,10 @@ fn a_search_sees_the_latest_texts() {
     let mut replica = small();
     replica.op(in_phext("a", delete("2.1.1/2.1.1/1.1.1")));
     replica.op(in_phext("b", write("1.1.1/1.1.1/1.1.1", "follower")));
-    let what = Some(read_request::What::Search(words("leader -first")));
-    let request = ReadRequest { tenant: TENANT.into(), what, ..Default::default() };
-    let reply = replica.reader().read(&request).unwrap().what;
-    let Some(read_reply::What::Search(reply)) = reply else { panic!("not a search") };
+    let kind = Some(read_request::Kind::Search(words("leader -first")));
+    let request = ReadRequest { tenant: TENANT.into(), kind, ..Default::default() };
+    let reply = replica.reader().read(&request).unwrap().kind;
+    let Some(read_reply::Kind::Search(reply)) = reply else { panic!("not a search") };
     assert_eq!(found(&reply), ["a 1.1.1/1.1.1/1.1.2", "a notes/todo"]);
     assert_eq!(reply.revision, 9);
 }

@@ -178,8 +178,8 @@ async fn read_all<S: Shards>(
         return batch.answer(Vec::new(), None);
     }
     for _ in 0..ATTEMPTS {
-        let (Some(read_reply::What::Many(found)), applied) =
-            source.ask(read_request::What::Many(many.clone())).await?
+        let (Some(read_reply::Kind::Many(found)), applied) =
+            source.ask(read_request::Kind::Many(many.clone())).await?
         else {
             return Err(ApiError::InvalidReply);
         };

@@ -94,8 +94,8 @@ impl<S: Shards> Pages<S> {
     async fn fetch(&mut self) -> Result<(), ForwardError> {
         let mut scan = self.scan.clone();
         scan.limit = self.left.map_or(0, |left| u32::try_from(left).unwrap_or(u32::MAX));
-        let (Some(read_reply::What::Scan(page)), applied) =
-            self.source.ask(read_request::What::Scan(scan)).await?
+        let (Some(read_reply::Kind::Scan(page)), applied) =
+            self.source.ask(read_request::Kind::Scan(scan)).await?
         else {
             return Err(ForwardError::InvalidReply);
         };

@@ -40,8 +40,8 @@ pub async fn answer<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<An
     let long = call.query.flag("long")?;
     let json = negotiate::asks_for_json(call.headers);
     let source = Source::new(call, caller)?;
-    let (Some(read_reply::What::Phexts(list)), applied) =
-        source.ask(read_request::What::Phexts(ListPhexts {})).await?
+    let (Some(read_reply::Kind::Phexts(list)), applied) =
+        source.ask(read_request::Kind::Phexts(ListPhexts {})).await?
     else {
         return Err(ForwardError::InvalidReply.into());
     };

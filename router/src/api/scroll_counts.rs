@@ -161,8 +161,8 @@ impl<S: Shards> Source<S> {
         request: &CountScrolls,
     ) -> Result<(CountsReply, Option<u64>), ForwardError> {
         if self.allows(Feature::ScrollCounts) {
-            return match self.ask(read_request::What::Counts(request.clone())).await? {
-                (Some(read_reply::What::Counts(page)), applied) => Ok((page, applied)),
+            return match self.ask(read_request::Kind::Counts(request.clone())).await? {
+                (Some(read_reply::Kind::Counts(page)), applied) => Ok((page, applied)),
                 _ => Err(ForwardError::InvalidReply),
             };
         }
@@ -172,8 +172,8 @@ impl<S: Shards> Source<S> {
             pattern: request.pattern.clone(),
             ..ScanScrolls::default()
         };
-        let (Some(read_reply::What::Scan(page)), applied) =
-            self.ask(read_request::What::Scan(scan)).await?
+        let (Some(read_reply::Kind::Scan(page)), applied) =
+            self.ask(read_request::Kind::Scan(scan)).await?
         else {
             return Err(ForwardError::InvalidReply);
         };

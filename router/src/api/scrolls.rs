@@ -113,12 +113,12 @@ pub async fn read<S: Shards>(
     let stale = is_stale(call.query)?;
     let coordinate = stored(address.coordinate, has_exact_paths(call))?.to_key().into();
     let get = GetScroll { phext: address.phext, coordinate };
-    let what = Some(read_request::What::Get(get));
-    let request = ReadRequest { tenant: caller.tenant.clone(), stale, what };
+    let kind = Some(read_request::Kind::Get(get));
+    let request = ReadRequest { tenant: caller.tenant.clone(), stale, kind };
     let reply = call.app.forward.read(caller.shard, request).await?;
     let applied = stale.then_some(reply.applied);
-    match reply.what {
-        Some(read_reply::What::Get(get)) => Ok(ScrollRead { scroll: get.scroll, applied }),
+    match reply.kind {
+        Some(read_reply::Kind::Get(get)) => Ok(ScrollRead { scroll: get.scroll, applied }),
         _ => Err(ApiError::InvalidReply),
     }
 }

@@ -114,8 +114,8 @@ pub async fn find<S: Shards>(
         Ok::<_, ApiError>(SearchScrolls { time_ms, ..request })
     });
     let request = checked.await.map_err(|_| ApiError::InvalidReply)??;
-    match Source::new(call, caller)?.ask(read_request::What::Search(request)).await? {
-        (Some(read_reply::What::Search(found)), applied) => Ok((found, applied)),
+    match Source::new(call, caller)?.ask(read_request::Kind::Search(request)).await? {
+        (Some(read_reply::Kind::Search(found)), applied) => Ok((found, applied)),
         _ => Err(ForwardError::InvalidReply.into()),
     }
 }

@@ -73,12 +73,12 @@ impl<S: Shards> Source<S> {
     /// Sends a read to the shard. The second value is the applied index of a stale read.
     pub async fn ask(
         &self,
-        what: read_request::What,
-    ) -> Result<(Option<read_reply::What>, Option<u64>), ForwardError> {
+        kind: read_request::Kind,
+    ) -> Result<(Option<read_reply::Kind>, Option<u64>), ForwardError> {
         let (tenant, stale) = (self.tenant.clone(), self.stale);
-        let request = ReadRequest { tenant, stale, what: Some(what) };
+        let request = ReadRequest { tenant, stale, kind: Some(kind) };
         let reply = self.app.forward.read(self.shard, request).await?;
-        Ok((reply.what, stale.then_some(reply.applied)))
+        Ok((reply.kind, stale.then_some(reply.applied)))
     }
 
     /// The scroll at an encoded coordinate, if any, and the applied index of a stale read. A large
@@ -87,8 +87,8 @@ impl<S: Shards> Source<S> {
         &self,
         get: GetScroll,
     ) -> Result<(Option<Scroll>, Option<u64>), ForwardError> {
-        match self.ask(read_request::What::Get(get)).await? {
-            (Some(read_reply::What::Get(get)), applied) => Ok((get.scroll, applied)),
+        match self.ask(read_request::Kind::Get(get)).await? {
+            (Some(read_reply::Kind::Get(get)), applied) => Ok((get.scroll, applied)),
             _ => Err(ForwardError::InvalidReply),
         }
     }
@@ -157,11 +157,11 @@ impl<S: Shards> Source<S> {
     ) -> Result<Option<Bytes>, ForwardError> {
         let (phext, coordinate) = (phext.to_owned(), scroll.coordinate.clone());
         let get = GetPart { phext, coordinate, revision: scroll.revision, part };
-        let what = Some(read_request::What::Part(get));
+        let kind = Some(read_request::Kind::Part(get));
         // Always from the leader: another replica may not have this revision yet.
-        let request = ReadRequest { tenant: self.tenant.clone(), stale: false, what };
-        match self.app.forward.read(self.shard, request).await?.what {
-            Some(read_reply::What::Part(reply)) => Ok(reply.text),
+        let request = ReadRequest { tenant: self.tenant.clone(), stale: false, kind };
+        match self.app.forward.read(self.shard, request).await?.kind {
+            Some(read_reply::Kind::Part(reply)) => Ok(reply.text),
             _ => Err(ForwardError::InvalidReply),
         }
     }

@@ -99,8 +99,8 @@ pub async fn list<S: Shards>(
     let phext = address.phext.clone();
     let list =
         ListVersions { phext, coordinate: address.coordinate.to_key().into(), before, limit };
-    match ask(call, caller, read_request::What::Versions(list)).await? {
-        Some(read_reply::What::Versions(page)) => Ok(page),
+    match ask(call, caller, read_request::Kind::Versions(list)).await? {
+        Some(read_reply::Kind::Versions(page)) => Ok(page),
         _ => Err(ApiError::InvalidReply),
     }
 }
@@ -177,8 +177,8 @@ pub async fn part<S: Shards>(
     check_version(call, "at")?;
     let (phext, coordinate) = (address.phext.clone(), address.coordinate.to_key().into());
     let get = GetVersion { phext, coordinate, at: Some(at), part };
-    let what = read_request::What::Version(get);
-    let Some(read_reply::What::Version(reply)) = ask(call, caller, what).await? else {
+    let kind = read_request::Kind::Version(get);
+    let Some(read_reply::Kind::Version(reply)) = ask(call, caller, kind).await? else {
         return Err(ApiError::InvalidReply);
     };
     let VersionReply { version, text, parts, dropped } = reply;
@@ -198,10 +198,10 @@ pub async fn part<S: Shards>(
 async fn ask<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
-    what: read_request::What,
-) -> Result<Option<read_reply::What>, ForwardError> {
-    let request = ReadRequest { tenant: caller.tenant.clone(), stale: false, what: Some(what) };
-    Ok(call.app.forward.read(caller.shard, request).await?.what)
+    kind: read_request::Kind,
+) -> Result<Option<read_reply::Kind>, ForwardError> {
+    let request = ReadRequest { tenant: caller.tenant.clone(), stale: false, kind: Some(kind) };
+    Ok(call.app.forward.read(caller.shard, request).await?.kind)
 }
 
 fn check_version<S: Shards>(call: &Call<'_, S>, endpoint: &'static str) -> Result<(), ApiError> {

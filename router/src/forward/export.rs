@@ -22,8 +22,8 @@ impl<S: Shards> Forward<S> {
     /// # Errors
     /// Any but [`ForwardError::OutcomeUnknown`].
     pub async fn open_export(&self, shard: GroupId) -> Result<(NodeId, ExportReply), ForwardError> {
-        let what = Some(read_request::What::Usages(ListUsages { limit: 1, ..Default::default() }));
-        let read = ReadRequest { what, ..ReadRequest::default() };
+        let kind = Some(read_request::Kind::Usages(ListUsages { limit: 1, ..Default::default() }));
+        let read = ReadRequest { kind, ..ReadRequest::default() };
         let at_least = self.read(TenantLocation { shard, generation: 0 }, read).await?.applied;
         let leader = self.shards.leaders().leader(shard);
         let mut nodes = self.shards.directory().read().nodes_of(shard);

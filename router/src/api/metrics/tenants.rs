@@ -140,10 +140,10 @@ async fn usages<S: Shards>(
 ) -> Result<Vec<(String, Usage)>, ForwardError> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
-        let what = Some(read_request::What::Usages(ListUsages { after, limit: 0 }));
-        let read = ReadRequest { tenant: String::new(), stale: false, what };
+        let kind = Some(read_request::Kind::Usages(ListUsages { after, limit: 0 }));
+        let read = ReadRequest { tenant: String::new(), stale: false, kind };
         let reply = app.forward.read(TenantLocation { shard, generation: 0 }, read).await?;
-        let Some(read_reply::What::Usages(page)) = reply.what else {
+        let Some(read_reply::Kind::Usages(page)) = reply.kind else {
             return Err(ForwardError::InvalidReply);
         };
         after = page.tenants.last().map(|row| row.tenant.clone()).unwrap_or_default();

@@ -52,10 +52,10 @@ struct Line<'a> {
 /// Streams all data of a tenant, also of a disabled one.
 pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, ApiError> {
     let tenant = find_tenant(call, id)?;
-    let what = Some(read_request::What::Phexts(ListPhexts {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, what };
+    let kind = Some(read_request::Kind::Phexts(ListPhexts {}));
+    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
     let reply = call.app.forward.read(TenantLocation::from(&tenant), request).await?;
-    let Some(read_reply::What::Phexts(list)) = reply.what else {
+    let Some(read_reply::Kind::Phexts(list)) = reply.kind else {
         return Err(ApiError::InvalidReply);
     };
     super::audit(call, "archive tenant", id);

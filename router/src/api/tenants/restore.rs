@@ -266,10 +266,10 @@ fn compare(id: &str, found: &Usage, expected: &ExpectedTotals) -> Result<(), Api
 }
 
 async fn usage<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<Usage, ApiError> {
-    let what = Some(read_request::What::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, what };
-    match call.app.forward.read(TenantLocation::from(tenant), request).await?.what {
-        Some(read_reply::What::Usage(usage)) => Ok(usage),
+    let kind = Some(read_request::Kind::Usage(TenantUsage {}));
+    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
+    match call.app.forward.read(TenantLocation::from(tenant), request).await?.kind {
+        Some(read_reply::Kind::Usage(usage)) => Ok(usage),
         _ => Err(ApiError::InvalidReply),
     }
 }

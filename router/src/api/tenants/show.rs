@@ -79,10 +79,10 @@ pub(super) fn listed(tenant: &TenantRecord, keys: usize) -> TenantInfo {
 /// Storage and calls of a tenant, from its shard.
 pub async fn stats<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, ApiError> {
     let tenant = find_tenant(call, id)?;
-    let what = Some(read_request::What::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, what };
+    let kind = Some(read_request::Kind::Usage(TenantUsage {}));
+    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
     let reply = call.app.forward.read(TenantLocation::from(&tenant), request).await?;
-    let Some(read_reply::What::Usage(usage)) = reply.what else {
+    let Some(read_reply::Kind::Usage(usage)) = reply.kind else {
         return Err(ApiError::InvalidReply);
     };
     let last_active_ms = usage.last_active_ms.max(usage.last_write_ms);

@@ -261,10 +261,10 @@ pub async fn read_changes<S: Shards>(
     caller: &Caller,
     list: ListChanges,
 ) -> Result<ChangesReply, ForwardError> {
-    let what = Some(read_request::What::Changes(list));
-    let request = ReadRequest { tenant: caller.tenant.clone(), stale: false, what };
-    match app.forward.read(caller.shard, request).await?.what {
-        Some(read_reply::What::Changes(reply)) => Ok(reply),
+    let kind = Some(read_request::Kind::Changes(list));
+    let request = ReadRequest { tenant: caller.tenant.clone(), stale: false, kind };
+    match app.forward.read(caller.shard, request).await?.kind {
+        Some(read_reply::Kind::Changes(reply)) => Ok(reply),
         _ => Err(ForwardError::InvalidReply),
     }
 }

@@ -38,8 +38,8 @@ pub(super) async fn count_all<S: Shards>(
     source: &Source<S>,
     phext: &str,
 ) -> Result<u64, ForwardError> {
-    match source.ask(read_request::What::Phexts(ListPhexts {})).await {
-        Ok((Some(read_reply::What::Phexts(list)), _)) => {
+    match source.ask(read_request::Kind::Phexts(ListPhexts {})).await {
+        Ok((Some(read_reply::Kind::Phexts(list)), _)) => {
             let info = list.phexts.iter().find(|info| info.name == phext);
             Ok(info.map_or(0, |info| info.scrolls))
         }

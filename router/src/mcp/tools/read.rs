@@ -82,8 +82,8 @@ pub async fn phexts<S: Shards>(
     caller: &Caller,
 ) -> Result<Vec<PhextInfo>, ApiError> {
     let source = Source::new(call, caller)?;
-    match source.ask(read_request::What::Phexts(ListPhexts {})).await?.0 {
-        Some(read_reply::What::Phexts(reply)) => Ok(reply.phexts),
+    match source.ask(read_request::Kind::Phexts(ListPhexts {})).await?.0 {
+        Some(read_reply::Kind::Phexts(reply)) => Ok(reply.phexts),
         _ => Err(ForwardError::InvalidReply.into()),
     }
 }

@@ -139,7 +139,7 @@ impl MemoryShards {
                 uploads.lose = uploads.lose.saturating_sub(1);
                 lose
             }
-            request::Body::Read(read) if matches!(read.what, Some(read_request::What::Part(_))) => {
+            request::Body::Read(read) if matches!(read.kind, Some(read_request::Kind::Part(_))) => {
                 if let Some((tenant, text)) = uploads.change.take() {
                     self.state.lock().replace_first(&tenant, &text);
                 }
@@ -152,7 +152,7 @@ impl MemoryShards {
     /// Whether this is a page that is not served.
     fn is_silenced(&self, body: &request::Body) -> bool {
         let request::Body::Read(read) = body else { return false };
-        if !matches!(read.what, Some(read_request::What::Scan(_))) {
+        if !matches!(read.kind, Some(read_request::Kind::Scan(_))) {
             return false;
         }
         match &mut *self.pages_until_silence.lock() {
@@ -268,14 +268,14 @@ impl MemoryShards {
 fn wait_of(body: &request::Body) -> Duration {
     match body {
         request::Body::Read(ReadRequest {
-            what: Some(read_request::What::Changes(list)), ..
+            kind: Some(read_request::Kind::Changes(list)), ..
         }) => Duration::from_millis(list.wait_ms.into()),
         _ => Duration::ZERO,
     }
 }
 
 fn has_no_changes(body: &reply::Body) -> bool {
-    let reply::Body::Read(ReadReply { what: Some(read_reply::What::Changes(reply)), .. }) = body
+    let reply::Body::Read(ReadReply { kind: Some(read_reply::Kind::Changes(reply)), .. }) = body
     else {
         return false;
     };

@@ -227,47 +227,47 @@ impl State {
 
     pub fn read(&mut self, request: &ReadRequest) -> ReadReply {
         let tenant = request.tenant.as_str();
-        let what = match request.what.as_ref().unwrap() {
-            read_request::What::Get(get) => {
-                read_reply::What::Get(GetReply { scroll: self.get(tenant, get, true) })
+        let kind = match request.kind.as_ref().unwrap() {
+            read_request::Kind::Get(get) => {
+                read_reply::Kind::Get(GetReply { scroll: self.get(tenant, get, true) })
             }
-            read_request::What::Many(many) => {
+            read_request::Kind::Many(many) => {
                 // Only the first scrolls have their texts, as if the reply were full.
                 let scrolls = many.scrolls.iter().enumerate();
                 let scrolls = scrolls
                     .map(|(at, get)| GetReply { scroll: self.get(tenant, get, at < MANY_TEXTS) });
-                read_reply::What::Many(ManyReply { scrolls: scrolls.collect() })
+                read_reply::Kind::Many(ManyReply { scrolls: scrolls.collect() })
             }
-            read_request::What::Part(part) => {
+            read_request::Kind::Part(part) => {
                 let place = (tenant.to_owned(), part.phext.clone(), part.coordinate.to_vec());
                 let scroll = self.scrolls.get(&place).filter(|stored| stored.0 == part.revision);
                 let text = scroll.and_then(|(_, text)| {
                     let from = part.part as usize * PART_BYTES;
                     (from < text.len()).then(|| text.slice(from..text.len().min(from + PART_BYTES)))
                 });
-                read_reply::What::Part(PartReply { text })
+                read_reply::Kind::Part(PartReply { text })
             }
-            read_request::What::Scan(scan) => read_reply::What::Scan(self.scan(tenant, scan)),
-            read_request::What::Usage(_) => read_reply::What::Usage(self.usage(tenant)),
-            read_request::What::Phexts(_) => read_reply::What::Phexts(self.phexts(tenant)),
-            read_request::What::Usages(list) => read_reply::What::Usages(self.usages(list)),
-            read_request::What::Counts(request) => {
-                read_reply::What::Counts(self.counts(tenant, request))
+            read_request::Kind::Scan(scan) => read_reply::Kind::Scan(self.scan(tenant, scan)),
+            read_request::Kind::Usage(_) => read_reply::Kind::Usage(self.usage(tenant)),
+            read_request::Kind::Phexts(_) => read_reply::Kind::Phexts(self.phexts(tenant)),
+            read_request::Kind::Usages(list) => read_reply::Kind::Usages(self.usages(list)),
+            read_request::Kind::Counts(request) => {
+                read_reply::Kind::Counts(self.counts(tenant, request))
             }
-            read_request::What::Search(search) => {
-                read_reply::What::Search(self.search(tenant, search))
+            read_request::Kind::Search(search) => {
+                read_reply::Kind::Search(self.search(tenant, search))
             }
-            read_request::What::Changes(list) => {
-                read_reply::What::Changes(self.changes(tenant, list))
+            read_request::Kind::Changes(list) => {
+                read_reply::Kind::Changes(self.changes(tenant, list))
             }
-            read_request::What::Versions(list) => {
-                read_reply::What::Versions(self.versions(tenant, list))
+            read_request::Kind::Versions(list) => {
+                read_reply::Kind::Versions(self.versions(tenant, list))
             }
-            read_request::What::Version(get) => {
-                read_reply::What::Version(self.version(tenant, get))
+            read_request::Kind::Version(get) => {
+                read_reply::Kind::Version(self.version(tenant, get))
             }
         };
-        ReadReply { applied: self.applied, what: Some(what) }
+        ReadReply { applied: self.applied, kind: Some(kind) }
     }
 
     fn get(&self, tenant: &str, get: &GetScroll, with_text: bool) -> Option<Scroll> {
