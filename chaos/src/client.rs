@@ -45,7 +45,7 @@ pub enum ClientError {
 
 /// A complete answer.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     /// The HTTP status.
     pub status: u16,
     /// The header fields.
@@ -54,7 +54,7 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-impl Answer {
+impl Response {
     /// The body as text, with invalid UTF-8 replaced.
     #[must_use]
     pub fn text(&self) -> String {
@@ -113,7 +113,7 @@ impl Client {
         target: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         let request = self.request(method, target, headers, body.into())?;
         let asked = timeout(self.limit, self.exchange(request)).await;
         let answer = asked.unwrap_or_else(|elapsed| Err(self.unanswered(&elapsed)));
@@ -127,7 +127,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::send`].
-    pub async fn call(&mut self, method: Method, target: &str) -> Result<Answer, ClientError> {
+    pub async fn call(&mut self, method: Method, target: &str) -> Result<Response, ClientError> {
         self.send(method, target, &[], Bytes::new()).await
     }
 
@@ -135,7 +135,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::send`].
-    pub async fn get(&mut self, target: &str) -> Result<Answer, ClientError> {
+    pub async fn get(&mut self, target: &str) -> Result<Response, ClientError> {
         self.call(Method::GET, target).await
     }
 
@@ -143,7 +143,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::send`].
-    pub async fn select(&mut self, phext: &str, at: &str) -> Result<Answer, ClientError> {
+    pub async fn select(&mut self, phext: &str, at: &str) -> Result<Response, ClientError> {
         self.get(&endpoint("select", phext, at)).await
     }
 
@@ -156,7 +156,7 @@ impl Client {
         phext: &str,
         at: &str,
         text: impl Into<Bytes>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         self.send(Method::POST, &endpoint("insert", phext, at), &[], text).await
     }
 
@@ -169,7 +169,7 @@ impl Client {
         phext: &str,
         at: &str,
         text: impl Into<Bytes>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         self.send(Method::POST, &endpoint("update", phext, at), &[], text).await
     }
 
@@ -177,7 +177,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::send`].
-    pub async fn read(&mut self, phext: &str, at: &str) -> Result<Answer, ClientError> {
+    pub async fn read(&mut self, phext: &str, at: &str) -> Result<Response, ClientError> {
         self.get(&resource("read", phext, at)).await
     }
 
@@ -190,7 +190,7 @@ impl Client {
         phext: &str,
         at: &str,
         text: impl Into<Bytes>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         self.send(Method::PUT, &resource("write", phext, at), &[], text).await
     }
 
@@ -198,7 +198,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Self::send`].
-    pub async fn delete(&mut self, phext: &str, at: &str) -> Result<Answer, ClientError> {
+    pub async fn delete(&mut self, phext: &str, at: &str) -> Result<Response, ClientError> {
         self.call(Method::DELETE, &resource("delete", phext, at)).await
     }
 
@@ -220,7 +220,7 @@ impl Client {
         request.body(Full::new(body)).map_err(|error| self.not_sent(&error))
     }
 
-    async fn exchange(&mut self, request: Request<Full<Bytes>>) -> Result<Answer, ClientError> {
+    async fn exchange(&mut self, request: Request<Full<Bytes>>) -> Result<Response, ClientError> {
         if let Some(link) = self.link.take_if(|link| link.is_closed()) {
             drop(link);
         }
@@ -242,7 +242,7 @@ impl Client {
         let (head, body) = response.into_parts();
         let body = body.collect().await.map_err(|error| self.unanswered(&error))?.to_bytes();
         self.link = Some(link);
-        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+        Ok(Response { status: head.status.as_u16(), headers: head.headers, body })
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, ClientError> {

@@ -78,7 +78,7 @@ pub enum HarnessError {
     Client(#[from] ClientError),
     /// A request of the harness itself got an unexpected answer.
     #[error("{asked} was answered {status}: {body}")]
-    Answer {
+    UnexpectedResponse {
         /// The request.
         asked: String,
         /// The HTTP status.

@@ -31,7 +31,7 @@ pub mod workload;
 pub mod world;
 
 pub use check::check;
-pub use client::{Answer, Client, ClientError};
+pub use client::{Client, ClientError, Response};
 pub use cluster::Cluster;
 pub use error::HarnessError;
 pub use layout::Layout;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use http::Method;
 
-use crate::client::{Answer, Client};
+use crate::client::{Client, Response};
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
 use crate::fault::clock;
@@ -381,6 +381,10 @@ impl Drop for Ranch {
     }
 }
 
-fn unexpected(asked: &str, answer: &Answer) -> HarnessError {
-    HarnessError::Answer { asked: asked.to_owned(), status: answer.status, body: answer.text() }
+fn unexpected(asked: &str, answer: &Response) -> HarnessError {
+    HarnessError::UnexpectedResponse {
+        asked: asked.to_owned(),
+        status: answer.status,
+        body: answer.text(),
+    }
 }

@@ -73,7 +73,8 @@ impl Comparison {
     pub async fn ask(client: &mut Client) -> Result<Self, HarnessError> {
         let answer = client.call(Method::POST, TARGET).await?;
         let status = answer.status;
-        let unexpected = |body| HarnessError::Answer { asked: TARGET.to_owned(), status, body };
+        let unexpected =
+            |body| HarnessError::UnexpectedResponse { asked: TARGET.to_owned(), status, body };
         if status != 200 {
             return Err(unexpected(answer.text()));
         }

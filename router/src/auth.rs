@@ -238,8 +238,8 @@ mod tests {
 
     #[test]
     fn is_unavailable_until_the_directory_arrives() {
-        let answer = identify(&Directory::default(), &HeaderMap::new());
-        assert_eq!(answer, Err(ForwardError::Unavailable.into()));
+        let response = identify(&Directory::default(), &HeaderMap::new());
+        assert_eq!(response, Err(ForwardError::Unavailable.into()));
     }
 
     #[test]

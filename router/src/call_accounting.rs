@@ -16,7 +16,7 @@ use crate::auth::Caller;
 use crate::call_token::{self, State};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::Answer;
+use crate::http::response::Response;
 
 /// Interval at which pending calls are sent.
 const SEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,8 +26,8 @@ pub async fn counted<S: Shards>(
     app: &App<S>,
     caller: &Caller,
     method: CallMethod,
-    served: impl Future<Output = Result<Answer, ApiError>>,
-) -> Result<Answer, ApiError> {
+    served: impl Future<Output = Result<Response, ApiError>>,
+) -> Result<Response, ApiError> {
     let state = if caller.counted { State::Pending } else { State::Recorded };
     let (outcome, state) = call_token::with_token(method, caller.limited, state, served).await;
     match state {

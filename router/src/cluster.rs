@@ -19,59 +19,59 @@ const LAG_MAX: u64 = 1_000;
 pub async fn gather<S: Shards>(shards: &S) -> Cluster {
     let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
     let deadline = Instant::now() + ANSWER_MAX;
-    let answers = join_all(nodes.iter().map(|&node| async move {
-        let answer = tokio::time::timeout(ANSWER_MAX, shards.node_status(node, deadline)).await;
-        (node, answer.ok().and_then(Result::ok))
+    let replies = join_all(nodes.iter().map(|&node| async move {
+        let reply = tokio::time::timeout(ANSWER_MAX, shards.node_status(node, deadline)).await;
+        (node, reply.ok().and_then(Result::ok))
     }));
-    let answers = answers.await.into_iter().collect();
-    summarize(&shards.directory().read(), &answers)
+    let replies = replies.await.into_iter().collect();
+    summarize(&shards.directory().read(), &replies)
 }
 
-type Answers = BTreeMap<NodeId, Option<NodeStatusReply>>;
+type StatusReplies = BTreeMap<NodeId, Option<NodeStatusReply>>;
 
-fn summarize(directory: &Directory, answers: &Answers) -> Cluster {
+fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
     let mut cluster = Cluster {
         name: directory.cluster.as_ref().map(|cluster| cluster.name.clone()),
         backup: backup::last(directory, date::now_ms()),
         ..Cluster::default()
     };
     for (id, record) in &directory.nodes {
-        let answer = answers.get(id).and_then(Option::as_ref);
+        let reply = replies.get(id).and_then(Option::as_ref);
         cluster.nodes.push(Node {
             id: id.0,
             name: record.name.clone(),
             addr: record.addr.clone(),
-            pid: answer.map(|answer| answer.pid),
-            state: state(answer).to_owned(),
+            pid: reply.map(|reply| reply.pid),
+            state: state(reply).to_owned(),
             duty: moves::duty(record).to_owned(),
-            version: answer.map_or_else(|| record.version.clone(), |a| a.version.clone()),
-            formats: versions::formats(record, answer),
-            protocols: versions::protocols(answer),
+            version: reply.map_or_else(|| record.version.clone(), |a| a.version.clone()),
+            formats: versions::formats(record, reply),
+            protocols: versions::protocols(reply),
         });
-        if answer.is_none() {
+        if reply.is_none() {
             cluster.problems.push(format!("node {id} ({}) does not answer", record.name));
         }
-        let waiting_for = answer.iter().flat_map(|answer| &answer.waiting_for);
+        let waiting_for = reply.iter().flat_map(|reply| &reply.waiting_for);
         cluster.problems.extend(
             waiting_for
                 .map(|what| format!("node {id} ({}) serves, but waits for {what}", record.name)),
         );
         cluster.notes.extend(data_loss_note(record));
-        if let Some(disk) = answer.and_then(|answer| answer.disk).filter(|disk| disk.full) {
+        if let Some(disk) = reply.and_then(|reply| reply.disk).filter(|disk| disk.full) {
             cluster.problems.push(disk_full(*id, &record.name, &disk));
         }
-        let certificates = answer.iter().flat_map(|answer| &answer.tls_problems);
+        let certificates = reply.iter().flat_map(|reply| &reply.tls_problems);
         cluster
             .problems
             .extend(certificates.map(|what| format!("node {id} ({}): {what}", record.name)));
     }
-    let meta = shard(directory, answers, GroupId::META, &mut cluster);
+    let meta = shard(directory, replies, GroupId::META, &mut cluster);
     cluster.meta = directory.cluster.is_some().then_some(meta);
     for group in directory.shards.keys() {
-        let shard = shard(directory, answers, *group, &mut cluster);
+        let shard = shard(directory, replies, *group, &mut cluster);
         cluster.shards.push(shard);
     }
-    cluster.moves = moves::summarize(directory, answers);
+    cluster.moves = moves::summarize(directory, replies);
     versions::describe(directory, &mut cluster);
     cluster
 }
@@ -102,10 +102,15 @@ fn disk_full(node: NodeId, name: &str, disk: &DiskStatus) -> String {
 
 /// The status of a group from that of its nodes. Also adds the leader's counts and any problems to
 /// `cluster`.
-fn shard(directory: &Directory, answers: &Answers, id: GroupId, cluster: &mut Cluster) -> Shard {
+fn shard(
+    directory: &Directory,
+    replies: &StatusReplies,
+    id: GroupId,
+    cluster: &mut Cluster,
+) -> Shard {
     let accounts = || {
-        answers.iter().filter_map(|(node, answer)| {
-            let groups = &answer.as_ref()?.groups;
+        replies.iter().filter_map(|(node, reply)| {
+            let groups = &reply.as_ref()?.groups;
             Some((*node, groups.iter().find(|group| group.group == id.0)?))
         })
     };
@@ -163,10 +168,10 @@ fn shard(directory: &Directory, answers: &Answers, id: GroupId, cluster: &mut Cl
 
 /// The state of a node. One that has just started serves requests, but cannot replace another one
 /// in elections yet. So no other node should be stopped.
-fn state(answer: Option<&NodeStatusReply>) -> &'static str {
-    match answer {
+fn state(reply: Option<&NodeStatusReply>) -> &'static str {
+    match reply {
         None => "down",
-        Some(answer) if answer.starting => "starting",
+        Some(reply) if reply.starting => "starting",
         Some(_) => "up",
     }
 }

@@ -17,9 +17,9 @@ use crate::app::App;
 use crate::auth::{self, Caller, Identity};
 use crate::call_accounting;
 use crate::error::ApiError;
-use crate::http::answer::{Answer, AnswerBody};
 use crate::http::body::Incoming;
 use crate::http::params::Query;
+use crate::http::response::{Response, ResponseBody};
 use crate::http::{cors, known_length, negotiate};
 use crate::mcp;
 use crate::metrics::Endpoint;
@@ -41,11 +41,11 @@ pub struct Peer {
 }
 
 /// Handles one request. An error becomes a response, too.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     app: &Arc<App<S>>,
     peer: Peer,
     request: Request<Incoming>,
-) -> Answer {
+) -> Response {
     let started = Instant::now();
     let id = request_log::id_of(request.headers());
     let (parts, body) = request.into_parts();
@@ -57,33 +57,33 @@ pub async fn answer<S: Shards>(
         route(app, peer, &parts, body, &target, &mut caller).await
     };
     let outcome = match outcome {
-        Ok(answer) if parts.version < Version::HTTP_11 && parts.method != Method::HEAD => {
-            Box::pin(known_length::add(answer)).await
+        Ok(response) if parts.version < Version::HTTP_11 && parts.method != Method::HEAD => {
+            Box::pin(known_length::add(response)).await
         }
         outcome => outcome,
     };
-    let mut answer = outcome.unwrap_or_else(|error| {
+    let mut response = outcome.unwrap_or_else(|error| {
         app.metrics.error(error.kind());
         let json =
             target.speaks_json(parts.uri.query()) || negotiate::asks_for_json(&parts.headers);
-        error.answer(json)
+        error.respond(json)
     });
     if parts.method == Method::HEAD {
-        without_body(&mut answer);
+        without_body(&mut response);
     }
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     app.cors.mark(parts.headers.get(ORIGIN), headers);
     headers.insert(REQUEST_ID, id.clone());
     let endpoint = Endpoint::at(parts.uri.path());
-    app.metrics.request(endpoint, answer.status(), started.elapsed());
+    app.metrics.request(endpoint, response.status(), started.elapsed());
     if app.options.log_requests {
-        let (method, uri, status) = (parts.method, parts.uri, answer.status().as_u16());
+        let (method, uri, status) = (parts.method, parts.uri, response.status().as_u16());
         let tenant = caller.map(|caller| caller.tenant);
         let (bytes, connection) = (0, peer.connection);
         let line = RequestLine { id, method, uri, status, bytes, tenant, connection, started };
-        answer.body_mut().log(line);
+        response.body_mut().log(line);
     }
-    answer
+    response
 }
 
 /// Identifies the caller, which is stored in `seen`, checks its key, and serves the request.
@@ -94,15 +94,15 @@ async fn route<S: Shards>(
     body: Incoming,
     target: &Route<'_>,
     seen: &mut Option<Caller>,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     if let Route::Health(endpoint) = target {
         target.usage(&parts.method)?;
-        return Ok(Box::pin(api::health::answer(app, *endpoint)).await);
+        return Ok(Box::pin(api::health::respond(app, *endpoint)).await);
     }
     if let Route::Explorer(file) = target
-        && let Some(answer) = api::explorer::answer(file, parts)
+        && let Some(response) = api::explorer::respond(file, parts)
     {
-        return Ok(answer);
+        return Ok(response);
     }
     if *target == Route::WellKnown {
         return Err(ApiError::NotFound);
@@ -127,7 +127,7 @@ async fn route<S: Shards>(
         Audience::Local => {
             target.usage(&parts.method)?;
             check_parameters(target, parts, &query?)?;
-            return Box::pin(api::reload::answer(app, &identity, peer.is_local)).await;
+            return Box::pin(api::reload::respond(app, &identity, peer.is_local)).await;
         }
         Audience::Tenants => Some(tenant(app, identity, query.as_ref().ok())?),
     };
@@ -167,7 +167,7 @@ async fn serve<S: Shards>(
     target: &Route<'_>,
     caller: Option<&Caller>,
     query: Result<Query<'_>, ApiError>,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let usage = target.usage(&parts.method)?;
     if usage == Use::Write && caller.is_some_and(|caller| !caller.may_write) {
         return Err(ApiError::ReadOnlyKey);
@@ -184,21 +184,21 @@ async fn serve<S: Shards>(
     // Rare or large futures are boxed, so that the future of a plain read or write stays small.
     match (target, caller) {
         (Route::Sq(endpoint), Some(caller)) => {
-            api::sq::answer(&call, caller, *endpoint, body).await
+            api::sq::respond(&call, caller, *endpoint, body).await
         }
         (Route::Rest(endpoint, argument), Some(caller)) => {
-            api::rest::answer(&call, caller, *endpoint, argument, body).await
+            api::rest::respond(&call, caller, *endpoint, argument, body).await
         }
         (Route::Whole(endpoint), Some(caller)) => {
-            Box::pin(api::whole::answer(&call, caller, *endpoint, body)).await
+            Box::pin(api::whole::respond(&call, caller, *endpoint, body)).await
         }
-        (Route::Phexts, Some(caller)) => Box::pin(api::phexts::answer(&call, caller)).await,
-        (Route::Search, Some(caller)) => Box::pin(api::search::answer(&call, caller)).await,
-        (Route::Watch, Some(caller)) => Box::pin(api::watch::answer(&call, caller)).await,
-        (Route::Batch, Some(caller)) => Box::pin(api::batch::answer(&call, caller, body)).await,
-        (Route::Mcp, Some(caller)) => Box::pin(mcp::answer(&call, caller, body)).await,
-        (Route::Admin(endpoint), _) => Box::pin(api::admin::answer(&call, endpoint, body)).await,
-        (Route::OpenApi, _) => Ok(api::openapi::answer()),
+        (Route::Phexts, Some(caller)) => Box::pin(api::phexts::respond(&call, caller)).await,
+        (Route::Search, Some(caller)) => Box::pin(api::search::respond(&call, caller)).await,
+        (Route::Watch, Some(caller)) => Box::pin(api::watch::respond(&call, caller)).await,
+        (Route::Batch, Some(caller)) => Box::pin(api::batch::respond(&call, caller, body)).await,
+        (Route::Mcp, Some(caller)) => Box::pin(mcp::respond(&call, caller, body)).await,
+        (Route::Admin(endpoint), _) => Box::pin(api::admin::respond(&call, endpoint, body)).await,
+        (Route::OpenApi, _) => Ok(api::openapi::respond()),
         _ => Err(ApiError::NotFound),
     }
 }
@@ -268,10 +268,10 @@ fn tenant<S: Shards>(
 }
 
 /// Removes the body for HEAD, and keeps the headers of GET, including the length.
-fn without_body(answer: &mut Answer) {
-    let length = answer.body().known_length();
-    *answer.body_mut() = AnswerBody::from(bytes::Bytes::new());
+fn without_body(response: &mut Response) {
+    let length = response.body().known_length();
+    *response.body_mut() = ResponseBody::from(bytes::Bytes::new());
     if let Some(length) = length {
-        answer.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
+        response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
     }
 }

@@ -1,6 +1,6 @@
 //! All errors of the HTTP API. The variants define the messages, which never contain a file path, a
 //! key or another tenant. [`table`] has the status, name and field of each error, and
-//! [`answer`](ApiError::answer) makes a response of it.
+//! [`response`](ApiError::answer) makes a response of it.
 
 mod render;
 mod table;

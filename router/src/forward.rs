@@ -122,7 +122,7 @@ impl<S: Shards> Forward<S> {
         let body = request::Body::Command(command);
         match self.send(location, body, RequestKind::Write, self.deadline).await? {
             reply::Body::Command(result) => Ok(result),
-            _ => Err(garbled(location.shard)),
+            _ => Err(invalid_reply(location.shard)),
         }
     }
 
@@ -166,7 +166,7 @@ impl<S: Shards> Forward<S> {
         }
         match self.send(location, request::Body::Read(read), kind, self.deadline).await? {
             reply::Body::Read(reply) => Ok(reply),
-            _ => Err(garbled(location.shard)),
+            _ => Err(invalid_reply(location.shard)),
         }
     }
 
@@ -179,7 +179,7 @@ impl<S: Shards> Forward<S> {
         let meta = TenantLocation { shard: GroupId::META, generation: 0 };
         match self.send(meta, body, RequestKind::Write, self.deadline).await? {
             reply::Body::Meta(result) => Ok(result),
-            _ => Err(garbled(GroupId::META)),
+            _ => Err(invalid_reply(GroupId::META)),
         }
     }
 
@@ -196,7 +196,7 @@ impl<S: Shards> Forward<S> {
         let request = request(group, request::Body::TransferLeadership(asked));
         match self.send_with_retries(request, RequestKind::Read, self.deadline).await? {
             reply::Body::TransferLeadership(reply) => Ok(reply),
-            _ => Err(garbled(group)),
+            _ => Err(invalid_reply(group)),
         }
     }
 
@@ -213,7 +213,7 @@ impl<S: Shards> Forward<S> {
         let request = request(group, request::Body::Verify(VerifyRows { id }));
         match self.send_with_retries(request, RequestKind::Read, self.deadline).await? {
             reply::Body::Verify(reply) => Ok(reply.verified),
-            _ => Err(garbled(group)),
+            _ => Err(invalid_reply(group)),
         }
     }
 
@@ -448,7 +448,7 @@ fn body_of(outcome: Result<Reply, ShardError>) -> Result<reply::Body, ShardError
     }
 }
 
-fn garbled(group: GroupId) -> ForwardError {
+fn invalid_reply(group: GroupId) -> ForwardError {
     tracing::error!(%group, "a reply does not match its request");
     ForwardError::InvalidReply
 }

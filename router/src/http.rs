@@ -1,7 +1,6 @@
 //! HTTP itself: connections and their deadlines, request bodies, parameters, headers, responses.
 //! hyper parses; nothing here knows the endpoints.
 
-pub(crate) mod answer;
 pub(crate) mod body;
 pub(crate) mod connection;
 pub(crate) mod cors;
@@ -13,4 +12,5 @@ pub(crate) mod linger;
 pub(crate) mod negotiate;
 pub(crate) mod params;
 pub(crate) mod preconditions;
+pub(crate) mod response;
 pub(crate) mod server;

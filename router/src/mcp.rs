@@ -30,9 +30,9 @@ use serde_json::Value;
 use crate::api::{Call, Methods};
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
 use crate::http::body::{self, Incoming};
 use crate::http::params::Query;
+use crate::http::response::{self, Response};
 
 use protocol::{Era, Message, Request};
 
@@ -69,11 +69,11 @@ static SERVER: LazyLock<InitializeResult> = LazyLock::new(|| {
 });
 
 /// Answers one message.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     if !call.app.cors.permits(call.headers.get(ORIGIN)) {
         let error = ErrorData::invalid_request("web pages of this origin have no access", None);
         return Ok(refuse(StatusCode::FORBIDDEN, None, error));
@@ -87,7 +87,7 @@ pub async fn answer<S: Shards>(
     let (body, _share) = read.await?;
     let request = match Message::parse(&body) {
         Message::Request(request) => request,
-        Message::OneWay => return Ok(answer::empty(StatusCode::ACCEPTED)),
+        Message::OneWay => return Ok(response::empty(StatusCode::ACCEPTED)),
         Message::Invalid(id, error) => return Ok(refuse(StatusCode::BAD_REQUEST, id, error)),
     };
     drop(body);
@@ -111,11 +111,11 @@ pub async fn answer<S: Shards>(
                 id,
                 result: for_era(result, era),
             };
-            let mut answer = answer::json(StatusCode::OK, &result);
+            let mut response = response::json(StatusCode::OK, &result);
             if method == "initialize" {
-                subscriptions::begin_session(&mut answer);
+                subscriptions::begin_session(&mut response);
             }
-            answer
+            response
         }
         Err(error) => {
             // Before that, 404 meant that a session had ended.
@@ -198,6 +198,6 @@ fn for_era(mut result: JsonObject, era: Era) -> JsonObject {
     result
 }
 
-fn refuse(status: StatusCode, id: Option<RequestId>, error: ErrorData) -> Answer {
-    answer::json(status, &JsonRpcError::new(id, error))
+fn refuse(status: StatusCode, id: Option<RequestId>, error: ErrorData) -> Response {
+    response::json(status, &JsonRpcError::new(id, error))
 }

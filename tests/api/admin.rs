@@ -2,7 +2,7 @@
 
 use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::{Answer, Client, Cluster, Layout};
+use ranch_chaos::{Client, Cluster, Layout, Response};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -10,11 +10,11 @@ use crate::support::{assert_answer, launch, ranch_with};
 
 const ADD: &str = "/api/v2/admin/tenants/add";
 
-async fn add(admin: &mut Client, body: &Value) -> Answer {
+async fn add(admin: &mut Client, body: &Value) -> Response {
     admin.send(Method::POST, ADD, &[], body.to_string()).await.unwrap()
 }
 
-fn object(answer: &Answer) -> Value {
+fn object(answer: &Response) -> Value {
     serde_json::from_slice(&answer.body).unwrap_or_else(|_| panic!("{}", answer.text()))
 }
 

@@ -2,7 +2,7 @@
 
 use http::Method;
 use ranch_chaos::client::resource;
-use ranch_chaos::{Answer, Client};
+use ranch_chaos::{Client, Response};
 
 use crate::support::{assert_answer, ranch_with};
 
@@ -20,7 +20,7 @@ async fn scrolls_have_revisions_and_conditions() {
     memory_profile(&ranch).await;
 }
 
-async fn with(client: &mut Client, method: Method, target: &str, header: (&str, &str)) -> Answer {
+async fn with(client: &mut Client, method: Method, target: &str, header: (&str, &str)) -> Response {
     client.send(method, target, &[header], "text").await.unwrap()
 }
 

@@ -2,7 +2,7 @@
 //! this order on one ranch, so each finds the data of the previous ones.
 
 use http::Method;
-use ranch_chaos::{Answer, Client};
+use ranch_chaos::{Client, Response};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::support::{assert_answer, ranch_with};
@@ -145,7 +145,7 @@ async fn sq_endpoints_respond_exactly_like_sq() {
     revisions_grow(&mut client).await;
 }
 
-async fn send(client: &mut Client, method: Method, target: &str, body: &str) -> Answer {
+async fn send(client: &mut Client, method: Method, target: &str, body: &str) -> Response {
     client.send(method, &format!("/api/v2/{target}"), &[], body.to_owned()).await.unwrap()
 }
 

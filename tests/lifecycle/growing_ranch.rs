@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Answer, Layout, Ranch};
+use ranch_chaos::{Layout, Ranch, Response};
 use serde_json::Value;
 
 use crate::support::BINARY;
@@ -61,7 +61,7 @@ impl GrowingRanch {
     }
 
     /// Sends a POST request to the admin API.
-    pub async fn post(&self, path: &str) -> Answer {
+    pub async fn post(&self, path: &str) -> Response {
         let mut admin = self.ranch.client(Some(ADMIN_KEY)).with_limit(LIMIT);
         let path = format!("/api/v2/admin/cluster/{path}");
         let json = [("accept", "application/json")];

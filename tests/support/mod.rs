@@ -11,7 +11,7 @@ use ranch_chaos::history::{self, Operation};
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::verdict::latency;
 use ranch_chaos::workload::Running;
-use ranch_chaos::{Answer, Layout, Ranch, Workload, check};
+use ranch_chaos::{Layout, Ranch, Response, Workload, check};
 
 /// Path of the tested binary.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_ranch");
@@ -109,6 +109,6 @@ pub fn text(bytes: &[u8]) -> String {
 
 /// Asserts the status and the complete body of a response.
 #[track_caller]
-pub fn assert_answer(answer: &Answer, status: u16, body: &str) {
+pub fn assert_answer(answer: &Response, status: u16, body: &str) {
     assert_eq!((answer.status, answer.text().as_str()), (status, body));
 }

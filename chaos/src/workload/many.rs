@@ -11,7 +11,7 @@ use super::PHEXT;
 use super::outcome;
 use super::worker::Worker;
 use crate::check::CONDITION_FAILED;
-use crate::client::{Answer, ClientError, escape};
+use crate::client::{ClientError, Response, escape};
 use crate::history::{Action, Batch, Operation, Outcome};
 use crate::token;
 
@@ -144,7 +144,7 @@ fn op(scroll: &str, action: &Action) -> Value {
 fn outcomes(
     parts: &[(String, Action)],
     atomic: bool,
-    answer: &Result<Answer, ClientError>,
+    answer: &Result<Response, ClientError>,
 ) -> Vec<Outcome> {
     let all = |outcome: Outcome| vec![outcome; parts.len()];
     let answer = match answer {
@@ -208,8 +208,8 @@ fn scrolls_of(text: &[u8]) -> Option<HashMap<String, String>> {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &str) -> Answer {
-        Answer { status, headers: http::HeaderMap::new(), body: body.to_owned().into() }
+    fn answer(status: u16, body: &str) -> Response {
+        Response { status, headers: http::HeaderMap::new(), body: body.to_owned().into() }
     }
 
     #[test]

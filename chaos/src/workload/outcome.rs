@@ -1,12 +1,12 @@
 //! Derives the outcome of an operation from its answer. Anything that is not clearly a success or a
 //! refusal counts as unknown.
 
-use crate::client::{Answer, ClientError};
+use crate::client::{ClientError, Response};
 use crate::history::{Action, Outcome};
 use crate::token;
 
 /// The outcome of an operation on one scroll.
-pub(super) fn of(action: &Action, answer: Result<Answer, ClientError>) -> Outcome {
+pub(super) fn of(action: &Action, answer: Result<Response, ClientError>) -> Outcome {
     let answer = match answer {
         Ok(answer) => answer,
         Err(error) => return without_answer(&error),
@@ -39,7 +39,7 @@ pub(super) fn of(action: &Action, answer: Result<Answer, ClientError>) -> Outcom
 }
 
 /// The outcome of an unsuccessful answer.
-pub(super) fn refused(answer: &Answer) -> Outcome {
+pub(super) fn refused(answer: &Response) -> Outcome {
     let status = answer.status;
     match status {
         400..500 | 507 => Outcome::Refused { status },
@@ -60,7 +60,7 @@ fn nothing(applied: Option<u64>) -> Outcome {
     Outcome::Seen { revision: None, tokens: Vec::new(), applied }
 }
 
-fn applied(answer: &Answer) -> Option<u64> {
+fn applied(answer: &Response) -> Option<u64> {
     answer.header("x-ranch-applied").parse().ok()
 }
 
@@ -68,12 +68,12 @@ fn applied(answer: &Answer) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, headers: &[(&'static str, &str)], body: &str) -> Answer {
+    fn answer(status: u16, headers: &[(&'static str, &str)], body: &str) -> Response {
         let headers = headers
             .iter()
             .map(|(name, value)| (http::HeaderName::from_static(name), value.parse().unwrap()))
             .collect();
-        Answer { status, headers, body: body.to_owned().into() }
+        Response { status, headers, body: body.to_owned().into() }
     }
 
     #[test]

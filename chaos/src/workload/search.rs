@@ -5,7 +5,7 @@ use serde::Deserialize;
 use super::PHEXT;
 use super::outcome;
 use super::worker::Worker;
-use crate::client::{Answer, escape};
+use crate::client::{Response, escape};
 use crate::history::{Action, FoundScroll, Operation, Outcome};
 use crate::token;
 
@@ -49,7 +49,7 @@ impl Worker {
     }
 }
 
-fn found(answer: &Answer) -> Outcome {
+fn found(answer: &Response) -> Outcome {
     let refused = Outcome::Refused { status: answer.status };
     let page = serde_json::from_slice::<Page>(&answer.body).ok();
     let Some(page) = page.filter(|_| answer.status == 200) else { return refused };
@@ -68,7 +68,11 @@ mod tests {
     #[test]
     fn results_have_the_tokens_of_their_excerpts() {
         let of = |status, body: &str| {
-            found(&Answer { status, headers: http::HeaderMap::new(), body: body.to_owned().into() })
+            found(&Response {
+                status,
+                headers: http::HeaderMap::new(),
+                body: body.to_owned().into(),
+            })
         };
         let page = r#"{"results":[{"p":"chaos","coordinate":"1.1.1/1.1.1/1.1.2","score":1.5,
             "revision":9,"offset":4,"parts":["2-7\n","2-8","\n3-1"]}],

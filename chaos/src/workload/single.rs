@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::PHEXT;
 use super::worker::Worker;
-use crate::client::{Answer, ClientError, endpoint, escape, resource};
+use crate::client::{ClientError, Response, endpoint, escape, resource};
 use crate::history::{Action, Operation, Outcome};
 use crate::token;
 
@@ -23,7 +23,7 @@ impl Worker {
         scroll: &str,
         action: &Action,
         key: Option<&str>,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<Response, ClientError> {
         let at = |verb| endpoint(verb, PHEXT, scroll);
         let path = |verb| resource(verb, PHEXT, scroll);
         let mut condition = None;

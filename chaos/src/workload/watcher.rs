@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::outcome;
 use super::{FINAL_READ_LIMIT, PHEXT, Shared, Workload};
-use crate::client::{Answer, Client, ClientError};
+use crate::client::{Client, ClientError, Response};
 use crate::history::{Action, GONE, NOT_SUPPORTED, Operation, Outcome};
 use crate::token;
 use crate::wait::until;
@@ -184,7 +184,7 @@ impl Watcher {
         let target = format!("/api/v2/watch?p={PHEXT}&from={from}&wait={wait_s}{options}");
         let invoked_us = self.elapsed_us();
         let answer = self.client.get(&target).await;
-        let Answer { status, body, .. } =
+        let Response { status, body, .. } =
             answer.map_err(|error| self.unanswered(invoked_us, &error))?;
         if status != 200 {
             let outcome = Outcome::Refused { status };

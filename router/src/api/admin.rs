@@ -9,8 +9,8 @@ use crate::api::describe::{self, HttpMethod, Operation, Reply, operation, reply}
 use crate::api::tenants::restore;
 use crate::api::{Call, Methods, backup, lifecycle, metrics, tenants, verify};
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
 use crate::http::body::{self, Incoming};
+use crate::http::response::{self, Response};
 
 /// Maximum body of an admin request, in bytes.
 const BODY_MAX: u64 = 64 * 1024;
@@ -99,19 +99,19 @@ impl<'a> Endpoint<'a> {
     }
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     endpoint: &Endpoint<'_>,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     match *endpoint {
         Endpoint::Cluster => Ok(cluster(call).await),
-        Endpoint::Verify => verify::answer(call).await,
+        Endpoint::Verify => verify::respond(call).await,
         Endpoint::Lifecycle(endpoint) => {
             let body = read(call, body).await?;
-            lifecycle::answer(call, endpoint, &body).await
+            lifecycle::respond(call, endpoint, &body).await
         }
-        Endpoint::Metrics => Ok(metrics::answer(call).await),
+        Endpoint::Metrics => Ok(metrics::respond(call).await),
         Endpoint::Tenants => Ok(tenants::show::list(call)),
         Endpoint::AddTenant => {
             let body = read(call, body).await?;
@@ -135,9 +135,9 @@ pub async fn answer<S: Shards>(
         Endpoint::Archive(id) => tenants::archive::archive(call, id).await,
         Endpoint::Backup(endpoint) => {
             let body = read(call, body).await?;
-            backup::answer(call, endpoint, &body).await
+            backup::respond(call, endpoint, &body).await
         }
-        Endpoint::Restore(endpoint) => restore::answer(call, endpoint, body).await,
+        Endpoint::Restore(endpoint) => restore::respond(call, endpoint, body).await,
     }
 }
 
@@ -145,7 +145,7 @@ async fn read<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Bytes, Ap
     body::read(body, BODY_MAX, call.app.options.body_timeout).await
 }
 
-async fn cluster<S: Shards>(call: &Call<'_, S>) -> Answer {
+async fn cluster<S: Shards>(call: &Call<'_, S>) -> Response {
     let shards = &*call.app.shards;
     let cluster = call.app.cluster().await;
     let tenants = {
@@ -153,8 +153,8 @@ async fn cluster<S: Shards>(call: &Call<'_, S>) -> Answer {
         let places = directory.tenants.values();
         places.map(|tenant| TenantShard { id: tenant.id.clone(), shard: tenant.shard }).collect()
     };
-    let answer = ClusterResponse { status: cluster.status().to_owned(), cluster, tenants };
-    answer::json(StatusCode::OK, &answer)
+    let response = ClusterResponse { status: cluster.status().to_owned(), cluster, tenants };
+    response::json(StatusCode::OK, &response)
 }
 
 const OBJECT: &str = r#"{"type":"object"}"#;

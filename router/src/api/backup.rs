@@ -20,9 +20,9 @@ use crate::api::tenants::audit;
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
 use crate::http::params::path_argument;
+use crate::http::response::{self, Response};
 use crate::wait_for_directory::wait_for_directory;
 
 /// Content type of chunks and records.
@@ -117,11 +117,11 @@ impl ExportName {
     }
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     endpoint: Endpoint<'_>,
     body: &Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     match endpoint {
         Endpoint::Result => last::report(call, body).await,
         Endpoint::About => about(call),
@@ -130,13 +130,13 @@ pub async fn answer<S: Shards>(
         Endpoint::Close(copy) => {
             let request = ExportRequest { close: true, ..ExportRequest::default() };
             export_name(copy)?.request(call, request).await?;
-            Ok(answer::empty(StatusCode::NO_CONTENT))
+            Ok(response::empty(StatusCode::NO_CONTENT))
         }
         Endpoint::Piece(copy, piece) => {
             let request = ExportRequest { piece: number(piece)?, ..ExportRequest::default() };
             let reply = export_name(copy)?.request(call, request).await?;
             let piece = reply.content.and_then(describe).ok_or(ApiError::InvalidReply)?;
-            Ok(answer::json(StatusCode::OK, &piece))
+            Ok(response::json(StatusCode::OK, &piece))
         }
         Endpoint::Bytes(copy, piece) => {
             let (export, piece) = (export_name(copy)?, number(piece)?);
@@ -148,7 +148,7 @@ pub async fn answer<S: Shards>(
     }
 }
 
-fn about<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
+fn about<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     let directory = call.app.shards.directory().read();
     let cluster = directory.cluster.as_ref().ok_or(ForwardError::Unavailable)?;
     let info = BackupInfo {
@@ -158,11 +158,11 @@ fn about<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
         now: date::rfc3339(date::now_ms()),
         shards: directory.shards.keys().map(|shard| shard.0).collect(),
     };
-    Ok(answer::json(StatusCode::OK, &info))
+    Ok(response::json(StatusCode::OK, &info))
 }
 
 /// The current records. They include every change acknowledged before the request.
-async fn records<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
+async fn records<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     let epoch = call.app.forward.current_epoch().await?;
     if !wait_for_directory(&*call.app.shards, CURRENT_MAX, |directory| directory.epoch >= epoch)
         .await
@@ -171,7 +171,7 @@ async fn records<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
     }
     audit(call, "back up", "");
     let records = records_to_back_up(&call.app.shards.directory().read());
-    Ok(answer::of(BYTES, encode_records(records)))
+    Ok(response::of(BYTES, encode_records(records)))
 }
 
 /// The records that a backup contains: no nodes, nothing of administrators, and no tenant that is
@@ -195,7 +195,7 @@ fn records_to_back_up(directory: &Directory) -> Vec<Record> {
     records
 }
 
-async fn open<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
+async fn open<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     const NOT_ONE: ApiError =
         ApiError::BadParameter { field: "shard", expected: "the number of a shard" };
     let shard: u32 = call.query.get("shard").and_then(|text| text.parse().ok()).ok_or(NOT_ONE)?;
@@ -206,7 +206,7 @@ async fn open<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
     let ExportReply { export: copy, applied, stored_bytes, .. } = opened;
     let name = ExportName { shard: GroupId(shard), node, copy }.name();
     let export = ShardExport { name, shard, node: node.0, applied, stored_bytes };
-    Ok(answer::json(StatusCode::CREATED, &export))
+    Ok(response::json(StatusCode::CREATED, &export))
 }
 
 /// All bytes of a chunk. The node sends them in parts.
@@ -214,7 +214,7 @@ async fn bytes<S: Shards>(
     call: &Call<'_, S>,
     export: &ExportName,
     piece: u64,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let request = ExportRequest { piece, ..ExportRequest::default() };
     let Some(Content::Chunk(chunk)) = export.request(call, request).await?.content else {
         return Err(ApiError::NotNow { reason: "this piece has no bytes".to_owned() });
@@ -232,9 +232,9 @@ async fn bytes<S: Shards>(
             _ => return Err(ApiError::InvalidReply),
         }
     }
-    let mut answer = answer::of(BYTES, whole.freeze());
-    answer.body_mut().share = Some(share);
-    Ok(answer)
+    let mut response = response::of(BYTES, whole.freeze());
+    response.body_mut().share = Some(share);
+    Ok(response)
 }
 
 /// The requested part of a chunk: offset and maximum length in bytes; `None` for the whole chunk.
@@ -256,7 +256,7 @@ async fn part_of_bytes<S: Shards>(
     piece: u64,
     offset: u64,
     length: u64,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let share = call.app.budget.take(length).await?;
     let request = ExportRequest { piece, offset: Some(offset), length, ..ExportRequest::default() };
     let Some(Content::Bytes(mut part)) = export.request(call, request).await?.content else {
@@ -264,9 +264,9 @@ async fn part_of_bytes<S: Shards>(
     };
     // A node of an earlier version sends as much as fits.
     part.truncate(length as usize);
-    let mut answer = answer::of(BYTES, part);
-    answer.body_mut().share = Some(share);
-    Ok(answer)
+    let mut response = response::of(BYTES, part);
+    response.body_mut().share = Some(share);
+    Ok(response)
 }
 
 fn export_name(name: &str) -> Result<ExportName, ApiError> {

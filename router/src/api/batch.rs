@@ -22,8 +22,8 @@ use crate::api::{Call, Methods};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::Answer;
 use crate::http::body::{self, Incoming};
+use crate::http::response::Response;
 use crate::large::{SMALL_BYTES, Share};
 
 use request::{Request, RequestedOp};
@@ -50,11 +50,11 @@ struct Batch {
     atomic: bool,
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let options = &call.app.options;
     let read = body::read_large(body, BODY_MAX, options.body_timeout, &call.app.budget);
     // Held until the end: the operations contain the body's texts.
@@ -137,11 +137,11 @@ impl Batch {
     }
 
     /// The response, from one outcome for each valid operation.
-    fn answer(
+    fn respond(
         &self,
         outcomes: Vec<Result<OpResult, ApiError>>,
         share: Option<Share>,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<Response, ApiError> {
         let mut outcomes = outcomes.into_iter();
         let mut results = Results::default();
         for (at, op) in self.ops.iter().enumerate() {
@@ -157,7 +157,7 @@ impl Batch {
             };
             results.add(op.as_ref().ok(), item);
         }
-        Ok(results.answer(share))
+        Ok(results.respond(share))
     }
 }
 
@@ -166,7 +166,7 @@ async fn read_all<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     batch: &Batch,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let source = Source::new(call, caller)?;
     let get = |op: &Op| GetScroll { phext: op.phext.clone(), coordinate: op.coordinate.clone() };
     let many = GetMany { scrolls: batch.sent().map(get).collect() };
@@ -175,7 +175,7 @@ async fn read_all<S: Shards>(
         return Err(ApiError::BadParameter { field: "ops", expected });
     }
     if many.scrolls.is_empty() {
-        return batch.answer(Vec::new(), None);
+        return batch.respond(Vec::new(), None);
     }
     for _ in 0..ATTEMPTS {
         let (Some(read_reply::Kind::Many(found)), applied) =
@@ -193,9 +193,9 @@ async fn read_all<S: Shards>(
         if let Some(scrolls) = with_texts(&source, &many, scrolls).await? {
             let ops = batch.sent().zip(scrolls);
             let outcomes = ops.map(|(op, scroll)| read_outcome(op, scroll)).collect();
-            let mut answer = batch.answer(outcomes, share)?;
-            scrolls::mark_stale(&mut answer, applied);
-            return Ok(answer);
+            let mut response = batch.respond(outcomes, share)?;
+            scrolls::mark_stale(&mut response, applied);
+            return Ok(response);
         }
     }
     Err(ForwardError::Unavailable.into())
@@ -240,7 +240,7 @@ async fn execute_writes<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     batch: &Batch,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let ops: Vec<Op> = batch.sent().cloned().collect();
     let content = || {
         let each: Vec<Bytes> = ops.iter().map(content_of).collect();
@@ -277,7 +277,7 @@ async fn execute_writes<S: Shards>(
     if repeated_request {
         tracing::debug!("repeated the response to an earlier batch");
     }
-    batch.answer(outcomes, None)
+    batch.respond(outcomes, None)
 }
 
 /// Maps the result of an operation in a command to an error.

@@ -17,13 +17,13 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::{Call, scrolls};
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
 use crate::http::body::{self, Incoming};
+use crate::http::response::{self, Response};
 
 /// Default of `limit`, in bytes.
 const LIMIT: u64 = 100;
 
-pub async fn answer<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Answer, ApiError> {
+pub async fn respond<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Response, ApiError> {
     // `p` has no effect here, but an invalid one is refused.
     scrolls::phext(call.query)?;
     let given = |name| call.query.get(name).filter(|value| !value.is_empty());
@@ -45,7 +45,7 @@ pub async fn answer<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Ans
         }
     };
     let coordinate = Coordinate::Numeric(coordinate.map(|component| component.max(1)));
-    Ok(answer::text(format!(
+    Ok(response::text(format!(
         "Calculated coordinate {coordinate} for input (algo={algorithm}, limit={limit})."
     )))
 }

@@ -10,8 +10,8 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::http::answer::{self, Answer};
 use crate::http::negotiate;
+use crate::http::response::{self, Response};
 
 /// The page may only load its own files and call this router, and no other page may embed it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
@@ -61,19 +61,19 @@ impl File {
 
 /// Responds with a file. `None` if the client does not ask for it: `/` is a page only for clients
 /// that name HTML, and an unknown path for all others.
-pub fn answer(file: &File, request: &Parts) -> Option<Answer> {
+pub fn respond(file: &File, request: &Parts) -> Option<Response> {
     let is_root = request.uri.path() == "/";
     let is_read = matches!(request.method, Method::GET | Method::HEAD);
     if !is_read || (is_root && !negotiate::asks_for_html(&request.headers)) {
         return None;
     }
     let tag = format!("\"{:032x}\"", xxh3_128(file.content));
-    let mut answer = if is_known(&request.headers, &tag) {
-        answer::empty(StatusCode::NOT_MODIFIED)
+    let mut response = if is_known(&request.headers, &tag) {
+        response::empty(StatusCode::NOT_MODIFIED)
     } else {
-        answer::text(Bytes::from_static(file.content))
+        response::text(Bytes::from_static(file.content))
     };
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(file.content_type));
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -86,7 +86,7 @@ pub fn answer(file: &File, request: &Parts) -> Option<Answer> {
     if is_root {
         headers.insert(VARY, HeaderValue::from_static("Accept"));
     }
-    Some(answer)
+    Some(response)
 }
 
 /// Whether the client has the file with this tag. Proxies that compress responses make tags weak.

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::api::describe::{self, HttpMethod, Operation, operation, reply};
 use crate::app::App;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
+use crate::http::response::{self, Response};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoint {
@@ -49,15 +49,18 @@ impl Endpoint {
 }
 
 /// Responds with 200, or with 503 if clients should wait.
-pub async fn answer<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Answer {
+pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
     if endpoint == Endpoint::Live {
-        return answer::json(StatusCode::OK, &State { status: "ok" });
+        return response::json(StatusCode::OK, &State { status: "ok" });
     }
     let cluster = app.recent_cluster().await;
     let ready = cluster.is_ready();
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if endpoint == Endpoint::Ready {
-        return answer::json(status, &State { status: if ready { "ready" } else { "not ready" } });
+        return response::json(
+            status,
+            &State { status: if ready { "ready" } else { "not ready" } },
+        );
     }
     let summary = Summary {
         status: cluster.status(),
@@ -69,7 +72,7 @@ pub async fn answer<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Answer {
         last_write: (cluster.last_write_ms > 0).then(|| date::rfc3339(cluster.last_write_ms)),
         version: env!("CARGO_PKG_VERSION"),
     };
-    answer::json(status, &summary)
+    response::json(status, &summary)
 }
 
 const SUMMARY_SCHEMA: &str = r#"{

@@ -20,8 +20,8 @@ use crate::api::tenants::{audit, input};
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
 use crate::http::params::path_argument;
+use crate::http::response::{self, Response};
 
 /// Maximum wait until a draining node leads no group.
 const DRAINED_MAX: Duration = Duration::from_secs(8);
@@ -87,11 +87,11 @@ enum IdOrName {
     Name(String),
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     endpoint: Endpoint<'_>,
     body: &Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     match endpoint {
         Endpoint::Drain(id) => drain(call, id, true).await,
         Endpoint::Undrain(id) => drain(call, id, false).await,
@@ -106,7 +106,7 @@ async fn drain<S: Shards>(
     call: &Call<'_, S>,
     id: &str,
     draining: bool,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let id = find_node(call, &path_argument(id)?)?.0;
     let audit_name = if draining { "drain node" } else { "undrain node" };
     let action = Action::DrainNode(DrainNode { id, draining });
@@ -120,14 +120,14 @@ async fn drain<S: Shards>(
         // The response says how many groups are left.
         let _ = led.await;
     }
-    Ok(answer::json(StatusCode::OK, &node_response(call, node)))
+    Ok(response::json(StatusCode::OK, &node_response(call, node)))
 }
 
 /// Starts the removal of a node. The moves continue in the background.
-async fn remove<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, ApiError> {
+async fn remove<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let id = find_node(call, &path_argument(id)?)?.0;
     let node = propose_for_node(call, Action::RemoveNode(id), "remove node", id).await?;
-    Ok(answer::json(StatusCode::ACCEPTED, &node_response(call, node)))
+    Ok(response::json(StatusCode::ACCEPTED, &node_response(call, node)))
 }
 
 fn node_response<S: Shards>(call: &Call<'_, S>, node: NodeRecord) -> NodeResponse {
@@ -147,7 +147,7 @@ async fn transfer<S: Shards>(
     call: &Call<'_, S>,
     id: &str,
     body: &Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let not_one = ApiError::BadParameter { field: "shard", expected: "the number of a shard" };
     let shard: u32 = id.parse().map_err(|_| not_one)?;
     if !call.app.shards.directory().read().shards.contains_key(&GroupId(shard)) {
@@ -167,7 +167,7 @@ async fn transfer<S: Shards>(
     }
     audit(call, "transfer shard", &shard.to_string());
     let response = TransferResponse { shard, leader: reply.leader };
-    Ok(answer::json(StatusCode::OK, &response))
+    Ok(response::json(StatusCode::OK, &response))
 }
 
 /// The node with this id or name.

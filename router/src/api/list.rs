@@ -11,15 +11,15 @@ use crate::api::{Call, scroll_counts, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{Answer, JSON, TEXT};
+use crate::http::response::{JSON, Response, TEXT};
 use crate::http::{date, negotiate};
 
 /// `limit` ends the list early, `after` continues after a coordinate.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     prefix: &str,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let pattern = Pattern::parse(prefix)?;
     let exact_paths = scrolls::has_exact_paths(call);
     if !exact_paths && !pattern.is_legacy_syntax() {
@@ -29,7 +29,7 @@ pub async fn answer<S: Shards>(
     let after = after.map(|after| scrolls::stored(after, exact_paths)).transpose()?;
     if call.query.get("group").is_some() {
         let after = after.map(|coordinate| coordinate.to_key());
-        return scroll_counts::answer(call, caller, pattern, after.unwrap_or_default()).await;
+        return scroll_counts::respond(call, caller, pattern, after.unwrap_or_default()).await;
     }
     let scan = ScanScrolls {
         phext: scrolls::phext(call.query)?,
@@ -40,9 +40,9 @@ pub async fn answer<S: Shards>(
     let long = call.query.flag("long")?;
     let pages = Pages::new(call, caller, scan, call.query.number("limit")?)?;
     if negotiate::asks_for_json(call.headers) {
-        pages::answer(pages, JSON, JsonList { last: None }).await
+        pages::respond(pages, JSON, JsonList { last: None }).await
     } else {
-        pages::answer(pages, TEXT, Lines { long }).await
+        pages::respond(pages, TEXT, Lines { long }).await
     }
 }
 

@@ -12,8 +12,8 @@ use ranch_proto::{NodeId, Shards};
 
 use crate::api::Call;
 use crate::cluster::backup;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
+use crate::http::response::{self, Response};
 use crate::metrics::text::Page;
 
 const CONTENT_TYPE: HeaderValue =
@@ -21,7 +21,7 @@ const CONTENT_TYPE: HeaderValue =
 /// A node that does not respond in this time is shown as down.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-pub async fn answer<S: Shards>(call: &Call<'_, S>) -> Answer {
+pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
     let (families, nodes) = futures_util::join!(tenants::families(call.app), nodes(call));
     let mut page = Page::default();
     for family in families {
@@ -55,7 +55,7 @@ pub async fn answer<S: Shards>(call: &Call<'_, S>) -> Answer {
     let mut errors = MetricFamily::counter("ranch_tenants_file_errors_total", help);
     errors.push(&[], call.app.tenants_file.as_ref().map_or(0.0, |file| file.errors() as f64));
     page.add(errors);
-    answer::of(CONTENT_TYPE, bytes::Bytes::from(page.render()))
+    response::of(CONTENT_TYPE, bytes::Bytes::from(page.render()))
 }
 
 async fn nodes<S: Shards>(call: &Call<'_, S>) -> Vec<(NodeId, Option<NodeStatusReply>)> {
@@ -63,8 +63,8 @@ async fn nodes<S: Shards>(call: &Call<'_, S>) -> Vec<(NodeId, Option<NodeStatusR
     let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
     let deadline = Instant::now() + ANSWER_MAX;
     join_all(nodes.into_iter().map(|node| async move {
-        let answer = tokio::time::timeout(ANSWER_MAX, shards.node_status(node, deadline)).await;
-        (node, answer.ok().and_then(Result::ok))
+        let response = tokio::time::timeout(ANSWER_MAX, shards.node_status(node, deadline)).await;
+        (node, response.ok().and_then(Result::ok))
     }))
     .await
 }

@@ -22,7 +22,7 @@ use crate::api::{
     admin, backup, batch, health, lifecycle, phexts, reload, rest, search, sq, tenants, verify,
     watch, whole,
 };
-use crate::http::answer::{self, Answer, JSON};
+use crate::http::response::{self, JSON, Response};
 use crate::paths::BASE;
 
 /// An error (RFC 9457).
@@ -52,8 +52,8 @@ static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| {
     serde_json::to_vec(&document()).unwrap_or_default().into()
 });
 
-pub fn answer() -> Answer {
-    answer::of(JSON, DOCUMENT.clone())
+pub fn respond() -> Response {
+    response::of(JSON, DOCUMENT.clone())
 }
 
 /// All documented operations.

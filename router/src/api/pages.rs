@@ -19,7 +19,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer, Pieces};
+use crate::http::response::{self, Pieces, Response};
 use crate::large::Share;
 
 /// Reads the scrolls of a scan page by page.
@@ -168,23 +168,23 @@ pub trait Render: Send + 'static {
 
 /// A response that is rendered page by page while it is sent. The first page is read before the
 /// status is decided.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     mut pages: Pages<S>,
     content_type: HeaderValue,
     mut render: impl Render,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let first = pages.next().await?;
     let applied = first.applied;
     let mut start = Vec::new();
     render.begin(&mut start);
     let start = rendered(&mut render, &first, start)?;
-    let mut answer = if first.last {
-        answer::of(content_type, start)
+    let mut response = if first.last {
+        response::of(content_type, start)
     } else {
-        answer::pieces(content_type, rest(start, pages, render))
+        response::pieces(content_type, rest(start, pages, render))
     };
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 /// The rendered start, followed by one chunk for each page.

@@ -14,7 +14,7 @@ use crate::api::{Call, scroll_counts, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 use crate::http::{date, negotiate};
 
 #[derive(Serialize)]
@@ -33,7 +33,7 @@ pub struct Phext {
 }
 
 /// `limit` ends the list early, `after` continues after a name.
-pub async fn answer<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Answer, ApiError> {
+pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
     let limit = call.query.number("limit")?;
     let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
     let after = call.query.get("after").unwrap_or_default();
@@ -50,24 +50,24 @@ pub async fn answer<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<An
     let cut = infos.len() > limit;
     infos.truncate(limit);
     let next = infos.last().filter(|_| cut).map(|info| info.name.clone());
-    let mut answer = if json || long {
+    let mut response = if json || long {
         let mut results = Vec::with_capacity(infos.len());
         for info in infos {
             results.push(described(&source, info).await?);
         }
         if json {
-            answer::json(StatusCode::OK, &Phexts { results, next })
+            response::json(StatusCode::OK, &Phexts { results, next })
         } else {
             let line = |Phext { p, scrolls, bytes, modified, .. }: &Phext| {
                 format!("{p}\t{scrolls}\t{bytes}\t{modified}")
             };
-            answer::text(lines(results.iter().map(line)))
+            response::text(lines(results.iter().map(line)))
         }
     } else {
-        answer::text(lines(infos.into_iter().map(|info| info.name)))
+        response::text(lines(infos.into_iter().map(|info| info.name)))
     };
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 fn lines(lines: impl Iterator<Item = String>) -> String {

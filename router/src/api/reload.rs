@@ -8,21 +8,21 @@ use crate::api::describe::{HttpMethod, Operation, operation, reply};
 use crate::app::App;
 use crate::auth::Identity;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 use crate::tenants_file::TenantsFileError;
 
 /// Responds with a summary of the changes.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     app: &App<S>,
     identity: &Identity,
     is_local: bool,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     if *identity != Identity::Admin && !is_local {
         return Err(ApiError::AdminKeyNeeded);
     }
     let file = app.tenants_file.as_ref().ok_or(ApiError::NoTenantsFile)?;
     match file.reload().await {
-        Ok(summary) => Ok(answer::json(StatusCode::OK, &summary)),
+        Ok(summary) => Ok(response::json(StatusCode::OK, &summary)),
         Err(TenantsFileError::Forward { source }) => Err(source.into()),
         Err(error) => Err(ApiError::TenantsFile { reason: error.to_string() }),
     }

@@ -12,9 +12,9 @@ use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::{Call, Methods, list, sq, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
 use crate::http::body::Incoming;
 use crate::http::params::{self, path_argument};
+use crate::http::response::{self, Response};
 use crate::http::{date, preconditions};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,16 +67,16 @@ impl Endpoint {
     }
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     endpoint: Endpoint,
     argument: &str,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let argument = path_argument(argument)?;
     if endpoint == Endpoint::List {
-        return Box::pin(list::answer(call, caller, &argument)).await;
+        return Box::pin(list::respond(call, caller, &argument)).await;
     }
     let coordinate = Coordinate::parse(&argument)?;
     let address = ScrollAddress { phext: scrolls::phext(call.query)?, coordinate };
@@ -96,29 +96,29 @@ async fn read<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: ScrollAddress,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let ScrollAddress { phext, coordinate } = address.clone();
     let found = scrolls::read(call, caller, address).await?;
     let applied = found.applied;
     let none = || ApiError::NoScroll { coordinate: coordinate.to_string(), applied };
     let scroll = found.scroll.ok_or_else(none)?;
-    let (revision, modified_ms, mut answer);
+    let (revision, modified_ms, mut response);
     if preconditions::is_known(call.headers, scroll.revision) {
         (revision, modified_ms) = (scroll.revision, scroll.modified_ms);
-        answer = answer::empty(StatusCode::NOT_MODIFIED);
+        response = response::empty(StatusCode::NOT_MODIFIED);
     } else {
         let whole = scrolls::whole(call, caller, &phext, scroll).await?.ok_or_else(none)?;
         (revision, modified_ms) = (whole.scroll.revision, whole.scroll.modified_ms);
-        answer = answer::text(whole.scroll.text.unwrap_or_default());
-        answer.body_mut().share = whole.share;
+        response = response::text(whole.scroll.text.unwrap_or_default());
+        response.body_mut().share = whole.share;
     }
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     headers.insert(ETAG, preconditions::etag(revision));
     if let Ok(modified) = HeaderValue::from_maybe_shared(date::http(modified_ms)) {
         headers.insert(LAST_MODIFIED, modified);
     }
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 const WRITE: &[Parameter] = &[AT, P, S, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];

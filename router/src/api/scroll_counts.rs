@@ -19,7 +19,7 @@ use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 
 /// Groups in a response if the request has no limit, and at most.
 const GROUPS: u64 = 1_000;
@@ -52,12 +52,12 @@ struct Group<'a> {
 }
 
 /// Responds with the groups of the scrolls that match `pattern`. `after` is an encoded coordinate.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     pattern: Pattern,
     after: Vec<u8>,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let components = call.query.number("group")?;
     let components = components.and_then(|number| u32::try_from(number).ok());
     let components = components
@@ -81,9 +81,9 @@ pub async fn answer<S: Shards>(
         scrolls: count.scrolls,
         bytes: count.bytes,
     });
-    let mut answer = answer::json(StatusCode::OK, &Groups { results: results.collect(), next });
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    let mut response = response::json(StatusCode::OK, &Groups { results: results.collect(), next });
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 /// Counts scrolls until there are `limit` complete counts.

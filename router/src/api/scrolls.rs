@@ -17,10 +17,10 @@ use crate::api::Call;
 use crate::api::source::{CompleteScroll, Source};
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
 use crate::http::body::{self, Incoming};
 use crate::http::params::Query;
 use crate::http::preconditions;
+use crate::http::response::{self, Response};
 use crate::large::Share;
 
 /// The revision that a write produced.
@@ -98,9 +98,9 @@ pub fn is_stale(query: &Query<'_>) -> Result<bool, ApiError> {
 }
 
 /// Adds the applied index to a response that may be stale.
-pub fn mark_stale(answer: &mut Answer, applied: Option<u64>) {
+pub fn mark_stale(response: &mut Response, applied: Option<u64>) {
     if let Some(applied) = applied {
-        answer.headers_mut().insert(APPLIED, HeaderValue::from(applied));
+        response.headers_mut().insert(APPLIED, HeaderValue::from(applied));
     }
 }
 
@@ -180,7 +180,7 @@ pub async fn change<S: Shards>(
     kind: Kind,
     text: Bytes,
     sentence: impl FnOnce(u64) -> String,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let kind = if kind == Kind::Write && text.is_empty() { Kind::Delete } else { kind };
     let coordinate = stored(address.coordinate, has_exact_paths(call))?;
     let mut revisions = preconditions::for_write(call.headers)?;
@@ -218,14 +218,14 @@ pub async fn change<S: Shards>(
         }
     };
     check(&result)?;
-    let mut answer = answer::text(sentence(result.bytes));
-    let headers = answer.headers_mut();
+    let mut response = response::text(sentence(result.bytes));
+    let headers = response.headers_mut();
     headers.insert(REVISION, HeaderValue::from(result.revision));
     let stored_at = coordinate.namespaced(&caller.tenant);
     if let Ok(stored_at) = HeaderValue::from_maybe_shared(Bytes::from(stored_at)) {
         headers.insert(STORED_AT, stored_at);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Maps the result of an operation to an error.

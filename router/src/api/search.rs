@@ -20,7 +20,7 @@ use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 
 /// Number of results if the request does not say.
 const LIMIT: u32 = 20;
@@ -48,7 +48,7 @@ struct Hit {
     parts: Vec<String>,
 }
 
-pub async fn answer<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Answer, ApiError> {
+pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
     let query = match (call.query.get("q"), call.query.get("re")) {
         (Some(words), None) => search_scrolls::Query::Words(words.to_owned()),
         (None, Some(expression)) => search_scrolls::Query::Regex(expression.to_owned()),
@@ -89,9 +89,9 @@ pub async fn answer<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<An
     let (found, applied) = find(call, caller, request).await?;
     let results = found.hits.into_iter().map(hit).collect::<Result<_, _>>()?;
     let SearchReply { next, revision, complete, .. } = found;
-    let mut answer = answer::json(StatusCode::OK, &Page { results, next, revision, complete });
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    let mut response = response::json(StatusCode::OK, &Page { results, next, revision, complete });
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 /// Checks a request and has the tenant's shard search. The second value is the applied index of a

@@ -14,9 +14,9 @@ use crate::api::scrolls::{self, ScrollAddress, UploadBody};
 use crate::api::{Call, Methods, coordinate_for_text};
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
 use crate::http::body::Incoming;
 use crate::http::negotiate;
+use crate::http::response::{self, Response};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoint {
@@ -67,30 +67,30 @@ impl Endpoint {
     }
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     endpoint: Endpoint,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     match endpoint {
         Endpoint::Version if negotiate::admits_json(call.headers) => {
-            Ok(answer::json(StatusCode::OK, &Version { version: VERSION }))
+            Ok(response::json(StatusCode::OK, &Version { version: VERSION }))
         }
-        Endpoint::Version => Ok(answer::text(VERSION)),
+        Endpoint::Version => Ok(response::text(VERSION)),
         Endpoint::Load => {
             let phext = scrolls::phext(call.query)?;
-            Ok(answer::text(format!("Loaded {phext}.phext")))
+            Ok(response::text(format!("Loaded {phext}.phext")))
         }
         Endpoint::Select => select(call, caller).await,
         Endpoint::Insert => insert(call, caller, body).await,
         Endpoint::Update => update(call, caller, ScrollAddress::of_query(call.query)?, body).await,
         Endpoint::Delete => delete(call, caller, ScrollAddress::of_query(call.query)?).await,
-        Endpoint::Where => Box::pin(coordinate_for_text::answer(call, body)).await,
+        Endpoint::Where => Box::pin(coordinate_for_text::respond(call, body)).await,
     }
 }
 
-async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Answer, ApiError> {
+async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
     let address = ScrollAddress::of_query(call.query)?;
     let printed = (caller.profile == Profile::Memory).then(|| address.coordinate.to_string());
     let phext = address.phext.clone();
@@ -106,17 +106,17 @@ async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Answer
         }
         (None, None) => (Bytes::new(), None),
     };
-    let mut answer = answer::text(text);
-    answer.body_mut().share = share;
-    scrolls::mark_stale(&mut answer, found.applied);
-    Ok(answer)
+    let mut response = response::text(text);
+    response.body_mut().share = share;
+    scrolls::mark_stale(&mut response, found.applied);
+    Ok(response)
 }
 
 async fn insert<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let address = ScrollAddress::of_query(call.query)?;
     let UploadBody { text, share: _share } = scrolls::text(call, body).await?;
     let kind = match caller.profile {
@@ -134,7 +134,7 @@ pub async fn update<S: Shards>(
     caller: &Caller,
     address: ScrollAddress,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let UploadBody { text, share: _share } = scrolls::text(call, body).await?;
     let length = text.len();
     let sentence = |_| format!("Updated {length} bytes");
@@ -146,7 +146,7 @@ pub async fn delete<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: ScrollAddress,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let sentence = |bytes| format!("Removed {bytes} bytes");
     scrolls::change(call, caller, address, Kind::Delete, Bytes::new(), sentence).await
 }

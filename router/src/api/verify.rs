@@ -16,8 +16,8 @@ use crate::api::Call;
 use crate::api::describe::{HttpMethod, NUMBER, Operation, Parameter, operation, query, reply};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
+use crate::http::response::{self, Response};
 
 /// Default and maximum wait, in seconds.
 const WAIT_S: u64 = 30;
@@ -25,7 +25,7 @@ const WAIT_S_MAX: u64 = 600;
 /// Interval at which a leader is polled.
 const PAUSE: Duration = Duration::from_millis(50);
 
-pub async fn answer<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
+pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     let id = call.query.number("id")?.unwrap_or_else(|| fastrand::u64(1..1 << 53));
     let wait_s = call.query.number("wait_s")?.unwrap_or(WAIT_S);
     if wait_s > WAIT_S_MAX {
@@ -56,7 +56,7 @@ pub async fn answer<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
     // The first group is the meta group.
     let meta = shards.remove(0);
     let response = VerifyResponse { id, verdict, meta, shards };
-    Ok(answer::json(StatusCode::OK, &response))
+    Ok(response::json(StatusCode::OK, &response))
 }
 
 fn verdict(result: &VerifyResult) -> Verdict {

@@ -16,8 +16,8 @@ use crate::api::scrolls::{self, REVISION, ScrollAddress};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
 use crate::http::params::Query;
+use crate::http::response::{self, Response};
 use crate::http::{date, preconditions};
 use crate::large::Share;
 
@@ -72,7 +72,7 @@ pub async fn history<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: ScrollAddress,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let expected = "a whole number from 1 to 1000";
     let limit = call.query.number("limit")?.unwrap_or(VERSIONS_MAX);
     if !(1..=VERSIONS_MAX).contains(&limit) {
@@ -83,7 +83,7 @@ pub async fn history<S: Shards>(
     let next = page.versions.last().filter(|_| page.more);
     let next = next.map(|last| last.revision.to_string());
     let results = page.versions.iter().map(Version::from).collect();
-    Ok(answer::json(StatusCode::OK, &History { results, next }))
+    Ok(response::json(StatusCode::OK, &History { results, next }))
 }
 
 /// A page of versions and deletions before a revision, newest first; from the newest on if `before`
@@ -110,21 +110,21 @@ pub async fn read<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: ScrollAddress,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let CompleteVersion { version, text, share } = find(call, caller, &address).await?;
-    let mut answer = if preconditions::is_known(call.headers, version.revision) {
-        answer::empty(StatusCode::NOT_MODIFIED)
+    let mut response = if preconditions::is_known(call.headers, version.revision) {
+        response::empty(StatusCode::NOT_MODIFIED)
     } else {
-        answer::text(text)
+        response::text(text)
     };
-    answer.body_mut().share = share;
-    let headers = answer.headers_mut();
+    response.body_mut().share = share;
+    let headers = response.headers_mut();
     headers.insert(REVISION, HeaderValue::from(version.revision));
     headers.insert(ETAG, preconditions::etag(version.revision));
     if let Ok(modified) = HeaderValue::from_maybe_shared(date::http(version.modified_ms)) {
         headers.insert(LAST_MODIFIED, modified);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Writes the text that a scroll had as a new revision.
@@ -132,7 +132,7 @@ pub async fn restore<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: ScrollAddress,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let CompleteVersion { text, share: _share, .. } = find(call, caller, &address).await?;
     let length = text.len();
     let sentence = |_| format!("Restored {length} bytes");

@@ -23,7 +23,7 @@ use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::change_feeds::SharedChange;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer, BodyError, EVENTS, JSON, Pieces};
+use crate::http::response::{self, BodyError, EVENTS, JSON, Pieces, Response};
 
 pub use watcher::{Watcher, read_changes, read_revision};
 
@@ -35,7 +35,7 @@ const WAIT_S_MAX: u64 = 300;
 
 type Changes = Vec<Arc<SharedChange>>;
 
-pub async fn answer<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Answer, ApiError> {
+pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
     check_version(call)?;
     let expected = "a whole number of seconds, at most 300";
     let wait = call.query.number("wait")?;
@@ -69,7 +69,7 @@ pub async fn answer<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<An
     };
     match wait {
         Some(seconds) => poll(watcher, changes, Duration::from_secs(seconds)).await,
-        None => Ok(answer::live(EVENTS, events(watcher, changes))),
+        None => Ok(response::live(EVENTS, events(watcher, changes))),
     }
 }
 
@@ -159,7 +159,7 @@ async fn poll<S: Shards>(
     mut watcher: Watcher<S>,
     mut changes: Changes,
     wait: Duration,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let deadline = Instant::now() + wait;
     while changes.is_empty() {
         if watcher.is_current() {
@@ -170,7 +170,7 @@ async fn poll<S: Shards>(
         }
         changes = watcher.next().await?;
     }
-    Ok(answer::live(JSON, document(watcher, changes)))
+    Ok(response::live(JSON, document(watcher, changes)))
 }
 
 /// One JSON document with all changes up to the revision at which the watch began. It is made while

@@ -24,8 +24,8 @@ use crate::api::{Call, Methods, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer, JSON, TEXT};
 use crate::http::body::Incoming;
+use crate::http::response::{self, JSON, Response, TEXT};
 
 use text::Text;
 
@@ -80,12 +80,12 @@ impl Endpoint {
     }
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     endpoint: Endpoint,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let phext = scrolls::phext(call.query)?;
     match endpoint {
         Endpoint::Get => get(call, caller, phext).await,
@@ -94,23 +94,23 @@ pub async fn answer<S: Shards>(
         Endpoint::Toc => {
             let mode = call.query.get("mode").unwrap_or_default().trim().to_ascii_lowercase();
             if !matches!(mode.as_str(), "" | "full") {
-                return toc_modes::answer(call, caller, phext, &mode).await;
+                return toc_modes::respond(call, caller, phext, &mode).await;
             }
             let scan = ScanScrolls { phext, whole_lines: true, ..ScanScrolls::default() };
-            pages::answer(Pages::new(call, caller, scan, None)?, TEXT, Toc { empty: true }).await
+            pages::respond(Pages::new(call, caller, scan, None)?, TEXT, Toc { empty: true }).await
         }
         Endpoint::JsonExport => {
             let scan = ScanScrolls { phext, texts: true, ..ScanScrolls::default() };
             let render = JsonExport { empty: true };
-            pages::answer(Pages::new(call, caller, scan, None)?, JSON, render).await
+            pages::respond(Pages::new(call, caller, scan, None)?, JSON, render).await
         }
-        Endpoint::Delta => delta::answer(call, caller, phext, body).await,
-        Endpoint::Query => query::answer(call, caller, phext, body).await,
+        Endpoint::Delta => delta::respond(call, caller, phext, body).await,
+        Endpoint::Query => query::respond(call, caller, phext, body).await,
         Endpoint::Seed => {
             let scan = ScanScrolls { phext, ..ScanScrolls::default() };
-            pages::answer(Pages::new(call, caller, scan, None)?, JSON, seed::Seed::default()).await
+            pages::respond(Pages::new(call, caller, scan, None)?, JSON, seed::Seed::default()).await
         }
-        Endpoint::Fetch => fetch::answer(call, caller, phext, body).await,
+        Endpoint::Fetch => fetch::respond(call, caller, phext, body).await,
     }
 }
 
@@ -118,32 +118,32 @@ async fn get<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let (text, applied) = text::open(call, caller, phext).await?;
     let omitted = text.omitted;
     let pieces = stream::try_unfold(text, |mut text| async move {
         Ok(text.next().await?.map(|piece| (piece, text)))
     });
-    let mut answer = answer::pieces(TEXT, Box::pin(pieces));
-    text::mark_omitted(&mut answer, omitted);
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    let mut response = response::pieces(TEXT, Box::pin(pieces));
+    text::mark_omitted(&mut response, omitted);
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 async fn checksum<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let (mut text, applied): (Text<S>, _) = text::open(call, caller, phext).await?;
     let mut checksum = Checksum::new();
     while let Some(piece) = text.next().await? {
         checksum.update(&piece);
     }
-    let mut answer = answer::text(checksum.hex());
-    text::mark_omitted(&mut answer, text.omitted);
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    let mut response = response::text(checksum.hex());
+    text::mark_omitted(&mut response, text.omitted);
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 /// Includes the bytes of named scrolls, although phext text cannot represent them.
@@ -151,7 +151,7 @@ async fn status<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let scan = ScanScrolls { phext: phext.clone(), ..ScanScrolls::default() };
     let mut pages = Pages::new(call, caller, scan, None)?;
     let (mut bytes, mut count, mut at) = (0, 0_u64, [1; 9]);
@@ -169,12 +169,12 @@ async fn status<S: Shards>(
             break page.applied;
         }
     };
-    let mut answer = answer::text(format!(
+    let mut response = response::text(format!(
         "Hosting: {phext}.phext\nConnection ID: {}\nPhext Size: {bytes}\nScrolls: {count}",
         call.connection
     ));
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 /// `* C: first line`, with `...` where more follows.

@@ -4,7 +4,7 @@ use ranch_proto::admin::{Moves, Moving};
 use ranch_proto::schema::{GroupStatus, NodeRecord, ShardRecord};
 use ranch_proto::{Directory, ReplicaId};
 
-use super::Answers;
+use super::StatusReplies;
 
 /// The duty of a node.
 pub(super) fn duty(node: &NodeRecord) -> &'static str {
@@ -41,12 +41,12 @@ fn sent(shard: &ShardRecord, leader: Option<&GroupStatus>) -> (u64, u64) {
 }
 
 /// The sum of all moves; `None` if there is none.
-pub(super) fn summarize(directory: &Directory, answers: &Answers) -> Option<Moves> {
+pub(super) fn summarize(directory: &Directory, replies: &StatusReplies) -> Option<Moves> {
     let mut moves = Moves::default();
     // Bytes per second, over all moves.
     let mut rate = 0.0;
     for (id, shard) in &directory.shards {
-        let leader = answers.values().flatten().flat_map(|answer| &answer.groups);
+        let leader = replies.values().flatten().flat_map(|reply| &reply.groups);
         let leader = leader.filter(|group| group.group == id.0 && group.state == "leader");
         let leader = leader.max_by_key(|group| group.term);
         let bytes = leader.map_or(0, |leader| leader.bytes);

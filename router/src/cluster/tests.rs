@@ -51,7 +51,7 @@ fn leading(id: u32, node: u32, term: u64, matched: u64) -> GroupStatus {
     GroupStatus { progress, ..group(id, node, "leader", term) }
 }
 
-fn answer(node: u32, groups: Vec<GroupStatus>) -> (NodeId, Option<NodeStatusReply>) {
+fn status_reply(node: u32, groups: Vec<GroupStatus>) -> (NodeId, Option<NodeStatusReply>) {
     (NodeId(node), Some(NodeStatusReply { node, pid: 40 + node, groups, ..Default::default() }))
 }
 
@@ -59,9 +59,12 @@ fn answer(node: u32, groups: Vec<GroupStatus>) -> (NodeId, Option<NodeStatusRepl
 fn a_healthy_ranch_is_ok() {
     let follower = |node| vec![group(0, node, "follower", 4), group(1, node, "follower", 4)];
     let leader = vec![leading(0, 2, 4, 100), leading(1, 2, 4, 97)];
-    let answers =
-        Answers::from([answer(1, follower(1)), answer(2, leader), answer(3, follower(3))]);
-    let cluster = summarize(&directory(), &answers);
+    let replies = StatusReplies::from([
+        status_reply(1, follower(1)),
+        status_reply(2, leader),
+        status_reply(3, follower(3)),
+    ]);
+    let cluster = summarize(&directory(), &replies);
     assert_eq!(cluster.status(), "ok", "{:?}", cluster.problems);
     let shard = &cluster.shards[0];
     assert_eq!((shard.leader, shard.term, shard.lag), (Some(2), 4, Some(3)));
@@ -78,8 +81,12 @@ fn a_replica_that_does_not_vote_yet_is_a_problem() {
     let shard = ShardRecord { id: 1, replicas, initialized: true, ..Default::default() };
     directory.apply(Record { entity: Some(Entity::Shard(shard)), removed: false });
     let leader = vec![leading(0, 2, 4, 100), leading(1, 2, 4, 100)];
-    let answers = Answers::from([answer(1, vec![]), answer(2, leader), answer(3, vec![])]);
-    let cluster = summarize(&directory, &answers);
+    let replies = StatusReplies::from([
+        status_reply(1, vec![]),
+        status_reply(2, leader),
+        status_reply(3, vec![]),
+    ]);
+    let cluster = summarize(&directory, &replies);
     assert_eq!(cluster.problems, ["node 3's copy of shard 1 is being filled"]);
 }
 
@@ -87,8 +94,12 @@ fn a_replica_that_does_not_vote_yet_is_a_problem() {
 fn a_node_that_does_not_respond_degrades_the_cluster() {
     let follower = vec![group(0, 1, "follower", 4), group(1, 1, "follower", 4)];
     let leader = vec![leading(0, 2, 4, 100), leading(1, 2, 4, 100)];
-    let answers = Answers::from([answer(1, follower), answer(2, leader), (NodeId(3), None)]);
-    let cluster = summarize(&directory(), &answers);
+    let replies = StatusReplies::from([
+        status_reply(1, follower),
+        status_reply(2, leader),
+        (NodeId(3), None),
+    ]);
+    let cluster = summarize(&directory(), &replies);
     assert_eq!(cluster.status(), "degraded");
     assert_eq!((cluster.nodes[2].pid, &*cluster.nodes[2].state), (None, "down"));
     assert_eq!(cluster.problems, ["node 3 (node3) does not answer"]);
@@ -98,10 +109,11 @@ fn a_node_that_does_not_respond_degrades_the_cluster() {
 fn a_node_that_was_just_started_is_not_up_yet() {
     let follower = |node| vec![group(0, node, "follower", 4), group(1, node, "follower", 4)];
     let leader = vec![leading(0, 2, 4, 100), leading(1, 2, 4, 100)];
-    let (id, started) = answer(3, follower(3));
+    let (id, started) = status_reply(3, follower(3));
     let started = started.map(|started| NodeStatusReply { starting: true, ..started });
-    let answers = Answers::from([answer(1, follower(1)), answer(2, leader), (id, started)]);
-    let cluster = summarize(&directory(), &answers);
+    let replies =
+        StatusReplies::from([status_reply(1, follower(1)), status_reply(2, leader), (id, started)]);
+    let cluster = summarize(&directory(), &replies);
     let states: Vec<_> = cluster.nodes.iter().map(|node| &*node.state).collect();
     assert_eq!((states, cluster.status()), (vec!["up", "up", "starting"], "ok"));
 }
@@ -109,8 +121,8 @@ fn a_node_that_was_just_started_is_not_up_yet() {
 #[test]
 fn a_shard_without_a_leader_is_down() {
     let follower = |node| vec![leading(0, node, 4, 100), group(1, node, "candidate", 9)];
-    let answers = Answers::from([answer(1, follower(1)), answer(2, follower(2))]);
-    let cluster = summarize(&directory(), &answers);
+    let replies = StatusReplies::from([status_reply(1, follower(1)), status_reply(2, follower(2))]);
+    let cluster = summarize(&directory(), &replies);
     assert_eq!(cluster.status(), "down");
     let shard = &cluster.shards[0];
     assert_eq!((shard.leader, shard.term, shard.lag), (None, 9, None));
@@ -121,24 +133,25 @@ fn a_shard_without_a_leader_is_down() {
 fn a_leader_that_no_majority_follows_does_not_count() {
     let lost = |leader| GroupStatus { lost_majority: true, ..leader };
     let alone = vec![leading(0, 1, 4, 100), lost(leading(1, 1, 4, 100))];
-    let cluster = summarize(&directory(), &Answers::from([answer(1, alone.clone())]));
+    let cluster = summarize(&directory(), &StatusReplies::from([status_reply(1, alone.clone())]));
     assert_eq!((cluster.status(), cluster.shards[0].leader), ("down", None));
     let words = "shard 1 is not served: node 1 leads it, but cannot reach a majority of its copies";
     assert!(cluster.problems.iter().any(|problem| problem == words), "{:?}", cluster.problems);
     // The others have elected a successor.
     let successor = vec![leading(1, 2, 5, 100)];
-    let answers = Answers::from([answer(1, alone), answer(2, successor)]);
-    assert_eq!(summarize(&directory(), &answers).shards[0].leader, Some(2));
+    let replies = StatusReplies::from([status_reply(1, alone), status_reply(2, successor)]);
+    assert_eq!(summarize(&directory(), &replies).shards[0].leader, Some(2));
 }
 
 #[test]
 fn a_node_that_waits_is_a_problem_but_serves_requests() {
     let leader = vec![leading(0, 2, 4, 100), leading(1, 2, 4, 100)];
-    let (id, waits) = answer(2, leader);
+    let (id, waits) = status_reply(2, leader);
     let waiting_for = vec!["its name a: node 1 (a) uses the same".to_owned()];
-    let waits = waits.map(|answer| NodeStatusReply { waiting_for, ..answer });
-    let answers = Answers::from([answer(1, vec![]), (id, waits), answer(3, vec![])]);
-    let cluster = summarize(&directory(), &answers);
+    let waits = waits.map(|reply| NodeStatusReply { waiting_for, ..reply });
+    let replies =
+        StatusReplies::from([status_reply(1, vec![]), (id, waits), status_reply(3, vec![])]);
+    let cluster = summarize(&directory(), &replies);
     assert_eq!(cluster.status(), "degraded");
     let words = "node 2 (node2) serves, but waits for its name a: node 1 (a) uses the same";
     assert_eq!(cluster.problems, [words]);
@@ -148,7 +161,8 @@ fn a_node_that_waits_is_a_problem_but_serves_requests() {
 fn the_leader_with_the_highest_term_counts() {
     let old = vec![leading(1, 1, 3, 100)];
     let new = vec![leading(1, 2, 4, 100)];
-    let cluster = summarize(&directory(), &Answers::from([answer(1, old), answer(2, new)]));
+    let cluster =
+        summarize(&directory(), &StatusReplies::from([status_reply(1, old), status_reply(2, new)]));
     assert_eq!(cluster.shards[0].leader, Some(2));
 }
 
@@ -156,17 +170,18 @@ fn the_leader_with_the_highest_term_counts() {
 fn a_replica_far_behind_or_without_progress_is_a_problem() {
     let mut account = leading(1, 2, 4, 100);
     account.last_index = 5_000;
-    let cluster = summarize(&directory(), &Answers::from([answer(2, vec![account.clone()])]));
+    let cluster =
+        summarize(&directory(), &StatusReplies::from([status_reply(2, vec![account.clone()])]));
     assert_eq!(cluster.shards[0].lag, Some(4_900));
     assert!(cluster.problems.iter().any(|problem| problem.contains("4900 entries behind")));
     account.progress.retain(|progress| progress.replica != replica(3));
-    let cluster = summarize(&directory(), &Answers::from([answer(2, vec![account])]));
+    let cluster = summarize(&directory(), &StatusReplies::from([status_reply(2, vec![account])]));
     assert_eq!(cluster.shards[0].lag, Some(5_000));
 }
 
 #[test]
 fn before_the_directory_arrives_it_is_down() {
-    let cluster = summarize(&Directory::default(), &Answers::new());
+    let cluster = summarize(&Directory::default(), &StatusReplies::new());
     assert_eq!(cluster.status(), "down");
     assert!(cluster.meta.is_none());
 }
@@ -190,10 +205,14 @@ fn moves_are_reported_and_are_no_problem() {
     let sending = vec![SnapshotTransfer { to: four, sent: 300, elapsed_ms: 1_000 }];
     let mut leader = GroupStatus { bytes: 900, sending, ..leading(1, 1, 4, 100) };
     leader.learners.push(four);
-    let all = |node| answer(node, vec![]);
-    let answers =
-        Answers::from([answer(1, vec![leading(0, 1, 4, 100), leader]), all(2), all(3), all(4)]);
-    let cluster = summarize(&directory, &answers);
+    let all = |node| status_reply(node, vec![]);
+    let replies = StatusReplies::from([
+        status_reply(1, vec![leading(0, 1, 4, 100), leader]),
+        all(2),
+        all(3),
+        all(4),
+    ]);
+    let cluster = summarize(&directory, &replies);
     assert!(cluster.problems.is_empty(), "{:?}", cluster.problems);
     let moving = Moving { to: Some(4), from: Some(2), sent_bytes: 300, total_bytes: 900 };
     assert_eq!((cluster.shards[0].moving.clone(), cluster.shards[0].lag), (Some(moving), Some(0)));
@@ -212,13 +231,13 @@ fn notes_say_what_prevents_the_next_version() {
         let mut directory = directory();
         let cluster = ClusterRecord { version: at, ..directory.cluster.clone().unwrap() };
         directory.apply(Record { entity: Some(Entity::Cluster(cluster)), removed: false });
-        let answers = (1..).zip(formats).map(|(id, formats)| {
-            let (id, answer) = answer(id, Vec::new());
+        let replies = (1..).zip(formats).map(|(id, formats)| {
+            let (id, reply) = status_reply(id, Vec::new());
             let versions =
                 formats.map(|formats| SupportedVersions { formats, protocols: one }.to_wire());
-            (id, answer.map(|answer| NodeStatusReply { versions, ..answer }))
+            (id, reply.map(|reply| NodeStatusReply { versions, ..reply }))
         });
-        summarize(&directory, &answers.collect())
+        summarize(&directory, &replies.collect())
     };
     let mixed = account(1, [Some(two), None, Some(two)]);
     assert_eq!((mixed.cluster_version, mixed.next_version), (1, None));
@@ -255,12 +274,12 @@ fn differing(at_ms: u64, majority: &'static [u8]) -> VerifyResult {
 fn differing_replicas_are_a_problem_until_they_are_replaced_or_equal() {
     let problems = |leader: GroupStatus, other: GroupStatus| {
         let meta = leading(0, 2, 4, 100);
-        let answers = Answers::from([
-            answer(1, vec![other]),
-            answer(2, vec![meta, leader]),
-            answer(3, vec![group(1, 3, "follower", 4)]),
+        let replies = StatusReplies::from([
+            status_reply(1, vec![other]),
+            status_reply(2, vec![meta, leader]),
+            status_reply(3, vec![group(1, 3, "follower", 4)]),
         ]);
-        summarize(&directory(), &answers).problems
+        summarize(&directory(), &replies).problems
     };
     let follower = || group(1, 1, "follower", 4);
     let leader = |verified| GroupStatus { verified, ..leading(1, 2, 4, 100) };

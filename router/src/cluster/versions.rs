@@ -6,16 +6,16 @@ use ranch_proto::schema::{NodeRecord, NodeStatusReply};
 use ranch_proto::versions::SupportedVersions;
 
 /// The cluster versions that a node supports, or last supported.
-pub(super) fn formats(record: &NodeRecord, answer: Option<&NodeStatusReply>) -> Versions {
-    match answer {
-        Some(answer) => SupportedVersions::from_wire(answer.versions.as_ref()).formats.into(),
+pub(super) fn formats(record: &NodeRecord, reply: Option<&NodeStatusReply>) -> Versions {
+    match reply {
+        Some(reply) => SupportedVersions::from_wire(reply.versions.as_ref()).formats.into(),
         None => Versions { min: record.format_min.max(1), max: record.format_max.max(1) },
     }
 }
 
 /// The protocols that a node speaks.
-pub(super) fn protocols(answer: Option<&NodeStatusReply>) -> Option<Versions> {
-    Some(SupportedVersions::from_wire(answer?.versions.as_ref()).protocols.into())
+pub(super) fn protocols(reply: Option<&NodeStatusReply>) -> Option<Versions> {
+    Some(SupportedVersions::from_wire(reply?.versions.as_ref()).protocols.into())
 }
 
 /// Adds the cluster version to `cluster`, and a note if some or all nodes support a newer one.

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::api::scrolls;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 
 impl ApiError {
     /// The HTTP status of this error.
@@ -17,17 +17,17 @@ impl ApiError {
     }
 
     /// The error as text, or as a problem document if `json`. 401 is always text.
-    pub fn answer(&self, json: bool) -> Answer {
+    pub fn respond(&self, json: bool) -> Response {
         let (status, name, field) = self.row();
-        let mut answer = if json && status != StatusCode::UNAUTHORIZED {
-            let mut answer = answer::json(status, &self.problem(status, name, field));
-            answer.headers_mut().insert(http::header::CONTENT_TYPE, answer::PROBLEM);
-            answer
+        let mut response = if json && status != StatusCode::UNAUTHORIZED {
+            let mut response = response::json(status, &self.problem(status, name, field));
+            response.headers_mut().insert(http::header::CONTENT_TYPE, response::PROBLEM);
+            response
         } else {
-            answer::text(Bytes::from(self.to_string()))
+            response::text(Bytes::from(self.to_string()))
         };
-        *answer.status_mut() = status;
-        let headers = answer.headers_mut();
+        *response.status_mut() = status;
+        let headers = response.headers_mut();
         match self {
             Self::MethodNotAllowed { allowed } => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));
@@ -35,7 +35,7 @@ impl ApiError {
             Self::EncodedBody => {
                 headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
             }
-            Self::NoScroll { applied, .. } => scrolls::mark_stale(&mut answer, *applied),
+            Self::NoScroll { applied, .. } => scrolls::mark_stale(&mut response, *applied),
             Self::Unauthorized => {
                 headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
             }
@@ -48,7 +48,7 @@ impl ApiError {
             }
             _ => {}
         }
-        answer
+        response
     }
 
     fn problem(&self, status: StatusCode, name: &str, field: Option<&'static str>) -> Problem {
@@ -113,8 +113,8 @@ mod tests {
 
     #[test]
     fn unauthorized_is_always_plain_text() {
-        let answer = ApiError::Unauthorized.answer(true);
-        assert_eq!(answer.headers()[http::header::CONTENT_TYPE], answer::TEXT);
+        let response = ApiError::Unauthorized.respond(true);
+        assert_eq!(response.headers()[http::header::CONTENT_TYPE], response::TEXT);
     }
 
     #[test]
@@ -125,7 +125,7 @@ mod tests {
             ApiError::Forward(ForwardError::OutcomeUnknown),
             ApiError::TooManyConnections,
         ] {
-            assert_eq!(error.answer(false).headers()[RETRY_AFTER], "1", "{error}");
+            assert_eq!(error.respond(false).headers()[RETRY_AFTER], "1", "{error}");
         }
     }
 }

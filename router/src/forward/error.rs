@@ -1,6 +1,6 @@
 //! Why a request failed, in words for clients.
 
-use crate::http::answer::BodyError;
+use crate::http::response::BodyError;
 use crate::large::BudgetExhausted;
 
 /// When to retry after a full disk, in seconds. The disk is checked many times in between.

@@ -11,7 +11,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
-use super::{Forward, ForwardError, RequestKind, TenantLocation, body_of, garbled};
+use super::{Forward, ForwardError, RequestKind, TenantLocation, body_of, invalid_reply};
 
 /// Maximum time in which one replica opens an export or sends a piece.
 const ATTEMPT_MAX: Duration = Duration::from_secs(8);
@@ -77,7 +77,7 @@ impl<S: Shards> Forward<S> {
         let request = super::request(GroupId::META, request::Body::Members(true));
         match self.send_with_retries(request, RequestKind::Read, self.deadline).await? {
             reply::Body::Members(members) => Ok(members.epoch),
-            _ => Err(garbled(GroupId::META)),
+            _ => Err(invalid_reply(GroupId::META)),
         }
     }
 }

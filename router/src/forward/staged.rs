@@ -12,7 +12,7 @@ use ranch_proto::Shards;
 use ranch_proto::schema::{Command, CommandResult, OpStatus, reply, request};
 use ranch_proto::stage::{CommandParts, STAGED_BYTES_MAX};
 
-use super::{Forward, ForwardError, RequestKind, TenantLocation, garbled, jittered};
+use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
 
 /// Parts in flight: enough to keep the disks busy while replies travel.
 const IN_FLIGHT: usize = 4;
@@ -100,7 +100,7 @@ impl<S: Shards> Forward<S> {
                 return Ok(());
             }
             if !is(&result, OpStatus::OpStagingFull) {
-                return Err(garbled(location.shard));
+                return Err(invalid_reply(location.shard));
             }
             if Instant::now() + WAIT >= until {
                 return Err(ForwardError::Overloaded);
@@ -121,7 +121,7 @@ impl<S: Shards> Forward<S> {
         let body = request::Body::Command(command);
         match self.send(location, body, kind, limit).await? {
             reply::Body::Command(result) => Ok(result),
-            _ => Err(garbled(location.shard)),
+            _ => Err(invalid_reply(location.shard)),
         }
     }
 }

@@ -21,11 +21,11 @@ use tokio::time::Instant;
 use crate::app::App;
 use crate::dispatch::{self, Peer};
 use crate::error::ApiError;
-use crate::http::answer::Answer;
 use crate::http::body::Incoming;
 use crate::http::cors::Cors;
 use crate::http::guard::{Activity, Guarded, Timeouts};
 use crate::http::https::HttpsFiles;
+use crate::http::response::Response;
 use crate::metrics::Metrics;
 use crate::options::Options;
 
@@ -77,7 +77,7 @@ impl Protocol {
             head: options.head_timeout,
             idle: options.idle_timeout,
             write: options.body_timeout,
-            too_slow: slow_head_answer(cors),
+            too_slow: slow_head_response(cors),
         };
         let https = options.https.as_ref().map(|https| Arc::clone(&https.0));
         Self { builder, timeouts, https }
@@ -133,12 +133,12 @@ impl Protocol {
                 let (head, body) = request.into_parts();
                 let (body, rest) = Incoming::new(body);
                 let request = Request::from_parts(head, body);
-                let mut answer = if turned_away {
-                    let answer = turn_away(&app, &request);
+                let mut response = if turned_away {
+                    let response = turn_away(&app, &request);
                     drop(request);
-                    answer
+                    response
                 } else {
-                    dispatch::answer(&app, peer, request).await
+                    dispatch::respond(&app, peer, request).await
                 };
                 let is_read = rest.discard(may_read_rest).await;
                 if !is_read {
@@ -147,10 +147,10 @@ impl Protocol {
                 // Without this header, a client may send its next request into a connection that
                 // hyper is about to close.
                 if !multiplexed && (!is_read || app.ending.load(Relaxed)) {
-                    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
-                answer.body_mut().in_flight = Some(in_flight);
-                Ok::<_, Infallible>(answer)
+                response.body_mut().in_flight = Some(in_flight);
+                Ok::<_, Infallible>(response)
             }
         });
         let guarded = Guarded::new(stream, since, activity, self.timeouts.clone());
@@ -162,33 +162,33 @@ impl Protocol {
     }
 }
 
-fn turn_away<S>(app: &App<S>, request: &Request<Incoming>) -> Answer {
-    let mut answer = ApiError::TooManyConnections.answer(false);
-    app.cors.mark(request.headers().get(http::header::ORIGIN), answer.headers_mut());
+fn turn_away<S>(app: &App<S>, request: &Request<Incoming>) -> Response {
+    let mut response = ApiError::TooManyConnections.respond(false);
+    app.cors.mark(request.headers().get(http::header::ORIGIN), response.headers_mut());
     if request.version() <= Version::HTTP_11 {
-        answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    answer
+    response
 }
 
 /// The response to a client whose head is too slow. hyper has no request to respond to then.
-fn slow_head_answer(cors: &Cors) -> Bytes {
+fn slow_head_response(cors: &Cors) -> Bytes {
     let mut headers = http::HeaderMap::new();
     cors.mark(None, &mut headers);
     let text = "the head of the request arrived too slowly";
-    let mut answer = format!(
+    let mut response = format!(
         "HTTP/1.1 408 Request Timeout\r\ncontent-type: text/plain; charset=utf-8\r\n\
          connection: close\r\ncontent-length: {}\r\n",
         text.len()
     )
     .into_bytes();
     for (name, value) in &headers {
-        answer.extend_from_slice(name.as_str().as_bytes());
-        answer.extend_from_slice(b": ");
-        answer.extend_from_slice(value.as_bytes());
-        answer.extend_from_slice(b"\r\n");
+        response.extend_from_slice(name.as_str().as_bytes());
+        response.extend_from_slice(b": ");
+        response.extend_from_slice(value.as_bytes());
+        response.extend_from_slice(b"\r\n");
     }
-    answer.extend_from_slice(b"\r\n");
-    answer.extend_from_slice(text.as_bytes());
-    answer.into()
+    response.extend_from_slice(b"\r\n");
+    response.extend_from_slice(text.as_bytes());
+    response.into()
 }

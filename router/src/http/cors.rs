@@ -6,7 +6,7 @@ use http::header::{
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HeaderMap, HeaderValue, VARY,
 };
 
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 
 const METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, PATCH, DELETE, OPTIONS");
 const ACCEPTED: HeaderValue = HeaderValue::from_static(
@@ -84,13 +84,13 @@ impl Cors {
 }
 
 /// Responds to a preflight. It needs no key, because browsers send none.
-pub fn preflight() -> Answer {
-    let mut answer = answer::empty(StatusCode::NO_CONTENT);
-    let headers = answer.headers_mut();
+pub fn preflight() -> Response {
+    let mut response = response::empty(StatusCode::NO_CONTENT);
+    let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, ACCEPTED);
     headers.insert(ACCESS_CONTROL_MAX_AGE, DAY);
-    answer
+    response
 }
 
 #[cfg(test)]

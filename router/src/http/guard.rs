@@ -159,8 +159,8 @@ impl Guarded {
         }
         // Best effort: the response fits into any socket buffer, and a client that is gone needs
         // none.
-        let answer = self.timeouts.too_slow.clone();
-        let _ = Pin::new(&mut self.io).poll_write(cx, &answer);
+        let response = self.timeouts.too_slow.clone();
+        let _ = Pin::new(&mut self.io).poll_write(cx, &response);
         let _ = Pin::new(&mut self.io).poll_flush(cx);
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }

@@ -8,7 +8,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{Answer, AnswerBody, JSON, Pieces, TEXT};
+use crate::http::response::{JSON, Pieces, Response, ResponseBody, TEXT};
 use crate::spool::Spool;
 
 /// Maximum bytes of a response that are kept in memory. A longer one goes through a temporary file.
@@ -19,15 +19,15 @@ const IN_MEMORY: usize = 4 << 20;
 ///
 /// # Errors
 /// When the response cannot be completed.
-pub async fn add(answer: Answer) -> Result<Answer, ApiError> {
-    let content_type = answer.headers().get(CONTENT_TYPE);
+pub async fn add(response: Response) -> Result<Response, ApiError> {
+    let content_type = response.headers().get(CONTENT_TYPE);
     if !content_type.is_some_and(|found| *found == TEXT || *found == JSON) {
-        return Ok(answer);
+        return Ok(response);
     }
-    let (mut parts, body) = answer.into_parts();
+    let (mut parts, body) = response.into_parts();
     let mut pieces = match body.into_pieces() {
         Ok(pieces) => pieces,
-        Err(body) => return Ok(Answer::from_parts(parts, body)),
+        Err(body) => return Ok(Response::from_parts(parts, body)),
     };
     let mut spool = Spool::new(IN_MEMORY);
     while let Some(piece) = pieces.next().await {
@@ -43,5 +43,5 @@ pub async fn add(answer: Answer) -> Result<Answer, ApiError> {
         Ok(reader.next().await?.map(|piece| (piece, reader)))
     });
     let pieces: Pieces = Box::pin(pieces);
-    Ok(Answer::from_parts(parts, AnswerBody::from(pieces)))
+    Ok(Response::from_parts(parts, ResponseBody::from(pieces)))
 }

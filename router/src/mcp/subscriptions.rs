@@ -25,7 +25,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::change_feeds::SharedChange;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer, BodyError, EVENTS};
+use crate::http::response::{self, BodyError, EVENTS, Response};
 
 pub use sessions::{Sessions, begin_session, open, subscribe, unsubscribe};
 
@@ -147,7 +147,7 @@ pub async fn listen<S: Shards>(
     caller: &Caller,
     id: &RequestId,
     params: &JsonObject,
-) -> Result<Answer, ErrorData> {
+) -> Result<Response, ErrorData> {
     let filter = params.get("notifications").cloned().map(serde_json::from_value);
     let Some(Ok(SubscriptionFilter { resource_subscriptions, .. })) = filter else {
         let message = "`params` must have the object \"notifications\", which says what to send";
@@ -188,7 +188,7 @@ pub async fn listen<S: Shards>(
         Some((Ok::<_, BodyError>(Bytes::from(piece)), Some((follower, meta, end))))
     });
     let first = stream::iter([Ok(Bytes::from(accepted))]);
-    Ok(answer::live(EVENTS, Box::pin(first.chain(rest))))
+    Ok(response::live(EVENTS, Box::pin(first.chain(rest))))
 }
 
 /// The response that ends a subscription.

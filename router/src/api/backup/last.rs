@@ -9,13 +9,13 @@ use ranch_proto::{Shards, admin};
 use crate::api::Call;
 use crate::api::tenants::{input, propose};
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 
 /// Stores the result of a run in the meta group.
 pub(super) async fn report<S: Shards>(
     call: &Call<'_, S>,
     body: &Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let admin::BackupResult { stored, failure, damaged_chunks } = input::json(body)?;
     {
         let directory = call.app.shards.directory().read();
@@ -30,5 +30,5 @@ pub(super) async fn report<S: Shards>(
     }
     let result = BackupResult { stored, failure: failure.unwrap_or_default(), damaged_chunks };
     propose(call, Action::BackupResult(result), "report a backup", "").await?;
-    Ok(answer::empty(StatusCode::NO_CONTENT))
+    Ok(response::empty(StatusCode::NO_CONTENT))
 }

@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 
 use crate::api::scrolls::REVISION;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 use crate::large::Share;
 
 #[derive(Debug, Serialize)]
@@ -69,13 +69,13 @@ impl Results {
     }
 
     /// The response. `share` covers the memory of its texts.
-    pub fn answer(self, share: Option<Share>) -> Answer {
-        let mut answer = answer::json(StatusCode::OK, &self);
+    pub fn respond(self, share: Option<Share>) -> Response {
+        let mut response = response::json(StatusCode::OK, &self);
         if let Some(revision) = self.revision {
-            answer.headers_mut().insert(REVISION, HeaderValue::from(revision));
+            response.headers_mut().insert(REVISION, HeaderValue::from(revision));
         }
-        answer.body_mut().share = share;
-        answer
+        response.body_mut().share = share;
+        response
     }
 }
 

@@ -14,15 +14,18 @@ use crate::api::Call;
 use crate::api::tenants::input;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
+use crate::http::response::{self, Response};
 
 /// Maximum lifetime of a token, in seconds.
 const LIFETIME_MAX_S: u64 = 30 * 86_400;
 /// Maximum nodes that join with one token.
 const USES_MAX: u32 = 1_000;
 
-pub(super) async fn make<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Answer, ApiError> {
+pub(super) async fn make<S: Shards>(
+    call: &Call<'_, S>,
+    body: &Bytes,
+) -> Result<Response, ApiError> {
     let request: TokenRequest = input::json(body)?;
     if !(1..=LIFETIME_MAX_S).contains(&request.lifetime_s) {
         let expected = "a number of seconds from 1 to 2592000 (30 days)";
@@ -60,5 +63,5 @@ pub(super) async fn make<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<
     let expires_at = date::rfc3339(expires_ms);
     let token = token.expose().to_owned();
     let response = TokenResponse { token, expires_at, uses: request.uses, nodes };
-    Ok(answer::json(StatusCode::CREATED, &response))
+    Ok(response::json(StatusCode::CREATED, &response))
 }

@@ -8,11 +8,11 @@ use ranch_proto::schema::{RaiseVersion, meta_command::Action, record};
 use super::propose;
 use crate::api::Call;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 
 /// Raises the cluster version to the newest that all nodes are recorded to support. The meta group
 /// refuses this if a node is down or runs another version by now.
-pub(super) async fn finish<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
+pub(super) async fn finish<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     let (before, to) = {
         let directory = call.app.shards.directory().read();
         let newest = directory.nodes.values().map(|node| node.format_max.max(1)).min();
@@ -23,7 +23,7 @@ pub(super) async fn finish<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiE
         record::Entity::Cluster(cluster) => {
             let cluster_version = cluster.version.max(1);
             let response = FinishUpgradeResponse { cluster_version, before };
-            Ok(answer::json(StatusCode::OK, &response))
+            Ok(response::json(StatusCode::OK, &response))
         }
         _ => Err(ApiError::InvalidReply),
     }

@@ -11,8 +11,8 @@ use super::input::{self, ProfileName};
 use super::{data_dir, keys, propose_for_tenant, status};
 use crate::api::Call;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
+use crate::http::response::{self, Response};
 
 /// Body of `tenants/add`.
 #[derive(Deserialize)]
@@ -35,7 +35,7 @@ struct AddResponse<'a> {
     status: &'static str,
 }
 
-pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Answer, ApiError> {
+pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Response, ApiError> {
     let new: NewTenant = input::json(body)?;
     let id = new.tenant_id.clone();
     let secret = keys::secret(new.key.as_deref())?;
@@ -48,7 +48,7 @@ pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Answer, 
     let tenant = propose_for_tenant(call, Action::AddTenant(put), "add tenant", &id).await?;
     let (data_dir, status) = (data_dir(&tenant), status(&tenant));
     let added = AddResponse { tenant_id: &id, api_key: secret.expose(), data_dir, status };
-    Ok(answer::json(StatusCode::CREATED, &added))
+    Ok(response::json(StatusCode::CREATED, &added))
 }
 
 impl NewTenant {

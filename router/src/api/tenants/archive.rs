@@ -32,7 +32,7 @@ use crate::api::whole::text::Writer;
 use crate::app::App;
 use crate::error::ApiError;
 use crate::forward::{ForwardError, TenantLocation};
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 use crate::spool::{Spool, SpoolReader};
 
 /// Maximum bytes of a file that is assembled in memory. A larger one goes through a temporary file.
@@ -50,7 +50,7 @@ struct Line<'a> {
 }
 
 /// Streams all data of a tenant, also of a disabled one.
-pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, ApiError> {
+pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let tenant = find_tenant(call, id)?;
     let kind = Some(read_request::Kind::Phexts(ListPhexts {}));
     let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
@@ -74,12 +74,12 @@ pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, 
     let pieces = stream::try_unfold(archive, |mut archive| async move {
         Ok(archive.next().await?.map(|piece| (piece, archive)))
     });
-    let mut answer = answer::pieces(TAR, Box::pin(pieces));
+    let mut response = response::pieces(TAR, Box::pin(pieces));
     // A tenant id has no character that needs quoting.
     if let Ok(value) = HeaderValue::from_str(&format!("attachment; filename=\"{id}.tar\"")) {
-        answer.headers_mut().insert(CONTENT_DISPOSITION, value);
+        response.headers_mut().insert(CONTENT_DISPOSITION, value);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// An archive that is being sent.

@@ -12,7 +12,7 @@ use super::input::{self, PatchField, ProfileName};
 use super::{propose_for_tenant, show, status};
 use crate::api::Call;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 
 /// Body of PATCH. An absent field stays as it is; null clears it or lifts a limit.
 #[derive(Default, Deserialize)]
@@ -37,12 +37,12 @@ pub async fn patch<S: Shards>(
     call: &Call<'_, S>,
     id: &str,
     body: &Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let changes: Changes = input::json(body)?;
     let action = Action::PatchTenant(changes.patch(id)?);
     let tenant = propose_for_tenant(call, action, "change tenant", id).await?;
     let keys = call.app.shards.directory().read().keys_of(id).count();
-    Ok(answer::json(StatusCode::OK, &show::listed(&tenant, keys)))
+    Ok(response::json(StatusCode::OK, &show::listed(&tenant, keys)))
 }
 
 /// Enables or disables a tenant. Its data and keys stay as they are.
@@ -50,12 +50,12 @@ pub async fn set_enabled<S: Shards>(
     call: &Call<'_, S>,
     id: &str,
     enabled: bool,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let audit_name = if enabled { "restore tenant" } else { "disable tenant" };
     let changes = Changes { enabled: PatchField::Value(enabled), ..Changes::default() };
     let action = Action::PatchTenant(changes.patch(id)?);
     let tenant = propose_for_tenant(call, action, audit_name, id).await?;
-    Ok(answer::json(StatusCode::OK, &State { tenant_id: id, status: status(&tenant) }))
+    Ok(response::json(StatusCode::OK, &State { tenant_id: id, status: status(&tenant) }))
 }
 
 impl Changes {

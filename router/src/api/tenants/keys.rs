@@ -13,8 +13,8 @@ use super::{find_tenant, input, propose};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
+use crate::http::response::{self, Response};
 use crate::tenant_records::key_record;
 use crate::tenants_file::HASH_PREFIX;
 
@@ -77,7 +77,7 @@ pub async fn add<S: Shards>(
     call: &Call<'_, S>,
     tenant: &str,
     body: &Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let new: NewKey = input::json(body)?;
     find_tenant(call, tenant)?;
     let secret = secret(new.key.as_deref())?;
@@ -98,11 +98,11 @@ pub async fn add<S: Shards>(
     let record = propose(call, Action::AddKey(key), "add key", tenant).await?;
     let Some(record::Entity::Key(key)) = record.entity else { return Err(ApiError::InvalidReply) };
     let shown = KeyInfo { api_key: Some(secret.expose().to_owned()), ..shown(&key) };
-    Ok(answer::json(StatusCode::CREATED, &WithTenant { tenant_id: tenant, shown }))
+    Ok(response::json(StatusCode::CREATED, &WithTenant { tenant_id: tenant, shown }))
 }
 
 /// Lists the keys of a tenant, oldest first.
-pub fn list<S: Shards>(call: &Call<'_, S>, tenant: &str) -> Result<Answer, ApiError> {
+pub fn list<S: Shards>(call: &Call<'_, S>, tenant: &str) -> Result<Response, ApiError> {
     find_tenant(call, tenant)?;
     let mut keys: Vec<KeyRecord> = {
         let directory = call.app.shards.directory().read();
@@ -110,7 +110,7 @@ pub fn list<S: Shards>(call: &Call<'_, S>, tenant: &str) -> Result<Answer, ApiEr
     };
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.key_id).cmp(&(b.created_ms, &b.key_id)));
     let shown = List { keys: keys.iter().map(shown).collect() };
-    Ok(answer::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
+    Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
 }
 
 /// Revokes a key permanently.
@@ -118,7 +118,7 @@ pub async fn revoke<S: Shards>(
     call: &Call<'_, S>,
     tenant: &str,
     key_id: &str,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     find_tenant(call, tenant)?;
     let remove = RemoveKey { tenant: tenant.to_owned(), key_id: key_id.to_owned(), forget: false };
     let proposed = propose(call, Action::RemoveKey(remove), "revoke key", tenant).await;
@@ -127,7 +127,7 @@ pub async fn revoke<S: Shards>(
         other => other,
     })?;
     let shown = RevokeResponse { key_id, status: "revoked" };
-    Ok(answer::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
+    Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
 }
 
 fn shown(key: &KeyRecord) -> KeyInfo {

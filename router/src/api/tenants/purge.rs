@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::propose_for_tenant;
 use crate::api::Call;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer};
+use crate::http::response::{self, Response};
 use crate::wait_for_directory::wait_for_directory;
 
 #[derive(Serialize)]
@@ -20,7 +20,7 @@ struct State<'a> {
 
 /// Starts the deletion and waits for its end (200). If it takes longer than a request may, it
 /// continues in the background (202).
-pub async fn purge<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, ApiError> {
+pub async fn purge<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let action = Action::PurgeTenant(id.to_owned());
     let tenant = propose_for_tenant(call, action, "purge tenant", id).await?;
     let gone =
@@ -30,5 +30,5 @@ pub async fn purge<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, Ap
         .await;
     let (code, status) =
         if gone { (StatusCode::OK, "purged") } else { (StatusCode::ACCEPTED, "purging") };
-    Ok(answer::json(code, &State { tenant_id: id, status }))
+    Ok(response::json(code, &State { tenant_id: id, status }))
 }

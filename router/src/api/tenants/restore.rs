@@ -27,8 +27,8 @@ use super::{find_tenant, input, keys, propose, propose_for_tenant, status};
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
-use crate::http::answer::{self, Answer};
 use crate::http::body::{self, Incoming};
+use crate::http::response::{self, Response};
 
 /// Maximum body of requests without a chunk, in bytes: a tenant with thousands of keys.
 const BODY_MAX: u64 = 4 << 20;
@@ -74,11 +74,11 @@ impl<'a> Endpoint<'a> {
     }
 }
 
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     endpoint: Endpoint<'_>,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let patience = call.app.options.body_timeout;
     match endpoint {
         Endpoint::List => list(call).await,
@@ -86,9 +86,9 @@ pub async fn answer<S: Shards>(
         Endpoint::Scrolls(id) => {
             let budget = &call.app.budget;
             let (chunk, share) = body::read_large(body, CHUNK_BYTES_MAX, patience, budget).await?;
-            let answer = scrolls(call, id, chunk).await;
+            let response = scrolls(call, id, chunk).await;
             drop(share);
-            answer
+            response
         }
         Endpoint::Finish(id) => {
             finish(call, id, &body::read(body, BODY_MAX, patience).await?).await
@@ -96,7 +96,7 @@ pub async fn answer<S: Shards>(
     }
 }
 
-async fn list<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
+async fn list<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     let tenants: Vec<TenantRecord> =
         call.app.shards.directory().read().tenants.values().cloned().collect();
     let demo = tenants.iter().find(|tenant| tenant.id == DEMO && tenant.restored.is_none());
@@ -111,10 +111,10 @@ async fn list<S: Shards>(call: &Call<'_, S>) -> Result<Answer, ApiError> {
         whole: tenant.restored.as_ref().is_none_or(|from| from.complete),
     });
     let existing = ExistingTenants { tenants: tenants.collect(), untouched_demo };
-    Ok(answer::json(StatusCode::OK, &existing))
+    Ok(response::json(StatusCode::OK, &existing))
 }
 
-async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Answer, ApiError> {
+async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, ApiError> {
     let malformed = |reason: &str| ApiError::Refused { reason: reason.to_owned() };
     let request = RestoreTenant::decode(body)
         .map_err(|_| malformed("the body is not a tenant from a backup"))?;
@@ -130,7 +130,7 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Answer, Api
         whole: tenant.restored.is_none_or(|from| from.complete),
         tenant_id: id,
     };
-    Ok(answer::json(StatusCode::CREATED, &response))
+    Ok(response::json(StatusCode::CREATED, &response))
 }
 
 /// The other steps of a restore require a tenant that was started here, so this check is enough.
@@ -160,7 +160,7 @@ async fn scrolls<S: Shards>(
     call: &Call<'_, S>,
     id: &str,
     chunk: Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let tenant = restoring(call, id)?;
     let scrolls = backup::decode(chunk).map_err(|error| ApiError::Refused {
         reason: format!("the body is not a chunk: {error}"),
@@ -179,7 +179,7 @@ async fn scrolls<S: Shards>(
         }
     });
     sending.buffer_unordered(IN_FLIGHT).try_collect::<Vec<()>>().await?;
-    Ok(answer::json(StatusCode::OK, &serde_json::json!({"tenant_id": id, "scrolls": count})))
+    Ok(response::json(StatusCode::OK, &serde_json::json!({"tenant_id": id, "scrolls": count})))
 }
 
 /// Groups scrolls into commands that fit into log entries.
@@ -214,12 +214,16 @@ fn op_of(scroll: BackupScroll) -> Op {
     Op { kind, phext, coordinate, text, restored, ..Op::default() }
 }
 
-async fn finish<S: Shards>(call: &Call<'_, S>, id: &str, body: &Bytes) -> Result<Answer, ApiError> {
+async fn finish<S: Shards>(
+    call: &Call<'_, S>,
+    id: &str,
+    body: &Bytes,
+) -> Result<Response, ApiError> {
     let expected: ExpectedTotals = input::json(body)?;
     let tenant = find_tenant(call, id)?;
     if tenant.restored.as_ref().is_some_and(|from| from.complete) && !tenant.purging {
         // The request is repeated because the first response was lost.
-        return Ok(answer::json(StatusCode::OK, &finish_response(&tenant, None)));
+        return Ok(response::json(StatusCode::OK, &finish_response(&tenant, None)));
     }
     let tenant = restoring(call, id)?;
     let totals =
@@ -242,7 +246,7 @@ async fn finish<S: Shards>(call: &Call<'_, S>, id: &str, body: &Bytes) -> Result
         Action::FinishRestore(FinishRestore { id: id.to_owned(), generation: tenant.generation });
     let tenant = propose_for_tenant(call, action, "finish to restore tenant", id).await?;
     let api_key = secret.map(|secret| secret.expose().to_owned());
-    Ok(answer::json(StatusCode::OK, &finish_response(&tenant, api_key)))
+    Ok(response::json(StatusCode::OK, &finish_response(&tenant, api_key)))
 }
 
 fn finish_response(tenant: &TenantRecord, api_key: Option<String>) -> FinishRestoreResponse {

@@ -10,8 +10,8 @@ use super::{data_dir, find_tenant, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
-use crate::http::answer::{self, Answer};
 use crate::http::date;
+use crate::http::response::{self, Response};
 
 #[derive(Serialize)]
 struct List {
@@ -47,17 +47,17 @@ struct Stats<'a> {
     shard: u32,
 }
 
-pub fn list<S: Shards>(call: &Call<'_, S>) -> Answer {
+pub fn list<S: Shards>(call: &Call<'_, S>) -> Response {
     let directory = call.app.shards.directory().read();
     let tenants = directory.tenants.values();
     let tenants = tenants.map(|tenant| listed(tenant, directory.keys_of(&tenant.id).count()));
-    answer::json(StatusCode::OK, &List { tenants: tenants.collect() })
+    response::json(StatusCode::OK, &List { tenants: tenants.collect() })
 }
 
-pub fn one<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, ApiError> {
+pub fn one<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let tenant = find_tenant(call, id)?;
     let keys = call.app.shards.directory().read().keys_of(id).count();
-    Ok(answer::json(StatusCode::OK, &listed(&tenant, keys)))
+    Ok(response::json(StatusCode::OK, &listed(&tenant, keys)))
 }
 
 pub(super) fn listed(tenant: &TenantRecord, keys: usize) -> TenantInfo {
@@ -77,7 +77,7 @@ pub(super) fn listed(tenant: &TenantRecord, keys: usize) -> TenantInfo {
 }
 
 /// Storage and calls of a tenant, from its shard.
-pub async fn stats<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, ApiError> {
+pub async fn stats<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let tenant = find_tenant(call, id)?;
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
     let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
@@ -97,5 +97,5 @@ pub async fn stats<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Answer, Ap
         last_active: (last_active_ms > 0).then(|| date::rfc3339(last_active_ms)),
         shard: tenant.shard,
     };
-    Ok(answer::json(StatusCode::OK, &stats))
+    Ok(response::json(StatusCode::OK, &stats))
 }

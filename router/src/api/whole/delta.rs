@@ -22,8 +22,8 @@ use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer, TEXT};
 use crate::http::body::Incoming;
+use crate::http::response::{self, Response, TEXT};
 use crate::large::Share;
 
 /// The marker for a listed scroll that does not exist.
@@ -38,12 +38,12 @@ const RUNS_AT_ONCE: usize = 16;
 const BYTES_AT_ONCE: u64 = 4 << 20;
 
 /// Without a list everything differs, so the response is that of `get`.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let listing = Listing::parse(&listing::text(call, body, LIST_BYTES_MAX).await?);
     if listing.is_empty() {
         return super::get(call, caller, phext).await;
@@ -86,10 +86,10 @@ pub async fn answer<S: Shards>(
     let pieces = stream::try_unfold(delta, |mut delta| async move {
         Ok(delta.next().await?.map(|piece| (piece, delta)))
     });
-    let mut answer = answer::pieces(TEXT, Box::pin(pieces));
-    text::mark_omitted(&mut answer, all.saturating_sub(measure.scrolls));
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    let mut response = response::pieces(TEXT, Box::pin(pieces));
+    text::mark_omitted(&mut response, all.saturating_sub(measure.scrolls));
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 /// The first pass: determines the length of the response.

@@ -19,8 +19,8 @@ use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer, JSON};
 use crate::http::body::{self, Incoming};
+use crate::http::response::{self, JSON, Response};
 use crate::large::Share;
 
 /// Maximum bytes of a list, and maximum scrolls in it.
@@ -56,12 +56,12 @@ struct Fetched<'a> {
 }
 
 /// GET asks for one scroll and gets an object, POST for a list and gets an array.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let exact_paths = scrolls::has_exact_paths(call);
     let is_list = *call.method == Method::POST;
     let listed =
@@ -89,9 +89,9 @@ pub async fn answer<S: Shards>(
         let piece = if first.is_some() { first } else { fetch.next().await? };
         Ok(piece.map(|piece| (piece, (None, fetch))))
     });
-    let mut answer = answer::pieces(JSON, Box::pin(pieces));
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    let mut response = response::pieces(JSON, Box::pin(pieces));
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 fn nothing() -> ApiError {

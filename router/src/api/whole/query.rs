@@ -20,9 +20,9 @@ use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer, JSON};
 use crate::http::body::Incoming;
 use crate::http::params::Query;
+use crate::http::response::{self, JSON, Response};
 use crate::large::Share;
 
 /// Maximum bytes of a set.
@@ -35,12 +35,12 @@ const SCROLLS_AT_ONCE: usize = 16;
 const QUOTED_MAX: usize = 80;
 
 /// The set is `set`, or the body if that is absent.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
     body: Incoming,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let body = listing::text(call, body, SET_BYTES_MAX).await?;
     let wanted = QueryParameters::parse(call.query, &body, scrolls::has_exact_paths(call))?;
     let source = Source::new(call, caller)?;
@@ -61,9 +61,9 @@ pub async fn answer<S: Shards>(
         let piece = if first.is_some() { first } else { results.next().await? };
         Ok(piece.map(|piece| (piece, (None, results))))
     });
-    let mut answer = answer::pieces(JSON, Box::pin(pieces));
-    scrolls::mark_stale(&mut answer, applied);
-    Ok(answer)
+    let mut response = response::pieces(JSON, Box::pin(pieces));
+    scrolls::mark_stale(&mut response, applied);
+    Ok(response)
 }
 
 /// The parameters of a query.

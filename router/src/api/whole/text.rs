@@ -15,7 +15,7 @@ use crate::api::source::Source;
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::Answer;
+use crate::http::response::Response;
 
 /// Bytes of a chunk, except the last.
 pub(super) const PIECE_BYTES: usize = 64 * 1024;
@@ -50,9 +50,9 @@ pub(super) async fn count_all<S: Shards>(
     }
 }
 
-pub(super) fn mark_omitted(answer: &mut Answer, omitted: u64) {
+pub(super) fn mark_omitted(response: &mut Response, omitted: u64) {
     if omitted > 0 {
-        answer.headers_mut().insert(OMITTED, HeaderValue::from(omitted));
+        response.headers_mut().insert(OMITTED, HeaderValue::from(omitted));
     }
 }
 

@@ -21,7 +21,7 @@ use crate::api::{Call, scroll_counts};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::answer::{self, Answer, JSON};
+use crate::http::response::{self, JSON, Response};
 
 /// Components of a coordinate.
 const COMPONENTS: usize = 9;
@@ -29,12 +29,12 @@ const COMPONENTS: usize = 9;
 const CHILDREN_MAX: usize = 100_000;
 
 /// Answers `toc?mode=…`. The caller handles an empty mode and `full`.
-pub async fn answer<S: Shards>(
+pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
     mode: &str,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let at = components(call.query.get("at").unwrap_or_default())?;
     let parse_choice = |name, default, allowed: &[usize], expected| {
         let given = call.query.get(name).map(str::trim).filter(|text| !text.is_empty());
@@ -47,7 +47,7 @@ pub async fn answer<S: Shards>(
             let counts = counts(call, caller, phext, &at, at.len().max(1)).await?;
             let (scrolls, bytes) = total(&counts);
             let summary = json!({"mode": mode, "at": at, "scrolls": scrolls, "bytes": bytes});
-            Ok(answer::json(StatusCode::OK, &summary))
+            Ok(response::json(StatusCode::OK, &summary))
         }
         "children" => {
             let step = parse_choice("step", 1, &[1, 3], "1 or 3")?;
@@ -64,8 +64,8 @@ pub async fn answer<S: Shards>(
                     json!({"value": value, "scrolls": count.scrolls, "bytes": count.bytes})
                 })
                 .collect();
-            let answer = json!({"mode": mode, "at": at, "step": step, "children": children});
-            Ok(answer::json(StatusCode::OK, &answer))
+            let response = json!({"mode": mode, "at": at, "step": step, "children": children});
+            Ok(response::json(StatusCode::OK, &response))
         }
         "scrolls" => {
             list(call, caller, phext, pattern(&at), Sizes::new("scrolls", &at, None)).await
@@ -153,11 +153,11 @@ async fn list<S: Shards>(
     phext: String,
     pattern: Option<String>,
     render: Sizes,
-) -> Result<Answer, ApiError> {
+) -> Result<Response, ApiError> {
     let limit = pattern.is_none().then_some(0);
     let pattern = pattern.unwrap_or_default();
     let scan = ScanScrolls { phext, pattern, numeric_only: true, ..ScanScrolls::default() };
-    pages::answer(Pages::new(call, caller, scan, limit)?, JSON, render).await
+    pages::respond(Pages::new(call, caller, scan, limit)?, JSON, render).await
 }
 
 /// `{"mode":"scrolls","at":[…],"scrolls":[{"coord":"…","bytes":N},…],"count":N}`.

@@ -23,8 +23,8 @@ use super::{COMMENT, Follower, News, Resource, updated};
 use crate::api::{Call, watch};
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::http::answer::{self, Answer, BodyError, EVENTS};
 use crate::http::params::path_argument;
+use crate::http::response::{self, BodyError, EVENTS, Response};
 use crate::mcp::{protocol, required, resources};
 
 const SESSION: HeaderName = HeaderName::from_static("mcp-session-id");
@@ -160,10 +160,10 @@ impl<S: Shards> Notifications<S> {
 }
 
 /// Gives a client the id of a session.
-pub fn begin_session(answer: &mut Answer) {
+pub fn begin_session(response: &mut Response) {
     let id = format!("{:032x}", u128::from_be_bytes(RequestId::random().0));
     if let Ok(id) = HeaderValue::from_maybe_shared(Bytes::from(id)) {
-        answer.headers_mut().insert(SESSION, id);
+        response.headers_mut().insert(SESSION, id);
     }
 }
 
@@ -174,7 +174,7 @@ fn session<S>(call: &Call<'_, S>, caller: &Caller) -> Option<String> {
 }
 
 /// Opens the stream of a session.
-pub fn open<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Answer, ApiError> {
+pub fn open<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
     // Clients take this to mean that there is no stream for them.
     let session = session(call, caller).ok_or(ApiError::MethodNotAllowed { allowed: "POST" })?;
     let last = call.headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok());
@@ -193,7 +193,7 @@ pub fn open<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Answer, Ap
         let events = notifications.next().await?;
         Some((Ok::<_, BodyError>(Bytes::from(events)), notifications))
     });
-    Ok(answer::live(EVENTS, Box::pin(events)))
+    Ok(response::live(EVENTS, Box::pin(events)))
 }
 
 /// Answers `resources/subscribe`.

@@ -52,7 +52,7 @@ pub async fn write_scroll<S: Shards>(
     // Writing an empty text deletes the scroll.
     let kind = if text.is_empty() { Kind::Delete } else { Kind::Write };
     let outcome = change(call, caller, &address, kind, text, if_revision).await;
-    answer(call, caller, &address, outcome).await
+    respond(call, caller, &address, outcome).await
 }
 
 pub async fn append_scroll<S: Shards>(
@@ -65,7 +65,7 @@ pub async fn append_scroll<S: Shards>(
         return Err(ToolError::Arguments { detail: "`text` is empty".to_owned() });
     }
     let outcome = change(call, caller, &address, Kind::Append, text, if_revision).await;
-    answer(call, caller, &address, outcome).await
+    respond(call, caller, &address, outcome).await
 }
 
 pub async fn edit_scroll<S: Shards>(
@@ -87,7 +87,7 @@ pub async fn edit_scroll<S: Shards>(
         let revision = found.as_ref().map_or(0, |found| found.scroll.revision);
         if if_revision.is_some_and(|expected| expected != revision) {
             let changed = Err(ApiError::Changed { found: revision });
-            return answer(call, caller, &address, changed).await;
+            return respond(call, caller, &address, changed).await;
         }
         let Some(found) = found else {
             let coordinate = address.coordinate.to_string();
@@ -101,7 +101,7 @@ pub async fn edit_scroll<S: Shards>(
             // Somebody else has changed the scroll, perhaps another passage. With each attempt, one
             // of all editors succeeds.
             Err(ApiError::Changed { .. }) if if_revision.is_none() => {}
-            outcome => return answer(call, caller, &address, outcome).await,
+            outcome => return respond(call, caller, &address, outcome).await,
         }
         if Instant::now() >= deadline {
             return Err(ForwardError::Unavailable.into());
@@ -157,7 +157,7 @@ async fn change<S: Shards>(
 
 /// The answer to a write: the new revision or, if the condition does not hold, the current text, so
 /// that the agent can merge its own into it at once.
-async fn answer<S: Shards>(
+async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: &ScrollAddress,

@@ -5,8 +5,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::stream::Stream;
+use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
-use http::{Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use serde::Serialize;
 
@@ -14,8 +14,8 @@ use crate::http::guard::InFlight;
 use crate::large::Share;
 use crate::request_log::RequestLine;
 
-/// An answer to one request.
-pub type Answer = Response<AnswerBody>;
+/// The response to one request.
+pub type Response = http::Response<ResponseBody>;
 
 /// Why a response cannot be completed. Its connection is closed, so that no client takes a part for
 /// the whole.
@@ -43,8 +43,8 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 /// Maximum bytes that a connection receives at once.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The body of an [`Answer`]. Its request counts as running until it is sent.
-pub struct AnswerBody {
+/// The body of a [`Response`]. Its request counts as running until it is sent.
+pub struct ResponseBody {
     content: Content,
     pub(crate) in_flight: Option<InFlight>,
     line: Option<Box<RequestLine>>,
@@ -57,7 +57,7 @@ enum Content {
     Pieces(Pieces),
 }
 
-impl AnswerBody {
+impl ResponseBody {
     /// The length in bytes, when it is known before sending.
     pub fn known_length(&self) -> Option<usize> {
         match &self.content {
@@ -87,19 +87,19 @@ impl AnswerBody {
     }
 }
 
-impl From<Bytes> for AnswerBody {
+impl From<Bytes> for ResponseBody {
     fn from(bytes: Bytes) -> Self {
         Self { content: Content::Whole(bytes), in_flight: None, line: None, share: None }
     }
 }
 
-impl From<Pieces> for AnswerBody {
+impl From<Pieces> for ResponseBody {
     fn from(pieces: Pieces) -> Self {
         Self { content: Content::Pieces(pieces), in_flight: None, line: None, share: None }
     }
 }
 
-impl Body for AnswerBody {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = BodyError;
 
@@ -139,43 +139,43 @@ impl Body for AnswerBody {
 }
 
 /// A 200 with this content type.
-pub fn of(content_type: HeaderValue, body: impl Into<AnswerBody>) -> Answer {
-    let mut answer = Response::new(body.into());
-    answer.headers_mut().insert(CONTENT_TYPE, content_type);
-    answer
+pub fn of(content_type: HeaderValue, body: impl Into<ResponseBody>) -> Response {
+    let mut response = Response::new(body.into());
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
 }
 
 /// A 200 with a text.
-pub fn text(text: impl Into<Bytes>) -> Answer {
+pub fn text(text: impl Into<Bytes>) -> Response {
     of(TEXT, text.into())
 }
 
 /// A 200 with a text that is made while it is sent.
-pub fn pieces(content_type: HeaderValue, pieces: Pieces) -> Answer {
+pub fn pieces(content_type: HeaderValue, pieces: Pieces) -> Response {
     of(content_type, pieces)
 }
 
 /// A 200 whose content arises while it is sent, and that no proxy may keep back.
-pub fn live(content_type: HeaderValue, pieces: Pieces) -> Answer {
-    let mut answer = of(content_type, pieces);
-    let headers = answer.headers_mut();
+pub fn live(content_type: HeaderValue, pieces: Pieces) -> Response {
+    let mut response = of(content_type, pieces);
+    let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(BUFFERING, HeaderValue::from_static("no"));
-    answer
+    response
 }
 
 /// A JSON response. Only used for values of this crate, whose keys are all strings.
-pub fn json(status: StatusCode, value: &impl Serialize) -> Answer {
+pub fn json(status: StatusCode, value: &impl Serialize) -> Response {
     // Serializing can only fail for maps with other keys than strings, of which there are none.
     let bytes = serde_json::to_vec(value).unwrap_or_default();
-    let mut answer = of(JSON, Bytes::from(bytes));
-    *answer.status_mut() = status;
-    answer
+    let mut response = of(JSON, Bytes::from(bytes));
+    *response.status_mut() = status;
+    response
 }
 
 /// A response without a body.
-pub fn empty(status: StatusCode) -> Answer {
-    let mut answer = Response::new(Bytes::new().into());
-    *answer.status_mut() = status;
-    answer
+pub fn empty(status: StatusCode) -> Response {
+    let mut response = Response::new(Bytes::new().into());
+    *response.status_mut() = status;
+    response
 }
