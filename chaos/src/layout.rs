@@ -108,7 +108,7 @@ pub struct NodePlace {
 
 /// A layout with its directory, ports and configuration file.
 #[derive(Debug)]
-pub struct Place {
+pub struct Deployment {
     // Declared before the directory, so that disks are unmounted before it is removed.
     /// The disks of nodes that have their own.
     pub disks: Vec<Disk>,
@@ -129,7 +129,7 @@ impl Layout {
     ///
     /// # Errors
     /// When the directory would be in memory or cannot be created, or no port or disk is available.
-    pub fn place(&self) -> Result<Place, HarnessError> {
+    pub fn prepare(&self) -> Result<Deployment, HarnessError> {
         let dir = scratch_dir()?;
         let disks = self.disks(dir.path())?;
         let mut addresses = self.addresses()?.into_iter();
@@ -152,29 +152,29 @@ impl Layout {
         let listed = &nodes[..self.nodes as usize];
         std::fs::write(&config, self.config(router, listed, certs.as_deref()))
             .map_err(HarnessError::io(format!("writing {}", config.display())))?;
-        Ok(Place { disks, dir, config, router, nodes, certs })
+        Ok(Deployment { disks, dir, config, router, nodes, certs })
     }
 
-    /// As [`Self::place`], but enables TLS if [`TLS`] asks for it, and creates certificates for all
-    /// machines if TLS is enabled. `binary` is the `ranch` that creates them.
+    /// As [`Self::prepare`], but enables TLS if [`TLS`] asks for it, and creates certificates for
+    /// all nodes if TLS is enabled. `binary` is the `ranch` that creates them.
     ///
     /// # Errors
-    /// As [`Self::place`], or when certificates cannot be created.
-    pub fn place_with_certs(&self, binary: &Path) -> Result<Place, HarnessError> {
+    /// As [`Self::prepare`], or when certificates cannot be created.
+    pub fn prepare_with_certs(&self, binary: &Path) -> Result<Deployment, HarnessError> {
         let asked = std::env::var_os(TLS).is_some_and(|value| value == "1");
         let tls = self.tls || (asked && !self.plain);
-        let place = Self { tls, ..self.clone() }.place()?;
+        let deployment = Self { tls, ..self.clone() }.prepare()?;
         if tls {
-            let (binary, config) = (binary.to_string_lossy(), place.config.to_string_lossy());
+            let (binary, config) = (binary.to_string_lossy(), deployment.config.to_string_lossy());
             tool::run(&binary, &["certs", "init", "--config", &config])?;
             // `ranch.toml` does not list the machines that may join later.
-            for node in &place.nodes[self.nodes as usize..] {
+            for node in &deployment.nodes[self.nodes as usize..] {
                 let id = node.id.to_string();
                 let words = ["certs", "issue", &node.name, "--id", &id, "--config", &config];
                 tool::run(&binary, &words)?;
             }
         }
-        Ok(place)
+        Ok(deployment)
     }
 
     /// Number of all machines, including those that may join later.
@@ -320,20 +320,20 @@ mod tests {
             snapshot_rate_mb_s: Some(7),
             ..Layout::default()
         };
-        let place = layout.place().unwrap();
-        let text = std::fs::read_to_string(&place.config).unwrap();
+        let deployment = layout.prepare().unwrap();
+        let text = std::fs::read_to_string(&deployment.config).unwrap();
         let config = ranch_proto::config::Config::parse(&text).unwrap();
         assert_eq!(config.cluster.shards, layout.shards);
-        assert_eq!(config.router.listen, place.router.to_string());
+        assert_eq!(config.router.listen, deployment.router.to_string());
         let nodes: Vec<_> = config.nodes.iter().map(|node| node.id).collect();
         assert_eq!(nodes, [1, 2, 3, 4, 5]);
-        assert_eq!(config.nodes[4].data_dir, place.nodes[4].data_dir);
+        assert_eq!(config.nodes[4].data_dir, deployment.nodes[4].data_dir);
         assert!(config.nodes.iter().all(|node| node.listen.is_some()));
         assert_eq!(
             (config.nodes[3].zone.as_str(), config.nodes[4].zone.as_str()),
             ("zone1", "zone2")
         );
         assert_eq!(config.storage.snapshot_rate_mb_s, 7);
-        assert_eq!(place.nodes.len(), 7, "those that may join have a place, too");
+        assert_eq!(deployment.nodes.len(), 7, "those that may join have a place, too");
     }
 }

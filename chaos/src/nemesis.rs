@@ -17,7 +17,7 @@ use crate::run::Plan;
 use crate::states::States;
 use crate::verdict::{FaultRecord, SERVES_MAX};
 use crate::wait::until;
-use crate::workload::Running;
+use crate::workload::RunningWorkload;
 
 /// Maximum time for a ranch to recover: much longer than promised, so that a run shows by how much
 /// it was late.
@@ -36,7 +36,7 @@ const LAG_MAX: u64 = 64;
 /// Injects faults into a ranch under load, and records them.
 pub struct Nemesis {
     ranch: Ranch,
-    running: Running,
+    running: RunningWorkload,
     rng: Rng,
     /// The tenant whose leader faults of the target `leader` affect.
     tenant: String,
@@ -65,7 +65,7 @@ struct RunningFault {
 impl Nemesis {
     /// Faults with the target `leader` affect the leader of `tenant`.
     #[must_use]
-    pub fn new(ranch: Ranch, running: Running, rng: Rng, tenant: String) -> Self {
+    pub fn new(ranch: Ranch, running: RunningWorkload, rng: Rng, tenant: String) -> Self {
         Self {
             ranch,
             running,
@@ -83,7 +83,7 @@ impl Nemesis {
 
     /// Returns the ranch, the load, and the faults.
     #[must_use]
-    pub fn into_parts(self) -> (Ranch, Running, Vec<FaultRecord>) {
+    pub fn into_parts(self) -> (Ranch, RunningWorkload, Vec<FaultRecord>) {
         (self.ranch, self.running, self.faults)
     }
 

@@ -14,7 +14,7 @@ use crate::client::{Client, Response};
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
 use crate::fault::clock;
-use crate::layout::{Layout, NodePlace, Place};
+use crate::layout::{Deployment, Layout, NodePlace};
 use crate::process::{Process, Recipe};
 use crate::reaper::Reaper;
 use crate::wait::until;
@@ -44,7 +44,7 @@ pub struct Ranch {
     nodes: BTreeMap<u32, Process>,
     router: Process,
     // Declared after the processes, so that they end before it is dropped.
-    place: Place,
+    deployment: Deployment,
     network: Option<Network>,
     relay: Option<Relay>,
     _reaper: Arc<Reaper>,
@@ -62,11 +62,11 @@ impl Ranch {
         if layout.clocks {
             clock::prepare(&(1..=layout.machines()).collect::<Vec<_>>())?;
         }
-        let place = layout.place_with_certs(&binary)?;
+        let deployment = layout.prepare_with_certs(&binary)?;
         let reaper = Arc::new(Reaper::start()?);
         let process = |name: &str, role: &[&str]| {
             let mut args: Vec<_> = role.iter().map(Into::into).collect();
-            args.extend(["--config".into(), place.config.clone().into_os_string()]);
+            args.extend(["--config".into(), deployment.config.clone().into_os_string()]);
             let mut env = vec![("RANCH_ADMIN_KEY".to_owned(), ADMIN_KEY.to_owned())];
             if layout.clocks && name != ROUTER_NAME {
                 env.extend(clock::environment(name));
@@ -77,11 +77,11 @@ impl Ranch {
                 program: binary.clone(),
                 args,
                 env,
-                log: place.dir.path().join(format!("{name}.log")),
+                log: deployment.dir.path().join(format!("{name}.log")),
             };
             Process::new(recipe, Arc::clone(&reaper))
         };
-        let nodes = place
+        let nodes = deployment
             .nodes
             .iter()
             // By id, because nodes keep their ids when they exchange names.
@@ -97,7 +97,7 @@ impl Ranch {
             members,
             nodes,
             router,
-            place,
+            deployment,
             network,
             relay,
             _reaper: reaper,
@@ -181,13 +181,13 @@ impl Ranch {
     /// The configuration file of all processes.
     #[must_use]
     pub fn config(&self) -> &Path {
-        &self.place.config
+        &self.deployment.config
     }
 
     /// The directory of its certificates, if any.
     #[must_use]
     pub fn certs(&self) -> Option<&Path> {
-        self.place.certs.as_deref()
+        self.deployment.certs.as_deref()
     }
 
     /// How often its processes loaded new certificates, according to their logs.
@@ -200,7 +200,7 @@ impl Ranch {
     /// The directory that contains everything of this ranch.
     #[must_use]
     pub fn dir(&self) -> &Path {
-        self.place.dir.path()
+        self.deployment.dir.path()
     }
 
     /// The addresses and the data directory of a node.
@@ -208,14 +208,14 @@ impl Ranch {
     /// # Errors
     /// When there is no such node.
     pub fn node_place(&self, id: u32) -> Result<&NodePlace, HarnessError> {
-        let found = self.place.nodes.iter().find(|node| node.id == id);
+        let found = self.deployment.nodes.iter().find(|node| node.id == id);
         found.ok_or_else(|| HarnessError::NotRunning { name: format!("node {id}") })
     }
 
     /// A node's own disk, if it has one.
     #[must_use]
     pub fn disk(&self, id: u32) -> Option<&Disk> {
-        self.place.disks.iter().find(|disk| disk.node == id)
+        self.deployment.disks.iter().find(|disk| disk.node == id)
     }
 
     /// The network between the machines.
@@ -253,7 +253,7 @@ impl Ranch {
     /// The address of the router.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
-        self.place.router
+        self.deployment.router
     }
 
     /// The router's address as a URL.
@@ -375,7 +375,7 @@ impl Drop for Ranch {
             }
         }
         if std::thread::panicking() {
-            self.place.dir.disable_cleanup(true);
+            self.deployment.dir.disable_cleanup(true);
             eprintln!("--- data and complete logs are kept in {} ---", self.dir().display());
         }
     }

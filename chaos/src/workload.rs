@@ -98,7 +98,7 @@ impl Workload {
 
     /// Starts the clients.
     #[must_use]
-    pub fn start(self) -> Running {
+    pub fn start(self) -> RunningWorkload {
         let shared = Arc::new(Shared::default());
         let began = Instant::now();
         let workload = Arc::new(self);
@@ -119,7 +119,7 @@ impl Workload {
             let watcher = Watcher::new(&workload, index, (&shared, began));
             watchers.spawn(watcher.run(stopped.subscribe()));
         }
-        Running { workload, began, shared, clients, stopped, watchers }
+        RunningWorkload { workload, began, shared, clients, stopped, watchers }
     }
 
     fn watched_tenants(&self) -> u32 {
@@ -141,7 +141,7 @@ struct Shared {
 
 /// A running load.
 #[derive(Debug)]
-pub struct Running {
+pub struct RunningWorkload {
     workload: Arc<Workload>,
     began: Instant,
     shared: Arc<Shared>,
@@ -151,7 +151,7 @@ pub struct Running {
     watchers: JoinSet<Watcher>,
 }
 
-impl Running {
+impl RunningWorkload {
     /// Number of acknowledged writes so far.
     #[must_use]
     pub fn acked(&self) -> u64 {

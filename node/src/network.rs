@@ -279,7 +279,7 @@ fn backoff(refuses: Arc<AtomicBool>) -> Backoff {
     Backoff::new(std::iter::repeat_with(wait))
 }
 
-type Appended = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 impl Peer {
     /// Queues an append at once. The future returns its result.
@@ -287,7 +287,7 @@ impl Peer {
         &self,
         link: &Link,
         rpc: &AppendEntriesRequest<TypeConfig>,
-    ) -> impl Future<Output = Appended> + use<> {
+    ) -> impl Future<Output = AppendResult> + use<> {
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
         let sent = link.send(self.request(self.append(rpc)));
@@ -340,7 +340,7 @@ fn append_from_wire(
 }
 
 /// Converts the reply to an append for openraft's stream.
-fn stream_result(reply: &Reply, prev: Option<LogId>, last: Option<LogId>) -> Appended {
+fn stream_result(reply: &Reply, prev: Option<LogId>, last: Option<LogId>) -> AppendResult {
     let response = append_from_wire(reply)?;
     if matches!(response, AppendEntriesResponse::Conflict) && prev.is_none() {
         // Nothing precedes the first entry, so nothing can conflict with it.

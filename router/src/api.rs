@@ -95,7 +95,7 @@ pub(crate) enum Audience {
 
 /// What a method does to the data of a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Use {
+pub(crate) enum DataAccess {
     Read,
     Write,
 }
@@ -154,10 +154,10 @@ impl Methods {
     ///
     /// # Errors
     /// [`ApiError::MethodNotAllowed`].
-    pub fn usage(&self, method: &Method) -> Result<Use, ApiError> {
+    pub fn usage(&self, method: &Method) -> Result<DataAccess, ApiError> {
         match () {
-            () if self.read.contains(method) => Ok(Use::Read),
-            () if self.write.contains(method) => Ok(Use::Write),
+            () if self.read.contains(method) => Ok(DataAccess::Read),
+            () if self.write.contains(method) => Ok(DataAccess::Write),
             () => Err(ApiError::MethodNotAllowed { allowed: self.names }),
         }
     }
@@ -225,7 +225,7 @@ impl<'a> Route<'a> {
     ///
     /// # Errors
     /// [`ApiError::MethodNotAllowed`].
-    pub fn usage(&self, method: &Method) -> Result<Use, ApiError> {
+    pub fn usage(&self, method: &Method) -> Result<DataAccess, ApiError> {
         match self {
             Self::Health(_) | Self::OpenApi | Self::Phexts | Self::Search | Self::Watch => {
                 Methods::READ.usage(method)
@@ -318,8 +318,8 @@ mod tests {
 
     #[test]
     fn methods_read_or_write() {
-        assert_eq!(Methods::READ.usage(&Method::HEAD), Ok(Use::Read));
-        assert_eq!(Methods::SQ_WRITE.usage(&Method::GET), Ok(Use::Write));
+        assert_eq!(Methods::READ.usage(&Method::HEAD), Ok(DataAccess::Read));
+        assert_eq!(Methods::SQ_WRITE.usage(&Method::GET), Ok(DataAccess::Write));
         assert!(Methods::SQ_WRITE.usage(&Method::HEAD).is_err());
         assert!(Methods::PUT.usage(&Method::PATCH).is_err());
     }

@@ -12,7 +12,7 @@ use ranch_proto::schema::CallMethod;
 use ranch_proto::{Directory, Shards};
 
 use crate::api::describe::Operation;
-use crate::api::{self, Audience, Call, Route, Use, admin, openapi};
+use crate::api::{self, Audience, Call, DataAccess, Route, admin, openapi};
 use crate::app::App;
 use crate::auth::{self, Caller, Identity};
 use crate::call_accounting;
@@ -169,14 +169,14 @@ async fn serve<S: Shards>(
     query: Result<Query<'_>, ApiError>,
 ) -> Result<Response, ApiError> {
     let usage = target.usage(&parts.method)?;
-    if usage == Use::Write && caller.is_some_and(|caller| !caller.may_write) {
+    if usage == DataAccess::Write && caller.is_some_and(|caller| !caller.may_write) {
         return Err(ApiError::ReadOnlyKey);
     }
     let query = query?;
-    if usage == Use::Write || target.is_strict(parts.uri.query()) {
+    if usage == DataAccess::Write || target.is_strict(parts.uri.query()) {
         check_parameters(target, parts, &query)?;
     }
-    if usage == Use::Write || parts.method == Method::POST {
+    if usage == DataAccess::Write || parts.method == Method::POST {
         check_content(&parts.headers)?;
     }
     let (headers, method) = (&parts.headers, &parts.method);
@@ -231,7 +231,7 @@ fn check_parameters(target: &Route<'_>, parts: &Parts, query: &Query<'_>) -> Res
         none if none.is_empty() => "none".to_owned(),
         known => known,
     };
-    let only_reads = target.usage(&parts.method) == Ok(Use::Read) && *target != Route::Batch;
+    let only_reads = target.usage(&parts.method) == Ok(DataAccess::Read) && *target != Route::Batch;
     let effect = if only_reads { "" } else { "; nothing was changed" };
     Err(ApiError::UnknownParameters { names: names.join(", "), effect, known })
 }

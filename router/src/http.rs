@@ -2,10 +2,10 @@
 //! hyper parses; nothing here knows the endpoints.
 
 pub(crate) mod body;
+pub(crate) mod client_timeouts;
 pub(crate) mod connection;
 pub(crate) mod cors;
 pub(crate) mod date;
-pub(crate) mod guard;
 pub(crate) mod https;
 pub(crate) mod known_length;
 pub(crate) mod linger;

@@ -37,6 +37,6 @@ mod wait_for_directory;
 
 pub use http::https::{Https, HttpsFiles};
 pub use http::server::{RouterError, serve};
-pub use options::{HttpsKey, Options, Watched};
+pub use options::{HttpsKey, Options, WatchedCertificates};
 pub use request_log::TARGET as REQUEST_LOG;
 pub use tenants_file::{Summary, TenantsFile, TenantsFileError};

@@ -86,9 +86,9 @@ impl Default for Metrics {
 
 /// Counts as an open connection until it is dropped.
 #[derive(Debug)]
-pub struct Open<'a>(&'a Metrics);
+pub struct ConnectionGuard<'a>(&'a Metrics);
 
-impl Drop for Open<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Relaxed);
     }
@@ -121,10 +121,10 @@ impl Metrics {
     }
 
     /// Counts a connection as open until the result is dropped.
-    pub fn connection(&self, turned_away: bool) -> Open<'_> {
+    pub fn connection(&self, turned_away: bool) -> ConnectionGuard<'_> {
         self.connections.fetch_add(1, Relaxed);
         self.turned_away.fetch_add(turned_away.into(), Relaxed);
-        Open(self)
+        ConnectionGuard(self)
     }
 
     /// Records a failed TLS handshake.

@@ -16,7 +16,7 @@ pub struct Options {
     /// The certificate for HTTPS; plain HTTP if absent.
     pub https: Option<HttpsKey>,
     /// Certificates of this process whose state no node reports.
-    pub certificates: Vec<Watched>,
+    pub certificates: Vec<WatchedCertificates>,
     /// Origins whose web pages may send requests; `*` allows any.
     pub cors_origins: Vec<String>,
     /// A tenants file to follow.
@@ -54,7 +54,7 @@ pub struct HttpsKey(pub Arc<HttpsFiles>);
 
 /// Certificates whose state this router reports.
 #[derive(Clone)]
-pub struct Watched(pub Arc<dyn CertificateHealth>);
+pub struct WatchedCertificates(pub Arc<dyn CertificateHealth>);
 
 impl fmt::Debug for HttpsKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -62,7 +62,7 @@ impl fmt::Debug for HttpsKey {
     }
 }
 
-impl fmt::Debug for Watched {
+impl fmt::Debug for WatchedCertificates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Watched")
     }

@@ -78,14 +78,14 @@ pub struct FileContents {
     /// Disabling most tenants is intended.
     pub confirmed: bool,
     /// Entries that are ignored. Nothing changes for their tenants.
-    pub rejected: Vec<Rejected>,
+    pub rejected: Vec<RejectedEntry>,
     /// Likely mistakes that have no effect.
     pub warnings: Vec<String>,
 }
 
 /// An entry that may be meant to restrict access in an unknown way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rejected {
+pub struct RejectedEntry {
     /// Its tenant.
     pub id: String,
     /// What is wrong, and where.

@@ -26,8 +26,8 @@ pub fn line(text: &str) -> Result<(), CliError> {
 /// Prints a scroll unchanged, but on a terminal with a line break at the end.
 pub fn scroll(text: &[u8]) -> Result<(), CliError> {
     raw(text)?;
-    let odd_end = !text.is_empty() && !text.ends_with(b"\n");
-    if odd_end && io::stdout().is_terminal() { raw(b"\n") } else { Ok(()) }
+    let lacks_newline = !text.is_empty() && !text.ends_with(b"\n");
+    if lacks_newline && io::stdout().is_terminal() { raw(b"\n") } else { Ok(()) }
 }
 
 /// Prints a value as indented JSON.

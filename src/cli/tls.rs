@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ranch_proto::NodeId;
 use ranch_proto::config::{Config, NodeConfig};
 use ranch_proto::tls::{CertFiles, CertificateHealth, Identity, Material, ROUTER_STEM, Security};
-use ranch_router::{Https, HttpsKey, Watched};
+use ranch_router::{Https, HttpsKey, WatchedCertificates};
 
 use super::server::ServerError;
 
@@ -17,7 +17,7 @@ pub struct RouterTls {
     /// The certificate for HTTPS.
     pub https: Option<HttpsKey>,
     /// Certificates whose expiry the router reports.
-    pub certificates: Vec<Watched>,
+    pub certificates: Vec<WatchedCertificates>,
 }
 
 /// Loads the certificates for the links of a node, or of a router if `node` is `None`. They are not
@@ -51,12 +51,16 @@ pub fn load_and_watch(config: &Config, node: Option<&NodeConfig>) -> Result<Secu
 /// embedded router, its node does that. Must be called in a runtime.
 pub fn for_router(config: &Config, links: &Security) -> Result<RouterTls, ServerError> {
     let links = links.credentials().map(|links| Arc::clone(links) as Arc<dyn CertificateHealth>);
-    let mut router_tls =
-        RouterTls { https: None, certificates: links.map(Watched).into_iter().collect() };
+    let mut router_tls = RouterTls {
+        https: None,
+        certificates: links.map(WatchedCertificates).into_iter().collect(),
+    };
     if let (Some(cert), Some(key)) = (&config.router.tls_cert, &config.router.tls_key) {
         let https = Https::open(cert, key)?;
         https.follow();
-        router_tls.certificates.push(Watched(Arc::clone(&https) as Arc<dyn CertificateHealth>));
+        router_tls
+            .certificates
+            .push(WatchedCertificates(Arc::clone(&https) as Arc<dyn CertificateHealth>));
         router_tls.https = Some(HttpsKey(https));
     }
     Ok(router_tls)

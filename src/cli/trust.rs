@@ -40,7 +40,7 @@ impl Trust {
         let provider = provider();
         let algorithms = provider.signature_verification_algorithms;
         let verifier: Arc<dyn ServerCertVerifier> = match self {
-            Self::Pinned(path) => Arc::new(Pinned { path: path.clone(), algorithms }),
+            Self::Pinned(path) => Arc::new(PinnedCertificate { path: path.clone(), algorithms }),
             Self::System | Self::Ca(_) => {
                 let roots = Arc::new(self.roots()?);
                 WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
@@ -94,18 +94,18 @@ fn read(path: &Path) -> Result<Vec<Certificate>, ClientError> {
 
 /// Accepts a single certificate. The file is read for each connection, since the certificate may
 /// have been renewed.
-struct Pinned {
+struct PinnedCertificate {
     path: PathBuf,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl fmt::Debug for Pinned {
+impl fmt::Debug for PinnedCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Own({})", self.path.display())
     }
 }
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinnedCertificate {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

@@ -41,7 +41,7 @@ fn with_replaced_text(config: &Path, name: &str, from: &str, to: &str) -> PathBu
 
 #[tokio::test]
 async fn an_invalid_configuration_is_refused() {
-    let place = Layout::default().place().unwrap();
+    let place = Layout::default().prepare().unwrap();
     let misspelt = with_replaced_text(&place.config, "misspelt.toml", "shards =", "shard =");
     let error = node("node1", &misspelt).await;
     assert!(error.contains("shard") && error.contains("shards"), "{error}");
@@ -61,7 +61,7 @@ async fn an_invalid_configuration_is_refused() {
 
 #[tokio::test]
 async fn a_port_in_use_is_reported() {
-    let place = Layout::default().place().unwrap();
+    let place = Layout::default().prepare().unwrap();
     let config = place.config.to_str().unwrap();
     let _taken = TcpListener::bind(place.nodes[0].addr).unwrap();
     let error = node("node1", &place.config).await;

@@ -45,7 +45,7 @@ async fn start(role: &[&str], config: &Path, started: &str) -> String {
 
 #[tokio::test]
 async fn unencrypted_network_addresses_are_refused_or_cause_a_warning() {
-    let place = Layout::default().place().unwrap();
+    let place = Layout::default().prepare().unwrap();
     let on_loopback = fs::read_to_string(&place.config).unwrap();
     // This address is reserved for documentation (RFC 5737), so the test opens no port to a
     // network.

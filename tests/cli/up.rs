@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_chaos::layout::{Layout, Place, free_ports};
+use ranch_chaos::layout::{Deployment, Layout, free_ports};
 use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::reaper::Reaper;
 use ranch_chaos::wait::until;
@@ -18,10 +18,10 @@ use crate::support::{BINARY, assert_answer};
 const LIMIT: Duration = Duration::from_mins(2);
 
 /// Prepares `ranch up` with more arguments.
-fn up(place: &Place, more: &[&str]) -> Process {
+fn up(deployment: &Deployment, more: &[&str]) -> Process {
     let text = |path: &std::path::Path| path.to_string_lossy().into_owned();
-    let mut args = vec!["up".to_owned(), "--config".to_owned(), text(&place.config)];
-    args.extend(["--data-dir".to_owned(), text(&place.dir.path().join("data"))]);
+    let mut args = vec!["up".to_owned(), "--config".to_owned(), text(&deployment.config)];
+    args.extend(["--data-dir".to_owned(), text(&deployment.dir.path().join("data"))]);
     args.extend(more.iter().map(|&word| word.to_owned()));
     let recipe = Recipe {
         wrapper: Vec::new(),
@@ -29,7 +29,7 @@ fn up(place: &Place, more: &[&str]) -> Process {
         program: BINARY.into(),
         args: args.into_iter().map(Into::into).collect(),
         env: Vec::new(),
-        log: place.dir.path().join("up.log"),
+        log: deployment.dir.path().join("up.log"),
     };
     Process::new(recipe, Arc::new(Reaper::start().unwrap()))
 }
@@ -54,19 +54,19 @@ fn run_printed_example(up: &Process) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-fn status(place: &Place) -> Value {
+fn status(deployment: &Deployment) -> Value {
     let output = Command::new(BINARY)
-        .args(["status", "--json", "--url", &format!("http://{}", place.router), "--data-dir"])
-        .arg(place.dir.path().join("data"))
+        .args(["status", "--json", "--url", &format!("http://{}", deployment.router), "--data-dir"])
+        .arg(deployment.dir.path().join("data"))
         .output()
         .expect("the binary runs");
     serde_json::from_slice(&output.stdout).unwrap_or(Value::Null)
 }
 
 /// Waits until the ports of the ranch are free.
-async fn wait_for_free_ports(place: &Place) -> Result<(), HarnessError> {
+async fn wait_for_free_ports(deployment: &Deployment) -> Result<(), HarnessError> {
     let free = async || {
-        let addrs = place.nodes.iter().map(|node| node.addr).chain([place.router]);
+        let addrs = deployment.nodes.iter().map(|node| node.addr).chain([deployment.router]);
         addrs.map(TcpListener::bind).all(|bound| bound.is_ok()).then_some(())
     };
     until("the ports to be free", LIMIT, free).await
@@ -74,16 +74,16 @@ async fn wait_for_free_ports(place: &Place) -> Result<(), HarnessError> {
 
 #[tokio::test]
 async fn the_printed_example_works_and_a_restart_keeps_all_data() {
-    let place = Layout::default().place().unwrap();
-    let mut up = up(&place, &[]);
+    let deployment = Layout::default().prepare().unwrap();
+    let mut up = up(&deployment, &[]);
     up.start().unwrap();
     ready(&mut up, 1).await;
     assert!(run_printed_example(&up).ends_with("Hello, ranch!\n"), "{}", run_printed_example(&up));
-    let key_file = place.dir.path().join("data/admin.key");
+    let key_file = deployment.dir.path().join("data/admin.key");
     let mode = key_file.metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600, "only the owner may read the admin key");
 
-    let node_pid = || status(&place)["nodes"][1]["pid"].as_u64();
+    let node_pid = || status(&deployment)["nodes"][1]["pid"].as_u64();
     let pid = node_pid().expect("the pid of a local node");
     let process_status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let huge_pages = process_status.lines().find_map(|line| line.strip_prefix("THP_enabled:"));
@@ -96,13 +96,13 @@ async fn the_printed_example_works_and_a_restart_keeps_all_data() {
 
     let stopped = up.stop(LIMIT).await.unwrap();
     assert!(stopped.success(), "{stopped}\n{}", up.log());
-    wait_for_free_ports(&place).await.unwrap();
+    wait_for_free_ports(&deployment).await.unwrap();
 
     up.start().unwrap();
     ready(&mut up, 2).await;
     let scroll = || {
-        let key = std::fs::read_to_string(place.dir.path().join("data/demo.key")).unwrap();
-        let mut client = Client::new(place.router, Some(key.trim()));
+        let key = std::fs::read_to_string(deployment.dir.path().join("data/demo.key")).unwrap();
+        let mut client = Client::new(deployment.router, Some(key.trim()));
         async move { client.get("/api/v2/read/1.1.1/1.1.1/1.1.1").await.unwrap() }
     };
     assert_answer(&scroll().await, 200, "Hello, ranch!");
@@ -110,15 +110,15 @@ async fn the_printed_example_works_and_a_restart_keeps_all_data() {
 
     // If `ranch up` is killed, its processes exit, too.
     up.kill().unwrap();
-    wait_for_free_ports(&place).await.unwrap();
+    wait_for_free_ports(&deployment).await.unwrap();
 }
 
 #[tokio::test]
 async fn options_of_up_are_used() {
-    let place = Layout::default().place().unwrap();
+    let deployment = Layout::default().prepare().unwrap();
     let listen = free_ports(1).unwrap()[0];
     let admin_key = "pmb-v1-00000000000000000000000000000abc";
-    let tenants = place.dir.path().join("tenants.json");
+    let tenants = deployment.dir.path().join("tenants.json");
     let of_will = "pmb-v1-will0123456789";
     std::fs::write(
         &tenants,
@@ -128,7 +128,7 @@ async fn options_of_up_are_used() {
     let tenants_file = tenants.to_string_lossy().into_owned();
     let listen_text = listen.to_string();
     let args = ["--listen", &listen_text, "--admin-key", admin_key, "--tenants", &tenants_file];
-    let mut up = up(&place, &args);
+    let mut up = up(&deployment, &args);
     up.start().unwrap();
     ready(&mut up, 1).await;
     assert!(!up.log().contains(admin_key), "a key that was given is not printed");
@@ -144,14 +144,14 @@ async fn options_of_up_are_used() {
 /// requires.
 #[tokio::test]
 async fn up_works_with_tls() {
-    let place = Layout { tls: true, ..Layout::default() }.place().unwrap();
-    let certs = place.certs.clone().unwrap();
-    let text = std::fs::read_to_string(&place.config).unwrap();
+    let deployment = Layout { tls: true, ..Layout::default() }.prepare().unwrap();
+    let certs = deployment.certs.clone().unwrap();
+    let text = std::fs::read_to_string(&deployment.config).unwrap();
     let path = |name: &str| certs.join(name).to_string_lossy().into_owned();
     let (cert, key) = (path("router.crt"), path("router.key"));
     let https = format!("[router]\ntls_cert = {cert:?}\ntls_key = {key:?}\n");
-    std::fs::write(&place.config, text.replacen("[router]\n", &https, 1)).unwrap();
-    let mut up = up(&place, &[]);
+    std::fs::write(&deployment.config, text.replacen("[router]\n", &https, 1)).unwrap();
+    let mut up = up(&deployment, &[]);
     up.start().unwrap();
     assert!(!up.wait_exit(LIMIT).await.unwrap().success());
     let message = up.log();
@@ -159,13 +159,14 @@ async fn up_works_with_tls() {
         message.contains("ca.crt does not exist") && message.contains("`ranch certs init`"),
         "{message}"
     );
-    let made = Command::new(BINARY).args(["certs", "init", "--config"]).arg(&place.config).output();
+    let made =
+        Command::new(BINARY).args(["certs", "init", "--config"]).arg(&deployment.config).output();
     assert!(made.unwrap().status.success());
     up.start().unwrap();
     ready(&mut up, 1).await;
     assert!(up.log().contains("curl -sS --cacert"), "{}", up.log());
     assert!(run_printed_example(&up).ends_with("Hello, ranch!\n"), "{}", run_printed_example(&up));
-    let log = std::fs::read_to_string(place.dir.path().join("data/router.log")).unwrap();
+    let log = std::fs::read_to_string(deployment.dir.path().join("data/router.log")).unwrap();
     assert!(log.contains("https"), "{log}");
     assert!(up.stop(LIMIT).await.unwrap().success(), "{}", up.log());
 }

@@ -17,7 +17,7 @@ mod support;
 
 use std::time::Duration;
 
-use ranch_chaos::workload::Running;
+use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Cluster, Ranch};
 use support::judge;
 
@@ -30,7 +30,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 const TENANT: &str = "will";
 
 /// Starts load on a ranch and waits until requests succeed.
-async fn load(ranch: &Ranch, key: &str, seed: u64) -> Running {
+async fn load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
     support::load(ranch, (TENANT, key), seed, LIMIT).await
 }
 

@@ -29,7 +29,7 @@ mod support;
 
 use std::time::Duration;
 
-use ranch_chaos::workload::Running;
+use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Ranch, Workload};
 use support::judge;
 
@@ -45,7 +45,7 @@ const TENANTS: u32 = 100;
 
 /// Starts load of a hundred tenants with one client each, and waits until requests succeed. The
 /// rate is limited, because unlimited clients would use the whole machine.
-async fn load_of_a_hundred(ranch: &Ranch, seed: u64) -> Running {
+async fn load_of_a_hundred(ranch: &Ranch, seed: u64) -> RunningWorkload {
     let mut tenants = Vec::new();
     for number in 1..=TENANTS {
         let id = format!("tenant-{number}");
@@ -65,6 +65,6 @@ async fn load_of_a_hundred(ranch: &Ranch, seed: u64) -> Running {
 }
 
 /// Starts load on a ranch and waits until requests succeed.
-async fn load(ranch: &Ranch, key: &str, seed: u64) -> Running {
+async fn load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
     support::load(ranch, (TENANT, key), seed, LIMIT).await
 }

@@ -6,7 +6,7 @@ use std::process::Output;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_chaos::layout::{Layout, Place};
+use ranch_chaos::layout::{Deployment, Layout};
 use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::reaper::Reaper;
@@ -19,25 +19,26 @@ use crate::support::{BINARY, p999, refusal, stdout};
 
 /// A running `ranch up` with its directory.
 struct RunningUp {
-    place: Place,
+    deployment: Deployment,
     up: Process,
 }
 
 impl RunningUp {
     async fn start(layout: &Layout) -> Self {
-        let place = layout.place_with_certs(Path::new(BINARY)).unwrap();
-        let mut args: Vec<PathBuf> = vec!["up".into(), "--config".into(), place.config.clone()];
-        args.extend(["--data-dir".into(), place.dir.path().join("data")]);
+        let deployment = layout.prepare_with_certs(Path::new(BINARY)).unwrap();
+        let mut args: Vec<PathBuf> =
+            vec!["up".into(), "--config".into(), deployment.config.clone()];
+        args.extend(["--data-dir".into(), deployment.dir.path().join("data")]);
         let recipe = Recipe {
             wrapper: Vec::new(),
             name: "up".to_owned(),
             program: BINARY.into(),
             args: args.into_iter().map(Into::into).collect(),
             env: Vec::new(),
-            log: place.dir.path().join("up.log"),
+            log: deployment.dir.path().join("up.log"),
         };
         let up = Process::new(recipe, Arc::new(Reaper::start().unwrap()));
-        let mut up = Self { place, up };
+        let mut up = Self { deployment, up };
         up.up.start().unwrap();
         up.ready(1).await;
         up
@@ -53,7 +54,7 @@ impl RunningUp {
     }
 
     fn data(&self) -> PathBuf {
-        self.place.dir.path().join("data")
+        self.deployment.dir.path().join("data")
     }
 
     fn key(&self, file: &str) -> String {
@@ -63,7 +64,7 @@ impl RunningUp {
     async fn cli(&self, args: &[&str]) -> Output {
         tokio::process::Command::new(BINARY)
             .args(args)
-            .env("RANCH_URL", format!("http://{}", self.place.router))
+            .env("RANCH_URL", format!("http://{}", self.deployment.router))
             .env("RANCH_ADMIN_KEY", self.key("admin.key"))
             .arg("--data-dir")
             .arg(self.data())
@@ -74,7 +75,7 @@ impl RunningUp {
     }
 
     async fn status(&self) -> Option<Value> {
-        let mut admin = Client::new(self.place.router, Some(&self.key("admin.key")))
+        let mut admin = Client::new(self.deployment.router, Some(&self.key("admin.key")))
             .with_limit(Duration::from_secs(5));
         let answer = admin.get("/api/v2/admin/cluster").await.ok()?;
         serde_json::from_slice(&answer.body).ok()
@@ -94,9 +95,9 @@ impl RunningUp {
 async fn an_upgrade_goes_through_all_processes_without_a_failed_request() {
     let mut up = RunningUp::start(&Layout::default()).await;
     let key = up.key("demo.key");
-    let program = up.place.dir.path().canonicalize().unwrap().join("ranch-new");
+    let program = up.deployment.dir.path().canonicalize().unwrap().join("ranch-new");
     fs::copy(BINARY, &program).unwrap();
-    let workload = Workload { seed: 81, ..Workload::new(up.place.router, "demo", &key) };
+    let workload = Workload { seed: 81, ..Workload::new(up.deployment.router, "demo", &key) };
     let running = workload.start();
     running.progress(50, LIMIT).await.expect("requests succeed before the upgrade");
     let binary = program.to_string_lossy().into_owned();
@@ -122,7 +123,7 @@ async fn an_upgrade_goes_through_all_processes_without_a_failed_request() {
 #[tokio::test]
 async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
     let up = RunningUp::start(&Layout::default()).await;
-    let dir = up.place.dir.path().canonicalize().unwrap();
+    let dir = up.deployment.dir.path().canonicalize().unwrap();
     let before = up.status().await.unwrap()["nodes"].clone();
     let script = |name: &str, text: &str| {
         use std::os::unix::fs::PermissionsExt;
@@ -197,15 +198,15 @@ async fn ranch_up_does_not_restart_a_removed_node() {
 
 /// Nodes that a script starts and restarts, like a service manager, and a router.
 struct Services {
-    place: Place,
+    deployment: Deployment,
     script: PathBuf,
     router: Process,
 }
 
 impl Services {
     async fn start(layout: &Layout) -> Self {
-        let place = layout.place_with_certs(Path::new(BINARY)).unwrap();
-        let (dir, config) = (place.dir.path(), &place.config);
+        let deployment = layout.prepare_with_certs(Path::new(BINARY)).unwrap();
+        let (dir, config) = (deployment.dir.path(), &deployment.config);
         let text = format!(
             "cd {dir}; if [ -f $1.pid ]; then pid=$(cat $1.pid); kill $pid\n\
              while grep -s ^State /proc/$pid/status | grep -qv Z; do sleep 0.05; done; fi\n\
@@ -226,14 +227,14 @@ impl Services {
             log: dir.join("router.log"),
         };
         let router = Process::new(recipe, Arc::new(Reaper::start().unwrap()));
-        let mut services = Self { place, script, router };
+        let mut services = Self { deployment, script, router };
         services.router.start().unwrap();
-        for node in &services.place.nodes {
+        for node in &services.deployment.nodes {
             let restart = services.restart().replace("{}", &node.name);
             let status = tokio::process::Command::new("sh").args(["-c", &restart]).status();
             assert!(status.await.unwrap().success());
         }
-        let mut client = Client::new(services.place.router, None);
+        let mut client = Client::new(services.deployment.router, None);
         let ready = async || {
             let answer = client.get("/health/ready").await.ok()?;
             (answer.status == 200).then_some(())
@@ -250,8 +251,8 @@ impl Services {
 
 impl Drop for Services {
     fn drop(&mut self) {
-        for node in &self.place.nodes {
-            let file = self.place.dir.path().join(format!("{}.pid", node.name));
+        for node in &self.deployment.nodes {
+            let file = self.deployment.dir.path().join(format!("{}.pid", node.name));
             let Ok(pid) = fs::read_to_string(file) else { continue };
             // It may have exited already.
             let _ = std::process::Command::new("kill").args(["-9", pid.trim()]).status();
@@ -263,7 +264,7 @@ impl Drop for Services {
 #[tokio::test]
 async fn nodes_without_ranch_up_are_restarted_by_a_command() {
     let services = Services::start(&Layout::default()).await;
-    let dir = services.place.dir.path().canonicalize().unwrap();
+    let dir = services.deployment.dir.path().canonicalize().unwrap();
     let program = dir.join("ranch-new");
     fs::hard_link(BINARY, &program).or_else(|_| fs::copy(BINARY, &program).map(drop)).unwrap();
     fs::write(dir.join("program"), program.to_str().unwrap()).unwrap();
@@ -271,7 +272,7 @@ async fn nodes_without_ranch_up_are_restarted_by_a_command() {
         let mut command = tokio::process::Command::new(BINARY);
         command.args(["upgrade", "--data-dir", "none", "--binary"]).arg(&program);
         command.args(["--wait-s", "60", "--restart", &restart]).kill_on_drop(true);
-        command.env("RANCH_URL", format!("http://{}", services.place.router));
+        command.env("RANCH_URL", format!("http://{}", services.deployment.router));
         command.env("RANCH_ADMIN_KEY", ADMIN_KEY);
         async move { command.output().await.unwrap() }
     };
@@ -281,7 +282,7 @@ async fn nodes_without_ranch_up_are_restarted_by_a_command() {
     let upgraded = stdout(&upgrade(services.restart()).await);
     assert!(upgraded.contains("3 nodes run version"), "{upgraded}");
     assert_eq!(RunningUp::running(&program), 3, "{upgraded}");
-    let mut admin = Client::new(services.place.router, Some(ADMIN_KEY));
+    let mut admin = Client::new(services.deployment.router, Some(ADMIN_KEY));
     let answer = admin.get("/api/v2/admin/cluster").await.unwrap();
     let status: Value = serde_json::from_slice(&answer.body).unwrap();
     let serving = |node: &Value| node["duty"] == "serving" && node["state"] == "up";

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use ranch_chaos::wait::until;
-use ranch_chaos::workload::Running;
+use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Client, Layout};
 use ranch_proto::versions::FORMATS;
 use serde_json::Value;
@@ -31,7 +31,7 @@ const PAUSED_FOR: Duration = Duration::from_millis(1_500);
 /// A cluster with old and new binaries, and their expected effects.
 struct MixedVersions {
     growing: GrowingRanch,
-    running: Running,
+    running: RunningWorkload,
     old: [bool; NODES as usize],
     rng: Rng,
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ranch_chaos::history::{self, Operation};
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::verdict::latency;
-use ranch_chaos::workload::Running;
+use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Layout, Ranch, Response, Workload, check};
 
 /// Path of the tested binary.
@@ -34,13 +34,13 @@ pub async fn load(
     (tenant, key): (&str, &str),
     seed: u64,
     limit: Duration,
-) -> Running {
+) -> RunningWorkload {
     let workload = Workload { seed, ..Workload::new(ranch.addr(), tenant, key) };
     start_workload(workload, limit).await
 }
 
 /// Starts `workload` and waits, for at most `limit`, until requests succeed.
-pub async fn start_workload(workload: Workload, limit: Duration) -> Running {
+pub async fn start_workload(workload: Workload, limit: Duration) -> RunningWorkload {
     let running = workload.start();
     running.progress(50, limit).await.expect("requests succeed");
     running
@@ -48,7 +48,7 @@ pub async fn start_workload(workload: Workload, limit: Duration) -> Running {
 
 /// Stops the load and checks all responses. The history is stored in the ranch's directory, so that
 /// `ranch-chaos check` can check it again.
-pub async fn judge(ranch: &Ranch, running: Running) -> Vec<Operation> {
+pub async fn judge(ranch: &Ranch, running: RunningWorkload) -> Vec<Operation> {
     let history = running.finish().await.expect("every scroll can be read in the end");
     let file = ranch.dir().join("history.jsonl");
     history::save(&file, &history).expect("the history can be kept");

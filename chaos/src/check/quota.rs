@@ -63,7 +63,7 @@ struct StoredBytes {
 impl StoredBytes {
     fn of(index: &Index<'_>, operations: &[Position]) -> Self {
         let mut writes: Vec<(u64, Position)> = Vec::new();
-        let (mut doubtful, mut open) = (HashMap::<&str, bool>::new(), Vec::new());
+        let (mut outcome_unknown, mut open) = (HashMap::<&str, bool>::new(), Vec::new());
         for &at in operations {
             let operation = &index.history[at];
             if let Some(revision) = index.revisions[at] {
@@ -71,7 +71,8 @@ impl StoredBytes {
             } else if operation.action.is_write()
                 && matches!(operation.outcome, Outcome::Unknown { .. })
             {
-                *doubtful.entry(&operation.scroll).or_default() |= operation.action.replaces();
+                *outcome_unknown.entry(&operation.scroll).or_default() |=
+                    operation.action.replaces();
                 let added = operation.action.token().map_or(0, token::bytes) + SCROLL_COST;
                 open.push((operation.invoked_us, added));
             }
@@ -92,7 +93,10 @@ impl StoredBytes {
                 _ => given + SCROLL_COST,
             };
             all = all + *size - before;
-            if !doubtful.get(operation.scroll.as_str()).is_some_and(|doubtful| *doubtful) {
+            if !outcome_unknown
+                .get(operation.scroll.as_str())
+                .is_some_and(|outcome_unknown| *outcome_unknown)
+            {
                 least = least + *size - before;
             }
             certain.push((revision, all));

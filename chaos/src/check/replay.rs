@@ -21,11 +21,11 @@ pub fn scroll<'a>(index: &Index<'a>, scroll: &Scroll, violations: &mut Vec<Viola
         if revision.is_none() && tokens.is_empty() {
             continue;
         }
-        let shown = Shown { scroll, read, revision: 0, tokens };
+        let shown = ObservedRead { scroll, read, revision: 0, tokens };
         let mut found = shown.tokens_are_its_own(index);
         // A read that ends with a write of unknown revision cannot be placed more precisely.
         if let (Ok(()), Some(revision)) = (&found, index.shown(read)) {
-            let shown = Shown { revision, ..shown };
+            let shown = ObservedRead { revision, ..shown };
             found = shown.ends_at_its_revision(index).and_then(|()| shown.equals(index, &replay));
         }
         let found = found.and_then(|()| shown.keeps_order(index, &mut before));
@@ -66,14 +66,14 @@ impl<'a> Replay<'a> {
 
 /// A read and what it showed.
 #[derive(Clone, Copy)]
-struct Shown<'s, 'a> {
+struct ObservedRead<'s, 'a> {
     scroll: &'s Scroll,
     read: &'a Operation,
     revision: u64,
     tokens: &'a [String],
 }
 
-impl<'a> Shown<'_, 'a> {
+impl<'a> ObservedRead<'_, 'a> {
     fn name(&self) -> String {
         self.scroll.name.clone()
     }

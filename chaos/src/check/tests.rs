@@ -1,23 +1,23 @@
 //! Tests of the checker: correct histories pass, and for every way to break a promise there is a
 //! history that must fail. [`simulation`] generates histories of whole runs.
 
+mod builder;
 mod simulation;
 mod speed;
-mod story;
 
 use super::*;
-use story::{Story, append, swap, write};
+use builder::{HistoryBuilder, append, swap, write};
 
 macro_rules! assert_fails {
-    ($story:expr, $violation:pat) => {
-        let found = $story.fails();
+    ($builder:expr, $violation:pat) => {
+        let found = $builder.fails();
         assert!(found.iter().any(|violation| matches!(violation, $violation)), "{found:?}");
     };
 }
 
 #[test]
 fn a_correct_history_passes_and_is_summarized() {
-    let story = Story::default()
+    let builder = HistoryBuilder::default()
         .absent(0)
         .append(10, "a", 3)
         .append(20, "b", 4)
@@ -30,40 +30,41 @@ fn a_correct_history_passes_and_is_summarized() {
         .add(90, append("f"), Outcome::Refused { status: 503 })
         .read(100, 12, &["e"]);
     let summary = Summary { acked: 6, reads: 4, refused: 1, scrolls: 1, ..Summary::default() };
-    assert_eq!(story.passes(), summary);
+    assert_eq!(builder.passes(), summary);
 }
 
 #[test]
 fn operations_side_by_side_may_go_either_way() {
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2).until(50);
+    let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).until(50);
     start().read(20, 1, &["a"]).until(30).read(60, 2, &["a", "b"]).passes();
     start().read(20, 2, &["a", "b"]).until(30).read(60, 2, &["a", "b"]).passes();
-    let removal = || Story::default().append(0, "a", 1).delete(10, 2).until(50);
+    let removal = || HistoryBuilder::default().append(0, "a", 1).delete(10, 2).until(50);
     removal().read(20, 1, &["a"]).absent(60).passes();
     removal().absent(20).absent(60).passes();
 }
 
 #[test]
 fn writes_of_unknown_outcome_may_show_or_not() {
-    let start = || Story::default().append(0, "a", 1).unknown(10, append("u"));
+    let start = || HistoryBuilder::default().append(0, "a", 1).unknown(10, append("u"));
     start().read(20, 1, &["a"]).passes();
     start().read(20, 2, &["a", "u"]).append(30, "b", 3).read(40, 3, &["a", "u", "b"]).passes();
     // It may even take effect much later.
     start().append(20, "b", 2).read(30, 2, &["a", "b"]).read(40, 3, &["a", "b", "u"]).passes();
 
-    let start = || Story::default().append(0, "a", 1).unknown(10, write("u"));
+    let start = || HistoryBuilder::default().append(0, "a", 1).unknown(10, write("u"));
     start().read(20, 2, &["u"]).passes();
     start().append(20, "b", 3).read(30, 3, &["u", "b"]).passes();
     start().append(20, "b", 3).read(30, 3, &["a", "b"]).passes();
 
-    let start = || Story::default().append(0, "a", 1).unknown(10, Action::Delete);
+    let start = || HistoryBuilder::default().append(0, "a", 1).unknown(10, Action::Delete);
     start().absent(20).passes();
     start().append(20, "b", 3).read(30, 3, &["b"]).passes();
 }
 
 #[test]
 fn a_lost_write_is_detected() {
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3);
+    let start =
+        || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3);
     assert_fails!(start().read(30, 3, &["a", "c"]), Violation::Lost { .. });
     assert_fails!(start().read(30, 3, &["c"]), Violation::Lost { .. });
     assert_fails!(start().read(30, 2, &["a", "b"]), Violation::StaleRead { .. });
@@ -77,7 +78,7 @@ fn a_lost_write_is_detected() {
 
 #[test]
 fn a_write_applied_twice_is_detected() {
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2);
+    let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2);
     assert_fails!(start().read(20, 2, &["a", "b", "b"]), Violation::Duplicated { .. });
     // Applied again under a new revision.
     assert_fails!(start().read(20, 3, &["a", "b"]), Violation::WrongRevision { .. });
@@ -87,51 +88,53 @@ fn a_write_applied_twice_is_detected() {
 
 #[test]
 fn shared_revisions_are_detected() {
-    let story = Story::default().append(0, "a", 1).append(3, "b", 1).read(20, 1, &["a", "b"]);
-    assert_fails!(story, Violation::RevisionShared { revision: 1, .. });
+    let builder =
+        HistoryBuilder::default().append(0, "a", 1).append(3, "b", 1).read(20, 1, &["a", "b"]);
+    assert_fails!(builder, Violation::RevisionShared { revision: 1, .. });
     // Also if one of them is only known from a read.
-    let story = Story::default().append(0, "a", 5).unknown(10, append("u"));
-    assert_fails!(story.read(20, 5, &["a", "u"]), Violation::RevisionShared { .. });
-    let story = Story::default().append(0, "a", 5).append(3, "a", 6).read(20, 6, &["a"]);
-    assert_fails!(story, Violation::TokenReused { .. });
+    let builder = HistoryBuilder::default().append(0, "a", 5).unknown(10, append("u"));
+    assert_fails!(builder.read(20, 5, &["a", "u"]), Violation::RevisionShared { .. });
+    let builder = HistoryBuilder::default().append(0, "a", 5).append(3, "a", 6).read(20, 6, &["a"]);
+    assert_fails!(builder, Violation::TokenReused { .. });
 }
 
 #[test]
 fn revisions_against_real_time_are_detected() {
-    let story = Story::default().append(0, "a", 2).append(10, "b", 1).read(20, 2, &["b", "a"]);
-    assert_fails!(story, Violation::OutOfOrder { revision: 1, floor: 2, .. });
+    let builder =
+        HistoryBuilder::default().append(0, "a", 2).append(10, "b", 1).read(20, 2, &["b", "a"]);
+    assert_fails!(builder, Violation::OutOfOrder { revision: 1, floor: 2, .. });
     // A write sent after a read that showed a higher revision.
-    let story = Story::default().append(0, "a", 5).until(100).read(10, 5, &["a"]);
-    let story = story.append(20, "b", 4).read(110, 5, &["b", "a"]);
-    assert_fails!(story, Violation::OutOfOrder { revision: 4, floor: 5, .. });
+    let builder = HistoryBuilder::default().append(0, "a", 5).until(100).read(10, 5, &["a"]);
+    let builder = builder.append(20, "b", 4).read(110, 5, &["b", "a"]);
+    assert_fails!(builder, Violation::OutOfOrder { revision: 4, floor: 5, .. });
 }
 
 #[test]
 fn stale_reads_are_detected() {
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2).until(100);
+    let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).until(100);
     // It is not acknowledged yet, but a read has shown it.
-    let story = start().read(20, 2, &["a", "b"]).read(30, 1, &["a"]).read(110, 2, &["a", "b"]);
-    assert_fails!(story, Violation::StaleRead { revision: 1, floor: 2, .. });
+    let builder = start().read(20, 2, &["a", "b"]).read(30, 1, &["a"]).read(110, 2, &["a", "b"]);
+    assert_fails!(builder, Violation::StaleRead { revision: 1, floor: 2, .. });
     // A read shows a delete, and the next read ignores it.
-    let story = Story::default().append(0, "a", 1).delete(10, 2).until(100);
-    let story = story.absent(20).read(30, 1, &["a"]).absent(110);
-    assert_fails!(story, Violation::StaleRead { revision: 1, floor: 2, .. });
+    let builder = HistoryBuilder::default().append(0, "a", 1).delete(10, 2).until(100);
+    let builder = builder.absent(20).read(30, 1, &["a"]).absent(110);
+    assert_fails!(builder, Violation::StaleRead { revision: 1, floor: 2, .. });
     // The scroll is absent although its only delete came before the last write.
-    let story = Story::default().append(0, "a", 1).delete(10, 2).append(20, "b", 3);
-    assert_fails!(story.absent(30), Violation::Vanished { floor: 3, .. });
+    let builder = HistoryBuilder::default().append(0, "a", 1).delete(10, 2).append(20, "b", 3);
+    assert_fails!(builder.absent(30), Violation::Vanished { floor: 3, .. });
 }
 
 #[test]
 fn a_removal_asked_for_later_explains_no_absence() {
-    let story = Story::default().append(0, "a", 1).absent(10).delete(20, 2).absent(30);
-    assert_fails!(story, Violation::Vanished { floor: 1, .. });
+    let builder = HistoryBuilder::default().append(0, "a", 1).absent(10).delete(20, 2).absent(30);
+    assert_fails!(builder, Violation::Vanished { floor: 1, .. });
 }
 
 #[test]
 fn unknown_texts_and_texts_of_other_scrolls_are_found() {
-    let start = || Story::default().append(0, "a", 1);
+    let start = || HistoryBuilder::default().append(0, "a", 1);
     assert_fails!(start().read(10, 2, &["a", "zzz"]), Violation::Phantom { .. });
-    let other = Story::default().append(0, "x", 1).elsewhere().append(0, "a", 1);
+    let other = HistoryBuilder::default().append(0, "x", 1).elsewhere().append(0, "a", 1);
     assert_fails!(other.read(10, 1, &["x", "a"]), Violation::WrongScroll { .. });
     let early = start().read(10, 2, &["a", "b"]).append(20, "b", 2).read(30, 2, &["a", "b"]);
     assert_fails!(early, Violation::FromTheFuture { .. });
@@ -139,33 +142,35 @@ fn unknown_texts_and_texts_of_other_scrolls_are_found() {
 
 #[test]
 fn reappearing_and_reordered_writes_are_detected() {
-    let replaced = Story::default().append(0, "a", 1).write(10, "b", 2).append(20, "c", 3);
+    let replaced = HistoryBuilder::default().append(0, "a", 1).write(10, "b", 2).append(20, "c", 3);
     assert_fails!(replaced.read(30, 3, &["a", "b", "c"]), Violation::Resurrected { .. });
-    let removed = Story::default().append(0, "a", 1).delete(10, 2).append(20, "c", 3);
+    let removed = HistoryBuilder::default().append(0, "a", 1).delete(10, 2).append(20, "c", 3);
     assert_fails!(removed.read(30, 3, &["a", "c"]), Violation::Resurrected { .. });
 
-    let three = Story::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3);
+    let three = HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3);
     assert_fails!(three.read(30, 3, &["b", "a", "c"]), Violation::Reordered { .. });
     // A write of unknown outcome that changes its position between two reads.
-    let two = Story::default().append(0, "a", 1).unknown(5, append("u")).append(10, "b", 3);
+    let two =
+        HistoryBuilder::default().append(0, "a", 1).unknown(5, append("u")).append(10, "b", 3);
     let wandering = two.read(20, 3, &["a", "u", "b"]).read(30, 3, &["u", "a", "b"]);
     assert_fails!(wandering, Violation::Reordered { .. });
     // A replacing write that left a line before it.
-    let story = Story::default().append(0, "a", 1).unknown(5, write("u")).append(10, "b", 3);
-    assert_fails!(story.read(20, 3, &["a", "u", "b"]), Violation::Reordered { .. });
+    let builder =
+        HistoryBuilder::default().append(0, "a", 1).unknown(5, write("u")).append(10, "b", 3);
+    assert_fails!(builder.read(20, 3, &["a", "u", "b"]), Violation::Reordered { .. });
 }
 
 #[test]
 fn a_history_must_end_with_reads() {
-    let early = Story::default().append(0, "a", 1).read(2, 1, &["a"]);
+    let early = HistoryBuilder::default().append(0, "a", 1).read(2, 1, &["a"]);
     assert_fails!(early, Violation::NoFinalRead { .. });
     // If everything was refused, no final read is necessary.
-    Story::default().add(0, append("a"), Outcome::Refused { status: 503 }).passes();
+    HistoryBuilder::default().add(0, append("a"), Outcome::Refused { status: 503 }).passes();
 }
 
 #[test]
 fn an_unknown_write_once_shown_stays() {
-    let start = || Story::default().append(0, "a", 1).unknown(10, append("u"));
+    let start = || HistoryBuilder::default().append(0, "a", 1).unknown(10, append("u"));
     let shown = || start().read(20, 2, &["a", "u"]).append(30, "b", 3);
     shown().read(40, 3, &["a", "u", "b"]).passes();
     assert_fails!(shown().read(40, 3, &["a", "b"]), Violation::Lost { .. });
@@ -173,7 +178,7 @@ fn an_unknown_write_once_shown_stays() {
 
 #[test]
 fn conditional_writes_are_held_to_their_condition() {
-    let start = || Story::default().swap(0, "a", 0, 1).append(10, "b", 2);
+    let start = || HistoryBuilder::default().swap(0, "a", 0, 1).append(10, "b", 2);
     start().swap(20, "c", 2, 3).read(30, 3, &["c"]).passes();
     start().refused(20, swap("c", 1), 412).read(30, 2, &["a", "b"]).passes();
     start().delete(20, 3).swap(30, "c", 0, 4).read(40, 4, &["c"]).passes();
@@ -190,7 +195,7 @@ fn conditional_writes_are_held_to_their_condition() {
     assert_fails!(present, Violation::SwapAtWrongRevision { found: 2, .. });
     let refused = start().refused(20, swap("c", 2), 412).read(30, 2, &["a", "b"]);
     assert_fails!(refused, Violation::SwapRefused { .. });
-    let absent = Story::default().append(0, "a", 1).delete(10, 2);
+    let absent = HistoryBuilder::default().append(0, "a", 1).delete(10, 2);
     let absent = absent.refused(20, swap("c", 0), 412).absent(30);
     assert_fails!(absent, Violation::SwapRefused { .. });
 }
@@ -198,21 +203,21 @@ fn conditional_writes_are_held_to_their_condition() {
 #[test]
 fn repetitions_must_get_the_first_answer() {
     let again = |revision| {
-        let story = Story::default().append(0, "a", 1);
-        story.add(10, Action::Again("a".into()), Outcome::Acked { revision })
+        let builder = HistoryBuilder::default().append(0, "a", 1);
+        builder.add(10, Action::Again("a".into()), Outcome::Acked { revision })
     };
     again(1).read(20, 1, &["a"]).passes();
     assert_fails!(again(2).read(20, 1, &["a"]), Violation::RepeatedDifferently { second: 2, .. });
     // The repetition reveals the outcome of the first request.
-    let lost = Story::default().append(0, "a", 1).unknown(10, append("u"));
+    let lost = HistoryBuilder::default().append(0, "a", 1).unknown(10, append("u"));
     let lost = lost.add(20, Action::Again("u".into()), Outcome::Acked { revision: 2 });
     assert_fails!(lost.append(30, "b", 3).read(40, 3, &["a", "b"]), Violation::Lost { .. });
 }
 
 #[test]
 fn stale_reads_show_an_earlier_state_and_are_marked() {
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2);
-    let end = |story: Story| story.read(90, 2, &["a", "b"]);
+    let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2);
+    let end = |builder: HistoryBuilder| builder.read(90, 2, &["a", "b"]);
     end(start().read(20, 1, &["a"]).stale(Some(7))).passes();
     end(start().absent(20).stale(Some(0))).passes();
     assert_fails!(
@@ -225,14 +230,14 @@ fn stale_reads_show_an_earlier_state_and_are_marked() {
     let hole = start().append(15, "c", 3).read(40, 3, &["a", "c"]).stale(Some(7));
     assert_fails!(hole.read(90, 3, &["a", "b", "c"]), Violation::Lost { .. });
     // A revision that a stale read showed is known afterwards.
-    let story = start().until(200).read(20, 2, &["a", "b"]).stale(Some(9)).read(30, 1, &["a"]);
-    assert_fails!(story.read(210, 2, &["a", "b"]), Violation::StaleRead { .. });
+    let builder = start().until(200).read(20, 2, &["a", "b"]).stale(Some(9)).read(30, 1, &["a"]);
+    assert_fails!(builder.read(210, 2, &["a", "b"]), Violation::StaleRead { .. });
 }
 
 #[test]
 fn reads_without_revisions_are_placed_by_their_last_line() {
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2);
-    let end = |story: Story| story.read(90, 2, &["a", "b"]);
+    let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2);
+    let end = |builder: HistoryBuilder| builder.read(90, 2, &["a", "b"]);
     end(start().read(20, 0, &["a", "b"]).glance()).passes();
     assert_fails!(end(start().read(20, 0, &["a"]).glance()), Violation::StaleRead { .. });
     assert_fails!(end(start().read(20, 0, &["b"]).glance()), Violation::Lost { .. });
@@ -241,8 +246,8 @@ fn reads_without_revisions_are_placed_by_their_last_line() {
 
 #[test]
 fn historical_reads_show_the_last_state_up_to_their_revision() {
-    let start = || Story::default().append(0, "a", 2).append(10, "b", 4).delete(20, 6);
-    let end = |story: Story| story.absent(90);
+    let start = || HistoryBuilder::default().append(0, "a", 2).append(10, "b", 4).delete(20, 6);
+    let end = |builder: HistoryBuilder| builder.absent(90);
     end(start().read(30, 4, &["a", "b"]).past(5)).passes();
     end(start().read(30, 2, &["a"]).past(3)).passes();
     end(start().absent(30).past(1).absent(40).past(6)).passes();
@@ -260,15 +265,18 @@ fn historical_reads_show_the_last_state_up_to_their_revision() {
     assert_fails!(end(start().read(30, 2, &["a", "b"]).past(3)), Violation::WrongRevision { .. });
     assert_fails!(end(start().read(30, 4, &["b"]).past(5)), Violation::Lost { .. });
     // Something of unknown outcome may have deleted it.
-    let unknown = Story::default().append(0, "a", 2).unknown(10, Action::Delete);
+    let unknown = HistoryBuilder::default().append(0, "a", 2).unknown(10, Action::Delete);
     unknown.absent(30).past(4).absent(90).passes();
 }
 
 #[test]
 fn watchers_receive_every_last_change_in_order() {
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3).of("z");
-    let end =
-        |story: Story| story.read(80, 2, &["a", "b"]).read(80, 3, &["c"]).of("z").complete(90, 3);
+    let start = || {
+        HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3).of("z")
+    };
+    let end = |builder: HistoryBuilder| {
+        builder.read(80, 2, &["a", "b"]).read(80, 3, &["c"]).of("z").complete(90, 3)
+    };
     end(start().change(5, 1, false).change(15, 2, false).change(25, 3, false).of("z")).passes();
     // The first change had been replaced when the watcher began.
     end(start().change(30, 2, false).change(30, 3, false).of("z")).passes();
@@ -299,8 +307,8 @@ fn watchers_receive_every_last_change_in_order() {
         applied: None,
     };
     let with_text = |tokens| {
-        let story = start().change(5, 1, false).watch(15, Action::Event, seen(tokens));
-        end(story.change(25, 3, false).of("z"))
+        let builder = start().change(5, 1, false).watch(15, Action::Event, seen(tokens));
+        end(builder.change(25, 3, false).of("z"))
     };
     with_text(&["a", "b"]).passes();
     assert_fails!(with_text(&["b"]), Violation::Lost { .. });
@@ -308,17 +316,17 @@ fn watchers_receive_every_last_change_in_order() {
 
 #[test]
 fn watchers_learn_of_deletions() {
-    let start = || Story::default().append(0, "a", 1).change(5, 1, false).delete(10, 2);
+    let start = || HistoryBuilder::default().append(0, "a", 1).change(5, 1, false).delete(10, 2);
     start().change(15, 2, true).absent(80).complete(90, 2).passes();
     let untold = start().absent(80).complete(90, 2);
     assert_fails!(untold, Violation::MissingChange { revision: 2, .. });
     // A watcher that never had the scroll need not know that it is gone.
-    Story::default().append(0, "a", 1).delete(10, 2).absent(80).complete(90, 2).passes();
+    HistoryBuilder::default().append(0, "a", 1).delete(10, 2).absent(80).complete(90, 2).passes();
 
     // The outcome of the deletion is unknown, but the scroll is gone.
     let start = || {
-        let story = Story::default().append(0, "a", 1).change(5, 1, false);
-        story.unknown(10, Action::Delete)
+        let builder = HistoryBuilder::default().append(0, "a", 1).change(5, 1, false);
+        builder.unknown(10, Action::Delete)
     };
     start().change(15, 2, true).absent(80).complete(90, 2).passes();
     let untold = start().absent(80).complete(90, 2);
@@ -328,10 +336,11 @@ fn watchers_learn_of_deletions() {
 
 #[test]
 fn a_write_of_unknown_outcome_excuses_a_watcher_only_if_it_took_effect() {
-    let start = || Story::default().append(0, "a", 1).unknown(5, append("u"));
+    let start = || HistoryBuilder::default().append(0, "a", 1).unknown(5, append("u"));
     // `a` was passed at 20, and only `u` can have replaced it until then.
     let passed = || start().complete(15, 2).append(30, "b", 3).change(40, 3, false);
-    let end = |story: Story, tokens: &[&str]| story.read(80, 3, tokens).complete(90, 3);
+    let end =
+        |builder: HistoryBuilder, tokens: &[&str]| builder.read(80, 3, tokens).complete(90, 3);
     end(passed(), &["a", "u", "b"]).passes();
     assert_fails!(end(passed(), &["a", "b"]), Violation::MissingChange { revision: 1, .. });
 }
@@ -339,8 +348,8 @@ fn a_write_of_unknown_outcome_excuses_a_watcher_only_if_it_took_effect() {
 #[test]
 fn watchers_of_an_older_cluster_version_prove_nothing() {
     let refused = |status| {
-        let story = Story::default().append(0, "a", 1).read(20, 1, &["a"]);
-        story.watch(30, Action::Watch, Outcome::Refused { status })
+        let builder = HistoryBuilder::default().append(0, "a", 1).read(20, 1, &["a"]);
+        builder.watch(30, Action::Watch, Outcome::Refused { status })
     };
     refused(501).passes();
     assert_fails!(refused(503), Violation::NoFinalWatch { revision: 0, .. });
@@ -348,28 +357,29 @@ fn watchers_of_an_older_cluster_version_prove_nothing() {
 
 #[test]
 fn searches_find_what_was_written_and_nothing_of_others() {
-    let start = || Story::default().append(0, "1-1", 1).append(0, "2-1", 1).elsewhere();
-    let end = |story: Story| story.read(90, 1, &["1-1"]).read(90, 1, &["2-1"]).elsewhere();
+    let start = || HistoryBuilder::default().append(0, "1-1", 1).append(0, "2-1", 1).elsewhere();
+    let end =
+        |builder: HistoryBuilder| builder.read(90, 1, &["1-1"]).read(90, 1, &["2-1"]).elsewhere();
     end(start().search(10, "1-1", &[("s", "1-1")]).search(20, "2-1", &[])).passes();
     let foreign = end(start().search(10, "2-1", &[("s", "2-1")]));
     assert_fails!(foreign, Violation::ForeignResult { .. });
     assert_fails!(end(start().search(10, "1-1", &[])), Violation::NotFound { .. });
     // It may have been overwritten before the search.
-    let replaced = Story::default().append(0, "1-1", 1).write(10, "1-2", 2).until(30);
+    let replaced = HistoryBuilder::default().append(0, "1-1", 1).write(10, "1-2", 2).until(30);
     replaced.search(20, "1-1", &[]).read(90, 2, &["1-2"]).passes();
 }
 
 #[test]
 fn atomic_batches_apply_completely_and_at_once() {
     let pair = |first, second| {
-        let story = Story::default().append(0, "x", 1).of("x").append(0, "y", 2).of("y");
-        story.add(10, append("a"), first).part(1, "x").add(10, append("b"), second).part(1, "y")
+        let builder = HistoryBuilder::default().append(0, "x", 1).of("x").append(0, "y", 2).of("y");
+        builder.add(10, append("a"), first).part(1, "x").add(10, append("b"), second).part(1, "y")
     };
     let acked = |revision| Outcome::Acked { revision };
     let both = || pair(acked(3), acked(4));
-    let end = |story: Story, x: &[&str], y: &[&str]| {
+    let end = |builder: HistoryBuilder, x: &[&str], y: &[&str]| {
         let (rx, ry) = (x.len() as u64 * 2 - 1, y.len() as u64 * 2);
-        story.read(90, rx, x).of("x").read(90, ry, y).of("y")
+        builder.read(90, rx, x).of("x").read(90, ry, y).of("y")
     };
     end(both(), &["x", "a"], &["y", "b"]).passes();
 
@@ -390,8 +400,8 @@ fn atomic_batches_apply_completely_and_at_once() {
         let (rx, ry) = (x.len() as u64 * 2 - 1, y.len() as u64 * 2);
         // Sent before the batch was answered, so either state may be shown, but not half of the
         // batch.
-        let story = both().read(5, rx, x).until(40).part(2, "x");
-        end(story.read(5, ry, y).until(40).part(2, "y"), &["x", "a"], &["y", "b"])
+        let builder = both().read(5, rx, x).until(40).part(2, "x");
+        end(builder.read(5, ry, y).until(40).part(2, "y"), &["x", "a"], &["y", "b"])
     };
     torn(&["x"], &["y"]).passes();
     torn(&["x", "a"], &["y", "b"]).passes();
@@ -403,8 +413,8 @@ fn atomic_batches_apply_completely_and_at_once() {
 fn quotas_hold_and_refuse_nothing_that_fits() {
     // A token of one letter has a line of two bytes: the first one costs 66 bytes, each further one
     // 2.
-    let start = || Story::default().append(0, "a", 1).append(10, "b", 2);
-    let end = |story: Story| story.read(80, 2, &["a", "b"]).measured(90, 68, 70);
+    let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2);
+    let end = |builder: HistoryBuilder| builder.read(80, 2, &["a", "b"]).measured(90, 68, 70);
     end(start()).passes();
     let full = start().append(15, "c", 3).refused(20, append("d"), 507);
     full.read(80, 3, &["a", "b", "c"]).measured(90, 70, 70).passes();
@@ -433,8 +443,8 @@ fn quotas_hold_and_refuse_nothing_that_fits() {
 #[test]
 fn malformed_requests_must_be_refused() {
     let with = |outcome| {
-        let story = Story::default().append(0, "a", 1);
-        story.add(10, Action::Malformed("m".into()), outcome)
+        let builder = HistoryBuilder::default().append(0, "a", 1);
+        builder.add(10, Action::Malformed("m".into()), outcome)
     };
     with(Outcome::Refused { status: 400 }).read(20, 1, &["a"]).passes();
     with(Outcome::Unknown { status: None }).read(20, 1, &["a"]).passes();

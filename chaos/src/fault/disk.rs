@@ -122,9 +122,9 @@ fn fill(mount: &Path) -> Result<(), HarnessError> {
     let filling = "filling a disk";
     let stat = statvfs(mount).map_err(|error| HarnessError::io(filling)(error.into()))?;
     let filler = std::fs::File::create(mount.join(FILLER)).map_err(HarnessError::io(filling))?;
-    let room = stat.f_bavail * stat.f_frsize;
+    let free_bytes = stat.f_bavail * stat.f_frsize;
     // The metadata of the file and concurrent writes take some of the space.
-    let mut less = (0..400).map(|steps| room.saturating_sub(steps << 16));
+    let mut less = (0..400).map(|steps| free_bytes.saturating_sub(steps << 16));
     let flags = FallocateFlags::empty();
     if less.any(|bytes| bytes > 0 && fallocate(&filler, flags, 0, bytes).is_ok()) {
         return Ok(());

@@ -135,7 +135,7 @@ impl Ranch {
         ids: &[u32],
         part: impl Fn(&mut NodePlace) -> &mut T,
     ) -> Result<(), HarnessError> {
-        let places = &mut self.place.nodes;
+        let places = &mut self.deployment.nodes;
         let find = |id: u32| {
             let missing = || HarnessError::NotRunning { name: format!("node {id}") };
             places.iter().position(|place| place.id == id).ok_or_else(missing)
@@ -204,9 +204,10 @@ impl Ranch {
     /// Writes `ranch.toml` with the current members.
     fn write_config(&self) -> Result<(), HarnessError> {
         let listed = |id: u32| self.members.listed.contains(&id);
-        let nodes = self.place.nodes.iter().filter(|node| listed(node.id));
-        let text = self.layout.config(self.place.router, nodes, self.place.certs.as_deref());
-        let config = &self.place.config;
+        let nodes = self.deployment.nodes.iter().filter(|node| listed(node.id));
+        let text =
+            self.layout.config(self.deployment.router, nodes, self.deployment.certs.as_deref());
+        let config = &self.deployment.config;
         std::fs::write(config, text)
             .map_err(HarnessError::io(format!("writing {}", config.display())))
     }

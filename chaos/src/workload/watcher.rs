@@ -53,7 +53,7 @@ struct Change {
 }
 
 #[derive(Deserialize)]
-struct Mark {
+struct Bookmark {
     revision: u64,
 }
 
@@ -169,7 +169,7 @@ impl Watcher {
                 let change = change.ok_or_else(|| self.unreadable(invoked_us))?;
                 self.record(change, invoked_us);
             } else {
-                let mark = parse::<Mark>(event.data.as_bytes());
+                let mark = parse::<Bookmark>(event.data.as_bytes());
                 let mark = mark.ok_or_else(|| self.unreadable(invoked_us))?;
                 self.complete(mark.revision, invoked_us);
             }

@@ -147,17 +147,17 @@ impl Worker {
         let number = self.next_number();
         let key = keyed.then(|| format!("key-{}-{number}", self.number));
         let invoked_us = self.elapsed_us();
-        let mut doubtful = false;
+        let mut outcome_unknown = false;
         let mut attempts = 0;
         let (outcome, returned_us) = loop {
             let answer = self.ask(scroll, &action, key.as_deref()).await;
             let returned_us = answer.is_ok().then(|| self.elapsed_us());
             let outcome = super::outcome::of(&action, answer);
             attempts += 1;
-            doubtful |= matches!(outcome, Outcome::Unknown { .. });
+            outcome_unknown |= matches!(outcome, Outcome::Unknown { .. });
             match outcome {
                 // An earlier attempt may still take effect, or may have been overwritten since.
-                Outcome::Refused { status } if doubtful => {
+                Outcome::Refused { status } if outcome_unknown => {
                     if status != 503 && status != 0 || attempts >= ATTEMPTS {
                         break (Outcome::Unknown { status: Some(status) }, returned_us);
                     }

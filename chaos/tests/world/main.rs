@@ -37,12 +37,12 @@ pause_ms = [1, 1]
 "#;
 
 /// A harness that waits for a ranch that never answers.
-struct Waiting {
+struct WaitingHarness {
     harness: Child,
     dir: tempfile::TempDir,
 }
 
-impl Waiting {
+impl WaitingHarness {
     fn start() -> Self {
         let dir = ranch_chaos::layout::scratch_dir().unwrap();
         let ranch = dir.path().join("idle-ranch");
@@ -170,7 +170,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for WaitingHarness {
     fn drop(&mut self) {
         let _ = self.harness.kill();
         let _ = self.harness.wait();
@@ -199,7 +199,7 @@ fn granted() -> Option<World> {
 #[tokio::test]
 async fn nothing_is_left_of_a_harness_that_was_killed() {
     let Some(world) = granted() else { return };
-    let mut waiting = Waiting::start();
+    let mut waiting = WaitingHarness::start();
     waiting.wait_until_up().await;
     assert_eq!(waiting.loops().len(), if world == World::Root { 3 } else { 0 });
     kill_process(pid(&waiting.harness), Signal::KILL).unwrap();
@@ -214,9 +214,10 @@ async fn nothing_is_left_of_a_harness_that_was_killed_while_a_disk_stalled() {
     if granted() != Some(World::Root) {
         return;
     }
-    let victims: [fn(&Waiting) -> Pid; 2] = [|waiting| pid(&waiting.harness), Waiting::inside];
+    let victims: [fn(&WaitingHarness) -> Pid; 2] =
+        [|waiting| pid(&waiting.harness), WaitingHarness::inside];
     for victim in victims {
-        let mut waiting = Waiting::start();
+        let mut waiting = WaitingHarness::start();
         waiting.wait_until_up().await;
         waiting.stall_a_disk().await;
         kill_process(victim(&waiting), Signal::KILL).unwrap();
@@ -231,7 +232,7 @@ async fn ctrl_c_ends_it_in_order() {
     if granted().is_none() {
         return;
     }
-    let mut waiting = Waiting::start();
+    let mut waiting = WaitingHarness::start();
     waiting.wait_until_up().await;
     // A terminal sends the signal to the whole process group.
     kill_process_group(pid(&waiting.harness), Signal::INT).unwrap();

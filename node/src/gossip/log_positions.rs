@@ -21,7 +21,7 @@ const FILE: &str = "peers.txt";
 const HEADER: &str = "ranch-peers 1";
 
 /// By node: its incarnation, and the furthest end of its log in that incarnation.
-type Ends = BTreeMap<NodeId, (u32, u64)>;
+type LogEnds = BTreeMap<NodeId, (u32, u64)>;
 
 /// The log positions of the other nodes, and the file that stores them.
 pub(crate) struct LogPositions {
@@ -31,7 +31,7 @@ pub(crate) struct LogPositions {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct State {
-    ends: Ends,
+    ends: LogEnds,
     unsaved: bool,
 }
 
@@ -80,7 +80,7 @@ impl LogPositions {
     }
 }
 
-fn render(ends: &Ends, cluster_id: &[u8]) -> String {
+fn render(ends: &LogEnds, cluster_id: &[u8]) -> String {
     let mut text = format!("{HEADER} {}\n", hex::encode(cluster_id));
     for (node, (incarnation, end)) in ends {
         // Writing to a String cannot fail.
@@ -89,7 +89,7 @@ fn render(ends: &Ends, cluster_id: &[u8]) -> String {
     text
 }
 
-fn parse(text: &str, cluster_id: &[u8]) -> Option<Ends> {
+fn parse(text: &str, cluster_id: &[u8]) -> Option<LogEnds> {
     let mut lines = text.lines();
     if lines.next()? != format!("{HEADER} {}", hex::encode(cluster_id)) {
         return None;

@@ -59,13 +59,13 @@ async fn delete(
     epoch: u64,
 ) -> Result<bool, NodeError> {
     // Asks before the replica is stopped, too, because a move may take a while.
-    if !is_no_member(handler, group, replica, epoch).await {
+    if !is_not_member(handler, group, replica, epoch).await {
         return Ok(false);
     }
     let replicas = &handler.replicas;
     replicas.close_shard(group).await;
     handler.backups.close_group(group);
-    if !is_no_member(handler, group, replica, epoch).await {
+    if !is_not_member(handler, group, replica, epoch).await {
         replicas.open_shard(group, replica).await?.run();
         return Ok(false);
     }
@@ -75,7 +75,7 @@ async fn delete(
 
 /// Whether the shard's confirmed leader, with a directory that is no older, says that the replica
 /// is no member. `false` without an answer.
-async fn is_no_member(
+async fn is_not_member(
     handler: &RequestHandler,
     group: GroupId,
     replica: ReplicaId,

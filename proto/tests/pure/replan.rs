@@ -13,13 +13,13 @@ fn nodes(ids: impl IntoIterator<Item = u32>, zones: usize) -> Nodes {
     ids.into_iter().map(|id| (NodeId(id), zone(id))).collect()
 }
 
-fn founded(nodes: &Nodes, shards: u32, copies: usize) -> Vec<ShardPlacement> {
-    (1..).map(GroupId).zip(place_replicas(nodes, shards, copies)).collect()
+fn initial_placement(nodes: &Nodes, shards: u32, replica_count: usize) -> Vec<ShardPlacement> {
+    (1..).map(GroupId).zip(place_replicas(nodes, shards, replica_count)).collect()
 }
 
-fn again(nodes: &Nodes, before: &[ShardPlacement], copies: usize) -> Vec<ShardPlacement> {
+fn again(nodes: &Nodes, before: &[ShardPlacement], replica_count: usize) -> Vec<ShardPlacement> {
     let ids = before.iter().map(|(id, _)| *id);
-    ids.zip(replan(nodes, before, copies)).collect()
+    ids.zip(replan(nodes, before, replica_count)).collect()
 }
 
 /// Replicas that have to be filled anew.
@@ -51,14 +51,14 @@ fn firsts(nodes: &Nodes, placed: &[ShardPlacement]) -> Vec<usize> {
 fn replanning_keeps_the_initial_placement() {
     for (count, zones, shards) in [(1, 1, 12), (3, 1, 12), (3, 3, 48), (5, 2, 12), (7, 3, 96)] {
         let nodes = nodes(1..=count, zones);
-        let before = founded(&nodes, shards, 3);
+        let before = initial_placement(&nodes, shards, 3);
         assert_eq!(again(&nodes, &before, 3), before, "{count} nodes, {zones} zones");
     }
 }
 
 #[test]
 fn growing_from_one_to_three_nodes_gives_each_all_shards() {
-    let before = founded(&nodes([1], 1), 12, 3);
+    let before = initial_placement(&nodes([1], 1), 12, 3);
     let three = nodes(1..=3, 1);
     let after = again(&three, &before, 3);
     assert!(after.iter().all(|(_, on)| on.len() == 3), "{after:?}");
@@ -68,7 +68,7 @@ fn growing_from_one_to_three_nodes_gives_each_all_shards() {
 #[test]
 fn a_new_node_gets_its_fair_share_and_nothing_else_moves() {
     for (count, shards) in [(3_u32, 12_u32), (4, 12), (5, 48), (3, 96)] {
-        let before = founded(&nodes(1..=count, 1), shards, 3);
+        let before = initial_placement(&nodes(1..=count, 1), shards, 3);
         let more = nodes(1..=count + 1, 1);
         let after = again(&more, &before, 3);
         let share = shards as usize * 3 / (count as usize + 1);
@@ -82,7 +82,7 @@ fn a_new_node_gets_its_fair_share_and_nothing_else_moves() {
 
 #[test]
 fn removing_a_node_moves_only_its_replicas() {
-    let before = founded(&nodes(1..=5, 1), 12, 3);
+    let before = initial_placement(&nodes(1..=5, 1), 12, 3);
     let fewer = nodes([1, 2, 3, 5], 1);
     let after = again(&fewer, &before, 3);
     let gone = before.iter().filter(|(_, on)| on.contains(&NodeId(4))).count();
@@ -91,7 +91,7 @@ fn removing_a_node_moves_only_its_replicas() {
 
 #[test]
 fn replicas_stay_if_there_is_no_other_node() {
-    let before = founded(&nodes(1..=3, 1), 12, 3);
+    let before = initial_placement(&nodes(1..=3, 1), 12, 3);
     let after = again(&nodes([1, 3], 1), &before, 3);
     for ((_, before), (_, after)) in before.iter().zip(&after) {
         let (before, after): (BTreeSet<_>, BTreeSet<_>) =
@@ -106,14 +106,14 @@ proptest! {
         start in 1..8_u32, end in 1..8_u32, zones in 1..4_usize, shards in 1..40_u32,
         away in 0..3_u32,
     ) {
-        let before = founded(&nodes(1..=start, zones), shards, 3);
+        let before = initial_placement(&nodes(1..=start, zones), shards, 3);
         let now = nodes((1 + away)..=(end + away), zones);
         let after = again(&now, &before, 3);
-        let copies = 3.min(now.len());
+        let replica_count = 3.min(now.len());
         for (_, on) in &after {
             let used: BTreeSet<_> = on.iter().collect();
             prop_assert_eq!(used.len(), on.len(), "distinct nodes");
-            prop_assert!(on.len() >= copies);
+            prop_assert!(on.len() >= replica_count);
         }
         if now.len() >= 3 {
             let zone = |id: &NodeId| now.iter().find(|(other, _)| other == id).unwrap().1;

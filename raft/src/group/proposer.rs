@@ -181,7 +181,9 @@ impl<C: EntryCodec> Batcher<C> {
             }
             tokio::select! {
                 biased;
-                Some((result, replies)) = self.in_flight.next() => self.finish(result, replies),
+                Some((result, replies)) = self.in_flight.next() => {
+                    self.acknowledge_writes(result, replies);
+                }
                 () = self.pause.changed() => {}
                 count = commands.recv_many(&mut received, COMMANDS_MAX),
                     if !is_paused && self.in_flight.len() < IN_FLIGHT_MAX =>
@@ -261,7 +263,7 @@ impl<C: EntryCodec> Batcher<C> {
     }
 
     /// Sends the results of an entry to the callers.
-    fn finish(&self, result: Option<WriteResult>, replies: Replies<C>) {
+    fn acknowledge_writes(&self, result: Option<WriteResult>, replies: Replies<C>) {
         let error = match result {
             Some(Ok(response)) => match C::outcomes(response.data) {
                 Some(outcomes) if outcomes.len() == replies.len() => {

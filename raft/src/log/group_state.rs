@@ -18,14 +18,14 @@ pub(super) struct GroupState {
     pub(super) written_end: AtomicU64,
     /// Number of the last durable append.
     durable_append: AtomicU64,
-    committed: Mutex<Committed>,
+    committed: Mutex<CommitState>,
     /// The latest vote that has been or will be stored.
     latest_vote: Mutex<Option<Vote>>,
 }
 
 /// Id of the last committed entry.
 #[derive(Default)]
-struct Committed {
+struct CommitState {
     latest: Option<LogId>,
     /// The value in the database, or in the batch that is being written.
     saved: Option<LogId>,
@@ -33,7 +33,7 @@ struct Committed {
 
 impl GroupState {
     pub(super) fn new(id: GroupId, recovered: &RecoveredLog) -> Self {
-        let committed = Committed { latest: recovered.committed, saved: recovered.committed };
+        let committed = CommitState { latest: recovered.committed, saved: recovered.committed };
         Self {
             id,
             tail: Mutex::new(Tail::new(recovered)),

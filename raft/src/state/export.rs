@@ -46,7 +46,7 @@ pub struct ShardExport {
 }
 
 type Pieces = mpsc::Receiver<Result<ExportPiece, StateError>>;
-type Out = mpsc::Sender<Result<ExportPiece, StateError>>;
+type PieceSender = mpsc::Sender<Result<ExportPiece, StateError>>;
 
 const LOST: StateError = StateError::ThreadLost { action: "export a shard" };
 
@@ -99,7 +99,7 @@ fn read(
     group: GroupId,
     opened: oneshot::Sender<Result<u64, StateError>>,
     beginning: oneshot::Receiver<()>,
-    out: &Out,
+    out: &PieceSender,
 ) -> Result<Option<ExportPiece>, StateError> {
     let view = View::snapshot(store);
     let applied = applied(&view, group);
@@ -145,7 +145,7 @@ fn export_tenant(
     group: GroupId,
     tenant: &str,
     usage: &UsageRow,
-    out: &Out,
+    out: &PieceSender,
 ) -> Result<bool, StateError> {
     let mut cutter = Chunker::default();
     let (mut scrolls, mut bytes, mut connected) = (0, 0, true);
@@ -165,7 +165,7 @@ fn export_tenant(
     Ok(cutter.finish().is_none_or(|chunk| send(out, chunk)))
 }
 
-fn send(out: &Out, chunk: Chunk) -> bool {
+fn send(out: &PieceSender, chunk: Chunk) -> bool {
     out.blocking_send(Ok(ExportPiece::Chunk(chunk))).is_ok()
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct Versions<'a> {
 }
 
 /// An earlier version, without its text.
-struct Earlier {
+struct EarlierVersion {
     revision: u64,
     modified_ms: u64,
     length: u32,
@@ -107,9 +107,11 @@ impl<'a> Versions<'a> {
             None => self.at_revision(u64::MAX)?,
         };
         let revision = match found {
-            Found::Version(revision) => revision,
-            Found::Nothing => return Ok(VersionReply::default()),
-            Found::Dropped => return Ok(VersionReply { dropped: true, ..VersionReply::default() }),
+            VersionLookup::Version(revision) => revision,
+            VersionLookup::Nothing => return Ok(VersionReply::default()),
+            VersionLookup::Dropped => {
+                return Ok(VersionReply { dropped: true, ..VersionReply::default() });
+            }
         };
         let (modified_ms, length, source) = self.source(revision)?;
         let parts = parts_of(length.into()).max(1);
@@ -137,24 +139,32 @@ impl<'a> Versions<'a> {
         Ok((length.into(), text))
     }
 
-    fn at_revision(&self, revision: u64) -> Result<Found, StateError> {
+    fn at_revision(&self, revision: u64) -> Result<VersionLookup, StateError> {
         if let Some(header) = self.current()?.filter(|header| header.revision <= revision) {
-            return Ok(Found::Version(header.revision));
+            return Ok(VersionLookup::Version(header.revision));
         }
         let mut found = None;
         self.for_each_earlier(revision.saturating_add(1), |version| {
             let existed = revision < version.until;
-            found = Some(if existed { Found::Version(version.revision) } else { Found::Nothing });
+            found = Some(if existed {
+                VersionLookup::Version(version.revision)
+            } else {
+                VersionLookup::Nothing
+            });
             Ok(false)
         })?;
         let start = self.totals()?.history_start;
-        Ok(found.unwrap_or(if revision >= start { Found::Nothing } else { Found::Dropped }))
+        Ok(found.unwrap_or(if revision >= start {
+            VersionLookup::Nothing
+        } else {
+            VersionLookup::Dropped
+        }))
     }
 
-    fn at_time(&self, time_ms: u64) -> Result<Found, StateError> {
+    fn at_time(&self, time_ms: u64) -> Result<VersionLookup, StateError> {
         let current = self.current()?;
         if let Some(header) = current.filter(|header| header.modified_ms <= time_ms) {
-            return Ok(Found::Version(header.revision));
+            return Ok(VersionLookup::Version(header.revision));
         }
         let mut newer = current.map_or(u64::MAX, |header| header.revision);
         let mut found = None;
@@ -163,15 +173,15 @@ impl<'a> Versions<'a> {
                 && self.change_row(version.until)?.is_some_and(|(_, at_ms)| at_ms <= time_ms);
             newer = version.revision;
             if was_deleted {
-                found = Some(Found::Nothing);
+                found = Some(VersionLookup::Nothing);
             } else if version.modified_ms <= time_ms {
-                found = Some(Found::Version(version.revision));
+                found = Some(VersionLookup::Version(version.revision));
             }
             Ok(found.is_none())
         })?;
         let ChangeTotals { history_start, history_since_ms, .. } = self.totals()?;
         let is_kept = history_start == 0 || (history_since_ms > 0 && history_since_ms <= time_ms);
-        Ok(found.unwrap_or(if is_kept { Found::Nothing } else { Found::Dropped }))
+        Ok(found.unwrap_or(if is_kept { VersionLookup::Nothing } else { VersionLookup::Dropped }))
     }
 
     fn totals(&self) -> Result<ChangeTotals, StateError> {
@@ -193,13 +203,13 @@ impl<'a> Versions<'a> {
     fn for_each_earlier(
         &self,
         before: u64,
-        mut visit: impl FnMut(Earlier) -> Result<bool, StateError>,
+        mut visit: impl FnMut(EarlierVersion) -> Result<bool, StateError>,
     ) -> Result<(), StateError> {
         let bounds = keys::version_bounds(self.scroll, 0, before);
         self.view.for_each_reverse(bounds, |key, row| {
             let revision = revision_of(key)?;
             let VersionRow { modified_ms, length, until, .. } = VersionRow::decode(row)?;
-            visit(Earlier { revision, modified_ms, length, until })
+            visit(EarlierVersion { revision, modified_ms, length, until })
         })
     }
 
@@ -269,7 +279,7 @@ impl<'a> Versions<'a> {
 }
 
 /// What was at a scroll's coordinate.
-enum Found {
+enum VersionLookup {
     /// The version with this revision.
     Version(u64),
     Nothing,

@@ -43,7 +43,7 @@ const PASSES: [u32; 3] = [0, 2, 11];
 
 /// Acknowledged writes of a group.
 #[derive(Clone, Debug, Default)]
-struct Acknowledged {
+struct AcknowledgedWrites {
     /// Terms of the entries, by index.
     entries: BTreeMap<u64, u64>,
     /// Term of the vote.
@@ -90,7 +90,7 @@ impl Event {
     }
 }
 
-impl Acknowledged {
+impl AcknowledgedWrites {
     fn apply(&mut self, event: Event) {
         match event {
             Event::Appended { first, end, term } => {
@@ -130,7 +130,7 @@ impl GroupWriter {
     }
 
     /// Appends entries. Returns the event to report when they are durable.
-    async fn append(&mut self, count: u64) -> (Flushed, Event) {
+    async fn append(&mut self, count: u64) -> (FlushReceiver, Event) {
         let (first, end, term) = (self.end, self.end + count, self.term);
         self.end = end;
         let flushed = queue(&mut self.log, term, first..end).await;
@@ -201,11 +201,11 @@ fn spawn(test: &str, directory: &Path, failpoints: &str) -> Child {
 
 /// Everything that a store has acknowledged to all child processes so far.
 #[derive(Default)]
-struct Expected {
-    groups: [Acknowledged; GROUPS as usize],
+struct ExpectedState {
+    groups: [AcknowledgedWrites; GROUPS as usize],
 }
 
-impl Expected {
+impl ExpectedState {
     /// Applies the event in a line of output. Returns `false` for other output.
     fn apply_line(&mut self, line: &str) -> bool {
         let Some((group, event)) = Event::parse(line) else { return false };
@@ -260,7 +260,7 @@ impl Expected {
 async fn no_acknowledged_write_is_lost_at_any_crash_point() {
     for crash_point in CRASH_POINTS {
         let dir = scratch();
-        let mut expected = Expected::default();
+        let mut expected = ExpectedState::default();
         for passes in PASSES {
             let failpoints = format!("{crash_point}={passes}*off->return");
             let signal = expected.watch(spawn("crash::child", dir.path(), &failpoints), None);
@@ -279,7 +279,7 @@ async fn a_failed_fsync_stops_the_process_and_says_why() {
     let stderr = String::from_utf8(output.stderr).unwrap();
     let message = format!("writing {} failed: a failure injected", dir.path().display());
     assert!(stderr.contains(&message), "{stderr}");
-    let mut expected = Expected::default();
+    let mut expected = ExpectedState::default();
     for line in stderr.lines() {
         expected.apply_line(line);
     }
@@ -289,7 +289,7 @@ async fn a_failed_fsync_stops_the_process_and_says_why() {
 #[tokio::test]
 async fn no_acknowledged_write_is_lost_by_a_kill() {
     let dir = scratch();
-    let mut expected = Expected::default();
+    let mut expected = ExpectedState::default();
     for events in [1, 2, 3, 5, 8, 13, 21, 34, 55, 89, 144] {
         let child = spawn("crash::child", dir.path(), "");
         assert_eq!(expected.watch(child, Some(events)), Some(SIGKILL));

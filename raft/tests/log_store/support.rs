@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
 
 /// Completes when an append is durable.
-pub type Flushed = oneshot::Receiver<std::io::Result<()>>;
+pub type FlushReceiver = oneshot::Receiver<std::io::Result<()>>;
 
 /// A temporary directory on the disk of the build. A file system in memory would hide lost writes.
 pub fn scratch() -> TempDir {
@@ -54,12 +54,12 @@ pub fn entry(term: u64, index: u64) -> Entry {
 }
 
 /// Appends entries without waiting until they are durable.
-pub async fn queue(log: &mut GroupLog, term: u64, indexes: Range<u64>) -> Flushed {
+pub async fn queue(log: &mut GroupLog, term: u64, indexes: Range<u64>) -> FlushReceiver {
     queue_all(log, indexes.map(|index| entry(term, index)).collect()).await
 }
 
 /// Appends the given entries without waiting until they are durable.
-pub async fn queue_all(log: &mut GroupLog, entries: Vec<Entry>) -> Flushed {
+pub async fn queue_all(log: &mut GroupLog, entries: Vec<Entry>) -> FlushReceiver {
     let (done, flushed) = TypeConfig::oneshot();
     log.append(entries, IOFlushed::signal(done)).await.unwrap();
     flushed

@@ -22,7 +22,7 @@ const COORDINATES: [&str; 3] = ["1.1.1/1.1.1/1.1.1", "4294967295.1.1/1.1.1/1.1.9
 /// The scroll size limit of all commands.
 const SCROLL_MAX: u64 = 5 << 20;
 
-type Place = (String, String, Bytes);
+type ScrollAddress = (String, String, Bytes);
 
 #[derive(Clone, Debug, PartialEq)]
 struct ModelScroll {
@@ -34,7 +34,7 @@ struct ModelScroll {
 
 #[derive(Clone, Default)]
 struct Model {
-    scrolls: BTreeMap<Place, ModelScroll>,
+    scrolls: BTreeMap<ScrollAddress, ModelScroll>,
     revisions: BTreeMap<String, (u64, u64)>,
     answers: BTreeMap<(String, Bytes), Vec<OpResult>>,
     keys: BTreeMap<(String, Bytes), (Bytes, Vec<OpResult>)>,
@@ -205,7 +205,7 @@ impl Model {
     }
 }
 
-fn place(command: &Command, op: &Op) -> Place {
+fn place(command: &Command, op: &Op) -> ScrollAddress {
     (command.tenant.clone(), op.phext.clone(), op.coordinate.clone())
 }
 
@@ -280,11 +280,11 @@ fn any_event() -> impl Strategy<Value = Event> {
 }
 
 /// A command, and whether it arrives in parts.
-type Sent = (Command, bool);
+type SentCommand = (Command, bool);
 
 /// An entry, its commands before some were cut into parts, whether a batch ends after it, and the
 /// event that follows in the second replica.
-type Step = (ShardEntry, Vec<Sent>, bool, Event);
+type Step = (ShardEntry, Vec<SentCommand>, bool, Event);
 
 fn any_history() -> impl Strategy<Value = Vec<Step>> {
     let sent = (any_command(), prop::bool::weighted(0.3));
@@ -305,7 +305,12 @@ fn any_history() -> impl Strategy<Value = Vec<Step>> {
 
 /// The expected answers to the entry `index`: all parts are accepted, and a commit gets the answer
 /// of its command.
-fn answers(model: &mut Model, index: u64, stamp_ms: u64, sent: &[Sent]) -> Vec<CommandResult> {
+fn answers(
+    model: &mut Model,
+    index: u64,
+    stamp_ms: u64,
+    sent: &[SentCommand],
+) -> Vec<CommandResult> {
     let staged = CommandResult { results: vec![ok(0, 0)], repeated_request: false, index: 0 };
     let each = sent.iter().flat_map(|(command, cut)| {
         let parts = if *cut { in_parts(command).len() - 1 } else { 0 };

@@ -24,13 +24,13 @@ const UPLOADED: &str = "6.1.1/1.1.1/1.1.1";
 
 /// A snapshot as it is sent.
 #[derive(Clone)]
-struct Sent {
+struct SentSnapshot {
     meta: SnapshotMeta,
     chunks: Vec<SnapshotChunk>,
     end: SnapshotEnd,
 }
 
-fn send(store: &Arc<StateStore>) -> Sent {
+fn send(store: &Arc<StateStore>) -> SentSnapshot {
     block_on(async {
         let mut source = SnapshotSource::open(store, GROUP).await.unwrap();
         let mut chunks = Vec::new();
@@ -38,14 +38,14 @@ fn send(store: &Arc<StateStore>) -> Sent {
             match source.next().await.unwrap() {
                 SnapshotPiece::Chunk(chunk) => chunks.push(chunk),
                 SnapshotPiece::End(end) => {
-                    return Sent { meta: source.meta().clone(), chunks, end };
+                    return SentSnapshot { meta: source.meta().clone(), chunks, end };
                 }
             }
         }
     })
 }
 
-fn receive(store: &Arc<StateStore>, sent: &Sent) -> Result<SnapshotHandle, StateError> {
+fn receive(store: &Arc<StateStore>, sent: &SentSnapshot) -> Result<SnapshotHandle, StateError> {
     block_on(async {
         let mut sink = SnapshotSink::open(store, GROUP, sent.meta.clone())?;
         for chunk in &sent.chunks {
@@ -91,7 +91,7 @@ fn target() -> Replica {
     replica
 }
 
-fn install(replica: &mut Replica, sent: &Sent) {
+fn install(replica: &mut Replica, sent: &SentSnapshot) {
     let handle = receive(replica.store(), sent).unwrap();
     block_on(replica.machine().install_snapshot(&sent.meta, handle)).unwrap();
     replica.next = sent.meta.last_log_id.unwrap().index + 1;
@@ -177,7 +177,7 @@ fn a_snapshot_shows_one_moment() {
     assert_eq!(meta.last_log_id, Some(log_id(304)));
 }
 
-fn damaged(change: impl FnOnce(&mut Sent)) -> SnapshotFault {
+fn damaged(change: impl FnOnce(&mut SentSnapshot)) -> SnapshotFault {
     let (source, mut target) = (source(), target());
     let mut sent = send(source.store());
     change(&mut sent);

@@ -50,11 +50,11 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 pub struct Replica {
     dir: tempfile::TempDir,
     options: StateOptions,
-    open: Option<Open>,
+    open: Option<OpenReplica>,
     pub next: u64,
 }
 
-struct Open {
+struct OpenReplica {
     store: Arc<StateStore>,
     machine: StateMachine,
     reader: ShardReader,
@@ -157,10 +157,10 @@ impl Replica {
     }
 }
 
-fn open(path: &Path, options: StateOptions) -> Open {
+fn open(path: &Path, options: StateOptions) -> OpenReplica {
     let store = StateStore::open(path, options).unwrap();
     let (machine, reader) = StateMachine::shard(&store, GROUP).unwrap();
-    Open { store, machine, reader }
+    OpenReplica { store, machine, reader }
 }
 
 pub fn rows(store: &Arc<StateStore>, group: GroupId) -> SnapshotEnd {

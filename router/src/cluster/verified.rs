@@ -22,10 +22,10 @@ pub(super) fn problem<'a>(
              \"Copies that differ\" in docs/operations.md"
         ));
     }
-    let odd = |one: &&ReplicaHash| !one.hash.is_empty() && one.hash != last.majority;
-    let odd = last.replicas.iter().filter(odd).map(|one| ReplicaId(one.replica));
+    let divergent = |one: &&ReplicaHash| !one.hash.is_empty() && one.hash != last.majority;
+    let divergent = last.replicas.iter().filter(divergent).map(|one| ReplicaId(one.replica));
     // Replicas that have been replaced do not matter. Without a leader, the members are unknown.
-    let left = odd.filter(|one| members.is_empty() || members.contains(one));
+    let left = divergent.filter(|one| members.is_empty() || members.contains(one));
     let left: Vec<_> = left.map(|one| format!("node {}'s", one.node())).collect();
     (!left.is_empty()).then(|| {
         format!(

@@ -28,7 +28,7 @@ pub struct Incoming {
     body: Option<hyper::body::Incoming>,
     /// Set when nothing more arrives.
     end: Option<End>,
-    rest: Arc<Mutex<Left>>,
+    rest: Arc<Mutex<Remainder>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,10 +38,10 @@ enum End {
 }
 
 /// The unread rest of a body, after the response.
-pub struct Rest(Arc<Mutex<Left>>);
+pub struct Rest(Arc<Mutex<Remainder>>);
 
 #[derive(Default)]
-enum Left {
+enum Remainder {
     #[default]
     Nothing,
     Unread(hyper::body::Incoming),
@@ -88,10 +88,10 @@ impl Body for Incoming {
 impl Drop for Incoming {
     fn drop(&mut self) {
         *self.rest.lock() = match self.end {
-            Some(End::Broken) => Left::Broken,
-            Some(End::Read) => Left::Nothing,
-            None if self.is_end_stream() => Left::Nothing,
-            None => self.body.take().map_or(Left::Nothing, Left::Unread),
+            Some(End::Broken) => Remainder::Broken,
+            Some(End::Read) => Remainder::Nothing,
+            None if self.is_end_stream() => Remainder::Nothing,
+            None => self.body.take().map_or(Remainder::Nothing, Remainder::Unread),
         };
     }
 }
@@ -102,9 +102,9 @@ impl Rest {
     pub async fn discard(self, may: bool) -> bool {
         let left = std::mem::take(&mut *self.0.lock());
         let mut body = match left {
-            Left::Nothing => return true,
-            Left::Unread(body) if may && body.size_hint().lower() <= REST_MAX => body,
-            Left::Unread(_) | Left::Broken => return false,
+            Remainder::Nothing => return true,
+            Remainder::Unread(body) if may && body.size_hint().lower() <= REST_MAX => body,
+            Remainder::Unread(_) | Remainder::Broken => return false,
         };
         let reading = async {
             let mut left = REST_MAX;

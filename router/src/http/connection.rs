@@ -22,8 +22,8 @@ use crate::app::App;
 use crate::dispatch::{self, Peer};
 use crate::error::ApiError;
 use crate::http::body::Incoming;
+use crate::http::client_timeouts::{Activity, DeadlineStream, Timeouts};
 use crate::http::cors::Cors;
-use crate::http::guard::{Activity, Guarded, Timeouts};
 use crate::http::https::HttpsFiles;
 use crate::http::response::Response;
 use crate::metrics::Metrics;
@@ -48,7 +48,7 @@ pub struct Protocol {
 }
 
 /// A connection that is ready to be served, after the TLS handshake if there is one.
-pub struct Accepted {
+pub struct AcceptedConnection {
     stream: Stream,
     /// When it was accepted.
     since: Instant,
@@ -84,15 +84,15 @@ impl Protocol {
     }
 
     /// Does the TLS handshake, if any, within the deadline for the first request's head.
-    pub async fn begin(&self, stream: TcpStream, metrics: &Metrics) -> Option<Accepted> {
+    pub async fn begin(&self, stream: TcpStream, metrics: &Metrics) -> Option<AcceptedConnection> {
         let since = Instant::now();
         let Some(https) = &self.https else {
-            return Some(Accepted { stream: stream.into(), since });
+            return Some(AcceptedConnection { stream: stream.into(), since });
         };
         let https = https.current();
         let agreed = tokio::time::timeout_at(since + self.timeouts.head, https.accept(stream));
         match agreed.await {
-            Ok(Ok(stream)) => Some(Accepted { stream, since }),
+            Ok(Ok(stream)) => Some(AcceptedConnection { stream, since }),
             Ok(Err(error)) => {
                 metrics.no_tls();
                 tracing::debug!(%error, "the TLS handshake with a client failed");
@@ -109,7 +109,7 @@ impl Protocol {
     /// `turned_away`, every request gets a 503.
     pub async fn serve<S: Shards>(
         &self,
-        accepted: Accepted,
+        accepted: AcceptedConnection,
         app: Arc<App<S>>,
         turned_away: bool,
         drain: Watcher,
@@ -118,7 +118,7 @@ impl Protocol {
         let number = app.next_connection();
         let metrics = Arc::clone(&app.metrics);
         let _open = metrics.connection(turned_away);
-        let Accepted { mut stream, since } = accepted;
+        let AcceptedConnection { mut stream, since } = accepted;
         let is_local =
             stream.tcp().peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
         let peer = Peer { connection: number, is_local };
@@ -134,7 +134,7 @@ impl Protocol {
                 let (body, rest) = Incoming::new(body);
                 let request = Request::from_parts(head, body);
                 let mut response = if turned_away {
-                    let response = turn_away(&app, &request);
+                    let response = reject_overloaded(&app, &request);
                     drop(request);
                     response
                 } else {
@@ -153,7 +153,7 @@ impl Protocol {
                 Ok::<_, Infallible>(response)
             }
         });
-        let guarded = Guarded::new(stream, since, activity, self.timeouts.clone());
+        let guarded = DeadlineStream::new(stream, since, activity, self.timeouts.clone());
         let connection = self.builder.serve_connection(guarded, service).into_owned();
         if let Err(error) = drain.watch(connection).await {
             // The client or a deadline ended it; nothing is wrong with the cluster.
@@ -162,7 +162,7 @@ impl Protocol {
     }
 }
 
-fn turn_away<S>(app: &App<S>, request: &Request<Incoming>) -> Response {
+fn reject_overloaded<S>(app: &App<S>, request: &Request<Incoming>) -> Response {
     let mut response = ApiError::TooManyConnections.respond(false);
     app.cors.mark(request.headers().get(http::header::ORIGIN), response.headers_mut());
     if request.version() <= Version::HTTP_11 {

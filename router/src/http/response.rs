@@ -10,7 +10,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use http_body::{Body, Frame, SizeHint};
 use serde::Serialize;
 
-use crate::http::guard::InFlight;
+use crate::http::client_timeouts::InFlight;
 use crate::large::Share;
 use crate::request_log::RequestLine;
 

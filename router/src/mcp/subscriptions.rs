@@ -75,7 +75,7 @@ struct Follower<S> {
 }
 
 /// What a stream sends next.
-enum News {
+enum StreamEvent {
     /// Notifications that these resources have changed.
     Updated(Vec<String>),
     /// A comment.
@@ -95,15 +95,15 @@ impl<S: Shards> Follower<S> {
     }
 
     /// Waits for news. If it is cancelled, nothing is lost.
-    async fn next(&mut self) -> News {
+    async fn next(&mut self) -> StreamEvent {
         loop {
             if self.app.feeds.is_closed() {
-                return News::End;
+                return StreamEvent::End;
             }
             if self.next_comment <= Instant::now() {
                 self.next_comment = Instant::now() + COMMENT_INTERVAL;
                 let is_valid = self.watcher.check_key_now().is_ok();
-                return if is_valid { News::Nothing } else { News::End };
+                return if is_valid { StreamEvent::Nothing } else { StreamEvent::End };
             }
             let until = self.next_comment;
             if self.resources.is_empty() {
@@ -112,7 +112,7 @@ impl<S: Shards> Follower<S> {
             } else if let Ok(uris) = tokio::time::timeout_at(until, self.updated()).await
                 && !uris.is_empty()
             {
-                return News::Updated(uris);
+                return StreamEvent::Updated(uris);
             }
         }
     }
@@ -181,9 +181,11 @@ pub async fn listen<S: Shards>(
     let rest = stream::unfold(Some(start), |state| async move {
         let (mut follower, meta, end) = state?;
         let piece = match follower.next().await {
-            News::Updated(uris) => uris.iter().map(|uri| updated(uri, Some(&meta))).collect(),
-            News::Nothing => COMMENT.to_owned(),
-            News::End => return Some((Ok(Bytes::from(end)), None)),
+            StreamEvent::Updated(uris) => {
+                uris.iter().map(|uri| updated(uri, Some(&meta))).collect()
+            }
+            StreamEvent::Nothing => COMMENT.to_owned(),
+            StreamEvent::End => return Some((Ok(Bytes::from(end)), None)),
         };
         Some((Ok::<_, BodyError>(Bytes::from(piece)), Some((follower, meta, end))))
     });

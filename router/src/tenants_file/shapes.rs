@@ -26,7 +26,7 @@ use ranch_proto::text_file::TextFileError;
 use serde_json::{Map, Value};
 
 use super::access::concerns_access;
-use super::{FileContents, FileKey, FileTenant, HASH_PREFIX, Quota, Rejected, syntax};
+use super::{FileContents, FileKey, FileTenant, HASH_PREFIX, Quota, RejectedEntry, syntax};
 use crate::tenant_records::MB;
 
 /// An error in a file, with its place.
@@ -282,7 +282,7 @@ impl Reader {
     }
 
     fn reject(&mut self, id: &str, error: FileError) {
-        self.contents.rejected.push(Rejected { id: id.to_owned(), error });
+        self.contents.rejected.push(RejectedEntry { id: id.to_owned(), error });
     }
 
     /// Ignores fields that are not `known` in this shape, unless one may concern access.

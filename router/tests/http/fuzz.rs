@@ -48,7 +48,7 @@ const NAMES: &[&str] = &[
 ];
 
 #[derive(Clone, Debug)]
-struct Asked {
+struct FuzzRequest {
     method: Method,
     path: &'static str,
     argument: Vec<u8>,
@@ -100,7 +100,7 @@ fn text() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn asked() -> impl Strategy<Value = Asked> {
+fn asked() -> impl Strategy<Value = FuzzRequest> {
     let method = prop::sample::select(vec![
         Method::GET,
         Method::GET,
@@ -115,7 +115,7 @@ fn asked() -> impl Strategy<Value = Asked> {
     let parameter = (prop::sample::select(NAMES), text());
     let query = prop::collection::vec(parameter, 0..5);
     (method, prop::sample::select(PATHS), text(), query, text(), any::<bool>()).prop_map(
-        |(method, path, argument, query, body, json)| Asked {
+        |(method, path, argument, query, body, json)| FuzzRequest {
             method,
             path,
             argument,
@@ -131,7 +131,7 @@ fn escaped(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("%{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
-fn target(asked: &Asked) -> String {
+fn target(asked: &FuzzRequest) -> String {
     let mut target = format!("/api/v2/{}", asked.path);
     if asked.path.ends_with('/') {
         target.push_str(&escaped(&asked.argument));

@@ -78,14 +78,14 @@ impl<'a> Upload<'a> {
         in_flight: usize,
         mut done: impl FnMut(Scroll, Outcome),
     ) -> Result<(), CliError> {
-        let room = Semaphore::new(UNITS_MAX as usize);
+        let permits = Semaphore::new(UNITS_MAX as usize);
         let sends = stream::iter(Batches { scrolls: self.source.scrolls()?, next: None });
         let sends = sends.then(|batch| async {
             let batch = batch?;
             // Large batches wait here, to limit the memory that they use.
             let bytes: usize = batch.iter().map(|scroll| scroll.text.len()).sum();
             let units = u32::try_from(bytes / UNIT_BYTES).unwrap_or(UNITS_MAX);
-            let held = room.acquire_many(units.min(UNITS_MAX)).await;
+            let held = permits.acquire_many(units.min(UNITS_MAX)).await;
             Ok::<_, CliError>((batch, held))
         });
         let sends = sends.map(|batch| async {

@@ -26,7 +26,7 @@ const QUEUE_MAX: usize = 10_000;
 #[derive(Debug)]
 pub struct Links {
     rng: Rng,
-    slow: Vec<Slow>,
+    slow: Vec<LinkFault>,
     /// By due time, then by order of arrival.
     queue: BinaryHeap<Reverse<(Instant, u64, Vec<u8>)>>,
     /// When the last packet of each direction is due; later packets wait for it unless they
@@ -37,7 +37,7 @@ pub struct Links {
 
 /// One fault.
 #[derive(Debug)]
-struct Slow {
+struct LinkFault {
     fault: usize,
     pairs: Vec<(Ipv4Addr, Ipv4Addr)>,
     slowness: Slowness,
@@ -55,7 +55,7 @@ impl Links {
     /// Slows links in both directions, as part of a fault. If a link is already slow, the latest
     /// setting applies.
     pub fn slow(&mut self, fault: usize, pairs: &[(Ipv4Addr, Ipv4Addr)], slowness: Slowness) {
-        self.slow.push(Slow { fault, pairs: pairs.to_vec(), slowness, delayed: 0 });
+        self.slow.push(LinkFault { fault, pairs: pairs.to_vec(), slowness, delayed: 0 });
     }
 
     /// Ends a fault, and returns the number of packets that it delayed. Packets in transit still
@@ -116,7 +116,7 @@ impl Links {
     }
 }
 
-impl Slow {
+impl LinkFault {
     fn covers(&self, (from, to): (Ipv4Addr, Ipv4Addr)) -> bool {
         self.pairs.iter().any(|pair| *pair == (from, to) || *pair == (to, from))
     }

@@ -23,13 +23,13 @@ const ROW_BYTES: usize = 17;
 /// The clock of a shard. Its age starts at the stamp of the first entry.
 pub(super) struct Clock {
     group: GroupId,
-    last: Option<Reading>,
+    last: Option<ClockState>,
     changed: bool,
 }
 
 /// The clock after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Reading {
+struct ClockState {
     /// Stamp of the entry.
     stamp_ms: u64,
     age_ms: u64,
@@ -53,7 +53,7 @@ impl Clock {
             let step = stamp_ms.saturating_sub(last.stamp_ms).min(STEP_MAX_MS);
             last.age_ms.saturating_add(step)
         });
-        let reading = Some(Reading { stamp_ms, age_ms });
+        let reading = Some(ClockState { stamp_ms, age_ms });
         self.changed |= reading != self.last;
         self.last = reading;
         age_ms
@@ -73,19 +73,19 @@ impl Component for Clock {
 }
 
 /// `version u8 | stamp_ms u64 | age_ms u64`, big-endian.
-fn encode(reading: Reading) -> [u8; ROW_BYTES] {
+fn encode(reading: ClockState) -> [u8; ROW_BYTES] {
     let mut row = [VERSION; ROW_BYTES];
     row[1..9].copy_from_slice(&reading.stamp_ms.to_be_bytes());
     row[9..].copy_from_slice(&reading.age_ms.to_be_bytes());
     row
 }
 
-fn decode(row: &[u8]) -> Result<Reading, StateError> {
+fn decode(row: &[u8]) -> Result<ClockState, StateError> {
     let parts = || {
         let (&VERSION, row) = row.split_first()? else { return None };
         let (stamp, row) = row.split_first_chunk()?;
         let age = <[u8; 8]>::try_from(row).ok()?;
-        Some(Reading { stamp_ms: u64::from_be_bytes(*stamp), age_ms: u64::from_be_bytes(age) })
+        Some(ClockState { stamp_ms: u64::from_be_bytes(*stamp), age_ms: u64::from_be_bytes(age) })
     };
     parts().ok_or(StateError::Row { what: "clock" })
 }
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn the_row_matches_the_golden_bytes() {
-        let reading = Reading { stamp_ms: 0x0102, age_ms: 3 };
+        let reading = ClockState { stamp_ms: 0x0102, age_ms: 3 };
         let row = [1, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 3];
         assert_eq!(encode(reading), row);
         assert_eq!(decode(&row).unwrap(), reading);

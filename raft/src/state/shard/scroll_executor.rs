@@ -35,7 +35,7 @@ use crate::state::shard_totals::ShardTotals;
 use crate::state::store::StateStore;
 use crate::state::waiters::Waiters;
 
-use shared_paths::Located;
+use shared_paths::PathSlots;
 
 /// Maximum bytes of texts that the read operations of one command return. Each returns only a text
 /// that is stored whole. Larger texts are read outside of commands.
@@ -345,7 +345,12 @@ impl ScrollExecutor {
     }
 
     /// Deletes the scroll that the path of `op` leads to, and returns the revision of the deletion.
-    fn delete(&mut self, run: &mut Run<'_>, op: &Op, located: &Located) -> Result<u64, StateError> {
+    fn delete(
+        &mut self,
+        run: &mut Run<'_>,
+        op: &Op,
+        located: &PathSlots,
+    ) -> Result<u64, StateError> {
         if located.shared.is_none()
             && let Some(shared) = self.find_shared(&run.command.tenant, op, true)?
         {

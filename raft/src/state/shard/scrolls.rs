@@ -60,10 +60,10 @@ struct Slot {
 pub(super) struct Undo {
     slot: usize,
     was_dirty: bool,
-    before: Before,
+    before: PreviousValue,
 }
 
-enum Before {
+enum PreviousValue {
     /// The scroll that was replaced or removed; `None` if there was none.
     Scroll(Option<(ScrollMeta, Text)>),
     /// The metadata before an append, whose length says where to truncate the text.
@@ -217,7 +217,7 @@ impl BatchScrolls {
         let current = &mut self.slots[slot];
         let was_dirty = std::mem::replace(&mut current.dirty, true);
         let before = std::mem::replace(&mut current.scroll, scroll);
-        Undo { slot, was_dirty, before: Before::Scroll(before) }
+        Undo { slot, was_dirty, before: PreviousValue::Scroll(before) }
     }
 
     /// Appends to a scroll that was found with its text, or creates it.
@@ -230,7 +230,7 @@ impl BatchScrolls {
         {
             text.extend_from_slice(addition);
             current.dirty = true;
-            let before = Before::Append(std::mem::replace(old_meta, meta));
+            let before = PreviousValue::Append(std::mem::replace(old_meta, meta));
             return Undo { slot, was_dirty, before };
         }
         let text = match &current.scroll {
@@ -252,8 +252,8 @@ impl BatchScrolls {
         let current = &mut self.slots[undo.slot];
         current.dirty = undo.was_dirty;
         match undo.before {
-            Before::Scroll(scroll) => current.scroll = scroll,
-            Before::Append(meta) => match &mut current.scroll {
+            PreviousValue::Scroll(scroll) => current.scroll = scroll,
+            PreviousValue::Append(meta) => match &mut current.scroll {
                 Some((now, Text::Growing(text))) => {
                     text.truncate(meta.length as usize);
                     *now = meta;

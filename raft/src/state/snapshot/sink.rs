@@ -17,13 +17,13 @@ const AHEAD: usize = 1;
 
 const LOST: StateError = StateError::ThreadLost { action: "write a snapshot" };
 
-type Staged = Result<SnapshotHandle, StateError>;
+type StageResult = Result<SnapshotHandle, StateError>;
 
 /// Receives a snapshot. If it is dropped before the end, nothing of it stays.
 #[derive(Debug)]
 pub struct SnapshotSink {
     pieces: mpsc::Sender<SnapshotPiece>,
-    staged: oneshot::Receiver<Staged>,
+    staged: oneshot::Receiver<StageResult>,
 }
 
 impl SnapshotSink {

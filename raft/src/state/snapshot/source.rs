@@ -43,7 +43,7 @@ pub struct SnapshotSource {
     pieces: mpsc::Receiver<Result<SnapshotPiece, StateError>>,
 }
 
-type Opening = oneshot::Receiver<Result<SnapshotMeta, StateError>>;
+type MetaReceiver = oneshot::Receiver<Result<SnapshotMeta, StateError>>;
 type Pieces = mpsc::Receiver<Result<SnapshotPiece, StateError>>;
 
 const LOST: StateError = StateError::ThreadLost { action: "read a snapshot" };
@@ -90,7 +90,7 @@ impl SnapshotSource {
     }
 }
 
-fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(Opening, Pieces), StateError> {
+fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Pieces), StateError> {
     let (opened, opening) = oneshot::channel();
     let (out, pieces) = mpsc::channel(AHEAD);
     let store = Arc::clone(store);

@@ -23,7 +23,7 @@ const NEAR: f64 = 0.8;
 
 /// The largest tenants, and the sum of all others.
 #[derive(Debug)]
-struct Largest {
+struct LargestTenants {
     most: usize,
     kept: BinaryHeap<Reverse<(u64, String)>>,
     calls: BTreeMap<String, BTreeMap<i32, u64>>,
@@ -33,7 +33,7 @@ struct Largest {
     near: Vec<(f64, String)>,
 }
 
-impl Largest {
+impl LargestTenants {
     fn new(most: usize) -> Self {
         Self {
             most,
@@ -119,7 +119,7 @@ pub async fn families<S: Shards>(app: &App<S>) -> Vec<MetricFamily> {
     let gathered = gathering.await;
     let missing = gathered.iter().filter(|usages| usages.is_none()).count();
     let mut usages: BTreeMap<String, Usage> = gathered.into_iter().flatten().flatten().collect();
-    let mut largest = Largest::new(app.options.metrics_max_tenants as usize);
+    let mut largest = LargestTenants::new(app.options.metrics_max_tenants as usize);
     for tenant in app.shards.directory().read().tenants.values() {
         let usage = usages.remove(&tenant.id).unwrap_or_default();
         largest.take(tenant.id.clone(), &usage, tenant.quota_bytes);
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn small_tenants_are_summed_up() {
-        let mut largest = Largest::new(2);
+        let mut largest = LargestTenants::new(2);
         for (tenant, bytes, inserts) in [("a", 5, 1), ("b", 50, 2), ("c", 7, 4), ("d", 40, 8)] {
             largest.take(tenant.to_owned(), &usage(bytes, inserts), Some(50));
         }

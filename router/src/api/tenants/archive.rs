@@ -98,13 +98,13 @@ enum Step {
     /// The next phext, or the named scrolls after the last.
     File,
     /// The rest of a file whose header has been sent.
-    Contents(SpoolReader, Then),
+    Contents(SpoolReader, NextPart),
     End,
     Done,
 }
 
 #[derive(Clone, Copy)]
-enum Then {
+enum NextPart {
     File,
     End,
 }
@@ -136,8 +136,8 @@ impl<S: Shards> Archive<S> {
                         return Ok(Some(piece));
                     }
                     self.step = match then {
-                        Then::File => Step::File,
-                        Then::End => Step::End,
+                        NextPart::File => Step::File,
+                        NextPart::End => Step::End,
                     };
                     let padding = tar::padding(reader.len());
                     if !padding.is_empty() {
@@ -151,13 +151,13 @@ impl<S: Shards> Archive<S> {
     }
 
     /// The next file; `None` if a phext has no file of its own.
-    async fn file(&mut self) -> Result<Option<(String, Spool, Then)>, ForwardError> {
+    async fn file(&mut self) -> Result<Option<(String, Spool, NextPart)>, ForwardError> {
         let Some(phext) = self.phexts.next() else {
             let named = std::mem::replace(&mut self.named, Spool::new(0));
-            return Ok(Some((NAMED.to_owned(), named, Then::End)));
+            return Ok(Some((NAMED.to_owned(), named, NextPart::End)));
         };
         let text = self.gather(&phext).await?;
-        Ok(text.map(|spool| (format!("{phext}.phext"), spool, Then::File)))
+        Ok(text.map(|spool| (format!("{phext}.phext"), spool, NextPart::File)))
     }
 
     /// Assembles the text of a phext, and adds its named scrolls to [`NAMED`]. If its delimiters

@@ -31,7 +31,7 @@ const SCROLLS_AT_ONCE: usize = 16;
 
 /// A scroll in the list of a client.
 #[derive(Deserialize)]
-struct Listed {
+struct RequestItem {
     coordinate: String,
     /// Checksum of the text that the client has.
     hash: Option<String>,
@@ -40,14 +40,14 @@ struct Listed {
 }
 
 /// A scroll that the client asks for.
-struct Wanted {
+struct RequestedScroll {
     coordinate: Coordinate,
     /// Checksum of the client's text, if it has one.
     known: Option<String>,
 }
 
 #[derive(Serialize)]
-struct Fetched<'a> {
+struct ResponseItem<'a> {
     coordinate: String,
     hash: String,
     unchanged: bool,
@@ -66,12 +66,12 @@ pub async fn respond<S: Shards>(
     let is_list = *call.method == Method::POST;
     let listed =
         if is_list { list(call, body).await? } else { vec![single(call).ok_or_else(nothing)?] };
-    let wanted = listed.into_iter().map(|Listed { coordinate, hash, has_content }| {
+    let wanted = listed.into_iter().map(|RequestItem { coordinate, hash, has_content }| {
         let coordinate = scrolls::stored(Coordinate::parse(&coordinate)?, exact_paths)?;
         let known = hash.filter(|_| has_content).map(|hash| hash.trim().to_ascii_lowercase());
-        Ok(Wanted { coordinate, known })
+        Ok(RequestedScroll { coordinate, known })
     });
-    let wanted: Vec<Wanted> = wanted.collect::<Result<_, ApiError>>()?;
+    let wanted: Vec<RequestedScroll> = wanted.collect::<Result<_, ApiError>>()?;
     let mut fetch = Fetch {
         source: Source::new(call, caller)?,
         phext,
@@ -98,17 +98,17 @@ fn nothing() -> ApiError {
     ApiError::BadQuery { reason: "fetch needs the coordinate of a scroll".to_owned() }
 }
 
-fn single<S>(call: &Call<'_, S>) -> Option<Listed> {
+fn single<S>(call: &Call<'_, S>) -> Option<RequestItem> {
     let given = |name| call.query.get(name).map(str::trim).filter(|value| !value.is_empty());
     let has_content =
         given("has").is_some_and(|has| has == "1" || has.eq_ignore_ascii_case("true"));
     let hash = given("h").map(str::to_owned);
-    Some(Listed { coordinate: given("c")?.to_owned(), hash, has_content })
+    Some(RequestItem { coordinate: given("c")?.to_owned(), hash, has_content })
 }
 
-async fn list<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Vec<Listed>, ApiError> {
+async fn list<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Vec<RequestItem>, ApiError> {
     let body = body::read(body, LIST_BYTES_MAX, call.app.options.body_timeout).await?;
-    let listed: Vec<Listed> = serde_json::from_slice(&body)
+    let listed: Vec<RequestItem> = serde_json::from_slice(&body)
         .map_err(|error| ApiError::BadJson { detail: error.to_string() })?;
     match listed.len() {
         0 => Err(nothing()),
@@ -122,9 +122,9 @@ struct Fetch<S> {
     source: Source<S>,
     phext: String,
     /// Scrolls that have not been read.
-    wanted: std::vec::IntoIter<Wanted>,
+    wanted: std::vec::IntoIter<RequestedScroll>,
     /// Scrolls that have been read, large ones without the rest of their text.
-    read: VecDeque<(Wanted, Option<Scroll>)>,
+    read: VecDeque<(RequestedScroll, Option<Scroll>)>,
     /// What precedes the next scroll.
     next_separator: &'static str,
     /// What ends the response; empty once it is sent.
@@ -173,14 +173,14 @@ impl<S: Shards> Fetch<S> {
 
     async fn write(
         &mut self,
-        wanted: &Wanted,
+        wanted: &RequestedScroll,
         scroll: Option<Scroll>,
         out: &mut Vec<u8>,
     ) -> Result<(), ForwardError> {
         let coordinate = wanted.coordinate.to_string();
         let hash = hash_of(scroll.as_ref());
         if wanted.known.as_ref() == Some(&hash) {
-            let same = Fetched { coordinate, hash, unchanged: true, scroll: None };
+            let same = ResponseItem { coordinate, hash, unchanged: true, scroll: None };
             return serde_json::to_writer(out, &same).map_err(|_| ForwardError::InvalidReply);
         }
         let mut whole = scroll;
@@ -195,7 +195,7 @@ impl<S: Shards> Fetch<S> {
         let hash = hash_of(whole.as_ref());
         let text = whole.as_ref().and_then(|scroll| scroll.text.as_deref()).unwrap_or_default();
         let text = std::str::from_utf8(text).map_err(|_| ForwardError::InvalidReply)?;
-        let changed = Fetched { coordinate, hash, unchanged: false, scroll: Some(text) };
+        let changed = ResponseItem { coordinate, hash, unchanged: false, scroll: Some(text) };
         serde_json::to_writer(out, &changed).map_err(|_| ForwardError::InvalidReply)
     }
 }

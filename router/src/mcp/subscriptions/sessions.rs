@@ -19,7 +19,7 @@ use rmcp::model::{ErrorData, JsonObject};
 use tokio::sync::{Notify, watch as state};
 use tokio::time::Instant;
 
-use super::{COMMENT, Follower, News, Resource, updated};
+use super::{COMMENT, Follower, Resource, StreamEvent, updated};
 use crate::api::{Call, watch};
 use crate::auth::Caller;
 use crate::error::ApiError;
@@ -36,7 +36,7 @@ const EVENT_ID_MAX: usize = 4_000;
 const OPENING_MAX: Duration = Duration::from_secs(3);
 
 /// Characters that are encoded in the id of an event, which is a line and becomes a header.
-const ODD: AsciiSet = CONTROLS.add(b' ').add(b'%');
+const ESCAPED: AsciiSet = CONTROLS.add(b' ').add(b'%');
 
 /// The open streams of all sessions.
 #[derive(Debug, Default)]
@@ -63,7 +63,8 @@ impl Subscriptions {
 
     /// The id of an event after which the client knows all changes up to a revision.
     fn event_id(&self, revision: u64) -> String {
-        let uris = self.resources.iter().map(|resource| utf8_percent_encode(&resource.uri, &ODD));
+        let uris =
+            self.resources.iter().map(|resource| utf8_percent_encode(&resource.uri, &ESCAPED));
         uris.fold(revision.to_string(), |id, uri| format!("{id} {uri}"))
     }
 }
@@ -140,15 +141,15 @@ impl<S: Shards> Notifications<S> {
                     }
                 }
                 news = self.follower.next() => return match news {
-                    News::Updated(uris) => {
+                    StreamEvent::Updated(uris) => {
                         let events = uris.iter().map(|uri| updated(uri, None));
                         let events: Vec<String> = events.collect();
                         // Only after the last one, the client knows everything.
                         let (last, before) = events.split_last()?;
                         Some(format!("{}id: {}\n{last}", before.concat(), self.event_id()))
                     }
-                    News::Nothing => Some(COMMENT.to_owned()),
-                    News::End => None,
+                    StreamEvent::Nothing => Some(COMMENT.to_owned()),
+                    StreamEvent::End => None,
                 },
             }
         }

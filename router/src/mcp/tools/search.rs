@@ -25,7 +25,7 @@ pub struct Arguments {
 }
 
 #[derive(Serialize)]
-struct Found {
+struct SearchOutput {
     results: Vec<Hit>,
     next: Option<String>,
     /// Whether everything was searched. If not, `next` continues.
@@ -57,7 +57,8 @@ pub async fn search_scrolls<S: Shards>(
     let (SearchReply { hits, next, complete, .. }, _) = search::find(call, caller, request).await?;
     let results = hits.into_iter().map(hit).collect::<Result<_, _>>()?;
     // Serializing fails only for maps with other keys than strings, of which there are none.
-    let found = serde_json::to_string(&Found { results, next, complete }).unwrap_or_default();
+    let found =
+        serde_json::to_string(&SearchOutput { results, next, complete }).unwrap_or_default();
     Ok(CallToolResult::success(vec![ContentBlock::text(found)]))
 }
 

@@ -37,7 +37,7 @@ pub struct Edit {
 }
 
 #[derive(Serialize)]
-struct Written<'a> {
+struct WriteOutput<'a> {
     phext: &'a str,
     coordinate: String,
     revision: u64,
@@ -166,7 +166,7 @@ async fn respond<S: Shards>(
     match outcome {
         Ok(OpResult { revision, .. }) => {
             let coordinate = address.coordinate.to_string();
-            let written = Written { phext: &address.phext, coordinate, revision };
+            let written = WriteOutput { phext: &address.phext, coordinate, revision };
             // Serializing fails only for maps with other keys than strings.
             let written = serde_json::to_string(&written).unwrap_or_default();
             return Ok(CallToolResult::success(vec![ContentBlock::text(written)]));

@@ -175,7 +175,7 @@ impl MemoryShards {
         let tenant = match body {
             request::Body::Command(command) => &command.tenant,
             request::Body::Read(read) => &read.tenant,
-            request::Body::PendingCalls(tally) => &tally.tenants[0].tenant,
+            request::Body::PendingCalls(pending_calls) => &pending_calls.tenants[0].tenant,
             other => panic!("{other:?} was recorded"),
         };
         let directory = self.directory.read();
@@ -225,8 +225,8 @@ impl MemoryShards {
         }
         self.record_call(record_call, &body)?;
         Ok(match body {
-            request::Body::PendingCalls(tally) => {
-                self.state.lock().tally(&tally);
+            request::Body::PendingCalls(pending_calls) => {
+                self.state.lock().record_calls(&pending_calls);
                 reply::Body::Pong(true)
             }
             request::Body::Command(command) => {

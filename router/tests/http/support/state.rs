@@ -358,8 +358,8 @@ impl State {
         *self.calls.entry((tenant.to_owned(), method as i32)).or_default() += count;
     }
 
-    pub fn tally(&mut self, tally: &PendingCalls) {
-        for TenantCalls { tenant, calls, .. } in &tally.tenants {
+    pub fn record_calls(&mut self, pending_calls: &PendingCalls) {
+        for TenantCalls { tenant, calls, .. } in &pending_calls.tenants {
             for calls in calls {
                 self.count(tenant, calls.method(), calls.count);
             }

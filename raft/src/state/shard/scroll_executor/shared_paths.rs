@@ -16,14 +16,14 @@ use crate::state::error::StateError;
 use crate::state::shard::scrolls::ScrollMeta;
 
 /// The slots of the scrolls that the path of an operation leads to.
-pub(super) struct Located {
+pub(super) struct PathSlots {
     /// The path's own scroll, which may not exist.
     pub(super) own: usize,
     /// The scroll that the path shares with others, if its own does not exist.
     pub(super) shared: Option<usize>,
 }
 
-impl Located {
+impl PathSlots {
     /// The scroll that clients see at the path.
     pub(super) fn visible(&self) -> usize {
         self.shared.unwrap_or(self.own)
@@ -37,11 +37,11 @@ impl ScrollExecutor {
         tenant: &str,
         op: &Op,
         with_text: bool,
-    ) -> Result<Located, StateError> {
+    ) -> Result<PathSlots, StateError> {
         let own = self.find(tenant, &op.phext, &op.coordinate, with_text)?;
         let exists = self.scrolls.meta(own).is_some();
         let shared = if exists { None } else { self.find_shared(tenant, op, with_text)? };
-        Ok(Located { own, shared })
+        Ok(PathSlots { own, shared })
     }
 
     /// Finds the scroll that the path of an operation shares with others, and leaves its key in

@@ -9,9 +9,9 @@ const WATCHER: u32 = 9;
 /// A history of one scroll, built operation by operation. Each operation takes five microseconds,
 /// so operations that start ten microseconds apart do not overlap.
 #[derive(Default)]
-pub struct Story(Vec<Operation>);
+pub struct HistoryBuilder(Vec<Operation>);
 
-impl Story {
+impl HistoryBuilder {
     pub fn add(mut self, at_us: u64, action: Action, outcome: Outcome) -> Self {
         let answered = !matches!(outcome, Outcome::Unknown { status: None });
         self.0.push(Operation {
@@ -97,9 +97,9 @@ impl Story {
     }
 
     pub fn watch(self, at_us: u64, action: Action, outcome: Outcome) -> Self {
-        let mut story = self.add(at_us, action, outcome);
-        story.0.last_mut().unwrap().client = WATCHER;
-        story
+        let mut builder = self.add(at_us, action, outcome);
+        builder.0.last_mut().unwrap().client = WATCHER;
+        builder
     }
 
     /// A search for a token, with the tokens found on a scroll.

@@ -71,7 +71,7 @@ pub struct Timeouts {
 }
 
 /// A connection with deadlines.
-pub struct Guarded {
+pub struct DeadlineStream {
     io: TokioIo<Stream>,
     activity: Arc<Activity>,
     timeouts: Timeouts,
@@ -85,7 +85,7 @@ pub struct Guarded {
     linger: Option<Linger>,
 }
 
-impl Guarded {
+impl DeadlineStream {
     /// Guards a connection that was accepted at `since`.
     pub fn new(
         stream: Stream,
@@ -184,7 +184,7 @@ impl Guarded {
     }
 }
 
-impl Read for Guarded {
+impl Read for DeadlineStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -201,7 +201,7 @@ impl Read for Guarded {
     }
 }
 
-impl Write for Guarded {
+impl Write for DeadlineStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
