@@ -128,13 +128,21 @@ fn change_from(current: &CurrentMembership, target: &TargetMembership) -> Option
     if let Some(replica) = wanted.clone().find(is_missing) {
         return Some(MembershipChange::AddLearner(*replica));
     }
-    let is_ready = |id: &u64| voters.contains(id) || current.caught_up.contains(id);
-    if voters != target.voters && target.voters.iter().all(is_ready) {
+    if voters != target.voters && can_promote_learners(current, &voters, target) {
         return Some(MembershipChange::SetVoters(target.voters.clone()));
     }
     let surplus = current.learners.iter().filter(|id| !wanted.clone().any(|w| w == *id));
     let surplus: BTreeSet<u64> = surplus.copied().collect();
     (!surplus.is_empty()).then_some(MembershipChange::RemoveLearners(surplus))
+}
+
+/// Whether every learner that must become a voter has caught up.
+fn can_promote_learners(
+    current: &CurrentMembership,
+    voters: &BTreeSet<u64>,
+    target: &TargetMembership,
+) -> bool {
+    target.voters.difference(voters).all(|id| current.caught_up.contains(id))
 }
 
 #[cfg(test)]
