@@ -124,7 +124,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     let (snapshots, backups_detected) = (ranch.snapshots_sent(), ranch.restarted_empty(OLD_BACKUP));
     let logs = ranch.logs();
     drop(ranch);
-    let mut outcome = judge(plan, history, faults, (backups_detected, states));
+    let mut outcome = judge(plan, history, faults, backups_detected, states);
     outcome.logs = logs;
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
@@ -185,7 +185,8 @@ fn judge(
     plan: &Plan,
     history: Vec<Operation>,
     faults: Vec<FaultRecord>,
-    (backups_detected, states): (usize, States),
+    backups_detected: usize,
+    states: States,
 ) -> Outcome {
     let mut violations = check(&history).err().unwrap_or_default();
     let sampling = Sampling { seed: plan.seed, ..Sampling::default() };

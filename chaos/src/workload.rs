@@ -116,7 +116,7 @@ impl Workload {
         let stopped = watch::Sender::new(false);
         let mut watchers = JoinSet::new();
         for index in 0..workload.watched_tenants() {
-            let watcher = Watcher::new(&workload, index, (&shared, began));
+            let watcher = Watcher::new(&workload, index, &shared, began);
             watchers.spawn(watcher.run(stopped.subscribe()));
         }
         RunningWorkload { workload, began, shared, clients, stopped, watchers }

@@ -62,14 +62,15 @@ impl NewMachine {
     }
 
     fn joining(&self, at: SocketAddr, token: &str, name: &str) -> Process {
-        self.joining_as(at, token, (name, &self.addr.to_string()), &[])
+        self.joining_as(at, token, name, &self.addr.to_string(), &[])
     }
 
     pub fn joining_as(
         &self,
         at: SocketAddr,
         token: &str,
-        (name, addr): (&str, &str),
+        name: &str,
+        addr: &str,
         more: &[&str],
     ) -> Process {
         let (at, dir) = (at.to_string(), self.data());
@@ -181,7 +182,7 @@ async fn refused_joins_are_explained_and_change_nothing() {
         (good, "x", &own, Some(crate::versions::OLD), TOO_OLD),
         (good, "x", &own, Some("1-3/5-6"), NO_COMMON_PROTOCOL),
     ] {
-        let mut process = new_machine.joining_as(at, token, (name, addr), &[]);
+        let mut process = new_machine.joining_as(at, token, name, addr, &[]);
         process.set_env("RANCH_TEST_VERSIONS", versions);
         refused(&new_machine, process, expected).await;
     }
@@ -215,7 +216,7 @@ async fn join_with_certificate(growing: &GrowingRanch, new_machine: &NewMachine,
     }
     let at = growing.ranch.node_place(1).unwrap().addr;
     let own = new_machine.addr.to_string();
-    let process = new_machine.joining_as(at, token, ("x", &own), &["--tls-dir", &certs]);
+    let process = new_machine.joining_as(at, token, "x", &own, &["--tls-dir", &certs]);
     let expected = "there is no TLS at … join without --tls-dir and without [tls] dir";
     refused(new_machine, process, expected).await;
 }
@@ -233,7 +234,7 @@ async fn join_at_the_address_of_a_stopped_node(
         "cannot have the address {third}: node 3 has it; give it another one, or remove node 3 \
          first if this machine is to take its place"
     );
-    let process = new_machine.joining_as(at, token, ("x", &third), &[]);
+    let process = new_machine.joining_as(at, token, "x", &third, &[]);
     refused(new_machine, process, &expected).await;
     growing.ranch.node(3).unwrap().start().unwrap();
     growing.wait_until_settled(&[1, 2, 3], 3).await;

@@ -39,7 +39,7 @@ impl NewMachine {
 
     /// Prepares a join with its certificate, given relative to the working directory.
     fn joining_by_tls(&self, at: SocketAddr, token: &str, name: &str) -> Process {
-        self.joining_as(at, token, (name, &self.addr.to_string()), &["--tls-dir", "certs"])
+        self.joining_as(at, token, name, &self.addr.to_string(), &["--tls-dir", "certs"])
     }
 
     fn joined_config(&self, name: &str) -> String {
@@ -140,7 +140,7 @@ async fn refused_joins_with_tls_are_explained_and_change_nothing() {
     let before = cluster_state(&growing).await;
 
     let began = Instant::now();
-    let plain = new_machine.joining_as(at, good, ("x", &own), &[]);
+    let plain = new_machine.joining_as(at, good, "x", &own, &[]);
     refused(&new_machine, plain, "this ranch requires TLS: have a certificate issued (`ranch")
         .await;
     assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());

@@ -66,5 +66,5 @@ async fn load_of_a_hundred(ranch: &Ranch, seed: u64) -> RunningWorkload {
 
 /// Starts load on a ranch and waits until requests succeed.
 async fn load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
-    support::load(ranch, (TENANT, key), seed, LIMIT).await
+    support::load(ranch, TENANT, key, seed, LIMIT).await
 }

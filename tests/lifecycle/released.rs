@@ -319,7 +319,7 @@ async fn the_newest_release_is_upgraded_on_its_own_data() {
     growing.ranch.start_all().unwrap();
     growing.ranch.wait_ready().await.unwrap();
     let key = growing.ranch.add_tenant("busy").await.unwrap();
-    let running = support::load(&growing.ranch, ("busy", &key), 91, LIMIT).await;
+    let running = support::load(&growing.ranch, "busy", &key, 91, LIMIT).await;
     for id in [2, 3, 1] {
         let node = growing.ranch.node(id).unwrap();
         assert!(node.stop(LIMIT).await.unwrap().success(), "{}", node.log());

@@ -31,7 +31,8 @@ pub async fn launch(layout: &Layout, tenant: &str) -> (Ranch, String) {
 /// Starts load on a tenant and waits, for at most `limit`, until requests succeed.
 pub async fn load(
     ranch: &Ranch,
-    (tenant, key): (&str, &str),
+    tenant: &str,
+    key: &str,
     seed: u64,
     limit: Duration,
 ) -> RunningWorkload {

@@ -27,7 +27,7 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
         let effects = effects.get(tenant).unwrap_or(&none);
         let scrolls = index.scrolls.range((tenant, "")..).take_while(|(key, _)| key.0 == tenant);
         for ((_, name), scroll) in scrolls {
-            let missing = watcher.missing_change(index, effects, (name, scroll));
+            let missing = watcher.missing_change(index, effects, name, scroll);
             violations.extend(missing.or_else(|| watcher.missing_deletion(index, name, scroll)));
         }
         if watcher.is_supported {
@@ -150,7 +150,8 @@ impl<'a> Watcher<'a> {
         &self,
         index: &Index<'_>,
         effects: &Effects,
-        (name, scroll): (&str, &Scroll),
+        name: &str,
+        scroll: &Scroll,
     ) -> Option<Violation> {
         let reached = self.reached();
         // The earliest time at which a later write can have taken effect.

@@ -47,7 +47,7 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
         };
         let name = || scroll.name.clone();
         if tokens.is_empty() && index.shown(operation) == Some(0) {
-            let absence = absent_since(index, scroll, operation, (floor, &ceilings));
+            let absence = absent_since(index, scroll, operation, floor, &ceilings);
             return absence.unwrap_or_else(|| {
                 violations.push(Violation::Vanished { scroll: name(), floor });
                 floor
@@ -67,7 +67,8 @@ fn absent_since(
     index: &Index<'_>,
     scroll: &Scroll,
     read: &Operation,
-    (floor, ceilings): (u64, &Ceilings),
+    floor: u64,
+    ceilings: &Ceilings,
 ) -> Option<u64> {
     let returned_us = read.returned_us.unwrap_or(u64::MAX);
     if floor == 0 || scroll.unknown_deletes_us.iter().any(|&sent_us| sent_us <= returned_us) {

@@ -42,7 +42,7 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
         let stored = StoredBytes::of(index, &operations);
         let over = stored.minimum.iter().find(|&&(_, used)| used > quota);
         violations.extend(over.map(|&(_, used)| excess(used)));
-        stored.refusals(index, &operations, (tenant, quota), violations);
+        stored.refusals(index, &operations, tenant, quota, violations);
         violations.extend(drift(index, &operations, tenant));
     }
 }
@@ -125,7 +125,8 @@ impl StoredBytes {
         &self,
         index: &Index<'_>,
         operations: &[Position],
-        (tenant, quota): (&str, u64),
+        tenant: &str,
+        quota: u64,
         violations: &mut Vec<Violation>,
     ) {
         let ceilings = Ceilings::of(index, &self.writes);

@@ -57,7 +57,7 @@ fn refusals(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>)
         {
             let returned_us = operation.returned_us.unwrap_or(u64::MAX);
             let settled = first_open_us.is_none_or(|open_us| open_us > returned_us);
-            if settled && held(index, scroll, operation, (*expected, floor, &ceilings)) {
+            if settled && held(index, scroll, operation, *expected, floor, &ceilings) {
                 let write = index.describe(at);
                 violations.push(Violation::SwapRefused { write });
             }
@@ -71,7 +71,9 @@ fn held(
     index: &Index<'_>,
     scroll: &Scroll,
     swap: &Operation,
-    (expected, floor, ceilings): (u64, u64, &Ceilings),
+    expected: u64,
+    floor: u64,
+    ceilings: &Ceilings,
 ) -> bool {
     let ceiling = ceilings.after(swap.returned_us.unwrap_or(u64::MAX));
     let end = scroll.writes.partition_point(|&(revision, _)| revision < ceiling);

@@ -39,7 +39,7 @@ impl Worker {
             Ok(answer) => outcome::refused(&answer),
             Err(error) => outcome::without_answer(&error),
         };
-        self.operation(scroll, Action::Malformed(token), (invoked_us, returned_us), outcome)
+        self.operation(scroll, Action::Malformed(token), invoked_us, returned_us, outcome)
     }
 
     /// A client without a key, or with one that was never issued.

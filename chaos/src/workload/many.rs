@@ -80,7 +80,7 @@ impl Worker {
         let outcomes = outcomes(&parts, atomic, &answer);
         let id = u64::from(self.number) << 40 | self.next_number();
         let operations = parts.into_iter().zip(outcomes).map(|((scroll, action), outcome)| {
-            let operation = self.operation(&scroll, action, (invoked_us, returned_us), outcome);
+            let operation = self.operation(&scroll, action, invoked_us, returned_us, outcome);
             Operation { batch: Some(Batch { id, atomic }), ..operation }
         });
         operations.collect()
@@ -90,7 +90,7 @@ impl Worker {
     pub async fn glance_at_all(&mut self) -> Vec<Operation> {
         let invoked_us = self.elapsed_us();
         let answer = self.client.get(&format!("/api/v2/get?p={}", escape(PHEXT))).await;
-        let times = (invoked_us, answer.is_ok().then(|| self.elapsed_us()));
+        let returned_us = answer.is_ok().then(|| self.elapsed_us());
         let found = answer.map_err(|error| outcome::without_answer(&error)).and_then(|answer| {
             let refused = Outcome::Refused { status: answer.status };
             if answer.status == 200 {
@@ -103,14 +103,20 @@ impl Worker {
             Ok(found) => found,
             Err(outcome) => {
                 let scroll = self.scroll(1);
-                return vec![self.operation(&scroll, Action::Glance, times, outcome)];
+                return vec![self.operation(
+                    &scroll,
+                    Action::Glance,
+                    invoked_us,
+                    returned_us,
+                    outcome,
+                )];
             }
         };
         let scrolls = (1..=self.workload.scrolls).map(|number| self.scroll(number));
         let seen = scrolls.map(|scroll| {
             let tokens = token::tokens(&found.remove(&scroll).unwrap_or_default());
             let outcome = Outcome::Seen { revision: None, tokens, applied: None };
-            self.operation(&scroll, Action::Glance, times, outcome)
+            self.operation(&scroll, Action::Glance, invoked_us, returned_us, outcome)
         });
         seen.collect()
     }

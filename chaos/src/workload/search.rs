@@ -45,7 +45,7 @@ impl Worker {
         let returned_us = answer.is_ok().then(|| self.elapsed_us());
         let outcome =
             answer.map_or_else(|error| outcome::without_answer(&error), |answer| found(&answer));
-        self.operation("", Action::Search(token), (invoked_us, returned_us), outcome)
+        self.operation("", Action::Search(token), invoked_us, returned_us, outcome)
     }
 }
 

@@ -69,7 +69,7 @@ impl Worker {
             },
             Err(error) => super::outcome::without_answer(&error),
         };
-        Some(self.operation("", Action::Measure, (invoked_us, returned_us), outcome))
+        Some(self.operation("", Action::Measure, invoked_us, returned_us, outcome))
     }
 }
 

@@ -66,11 +66,7 @@ struct Changes {
 
 impl Watcher {
     /// The watcher of the tenant with this index. Watchers have higher numbers than clients.
-    pub fn new(
-        workload: &Arc<Workload>,
-        index: u32,
-        (shared, began): (&Arc<Shared>, Instant),
-    ) -> Self {
+    pub fn new(workload: &Arc<Workload>, index: u32, shared: &Arc<Shared>, began: Instant) -> Self {
         let number = workload.clients + index;
         let router = workload.routers[index as usize % workload.routers.len()];
         let (tenant, key) = &workload.tenants[index as usize];

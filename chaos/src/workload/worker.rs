@@ -167,7 +167,7 @@ impl Worker {
             }
             tokio::time::sleep(AFTER_FAILURE * attempts).await;
         };
-        let operation = self.operation(scroll, action, (invoked_us, returned_us), outcome);
+        let operation = self.operation(scroll, action, invoked_us, returned_us, outcome);
         self.remember(&operation, key);
         operation
     }
@@ -181,7 +181,7 @@ impl Worker {
         let answer = self.ask(&scroll, &action, Some(&key)).await;
         let returned_us = answer.is_ok().then(|| self.elapsed_us());
         let outcome = super::outcome::of(&action, answer);
-        Some(self.operation(&scroll, Action::Again(token), (invoked_us, returned_us), outcome))
+        Some(self.operation(&scroll, Action::Again(token), invoked_us, returned_us, outcome))
     }
 
     fn remember(&mut self, operation: &Operation, key: Option<String>) {
@@ -262,7 +262,8 @@ impl Worker {
         &self,
         scroll: &str,
         action: Action,
-        (invoked_us, returned_us): (u64, Option<u64>),
+        invoked_us: u64,
+        returned_us: Option<u64>,
         outcome: Outcome,
     ) -> Operation {
         Operation {

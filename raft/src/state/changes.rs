@@ -97,7 +97,7 @@ pub(crate) fn page(
     let deletions = if deletions_after == 0 {
         Vec::new()
     } else {
-        match deletions(&view, (group, tenant), &changes, deletions_after)? {
+        match deletions(&view, group, tenant, &changes, deletions_after)? {
             Some(deletions) => deletions,
             None => return Ok(too_old()),
         }
@@ -122,7 +122,8 @@ pub(crate) fn page(
 /// The deletions after a revision, in order; `None` if some of them may be missing.
 fn deletions(
     view: &View<'_>,
-    (group, tenant): (GroupId, &str),
+    group: GroupId,
+    tenant: &str,
     changes: &ChangeTotals,
     after: u64,
 ) -> Result<Option<Vec<Deletion>>, StateError> {

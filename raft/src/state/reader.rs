@@ -379,7 +379,7 @@ impl ShardReader {
         may_continue: &(dyn Fn() -> bool + Sync),
     ) -> Result<SearchReply, ReadError> {
         check_names(tenant, (!request.phext.is_empty()).then_some(&request.phext))?;
-        search::search(&self.store, (self.group(), tenant), request, helpers, may_continue)
+        search::search(&self.store, self.group(), tenant, request, helpers, may_continue)
     }
 
     /// Waits for the permit to search. `None` if too many searches of the tenant wait already.

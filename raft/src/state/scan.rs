@@ -48,7 +48,7 @@ pub(crate) fn page(
     let view = if scan.whole_lines { View::snapshot(store) } else { View::Latest(store) };
     let kind = if scan.texts { Kind::Body } else { Kind::Header };
     let pattern = Pattern::parse(&scan.pattern)?;
-    let bounds = bounds((group, kind), tenant, &pattern, scan);
+    let bounds = bounds(group, kind, tenant, &pattern, scan);
     let all = pattern == Pattern::ALL;
     let pattern = if all { None } else { Some((pattern, usage_row(&view, group, tenant)?)) };
     let requested = scan.max_bytes as usize;
@@ -73,7 +73,8 @@ pub(crate) fn page(
 
 /// The ranges of rows of one kind to read, in order, from the start of the page.
 pub(super) fn bounds(
-    (group, kind): (GroupId, Kind),
+    group: GroupId,
+    kind: Kind,
     tenant: &str,
     pattern: &Pattern,
     scan: &ScanScrolls,

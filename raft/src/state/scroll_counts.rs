@@ -43,7 +43,7 @@ pub(crate) fn page(
     let all = pattern == Pattern::ALL;
     let (mut rows, mut counts, mut bytes, mut more) = (0, 0, 0, false);
     let mut next_after = Vec::new();
-    for bounds in scan::bounds((group, Kind::Header), tenant, &pattern, &scan) {
+    for bounds in scan::bounds(group, Kind::Header, tenant, &pattern, &scan) {
         // Counting a large phext must not evict the blocks that other reads need.
         view.for_each_uncached(bounds, |key, row| {
             if rows == PAGE_ROWS || counts == limit || bytes > PAGE_BYTES {

@@ -34,7 +34,8 @@ const HELP_BYTES_MIN: u64 = 4 << 20;
 /// tenant and the phext are valid.
 pub(super) fn search(
     store: &StateStore,
-    (group, tenant): (GroupId, &str),
+    group: GroupId,
+    tenant: &str,
     request: &SearchScrolls,
     helpers: usize,
     may_continue: &(dyn Fn() -> bool + Sync),
@@ -43,7 +44,7 @@ pub(super) fn search(
     let view = View::snapshot(store);
     let usage = usage_row(&view, group, tenant)?;
     let helpers = if usage.storage_bytes < HELP_BYTES_MIN { 0 } else { helpers };
-    let candidates = Candidates::new(&view, (group, tenant), usage, request, search.start())?;
+    let candidates = Candidates::new(&view, group, tenant, usage, request, search.start())?;
     let candidates = Mutex::new(candidates);
     let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, group, tenant) };
     let run = || texts.search(search.scan(may_continue), &candidates);

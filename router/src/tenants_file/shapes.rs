@@ -238,8 +238,8 @@ impl Reader {
         if !is_tenant_id(id) {
             return Err(error(at, Fault::Id { value: id.to_owned() }));
         }
-        self.unknown_of(element, &KNOWN, (id, at));
-        let (quota, enabled) = (quota(element, at)?, self.enabled(element, (id, at))?);
+        self.unknown_of(element, &KNOWN, id, at);
+        let (quota, enabled) = (quota(element, at)?, self.enabled(element, id, at)?);
         let data_dir = text(element, at, "data_dir")?.map(str::to_owned);
         Ok(FileTenant { id: id.to_owned(), keys, quota, enabled, data_dir })
     }
@@ -263,8 +263,8 @@ impl Reader {
             })?;
             let keys = vec![file_key(key, &at)?];
             self.claim_keys(&keys, id, &at)?;
-            self.unknown_of(element, &["name", "data_dir", "port"], (id, &at));
-            let (quota, enabled) = (quota(element, &at)?, self.enabled(element, (id, &at))?);
+            self.unknown_of(element, &["name", "data_dir", "port"], id, &at);
+            let (quota, enabled) = (quota(element, &at)?, self.enabled(element, id, &at)?);
             if let Some(known) = tenants.get_mut(id) {
                 known.keys.extend(keys);
                 known.quota = known.quota.or(quota);
@@ -286,7 +286,7 @@ impl Reader {
     }
 
     /// Ignores fields that are not `known` in this shape, unless one may concern access.
-    fn unknown_of(&mut self, element: &Map<String, Value>, known: &[&str], (id, at): (&str, &str)) {
+    fn unknown_of(&mut self, element: &Map<String, Value>, known: &[&str], id: &str, at: &str) {
         let everywhere = |name: &str| name == QUOTA || ACCESS.contains(&name);
         for (name, value) in element {
             if everywhere(name) || known.contains(&name.as_str()) {
@@ -304,7 +304,8 @@ impl Reader {
     fn enabled(
         &mut self,
         element: &Map<String, Value>,
-        (id, at): (&str, &str),
+        id: &str,
+        at: &str,
     ) -> Result<Option<bool>, FileError> {
         let value = |name: &str| element.get(name).filter(|value| !value.is_null());
         let enabled = value("enabled").map(|value| boolean(value, &format!("{at}.enabled")));

@@ -130,7 +130,8 @@ fn excerpt(texts: &Texts, key: &[u8], range: std::ops::Range<u64>) -> Result<Vec
 /// All pages of a search. Texts that are searched again get the time that they need.
 fn pages(
     query: impl Fn() -> Query,
-    (order, limit): (Order, usize),
+    order: Order,
+    limit: usize,
     texts: &Texts,
     may_continue: &(dyn Fn() -> bool + Sync),
 ) -> Vec<Page> {
@@ -243,7 +244,7 @@ fn pages_neither_repeat_nor_omit() {
         for order in [Order::Rank, Order::Coordinate, Order::Newest] {
             let all = page(&Search::new(query(), order, 100), &texts, &|| true);
             let limit = random.usize(1..20);
-            let pages = pages(query, (order, limit), &texts, &|| true);
+            let pages = pages(query, order, limit, &texts, &|| true);
             let hits: Vec<_> = pages.iter().flat_map(|page| page.hits.clone()).collect();
             assert_eq!(keys(&hits), keys(&all.hits), "seed {seed}, {order:?}");
             assert!(pages.iter().all(|page| page.is_complete));
@@ -267,7 +268,7 @@ fn interrupted_searches_find_everything_once() {
             // Time runs out at every third question.
             let may_continue = || !asked.fetch_add(1, Relaxed).is_multiple_of(3);
             let limit = random.usize(1..6);
-            let pages = pages(query, (order, limit), &texts, &may_continue);
+            let pages = pages(query, order, limit, &texts, &may_continue);
             // In the order of keys, a page may be full before time runs out.
             assert!(order == Order::Coordinate || pages.iter().any(|page| !page.is_complete));
             let hits: Vec<_> = pages.iter().flat_map(|page| page.hits.clone()).collect();
@@ -450,7 +451,7 @@ fn the_largest_text_is_searched_in_steps() {
     let query = || Query::words("needle cafe", Case::Ignore).unwrap();
     let asked = AtomicUsize::new(0);
     let may_continue = || !(asked.fetch_add(1, Relaxed) + 1).is_multiple_of(300);
-    let pages = pages(query, (Order::Coordinate, 1), &texts, &may_continue);
+    let pages = pages(query, Order::Coordinate, 1, &texts, &may_continue);
     assert_eq!(pages.len(), 2);
     assert!(asked.load(Relaxed) >= 500);
     let hit = &pages[1].hits[0];

@@ -224,13 +224,14 @@ fn simulate(seed: u64, clients: u32) -> Vec<Operation> {
             history.push(add(scroll, action, outcome, batch));
         }
     }
-    finish(&mut history, (&mut store, watcher), end_us, &mut rng);
+    finish(&mut history, &mut store, watcher, end_us, &mut rng);
     history
 }
 
 fn finish(
     history: &mut Vec<Operation>,
-    (store, mut watcher): (&mut Store, Watcher),
+    store: &mut Store,
+    mut watcher: Watcher,
     end_us: u64,
     rng: &mut Rng,
 ) {

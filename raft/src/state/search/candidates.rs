@@ -56,7 +56,8 @@ impl<'a> Candidates<'a> {
     /// The scrolls that the request is about, from the key `start` on.
     pub(super) fn new(
         view: &'a View<'a>,
-        (group, tenant): (GroupId, &str),
+        group: GroupId,
+        tenant: &str,
         usage: UsageRow,
         request: &SearchScrolls,
         start: &[u8],

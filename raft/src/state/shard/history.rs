@@ -247,7 +247,8 @@ impl History {
     /// it is within its budget, or the budget allows no more for the current command.
     pub(super) fn trim(
         &mut self,
-        (tenant, name): (usize, &str),
+        tenant: usize,
+        name: &str,
         totals: &mut ChangeTotals,
         budget: Budget,
         batch: &mut ApplyBatch,

@@ -212,7 +212,7 @@ impl ScrollExecutor {
         if let Some(changes) = &mut usage.changes
             && budget.is_exceeded(changes)
         {
-            self.history.trim((tenant, &command.tenant), changes, budget, batch)?;
+            self.history.trim(tenant, &command.tenant, changes, budget, batch)?;
             self.tenants.set(tenant, usage);
         }
         Ok(())
@@ -432,7 +432,7 @@ impl ScrollExecutor {
             *until = (*until).max(shared_revision(op));
         }
         if self.records_changes {
-            self.record(op, &mut usage, (slot, before, &after), &text)?;
+            self.record(op, &mut usage, slot, before, &after, &text)?;
         }
         usage.storage_bytes = usage.storage_bytes - old_cost + new_cost;
         usage.scrolls = recount(usage.scrolls, existed, exists);
@@ -475,7 +475,9 @@ impl ScrollExecutor {
         &mut self,
         op: &Op,
         usage: &mut UsageRow,
-        (slot, before, after): (usize, Option<ScrollMeta>, &ScrollMeta),
+        slot: usize,
+        before: Option<ScrollMeta>,
+        after: &ScrollMeta,
         text: &TextChange,
     ) -> Result<(), StateError> {
         let revision = usage.revision;

@@ -195,26 +195,30 @@ impl MemoryShards {
     /// Repeats a request for changes after each command until there are some.
     async fn execute_waiting(
         &self,
-        at: (NodeId, bool),
-        (group, record_call): (u32, Option<RecordCall>),
+        node: NodeId,
+        relay: bool,
+        group: u32,
+        record_call: Option<RecordCall>,
         body: request::Body,
         wait: Duration,
     ) -> Result<reply::Body, ShardError> {
         let deadline = tokio::time::Instant::now() + wait;
         let mut changed = self.changed.subscribe();
-        let mut reply = self.execute(at, (group, record_call), body.clone())?;
+        let mut reply = self.execute(node, relay, group, record_call, body.clone())?;
         while has_no_changes(&reply)
             && tokio::time::timeout_at(deadline, changed.changed()).await.is_ok()
         {
-            reply = self.execute(at, (group, None), body.clone())?;
+            reply = self.execute(node, relay, group, None, body.clone())?;
         }
         Ok(reply)
     }
 
     fn execute(
         &self,
-        (node, relay): (NodeId, bool),
-        (group, record_call): (u32, Option<RecordCall>),
+        node: NodeId,
+        relay: bool,
+        group: u32,
+        record_call: Option<RecordCall>,
         body: request::Body,
     ) -> Result<reply::Body, ShardError> {
         let leader = *self.leader.lock();
@@ -309,10 +313,10 @@ impl Shards for MemoryShards {
     ) -> Result<Reply, ShardError> {
         assert!(request.deadline_ms > 0, "every attempt has a deadline");
         let Request { record_call, relay, group, body, .. } = request;
-        let (at, body) = ((node, relay), body.unwrap());
+        let body = body.unwrap();
         if matches!(&body, request::Body::Read(read) if read.stale && read.tenant.is_empty()) {
             // The router asks for the applied index before its first write, not for a client.
-            return Ok(Reply { body: Some(self.execute(at, (group, record_call), body)?) });
+            return Ok(Reply { body: Some(self.execute(node, relay, group, record_call, body)?) });
         }
         let request_id = match &body {
             request::Body::Command(command) => command.request_id.clone(),
@@ -334,7 +338,7 @@ impl Shards for MemoryShards {
             Some(Fault::Unavailable) => return Err(ShardError::Unavailable { detail: detail() }),
             Some(Fault::LostRequest) => return Err(ShardError::Unknown { detail: detail() }),
             Some(Fault::LostAnswer) => {
-                self.execute(at, (group, record_call), body)?;
+                self.execute(node, relay, group, record_call, body)?;
                 return Err(ShardError::Unknown { detail: detail() });
             }
             Some(Fault::TooOld) => {
@@ -353,9 +357,9 @@ impl Shards for MemoryShards {
         let lost = self.inject_upload_fault(&body);
         let wait = wait_of(&body);
         let body = if wait.is_zero() {
-            self.execute(at, (group, record_call), body)?
+            self.execute(node, relay, group, record_call, body)?
         } else {
-            self.execute_waiting(at, (group, record_call), body, wait).await?
+            self.execute_waiting(node, relay, group, record_call, body, wait).await?
         };
         let body = Some(body);
         if lost { Err(ShardError::Unknown { detail: detail() }) } else { Ok(Reply { body }) }
