@@ -23,13 +23,13 @@ help: ## List the targets.
 up: ## Build and run a whole ranch on this machine until Ctrl-C.
 	@exec scripts/up $(ARGS)
 
-build: ## Build the release binaries, installing what is missing.
+build: ## Install missing build tools, and build the release binaries.
 	@scripts/build
 
 install: ## Install binary, systemd units, user: make install DESTDIR=/tmp/root PREFIX=/usr
 	@scripts/install
 
-test: deps tools verify ## Everything CI runs: verify, all tests, documentation examples, clients, explorer.
+test: deps tools verify ## Run all checks of CI: verify, all tests, documentation examples, clients, explorer.
 	@mkdir -p $(TMPDIR)
 	scripts/nextest $(ARGS)
 	NEXTEST_PROFILE=tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
@@ -42,16 +42,16 @@ test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 	@mkdir -p $(TMPDIR)
 	RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 
-verify: ## Check formatting, lints and house rules. Writes nothing to the checkout.
+verify: ## Check formatting, lints and conventions. Writes nothing to the checkout.
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 	cargo test --workspace --locked --quiet --test tidy
 
-fix: ## Format the code and apply what clippy can fix by itself.
+fix: ## Format the code and apply the automatic fixes of clippy.
 	cargo fmt --all
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-bench: build ## Measure a running ranch (RANCH_URL, RANCH_KEY): latency table.
+bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).
 	$(CARGO_TARGET_DIR)/release/ranch bench $(ARGS)
 
 # What `make chaos` runs, about a minute each.
@@ -59,22 +59,22 @@ SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone power
     bit-rot-minority stale-backup rolling-restart rolling-upgrade swap-addresses cert-rotation \
     grow-shrink replace-dead kill-while-moving slow-follower big-shard-moves flood mixed
 
-chaos: build tools ## Break a ranch on purpose in twenty ways, a minute each, and judge its answers.
+chaos: build tools ## Run the main fault scenarios, a minute each, and check the responses.
 	@mkdir -p $(TMPDIR)
 	@failed=; for scenario in $(SCENARIOS); do \
 	    $(CARGO_TARGET_DIR)/release/ranch-chaos run $$scenario --minutes 1 \
 	        --report chaos-report/$$scenario $(ARGS) || failed="$$failed $$scenario"; \
 	done; [ -z "$$failed" ] || { echo "make chaos: failed:$$failed"; exit 1; }
 
-soak: build tools ## Faults of every kind for as long as asked: make soak ARGS="--minutes 60".
+soak: build tools ## Inject faults of every kind for a given time: make soak ARGS="--minutes 60".
 	@mkdir -p $(TMPDIR)
 	$(CARGO_TARGET_DIR)/release/ranch-chaos run mixed --report chaos-report/soak $(ARGS)
 
-campaign: build tools ## Every scenario with many seeds, a table in the end: make campaign ARGS="--seeds 20".
+campaign: build tools ## Run every scenario with many seeds, and print a summary: make campaign ARGS="--seeds 20".
 	@mkdir -p $(TMPDIR)
 	@scripts/campaign $(ARGS)
 
-bugs: deps tools ## Put real bugs back, one by one, and see each caught: make bugs ARGS="03 07".
+bugs: deps tools ## Reintroduce known bugs, and check that a test catches each: make bugs ARGS="03 07".
 	@mkdir -p $(TMPDIR)
 	cargo run --locked --quiet --package ranch-chaos -- bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
 

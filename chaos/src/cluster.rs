@@ -151,7 +151,7 @@ mod tests {
         let even = cluster(&[1, 2, 3, 4], &[&[1, 2, 3], &[2, 3, 4], &[3, 4, 1], &[4, 1, 2]]);
         assert!(even.is_settled_on(&[1, 2, 3, 4], 3));
         assert!(!even.is_settled_on(&[1, 2, 3], 3), "a machine too many");
-        assert!(!even.is_settled_on(&[1, 2, 3, 4], 5), "a copy too few");
+        assert!(!even.is_settled_on(&[1, 2, 3, 4], 5), "one replica is missing");
         let moving = Cluster { moves: Some(serde_json::json!({"running": 1})), ..even };
         assert!(!moving.is_settled_on(&[1, 2, 3, 4], 3));
         let uneven = cluster(&[1, 2, 3, 4], &[&[1, 2, 3], &[1, 2, 3], &[1, 2, 3], &[1, 2, 4]]);

@@ -288,7 +288,7 @@ mod tests {
         assert!(matches!(process.kill(), Err(HarnessError::NotRunning { .. })));
         process.start().unwrap();
         process.wait_exit(LIMIT).await.unwrap();
-        assert_eq!(process.log(), "hello\nhello\n", "a second life adds to the log");
+        assert_eq!(process.log(), "hello\nhello\n", "a restart appends to the log");
     }
 
     #[tokio::test]

@@ -209,7 +209,7 @@ mod tests {
             assert_eq!(states.faults.len(), 1, "{verdict} {hashes:?}");
         }
         assert!(comparison(&shard("alike", &[Some("b"), Some("c")])).shards[0].differs());
-        let log = "x\nERROR the copies of shard 1 differ at entry 9: 1.1 has aa\ny".to_owned();
+        let log = "x\nERROR the replicas of shard 1 differ at entry 9: 1.1 has aa\ny".to_owned();
         let states = States::default().with_logs(&[("node1".to_owned(), log)]);
         assert_eq!(states.faults.len(), 1, "what was repaired meanwhile counts, too");
     }

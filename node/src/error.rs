@@ -33,8 +33,8 @@ pub enum NodeError {
     },
     /// The identity file is damaged.
     #[error(
-        "{path} is damaged ({detail}); a node with others sets its data aside by itself and is \
-         refilled by them; a single one needs its backup"
+        "{path} is damaged ({detail}); in a cluster, the node sets its data aside and resyncs; a \
+         single node needs its backup"
     )]
     Identity {
         /// The file.
@@ -43,7 +43,9 @@ pub enum NodeError {
         detail: String,
     },
     /// The configuration of a machine that joined by token is invalid.
-    #[error("{path} cannot be kept up to date ({detail}): correct it, it is like ranch.toml")]
+    #[error(
+        "cannot update {path} ({detail}): correct the file, which has the format of ranch.toml"
+    )]
     JoinedConfig {
         /// The file.
         path: PathBuf,
@@ -75,8 +77,8 @@ pub enum NodeError {
     },
     /// The Raft logs of this node are missing.
     #[error(
-        "{dir} belongs to a node of a ranch, but its Raft logs are missing; a node with others is \
-         refilled by them; a single one needs its backup"
+        "{dir} belongs to a node of a ranch, but its Raft logs are missing; in a cluster, the node \
+         resyncs; a single node needs its backup"
     )]
     LogLost {
         /// The data directory.
@@ -84,8 +86,8 @@ pub enum NodeError {
     },
     /// There are Raft logs, but no identity that they belong to.
     #[error(
-        "{dir} has Raft logs but not the identity they belong to; a node with others sets them \
-         aside by itself and is refilled by them; a single one needs its backup"
+        "{dir} has Raft logs but not the identity they belong to; in a cluster, the node sets them \
+         aside and resyncs; a single node needs its backup"
     )]
     IdentityLost {
         /// The data directory.
@@ -93,8 +95,8 @@ pub enum NodeError {
     },
     /// The state is older than the oldest entries in the log.
     #[error(
-        "the state in {dir} lacks entries of group {group} that were purged from its log; a node \
-         with others is refilled by them; a single one needs its backup"
+        "the state in {dir} lacks entries of group {group} that were purged from its log; in a \
+         cluster, the node resyncs; a single node needs its backup"
     )]
     StateLost {
         /// The data directory.
@@ -112,8 +114,8 @@ pub enum NodeError {
     },
     /// The other nodes remember more of this node's log than it has.
     #[error(
-        "this node has lost what it acknowledged, as by a backup that was restored: the others \
-         remember more of its log than it has. It stops, and comes back under a new incarnation"
+        "this node has lost acknowledged entries, for example because its disk was restored from a \
+         backup. It stops, and comes back under a new incarnation"
     )]
     RolledBack,
     /// A database has stopped its background work after a failure.

@@ -107,7 +107,7 @@ impl Verifier {
     ) -> Result<(), ShardError> {
         let own = self.hashes.get(RowsAt { group, replica, index: rows.index });
         if own.is_some_and(|own| own.hash == rows.hash) {
-            return Err(ShardError::invalid("the rows of this replica are those of the others"));
+            return Err(ShardError::invalid("this replica matches the others"));
         }
         let is_new = self.quarantine.insert(group, replica);
         self.quarantined.notify_one();

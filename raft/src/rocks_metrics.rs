@@ -38,29 +38,25 @@ const PROPERTIES: [(&str, &str, &str); 13] = [
     (
         "rocksdb.estimate-pending-compaction-bytes",
         "ranch_rocksdb_pending_compaction_bytes",
-        "Bytes that wait to be merged, as estimated.",
+        "Estimated bytes that wait for compaction.",
     ),
     (
         "rocksdb.num-running-compactions",
         "ranch_rocksdb_running_compactions",
-        "Merges of files that run now.",
+        "Running compactions.",
     ),
     ("rocksdb.num-running-flushes", "ranch_rocksdb_running_flushes", "Flushes that run now."),
     (
         "rocksdb.is-write-stopped",
         "ranch_rocksdb_writes_stopped",
-        "1 while writes are stopped until merges catch up.",
+        "1 while writes are stopped until compactions catch up.",
     ),
     (
         "rocksdb.actual-delayed-write-rate",
         "ranch_rocksdb_delayed_write_bytes_per_second",
-        "Rate writes are slowed down to; 0 when they are not.",
+        "Rate limit of throttled writes; 0 without throttling.",
     ),
-    (
-        BACKGROUND_ERRORS,
-        "ranch_rocksdb_background_errors",
-        "Failures of flushes and merges so far.",
-    ),
+    (BACKGROUND_ERRORS, "ranch_rocksdb_background_errors", "Failed flushes and compactions."),
 ];
 
 /// Gauges of a database, with `label` as the value of their label `db`.

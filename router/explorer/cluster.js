@@ -1,4 +1,4 @@
-// What an administrator sees: nodes, shards with the places of their copies, and tenants.
+// The page for administrators: nodes, shards with their replicas, and tenants.
 
 import { Refusal } from './client.js';
 import { bytes, count, h, plural, replace, time, update } from './dom.js';
@@ -105,7 +105,7 @@ export class ClusterView {
       {},
       h('th', { scope: 'col' }, 'Group'),
       ...heads,
-      h('th', { scope: 'col' }, 'Copies'),
+      h('th', { scope: 'col' }, 'Replicas'),
       h('th', { scope: 'col', class: 'number' }, 'Term'),
     );
     update(

@@ -95,8 +95,8 @@ fn data_loss_note(node: &NodeRecord) -> Option<String> {
 fn disk_full(node: NodeId, name: &str, disk: &DiskStatus) -> String {
     let (free, reserve) = (disk.free_bytes >> 20, disk.reserve_bytes >> 20);
     format!(
-        "the disk of node {node} ({name}) is full: {free} MiB are free and {reserve} MiB are kept \
-         back; it takes no writes until there is more room"
+        "the disk of node {node} ({name}) is full: {free} MiB are free and {reserve} MiB are \
+         reserved; it rejects writes until more space is free"
     )
 }
 
@@ -127,7 +127,8 @@ fn shard(
     let name = verified::name(id);
     match (leader, last_leader, lag) {
         (None, Some((node, _)), _) => cluster.problems.push(format!(
-            "{name} is not served: node {node} leads it, but cannot reach a majority of its copies"
+            "{name} is not served: node {node} leads it, but cannot reach a majority of its \
+             replicas"
         )),
         (None, None, _) => cluster.problems.push(format!("{name} has no leader")),
         (_, _, Some(lag)) if lag > LAG_MAX => {
@@ -146,7 +147,7 @@ fn shard(
     for replica in record.iter().flat_map(|shard| &shard.replicas).copied().map(ReplicaId) {
         if leader.is_some() && !voters.contains(&replica) {
             let node = replica.node();
-            cluster.problems.push(format!("node {node}'s copy of {name} is being filled"));
+            cluster.problems.push(format!("node {node}'s replica of {name} is catching up"));
         }
     }
     if let Some((_, account)) = leader

@@ -244,7 +244,7 @@ pub enum ApiError {
         tenant: String,
     },
     /// An API key that is in use.
-    #[error("this key is in use; choose another one or let one be made")]
+    #[error("this key is in use; choose another one, or omit it to generate one")]
     KeyTaken,
     /// The tenant has no such key.
     #[error("the tenant has no key of this name; list them to see their names")]
@@ -285,13 +285,13 @@ pub enum ApiError {
     #[error(transparent)]
     Forward(#[from] ForwardError),
     /// The system has no randomness for a key.
-    #[error("no randomness to make a key from; try again")]
+    #[error("cannot generate a random key; try again")]
     NoRandomness,
     /// Too many connections.
     #[error("too many connections; try again in a moment")]
     TooManyConnections,
     /// A shard's reply does not match the request.
-    #[error("a shard's answer made no sense; this has been logged")]
+    #[error("a shard sent an invalid reply; see the log of the router")]
     InvalidReply,
 }
 

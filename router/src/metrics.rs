@@ -148,18 +148,18 @@ impl Metrics {
         let open = MetricFamily::gauge("ranch_http_connections", "Open client connections.");
         all.push(open.with(&[], self.connections.load(Relaxed) as f64));
         let name = "ranch_http_connections_turned_away_total";
-        let away = MetricFamily::counter(name, "Connections answered 503, as there were too many.");
+        let away =
+            MetricFamily::counter(name, "Connections rejected with 503 because of the limit.");
         all.push(away.with(&[], self.turned_away.load(Relaxed) as f64));
         let name = "ranch_http_tls_failures_total";
-        let failed = MetricFamily::counter(name, "Connections on which no TLS was agreed on.");
+        let failed = MetricFamily::counter(name, "Connections whose TLS handshake failed.");
         all.push(failed.with(&[], self.without_tls.load(Relaxed) as f64));
         all.extend(process::metrics("ranch_router_process"));
         all
     }
 
     fn requests(&self) -> MetricFamily {
-        let help = "Requests by endpoint and class of status: how many, and how long until the \
-                    answer began.";
+        let help = "Time until the response began, by endpoint and class of status.";
         let mut family = MetricFamily::histogram("ranch_http_request_seconds", help);
         let bounds = BOUNDS_US.map(|us| us as f64 / 1e6);
         for (endpoint, classes) in self.requests.iter().enumerate() {
@@ -178,7 +178,7 @@ impl Metrics {
     }
 
     fn errors(&self) -> MetricFamily {
-        let help = "Answers that were errors, by kind as in the type of problem+json.";
+        let help = "Error responses, by their type in problem+json.";
         let mut family = MetricFamily::counter("ranch_http_errors_total", help);
         for (kind, count) in &*self.errors.lock() {
             family.push(&[("kind", kind)], *count as f64);
@@ -187,7 +187,7 @@ impl Metrics {
     }
 
     fn retries(&self) -> MetricFamily {
-        let help = "Attempts at a shard that failed and were made again, by why.";
+        let help = "Retries of requests to shards, by reason.";
         let mut family = MetricFamily::counter("ranch_forward_retries_total", help);
         for (reason, count) in RETRIES.iter().zip(&self.retries) {
             family.push(&[("reason", reason)], count.load(Relaxed) as f64);

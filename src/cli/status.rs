@@ -128,7 +128,7 @@ fn moves_text(moves: &Moves) -> String {
     let eta = moves.eta_s.map_or_else(String::new, |s| format!(", about {s} s at this rate"));
     let (running, waiting) = (moves.running, moves.waiting);
     let bar = moves_bar(moves).unwrap_or_default();
-    format!("{bar}moving: {running} copies, {waiting} waiting, {left} to go{eta}\n")
+    format!("{bar}moving: {running} replicas, {waiting} waiting, {left} to go{eta}\n")
 }
 
 /// A line that shows how many replicas are in place; `None` if the router does not say how many
@@ -137,7 +137,7 @@ fn moves_bar(moves: &Moves) -> Option<String> {
     let placed = moves.placed.min(moves.wanted);
     let done = (placed * BAR).checked_div(moves.wanted)?;
     let (done, rest) = ("#".repeat(done as usize), "-".repeat((BAR - done) as usize));
-    Some(format!("[{done}{rest}] {placed} of {} copies in place\n", moves.wanted))
+    Some(format!("[{done}{rest}] {placed} of {} replicas in place\n", moves.wanted))
 }
 
 fn backup_text(backup: &LastBackup) -> String {
@@ -209,8 +209,8 @@ mod tests {
             "NODE  NAME  ADDRESS         PID  STATE          VERSION  LEADS",
             "1     a     127.0.0.1:7101  42   up             0.1.0    1",
             "2     b     127.0.0.1:7102  -    down, leaving  0.1.0    0",
-            "[#########################-----] 31 of 36 copies in place",
-            "moving: 2 copies, 3 waiting, 2.00 KiB to go, about 7 s at this rate",
+            "[#########################-----] 31 of 36 replicas in place",
+            "moving: 2 replicas, 3 waiting, 2.00 KiB to go, about 7 s at this rate",
             "1      a       a,b       3     7    1",
             "2      none    b         4     -    0",
             "cluster version 2",

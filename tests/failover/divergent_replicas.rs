@@ -16,7 +16,7 @@ use crate::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy}
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 const TEXT: &str = "feed the horses";
-const NOTE: &str = "because its rows differed from those of most other copies";
+const NOTE: &str = "because its rows differed from those of most other replicas";
 
 /// Writes a scroll, and changes a byte of a stopped node's copy of it.
 async fn corrupt_row(ranch: &mut Ranch, key: &str, node: u32) {

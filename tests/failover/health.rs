@@ -60,7 +60,7 @@ async fn a_leader_without_a_majority_is_not_ready() {
         .expect("within seconds");
     let cluster = ranch.cluster().await.unwrap();
     assert!(cluster.shards.iter().all(|shard| shard.leader.is_none()), "{cluster:?}");
-    let reports = |problem: &String| problem.contains("cannot reach a majority of its copies");
+    let reports = |problem: &String| problem.contains("cannot reach a majority of its replicas");
     assert!(cluster.problems.iter().any(reports), "{:?}", cluster.problems);
     assert_eq!(metrics(&ranch).await, ("ranch_ready 0".to_owned(), 0));
     assert_eq!(cli(&ranch, &key, ["status"]).await.status.code(), Some(1));

@@ -91,9 +91,9 @@ async fn a_dead_machine_is_replaced_until_it_returns() {
     assert_eq!(status["nodes"][1]["state"], "down", "{status:#}");
     let refused = growing.post("nodes/node1/remove").await;
     let message = refused.text();
-    assert!(refused.status == 409 && message.contains("node2, which is replaced"), "{message}");
+    assert!(refused.status == 409 && message.contains("node2, which is down"), "{message}");
     assert!(
-        message.contains("2 nodes for 3 copies") && message.contains("add a machine"),
+        message.contains("2 nodes for 3 replicas") && message.contains("add a machine"),
         "{message}"
     );
     running.progress(50, LIMIT).await.expect("requests succeed");

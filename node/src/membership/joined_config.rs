@@ -20,9 +20,9 @@ use crate::storage::identity::{file_error, replace_file};
 pub const JOINED_FILE: &str = "joined.toml";
 
 const HEAD: &str = "\
-# Made by `ranch node join`: what this machine needs to start again. It has the form of
-# ranch.toml, and what a ranch.toml given with --config says goes before it. Where the other
-# machines are ([[node]]) is kept up to date by the node as long as it runs.
+# Made by `ranch node join`: the settings that this node needs to start again.
+# The format is that of ranch.toml, and a ranch.toml given with --config takes precedence.
+# While the node runs, it updates the addresses of the other nodes ([[node]]).
 
 ";
 /// Minimum time between two updates of the file.

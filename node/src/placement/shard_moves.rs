@@ -103,8 +103,8 @@ pub(crate) fn why_not_remove(directory: &Directory, id: u32) -> Option<String> {
     (stay < needed && !lost.is_empty()).then(|| {
         let (name, lost) = (&known.name, lost.join(", "));
         format!(
-            "without node {id} ({name}) and {lost}, which is replaced while it is away, there \
-             would be {stay} nodes for {needed} copies of each shard: bring that back or add a \
+            "without node {id} ({name}) and {lost}, which is down and being replaced, there would \
+             be {stay} nodes for {needed} replicas of each shard: bring that node back or add a \
              machine first, then remove this one"
         )
     })
@@ -230,11 +230,11 @@ mod tests {
         let lost = put(4, true);
         let refused = why_not_remove(&lost, 1).unwrap();
         assert!(
-            refused.starts_with("without node 1 (node1) and node4, which is replaced"),
+            refused.starts_with("without node 1 (node1) and node4, which is down"),
             "{refused}"
         );
         assert!(
-            refused.contains("2 nodes for 3 copies") && refused.contains("add a machine"),
+            refused.contains("2 nodes for 3 replicas") && refused.contains("add a machine"),
             "{refused}"
         );
         assert_eq!(why_not_remove(&lost, 4), None, "it has no replicas");

@@ -65,7 +65,10 @@ impl Refusals {
 pub(crate) fn node_metrics(replicas: &Replicas, started_ms: u64) -> Vec<MetricFamily> {
     let context = &replicas.context;
     let version = [("version", context.version.as_str())];
-    let build = MetricFamily::gauge("ranch_build_info", "1, with the version of the binary.");
+    let build = MetricFamily::gauge(
+        "ranch_build_info",
+        "Always 1; the label has the version of the binary.",
+    );
     let uptime_s = now_ms().saturating_sub(started_ms) as f64 / 1e3;
     let uptime = MetricFamily::gauge("ranch_uptime_seconds", "Since the process started.");
     let help = "The format the ranch writes, as far as this node knows.";
@@ -117,7 +120,7 @@ fn disk(status: &DiskStatus) -> Vec<MetricFamily> {
 
 fn log(stats: &LogStats) -> Vec<MetricFamily> {
     let bounds = FSYNC_BUCKETS_US.map(|us| us as f64 / 1e6);
-    let help = "Batches the log writer wrote and synced: how many, and how long each took.";
+    let help = "Time to write and sync one batch of the log.";
     let mut fsyncs = MetricFamily::histogram("ranch_log_fsync_seconds", help);
     fsyncs.push_histogram(&[], &bounds, &stats.fsync_buckets, stats.fsync_us_sum as f64 / 1e6);
     let counter =
@@ -131,7 +134,7 @@ fn log(stats: &LogStats) -> Vec<MetricFamily> {
         fsyncs,
         counter(
             "ranch_log_writes_total",
-            "Appends, votes, truncations and purges; by fsyncs, the size of a batch.",
+            "Appends, votes, truncations and purges. Divide by fsyncs for the batch size.",
             stats.writes,
         ),
         counter("ranch_log_entries_total", "Entries appended.", stats.entries),

@@ -326,7 +326,9 @@ impl RequestHandler {
         let TenantAdmission { limits, generation, .. } = self.admit(tenant)?;
         if read.stale && !shard.has_generation(&id, generation) {
             // This replica may still have the rows of a purged tenant. Others have caught up.
-            return Err(ShardError::unavailable("this replica is behind the tenant's beginning"));
+            return Err(ShardError::unavailable(
+                "this replica has not applied the creation of the tenant yet",
+            ));
         }
         let recorded = match call {
             Some(call) => self.calls.record(&shard, &id, call.method(), limits)?,

@@ -14,7 +14,7 @@ use crate::replication::transfer_leadership::{Successors, successors, transfer_t
 use crate::server::request_handler::RequestHandler;
 
 /// Why the node loses its data, as recorded in its data directory.
-const LOSS: &str = "its rows differed from those of most other copies";
+const LOSS: &str = "its rows differed from those of most other replicas";
 /// Time between two requests to discard the data.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum wait for an answer.

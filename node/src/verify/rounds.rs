@@ -182,7 +182,7 @@ async fn act_on(handler: &RequestHandler, group: GroupId, result: &VerifyResult)
     let (divergent, hashes) = (divergent_replicas(result), describe(result));
     let kinds = result.kinds.join(", ");
     tracing::error!(
-        %group, index, kinds, "the copies of shard {group} differ at entry {index}: {hashes}"
+        %group, index, kinds, "the replicas of shard {group} differ at entry {index}: {hashes}"
     );
     if divergent.is_empty() {
         tracing::error!(%group, "no majority of them agrees: an operator must decide");

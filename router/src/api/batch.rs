@@ -96,7 +96,7 @@ impl Checker<'_> {
         let text = match given.kind {
             Kind::Write | Kind::Append => given.text.ok_or_else(|| missing("text"))?,
             _ if given.text.is_some() => {
-                let expected = "left out of what neither writes nor appends";
+                let expected = "omitted, except for write and append";
                 return Err(ApiError::BadParameter { field: "text", expected });
             }
             _ => String::new(),

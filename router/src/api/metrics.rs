@@ -51,7 +51,7 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
     for certificates in &call.app.options.certificates {
         certificates.0.metrics().into_iter().for_each(|family| page.add(family));
     }
-    let help = "Times the tenants file could not be brought into force.";
+    let help = "Times the tenants file could not be applied.";
     let mut errors = MetricFamily::counter("ranch_tenants_file_errors_total", help);
     errors.push(&[], call.app.tenants_file.as_ref().map_or(0.0, |file| file.errors() as f64));
     page.add(errors);
@@ -84,7 +84,7 @@ const GAUGES: [Gauge; 7] = [
     ("ranch_raft_durable_index", "The last entry whose effects a replica has on disk.", |group| {
         group.durable_applied as f64
     }),
-    ("ranch_raft_lag_entries", "Entries a replica has and has not applied.", |group| {
+    ("ranch_raft_lag_entries", "Log entries that a replica has not applied yet.", |group| {
         group.last_index.saturating_sub(group.applied) as f64
     }),
     ("ranch_shard_history_bytes", "Earlier versions of scrolls in a replica.", |group| {
@@ -102,11 +102,11 @@ fn groups(groups: &[GroupStatus]) -> Vec<MetricFamily> {
         }
         all.push(family);
     }
-    let help = "Entries the follower furthest behind lacks, as its leader knows.";
+    let help = "Lag of the slowest follower in entries, as its leader reports.";
     let mut behind = MetricFamily::gauge("ranch_raft_follower_lag_entries", help);
     let help = "Time since a majority last acknowledged a leader.";
     let mut acked = MetricFamily::gauge("ranch_raft_quorum_ack_age_seconds", help);
-    let help = "Leaders a replica has seen begin since its process started.";
+    let help = "Leader changes that a replica has seen since its process started.";
     let mut elections = MetricFamily::counter("ranch_raft_elections_total", help);
     for group in groups {
         let label = group.group.to_string();

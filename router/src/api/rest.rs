@@ -156,7 +156,7 @@ const LONG: Parameter = query("long", describe::FLAG, "Include sizes, revisions 
 const GROUP: Parameter = query(
     "group",
     r#"{"type": "integer", "enum": [3, 6, 9]}"#,
-    "Count scrolls by so many components, and paths by folder.",
+    "Count scrolls by this many components, and paths by folder.",
 );
 const LIMIT: Parameter = query("limit", describe::NUMBER, "Maximum coordinates or groups.");
 const AFTER: Parameter = query("after", describe::STRING, "Continue after this coordinate.");

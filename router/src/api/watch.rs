@@ -246,7 +246,7 @@ pub static OPERATIONS: &[Operation] = &[operation(
         parameter("from", describe::NUMBER, "Begin after this revision; 0 lists all scrolls."),
         parameter("texts", describe::FLAG, "Include texts of up to 1 MiB."),
         parameter("every", describe::FLAG, "Include intermediate changes that the history has."),
-        parameter("wait", SECONDS, "Respond in JSON, after so many seconds at the latest."),
+        parameter("wait", SECONDS, "Respond in JSON, after at most this many seconds."),
         header("Last-Event-ID", "The id of the last event, instead of `from`."),
     ],
     WATCHED,

@@ -87,7 +87,7 @@ fn a_replica_that_does_not_vote_yet_is_a_problem() {
         status_reply(3, vec![]),
     ]);
     let cluster = summarize(&directory, &replies);
-    assert_eq!(cluster.problems, ["node 3's copy of shard 1 is being filled"]);
+    assert_eq!(cluster.problems, ["node 3's replica of shard 1 is catching up"]);
 }
 
 #[test]
@@ -135,7 +135,8 @@ fn a_leader_that_no_majority_follows_does_not_count() {
     let alone = vec![leading(0, 1, 4, 100), lost(leading(1, 1, 4, 100))];
     let cluster = summarize(&directory(), &StatusReplies::from([status_reply(1, alone.clone())]));
     assert_eq!((cluster.status(), cluster.shards[0].leader), ("down", None));
-    let words = "shard 1 is not served: node 1 leads it, but cannot reach a majority of its copies";
+    let words =
+        "shard 1 is not served: node 1 leads it, but cannot reach a majority of its replicas";
     assert!(cluster.problems.iter().any(|problem| problem == words), "{:?}", cluster.problems);
     // The others have elected a successor.
     let successor = vec![leading(1, 2, 5, 100)];
@@ -285,7 +286,10 @@ fn differing_replicas_are_a_problem_until_they_are_replaced_or_equal() {
     let leader = |verified| GroupStatus { verified, ..leading(1, 2, 4, 100) };
     let found = problems(leader(Some(differing(5, b"a"))), follower());
     assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].contains("shard 1 differ at entry 77: node 3's is not like"), "{found:?}");
+    assert!(
+        found[0].contains("shard 1 differ at entry 77: node 3's differs from the majority"),
+        "{found:?}"
+    );
     let undecided = problems(leader(Some(differing(5, b""))), follower());
     assert!(undecided[0].contains("no majority of them agrees"), "{undecided:?}");
     // The former leader knows the difference. The current one has not compared yet, or found none.

@@ -18,8 +18,8 @@ pub(super) fn problem<'a>(
     let index = last.index;
     if last.majority.is_empty() {
         return Some(format!(
-            "the copies of {name} differ at entry {index}, and no majority of them agrees: see \
-             \"Copies that differ\" in docs/operations.md"
+            "the replicas of {name} differ at entry {index}, and no majority of them agrees: see \
+             \"Replicas that differ\" in docs/operations.md"
         ));
     }
     let divergent = |one: &&ReplicaHash| !one.hash.is_empty() && one.hash != last.majority;
@@ -29,8 +29,8 @@ pub(super) fn problem<'a>(
     let left: Vec<_> = left.map(|one| format!("node {}'s", one.node())).collect();
     (!left.is_empty()).then(|| {
         format!(
-            "the copies of {name} differ at entry {index}: {} is not like most others. Nothing is \
-             served from it, and it is filled anew once the others do without it",
+            "the replicas of {name} differ at entry {index}: {} differs from the majority. It \
+             serves no requests, and is replaced as soon as the others can serve without it",
             left.join(" and ")
         )
     })

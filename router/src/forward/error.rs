@@ -34,7 +34,7 @@ pub enum ForwardError {
         node: u32,
     },
     /// The reply does not match the request.
-    #[error("a shard's answer made no sense; this has been logged")]
+    #[error("a shard sent an invalid reply; see the log of the router")]
     InvalidReply,
     /// The tenant exceeds its rate; nothing was done.
     #[error("Too Many Requests: this tenant calls faster than it may; try again in {} s",

@@ -32,7 +32,7 @@ pub enum Cors {
 
 /// An invalid origin in the configuration.
 #[derive(Debug, thiserror::Error)]
-#[error("the origin {origin:?} in cors_origins is no origin: write it like https://example.org")]
+#[error("the origin {origin:?} in cors_origins is invalid: write it like https://example.org")]
 pub struct OriginError {
     /// As configured.
     pub origin: String,

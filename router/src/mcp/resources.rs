@@ -121,7 +121,7 @@ pub async fn read<S: Shards>(
 
 /// The error for a URI of another form.
 pub fn not_a_resource(uri: &str) -> ErrorData {
-    let message = format!("{uri:?} is no URI like ranch://index/notes/todo");
+    let message = format!("{uri:?} is not a URI like ranch://index/notes/todo");
     ErrorData::invalid_params(message, Some(json!({ "uri": uri })))
 }
 

@@ -421,7 +421,7 @@ async fn older_clients_subscribe_in_a_session() {
     client.post("/api/v2/write/a", "b").await;
     client.post("/api/v2/write/t%C3%B6do%20list", "b").await;
     assert_eq!(stream.next().await.unwrap().1, updated("ranch://index/t%C3%B6do%20list"));
-    for (params, message) in [(json!({}), "uri"), (json!({"uri": "test://a"}), "no URI like")] {
+    for (params, message) in [(json!({}), "uri"), (json!({"uri": "test://a"}), "not a URI like")] {
         let refused = ask(&client, "resources/subscribe", params).await.json();
         assert_eq!(refused["error"]["code"], -32602);
         assert!(refused["error"]["message"].as_str().unwrap().contains(message), "{refused}");

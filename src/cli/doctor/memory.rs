@@ -44,8 +44,8 @@ pub fn judge(memory: &Memory, config: &Config, nodes: usize) -> Finding {
                   unit), or lower block_cache_mb and write_buffer_mb";
     if memory.swapped > SWAPPED_MAX {
         let says = format!("{} of the nodes' memory is swapped out", human_bytes(memory.swapped));
-        let remedy = "add memory, or set MemorySwapMax=0 in the unit: other nodes take a node that \
-                      waits for swap for dead";
+        let remedy = "add memory, or set MemorySwapMax=0 in the unit: a node that waits for swap \
+            looks dead to the others";
         return Finding::warning(CHECK, says, remedy);
     }
     if all < needed {

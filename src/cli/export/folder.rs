@@ -89,7 +89,7 @@ impl<'a> FolderExport<'a> {
         let others: Vec<_> = others.collect();
         if let Some(first) = others.first() {
             output::notice(&format!(
-                "{} other file(s) in {folder} are no scrolls of {phext}, such as {}; delete them \
+                "{} other file(s) in {folder} are not scrolls of {phext}, such as {}; delete them \
                  if their scrolls were deleted",
                 others.len(),
                 first.path.display()

@@ -15,8 +15,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Waits until no node of this name is in the ranch.
 pub async fn until_gone(admin: &AdminArgs, name: &str) -> Result<(), CliError> {
     let (http, _) = admin.http()?;
-    let question = Call::get("/api/v2/admin/cluster", "asking how far the moves are");
-    let bar = output::progress(0, "copies");
+    let question = Call::get("/api/v2/admin/cluster", "reading the progress of moves");
+    let bar = output::progress(0, "replicas");
     let mut most = 0;
     loop {
         match http.ask_json::<ClusterResponse>(&question).await {

@@ -46,6 +46,6 @@ impl ClusterStatus {
         let behind = |shard: &&Shard| shard.leader.is_none() || shard.lag > Some(LAG_MAX);
         let groups = self.shards.iter().chain(&self.meta);
         let behind = groups.filter(behind).count();
-        (behind > 0).then(|| format!("{behind} shards have a copy that is behind, or no leader"))
+        (behind > 0).then(|| format!("{behind} shards have a replica that is behind, or no leader"))
     }
 }
