@@ -1,16 +1,17 @@
-# The ways to build, check and run Ranch. `make help` lists them.
+# Targets that build, check and run Ranch. `make help` lists them.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
-# Outside the checkout, so that a fresh clone reuses what was built before.
+# Outside the checkout, so that a fresh clone reuses earlier build results.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/ranch/target
-# Tests write their data here: durability shows only on a real disk, and /tmp may be memory.
+# Tests write their data here: durability tests need a real disk, and /tmp may be a tmpfs.
 export TMPDIR ?= $(CARGO_TARGET_DIR)/tmp
 
 # Extra arguments for the command a target runs: make up ARGS="--listen 127.0.0.1:8080"
 ARGS ?=
 
-# Where `make install` puts things. RANCH_BINARY is installed, or run by `make up`, instead of building.
+# Destination of `make install`. RANCH_BINARY is installed, or run by `make up`, instead of
+# building.
 export PREFIX ?= /usr/local
 export DESTDIR ?=
 export RANCH_BINARY ?=
@@ -54,7 +55,7 @@ fix: ## Format the code and apply the automatic fixes of clippy.
 bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).
 	$(CARGO_TARGET_DIR)/release/ranch bench $(ARGS)
 
-# What `make chaos` runs, about a minute each.
+# Scenarios of `make chaos`, about a minute each.
 SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone power-cut-all full-disk \
     bit-rot-minority stale-backup rolling-restart rolling-upgrade swap-addresses cert-rotation \
     grow-shrink replace-dead kill-while-moving slow-follower big-shard-moves flood mixed

@@ -71,7 +71,7 @@ impl Scale {
 
 fn slots(history: &[Operation]) -> Vec<Slot> {
     let mut slots = Vec::<Slot>::new();
-    // What a watcher receives has no latency.
+    // Events of watchers have no latency.
     let waited = |one: &&Operation| !one.action.is_watching() || one.has_failed();
     for operation in history.iter().filter(waited) {
         let end = operation.returned_us.unwrap_or(operation.invoked_us);

@@ -45,7 +45,7 @@ const APPEND_MAX: Duration = Duration::from_secs(5);
 /// and the replica gets its entries as soon as it is connected again.
 const CONNECT_MAX: Duration = Duration::from_millis(200);
 /// Time between attempts to reach a disconnected replica. openraft's own back-off grows to a
-/// second. For so long nothing would be committed after a restart of the only other follower.
+/// second. That would delay commits after a restart of the only other follower.
 const UNREACHABLE_RETRY: Duration = Duration::from_millis(50);
 /// Time between attempts after a replica has refused entries because its disk is full, or refused a
 /// snapshot. Each attempt costs as much as the first.

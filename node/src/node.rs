@@ -254,7 +254,7 @@ fn request_handler(
     Ok(Arc::new(RequestHandler::new(replicas, verify_bytes_per_s, data_dir)))
 }
 
-/// What a node does in the background from its start on.
+/// The background tasks of a node.
 struct BackgroundTasks {
     options: NodeOptions,
     handler: Arc<RequestHandler>,

@@ -1,5 +1,5 @@
-//! What a node does at fixed intervals: it sends heartbeats, flushes the state to disk, purges the
-//! logs up to there, controls garbage collection, writes call counts, and closes idle exports.
+//! The periodic tasks of a node: it sends heartbeats, flushes the state to disk, purges the logs up
+//! to there, controls garbage collection, writes call counts, and closes idle exports.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ fn ticker(every: Duration) -> Interval {
 pub(crate) async fn send_heartbeats(replicas: Arc<Replicas>, every: Duration, lease: Duration) {
     let idle_ticks = (lease.as_millis() / 3 / every.as_millis().max(1)).max(1);
     let mut ticker = ticker(every);
-    // What the last heartbeat of each group told.
+    // The contents of each group's last heartbeat.
     let mut told: HashMap<GroupId, LogProgress> = HashMap::new();
     for tick in (0..idle_ticks).cycle() {
         ticker.tick().await;

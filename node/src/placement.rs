@@ -170,7 +170,8 @@ impl Placement {
             tracing::error!(%group, "cannot initialize the group: {error}");
             return;
         }
-        // Once this is recorded, no node initializes the group again. So it must work first.
+        // Once this is recorded, no node initializes the group again. So the group must be working
+        // first.
         if core.leader().1.is_some() {
             self.propose(Action::ShardInitialized(group.0)).await;
         }

@@ -28,7 +28,7 @@ use crate::storage::replica_manifest::ReplicaManifest;
 mod lifecycle;
 pub(crate) mod proposals;
 
-/// What all replicas of a node share.
+/// Resources that all replicas of a node share.
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
     pub(crate) version: String,
@@ -112,7 +112,7 @@ impl Replicas {
         self.shards.read().is_empty() && self.context.manifest.tombstoned().is_empty()
     }
 
-    /// The replica of any group, without what is particular to shards or to the meta group.
+    /// The Raft core of a group's replica, for shards and the meta group.
     pub(crate) fn core(&self, group: GroupId) -> Option<GroupCore> {
         if group == GroupId::META {
             return self.meta().map(|meta| meta.core().clone());
@@ -143,8 +143,9 @@ impl Replicas {
         self.context.store.progress(group).map_or(0, |progress| progress.durable_applied())
     }
 
-    /// Has the replicas vote for no other node until `wait` has passed. A restarted follower does
-    /// not know how recently it heard from its leader, and must not help to depose it.
+    /// Prevents the replicas from voting for another node until `wait` has passed. A restarted
+    /// follower does not know how recently it heard from its leader, and must not help to depose
+    /// it.
     pub(crate) fn withhold_votes(&self, wait: Duration) {
         // Set once, when the node starts.
         let _ = self.votes_from.set(Instant::now() + wait);

@@ -42,7 +42,7 @@ async function refusal(response) {
       message = problem.detail ?? problem.title ?? '';
       revision = problem.revision;
     } catch {
-      // A truncated answer: its status says enough.
+      // The body is truncated, but the status identifies the error.
     }
   }
   if (!message || message.startsWith('<')) message = `The server answered ${response.status}`;

@@ -1,9 +1,9 @@
 //! Recent changes of the tenants that clients watch.
 //!
 //! One reader follows the changes of a tenant and adds them to a feed, which all watchers of the
-//! tenant share. Those who want texts have a feed of their own. A watcher has no queue: it takes
-//! the changes after the revision that it has reached, at its own pace. If the feed has dropped
-//! some of them, it reads from the shard until it has caught up.
+//! tenant share. Watchers that want texts have a feed of their own. A watcher has no queue: it
+//! takes the changes after the revision that it has reached, at its own pace. If the feed has
+//! dropped some of them, it reads from the shard until it has caught up.
 
 mod change;
 

@@ -261,7 +261,7 @@ pub enum ApiError {
     /// Something exists already, according to the meta group.
     #[error("{reason}")]
     Exists {
-        /// What.
+        /// The explanation of the meta group.
         reason: String,
     },
     /// The meta group refused a command.
@@ -278,7 +278,7 @@ pub enum ApiError {
     NotImplemented {
         /// The endpoint, as in the API's documentation.
         endpoint: &'static str,
-        /// What it will do.
+        /// The purpose of the endpoint.
         meaning: &'static str,
     },
     /// The cluster did not execute the request, or the outcome is unknown.

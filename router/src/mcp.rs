@@ -46,7 +46,7 @@ pub const METHODS: Methods =
 const BODY_MAX: u64 = 16 << 20;
 /// Maximum bytes of scroll texts or of a list in one answer. Agents pay for each of them.
 const ANSWER_MAX: usize = 40_000;
-/// Time for which clients may keep what does not depend on scrolls, in milliseconds.
+/// Time for which clients may cache results that do not depend on scrolls, in milliseconds.
 const KEEP_MS: u64 = 300_000;
 /// Members of results that only the versions without a handshake have.
 const MODERN_MEMBERS: [&str; 3] = ["resultType", "ttlMs", "cacheScope"];
@@ -183,7 +183,7 @@ fn members(result: &impl Serialize) -> JsonObject {
     }
 }
 
-/// Adds or removes what the versions distinguish.
+/// Adds or removes the members that differ between protocol versions.
 fn for_era(mut result: JsonObject, era: Era) -> JsonObject {
     match era {
         Era::Legacy => result.retain(|name, _| !MODERN_MEMBERS.contains(&name.as_str())),

@@ -3,7 +3,7 @@
 /// Path prefix of all endpoints except health.
 pub const BASE: &str = "/api/v2/";
 
-/// Path prefix of what clients look up about a server (RFC 8615).
+/// Path prefix of well-known URIs (RFC 8615).
 pub const WELL_KNOWN: &str = "/.well-known/";
 
 /// Path of the Model Context Protocol.

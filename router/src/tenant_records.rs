@@ -1,4 +1,4 @@
-//! What the API and the tenants file need for the records of tenants and keys.
+//! Builds records of tenants and keys, for the API and the tenants file.
 
 use bytes::Bytes;
 use ranch_proto::api_key::KeyHash;

@@ -21,7 +21,7 @@ pub const DEMO_KEY_FILE: &str = "demo.key";
 /// Configuration files that are tried in this order if none is given.
 const CONFIG_FILES: [&str; 2] = ["ranch.toml", "/etc/ranch/ranch.toml"];
 
-/// The configuration in force on this machine.
+/// The effective configuration of this machine.
 #[derive(Clone, Debug)]
 pub struct LocalConfig {
     /// The validated configuration, in which `--data-dir` has been applied.

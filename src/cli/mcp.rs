@@ -39,7 +39,7 @@ const LINE_MAX: usize = 16 << 20;
 const RUNNING_MAX: usize = 32;
 /// Maximum subscriptions at a time. Each has a connection.
 const SUBSCRIPTIONS_MAX: usize = 100;
-/// What JSON-RPC calls an internal error.
+/// JSON-RPC's code for an internal error.
 const INTERNAL_ERROR: i32 = -32603;
 
 /// Arguments of `ranch mcp`.

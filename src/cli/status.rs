@@ -131,8 +131,8 @@ fn moves_text(moves: &Moves) -> String {
     format!("{bar}moving: {running} replicas, {waiting} waiting, {left} to go{eta}\n")
 }
 
-/// A line that shows how many replicas are in place; `None` if the router does not say how many
-/// there are to be.
+/// A line that shows how many replicas are in place; `None` if the router does not report the
+/// target number.
 fn moves_bar(moves: &Moves) -> Option<String> {
     let placed = moves.placed.min(moves.wanted);
     let done = (placed * BAR).checked_div(moves.wanted)?;

@@ -385,7 +385,7 @@ test('changes by others appear at once', async () => {
   await page.locator('.live[data-state=live]').waitFor();
   mock.write('letters', 'from/mara', 'Hello');
   await page.locator('.changes li').first().getByText('from/mara').waitFor();
-  // The list moves under a reader who is on it with the keyboard.
+  // The list changes while it has the keyboard focus.
   await page.locator('.changes a').nth(1).focus();
   mock.write('letters', 'from/tom', 'Hello');
   await page.locator('.changes li').first().getByText('from/tom').waitFor();

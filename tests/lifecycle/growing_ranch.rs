@@ -75,7 +75,7 @@ impl GrowingRanch {
         serde_json::from_slice(&answer.body).ok()
     }
 
-    /// Waits until [`GrowingRanch::status`] is as `condition`, and returns it.
+    /// Waits until [`GrowingRanch::status`] satisfies `condition`, and returns it.
     pub async fn wait(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
         let mut last = Value::Null;
         let probe = async || {

@@ -173,7 +173,8 @@ impl<'a> Watcher<'a> {
         None
     }
 
-    /// Whether the watcher did not receive a change. It needs no deletion of what it does not have.
+    /// Whether the watcher did not receive a change. It may miss the deletion of a scroll that it
+    /// never received.
     fn lacks(&self, scroll: &str, revision: u64, deleted: bool) -> bool {
         let Some(changes) = self.changes.get(scroll) else { return !deleted };
         let before = changes.range(..revision).next_back();

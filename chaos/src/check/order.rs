@@ -1,8 +1,8 @@
-//! Rule 2: revisions agree with real time. This covers the sessions of single clients: what a
-//! client knew is part of what any client could know.
+//! Rule 2: revisions agree with real time. This covers the sessions of single clients: an order
+//! that holds across all clients also holds within one.
 //!
-//! Stale reads, historical reads and watchers are not checked here, but what they showed is known
-//! afterwards.
+//! Stale reads, historical reads and watchers are not checked here, but later operations must
+//! reflect their results.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,8 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
 }
 
 /// The lowest revision at which a read that found nothing can have happened. `None` if the scroll
-/// existed at every moment between what was known before the read and what was sent after it.
+/// existed at every moment between the last revision known before the read and the first write sent
+/// after it.
 fn absent_since(
     index: &Index<'_>,
     scroll: &Scroll,

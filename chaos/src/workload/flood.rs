@@ -1,8 +1,8 @@
 //! Clients that send nothing but the largest batches, so that a shard carries out more operations
 //! than it can remember while other requests wait.
 //!
-//! What they write is not part of the history. The clients beside them notice whatever the flood
-//! does to their own writes.
+//! Their writes are not part of the history. The clients beside them notice whatever the flood does
+//! to their own writes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

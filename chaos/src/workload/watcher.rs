@@ -95,7 +95,7 @@ impl Watcher {
         }
     }
 
-    /// Sends one request and records what comes, until the answer ends.
+    /// Sends one request and records its events until the response ends.
     async fn follow(&mut self) {
         let received =
             if self.rng.u8(0..4) == 0 { self.poll(POLL_S).await } else { self.stream().await };

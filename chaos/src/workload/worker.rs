@@ -204,7 +204,8 @@ impl Worker {
         }
     }
 
-    /// Keeps a revision. If there are too many, a random one goes, so that some are old.
+    /// Keeps a revision. If there are too many, it drops a random one, so that some old ones
+    /// remain.
     fn remember_revision(&mut self, revision: u64) {
         if revision == 0 {
             return;

@@ -61,7 +61,7 @@ export function refusal(status: number, contentType: string, text: string): Ranc
     try {
       problem = JSON.parse(text) ?? {};
     } catch {
-      // A truncated answer: its status says enough.
+      // The body is truncated, but the status identifies the error.
     }
   }
   let message = problem.detail ?? problem.title ?? text.trim().split('\n', 1)[0];

@@ -97,7 +97,7 @@ export class Retry {
     return ms;
   }
 
-  /** Starts anew, and never gives up again. */
+  /** Resets the retries, and retries without a limit from now on. */
   succeeded(): void {
     this.#deadline = Number.POSITIVE_INFINITY;
     this.#pause = PAUSE_MS_MIN;

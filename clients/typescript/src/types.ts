@@ -1,4 +1,4 @@
-// What requests consist of and answer. Sizes are in bytes.
+// Types of requests and responses. Sizes are in bytes.
 
 /** A revision, or a time. */
 export type At = number | Date;

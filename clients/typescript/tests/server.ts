@@ -1,4 +1,4 @@
-// A server that answers as a test tells it to, for what a ranch does not do on demand.
+// A scripted server, for responses that a real cluster cannot produce on demand.
 
 import assert from 'node:assert/strict';
 import { createServer, type IncomingHttpHeaders } from 'node:http';

@@ -1,4 +1,4 @@
-//! What requests do with call counters: they record calls, and read a tenant's usage.
+//! Records the calls of requests, and adds call counts to reports of a tenant's usage.
 
 use ranch_proto::calls::day_of;
 use ranch_proto::schema::{CallMethod, ReadReply, ReadRequest, read_reply};

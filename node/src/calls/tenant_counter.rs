@@ -58,7 +58,7 @@ impl TenantCounter {
         let day = day_of(self.last_call_ms);
         let today = match self.today {
             Some(today) if today.day == day => today,
-            // A new day starts from 0, a new counter from what is in the log.
+            // A new day starts from 0, a new counter from the count in the log.
             Some(_) => Today { day, calls: 0 },
             None => Today { day, calls: written_today() + self.pending.iter().sum::<u64>() },
         };

@@ -1,6 +1,6 @@
 //! Decides whether a write is admitted, depending on which disks are full. Nodes tell each other
-//! whether theirs are (`exchange.rs`). A leader rejects at once what a majority cannot store, and a
-//! leader whose own disk is full transfers its leadership (`shortages.rs`).
+//! whether theirs are (`exchange.rs`). A leader immediately rejects writes that a majority cannot
+//! store, and a leader whose own disk is full transfers its leadership (`shortages.rs`).
 //!
 //! While no disk is full, admission costs one relaxed load.
 
@@ -82,7 +82,7 @@ impl DiskAdmission {
         }
     }
 
-    /// Whether a command is to free space at once, because a disk is full.
+    /// Whether a command must free space at once, because a disk is full.
     pub(crate) fn must_free_space(&self, command: &Command) -> bool {
         self.any_full.load(Relaxed) && frees_space(command)
     }
@@ -98,7 +98,7 @@ impl DiskAdmission {
         self.any_full.load(Relaxed) && self.full.read().contains(&node)
     }
 
-    /// Merges what a node says about its disk. Returns whether that changes anything.
+    /// Merges the disk status that a node reports. Returns whether that changes anything.
     pub(crate) fn merge(&self, gossip: &Gossip) -> bool {
         let node = NodeId(gossip.node);
         let changed = self.full.read().contains(&node) != gossip.disk_full;
@@ -193,7 +193,7 @@ pub(crate) fn frees_space(command: &Command) -> bool {
 }
 
 /// Whether the meta group accepts a command while disks are full: everything except commands that
-/// add or change what tenants have.
+/// add or change the records of tenants.
 pub(crate) fn is_admitted_when_full(action: Option<&Action>) -> bool {
     !matches!(
         action,

@@ -25,7 +25,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(300);
 /// Rounds between two writes of the known log positions to disk.
 const SAVE_ROUNDS: u32 = 10;
 
-/// Merges what another node says about itself, and answers in kind.
+/// Merges the gossip of another node, and replies with that of this node.
 pub(crate) fn receive(replicas: &Replicas, received: &Gossip) -> Gossip {
     let known_log_end = merge(replicas, received);
     Gossip { known_log_end, ..own_gossip(replicas) }

@@ -1,5 +1,5 @@
-//! Which node leads which group: as the replicas here see it, and as other nodes say of groups that
-//! have no replica here. Followers of a watch are notified of every change.
+//! Tracks the leader of each group. Local replicas report the leaders of their groups, and gossip
+//! provides the others. Subscribers are notified of every change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(crate) struct LeaderTracker {
     changes: watch::Sender<u64>,
     /// As the replicas here see it, and since when.
     observed: Arc<Mutex<BTreeMap<GroupId, (GroupLeader, Instant)>>>,
-    /// As other nodes say of themselves.
+    /// Leaderships that other nodes report by gossip.
     reported: Arc<Mutex<BTreeMap<GroupId, GroupLeader>>>,
     elections: Arc<Mutex<BTreeMap<GroupId, u64>>>,
 }
@@ -46,7 +46,7 @@ impl LeaderTracker {
         self.changes.subscribe()
     }
 
-    /// The leaders of all known groups. What a replica here sees precedes what other nodes say.
+    /// The leaders of all known groups. The view of a local replica takes precedence over gossip.
     pub(crate) fn all(&self) -> Vec<GroupLeader> {
         let observed = self.observed.lock();
         let reported = self.reported.lock();
@@ -86,7 +86,7 @@ impl LeaderTracker {
         }
     }
 
-    /// Drops what a replica saw that has been removed from this node.
+    /// Forgets the leader that a deleted local replica has reported.
     pub(crate) fn forget(&self, group: GroupId) {
         self.observed.lock().remove(&group);
     }

@@ -1,4 +1,4 @@
-//! How far the other nodes have said that their logs are on disk. A node that restarts with a
+//! The durable log positions that the other nodes have reported. A node that restarts with a
 //! shorter log was rolled back, for example by restoring a backup of its disk: it has forgotten
 //! votes and entries that it acknowledged, and must not take part under its old incarnation. Only
 //! the other nodes can know that.
@@ -44,8 +44,8 @@ impl LogPositions {
         Self { path, state: Mutex::new(State { ends, unsaved: false }) }
     }
 
-    /// Merges what a node says about its log. Returns the end known before for the incarnation it
-    /// speaks for, or `u64::MAX` when that incarnation is over.
+    /// Merges the log position that a node reports. Returns the previously known position of its
+    /// incarnation, or `u64::MAX` if the node has a later incarnation.
     pub(crate) fn merge(&self, gossip: &Gossip) -> u64 {
         let (incarnation, end) = (gossip.incarnation, gossip.log_end);
         if incarnation == 0 {

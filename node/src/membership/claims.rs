@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use ranch_proto::NodeId;
 use ranch_proto::schema::Gossip;
 
-/// What a node says it uses.
+/// The name and address that a node reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub(crate) name: String,
@@ -21,7 +21,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Merges what another node says about itself.
+    /// Merges the claim that another node reports.
     pub(crate) fn merge(&self, node: NodeId, gossip: &Gossip) {
         let mut others = self.others.lock();
         let known = others.entry(node).or_default();

@@ -189,7 +189,7 @@ mod tests {
         update(&file, 7, &entries(&joined.peers)).unwrap();
         assert_eq!(std::fs::read_to_string(&file).unwrap(), first, "nothing has changed");
 
-        // What a user has edited stays.
+        // Preserves the edits of users.
         std::fs::write(&file, first.replace("heartbeat_ms = 50", "heartbeat_ms = 60")).unwrap();
         update(&file, 7, &entries(&[peer(2, 7_009), peer(5, 7_005)])).unwrap();
         let config = read();

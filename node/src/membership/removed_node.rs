@@ -1,7 +1,7 @@
 //! Finds out that the ranch continues without this node: it was removed while it was away, or the
 //! machines at the addresses it knows belong to another ranch.
 //!
-//! Nobody connects to a node that is no member, and it may keep believing in its last leader. So
+//! Nobody connects to a node that is not a member, and it may keep believing in its last leader. So
 //! the node probes the others in turn, and all of them while it knows no leader.
 
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::replicas::Replicas;
 
 /// Time between two rounds of probes.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum time for which a removed node continues in order to delete its replicas. What is left
-/// then is of no use to any node.
+/// Maximum time for which a removed node continues in order to delete its replicas. No node needs
+/// the data that remains after that.
 pub(crate) const CLEARING_MAX: Duration = Duration::from_secs(10);
 /// Time between two checks whether replicas are left.
 const CLEARING_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use super::Network;
 
-/// What this replica shares between its connections to all others.
+/// State that the connections of this replica to its followers share.
 #[derive(Default)]
 pub(super) struct FollowerState {
     /// The highest commit index that was sent to any follower.

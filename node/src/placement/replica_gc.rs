@@ -3,7 +3,7 @@
 //! The directory alone does not suffice. A leader with an older directory may be making the replica
 //! a voter at this moment, and the deletion of a voter's log can break a majority's promises. So
 //! the replica is stopped first, after which no leader can bring it up to date. Then the shard's
-//! leader, confirmed by a majority, must say that the replica is no member.
+//! leader, confirmed by a majority, must say that the replica is not a member.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -74,7 +74,7 @@ async fn delete(
 }
 
 /// Whether the shard's confirmed leader, with a directory that is no older, says that the replica
-/// is no member. `false` without an answer.
+/// is not a member. `false` without an answer.
 async fn is_not_member(
     handler: &RequestHandler,
     group: GroupId,

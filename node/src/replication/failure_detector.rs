@@ -133,7 +133,7 @@ fn detect_failure(replicas: &Replicas, core: &GroupCore, lease: Duration) -> Opt
     let led_since = context.leaders.since(core.group());
     // The port refuses connections, or another process answers there now.
     let ends = [link.refused_since(), link.peer_died_at()].into_iter().flatten();
-    // What happened before the node was elected does not concern this leader.
+    // Failures from before its election do not count against this leader.
     let exited = ends.filter(|ended| led_since.is_some_and(|since| *ended >= since)).min();
     match exited {
         Some(exited) => Some(Failure::LeaderExited(leader, exited.elapsed())),

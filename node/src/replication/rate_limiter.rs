@@ -1,12 +1,12 @@
 //! Limits how fast snapshots are sent, and slows down those of low priority while requests need the
 //! processors.
 //!
-//! A snapshot costs more than its bytes: it is read, hashed, sent, written, and merged with what is
-//! there. Linux reports the fraction of time in which some task waited for a processor (pressure
-//! stall information, `Documentation/accounting/psi.rst`). The higher it is, the slower this node
-//! sends snapshots of low priority, but never below a quarter of the rate: a replica that replaces
-//! a lost one is needed, too. A replica that must catch up with writers gets the full rate, because
-//! otherwise it might never catch up.
+//! A snapshot costs more than its bytes: it is read, hashed, sent, written, and compacted with
+//! existing data. Linux reports the fraction of time in which some task waited for a processor
+//! (pressure stall information, `Documentation/accounting/psi.rst`). The higher it is, the slower
+//! this node sends snapshots of low priority, but never below a quarter of the rate: a replica that
+//! replaces a lost one is needed, too. A replica that must catch up with writers gets the full
+//! rate, because otherwise it might never catch up.
 
 use std::fs;
 use std::time::Duration;

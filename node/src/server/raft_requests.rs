@@ -16,7 +16,7 @@ use ranch_raft::types::{TypeConfig, Vote};
 use crate::replicas::Replicas;
 
 /// Whether a replica has voted for no other leader since this one. A node that has just started
-/// does not say: it may find out that it has lost votes.
+/// does not answer: it may find out that it has lost votes.
 pub(crate) fn still_follows(
     replicas: &Replicas,
     group: GroupId,

@@ -37,7 +37,7 @@ const FORWARD_MAX: Duration = Duration::from_secs(2);
 
 type HandlerResult = Result<reply::Body, ShardError>;
 
-/// Handles the requests to a node, with what only requests need beside the replicas.
+/// Handles the requests to a node, and owns the state that only requests need.
 pub(crate) struct RequestHandler {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) calls: CallCounters,
@@ -335,7 +335,7 @@ impl RequestHandler {
             None => None,
         };
         let result = shard.read(read).await.map(reply::Body::Read);
-        // If another tenant has got the id meanwhile, this could be its text.
+        // If the id was reused meanwhile, the reply could contain the text of the new tenant.
         let is_same = self.admit(TenantRef { generation, ..tenant });
         let result = result.and_then(|body| is_same.map(|_| body));
         self.calls.undo_if_redirected(recorded, &result);
@@ -434,7 +434,7 @@ impl RequestHandler {
         Ok(reply::Body::Members(MembersReply { voters, learners, epoch }))
     }
 
-    /// How the replicas of a group led here compare.
+    /// The result of comparing the replicas of a group that this node leads.
     async fn verify(&self, group: GroupId, request: &VerifyRows) -> HandlerResult {
         let core = self.replicas.core(group).ok_or(ShardError::NoReplica)?;
         if !core.is_leader() {

@@ -26,7 +26,7 @@ impl<'a> TenantRef<'a> {
     }
 }
 
-/// What applies to a tenant now.
+/// The current limits and generation of a tenant.
 pub(crate) struct TenantAdmission {
     pub(crate) quota_bytes: Option<u64>,
     pub(crate) limits: CallLimits,
@@ -35,7 +35,7 @@ pub(crate) struct TenantAdmission {
     pub(crate) restoring: bool,
 }
 
-/// Checks that a tenant lives in this shard, and returns what applies to it.
+/// Checks that a tenant lives in this shard, and returns its limits.
 pub(crate) fn admit(
     directory: &Directory,
     wanted: TenantRef<'_>,

@@ -42,15 +42,15 @@ const REMOVE_PART: u64 = 4;
 const BURST: u64 = 64 << 20;
 /// Entries are rejected when less than the size of the file divided by this is free.
 const EXHAUSTED_PART: u64 = 4;
-/// Measurements of the free space for each one of the data.
+/// Number of free-space measurements between two measurements of the databases' size.
 const DATA_INTERVAL: u32 = 20;
 
-/// What the disk has space for.
+/// The kinds of writes that the free space allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
     /// Everything.
     Free,
-    /// Only what the reserve is for: writes that free space, and what they need.
+    /// Only writes that free space, and those that they depend on. They use the reserve.
     Full,
     /// Only votes and flushes.
     Exhausted,
@@ -94,7 +94,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// What the disk has space for.
+    /// The kinds of writes that the free space allows.
     pub(crate) fn level(&self) -> Level {
         match self.level.load(Relaxed) {
             0 => Level::Free,
@@ -285,7 +285,7 @@ struct DiskUsage {
     /// Occupied by the reserve file, in addition to `free`.
     allocated: u64,
     reserve: u64,
-    /// Size that the reserve file is to have.
+    /// Target size of the reserve file.
     file_bytes: u64,
 }
 

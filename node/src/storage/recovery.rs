@@ -23,7 +23,8 @@ const MARKER: &str = "damaged.txt";
 /// kept.
 const ASIDE: &str = "damaged";
 const REASON: &str = "reason.txt";
-/// What is set aside, in this order. The identity is last: it says that there must be a log.
+/// Files and directories to set aside, in order. The identity is last, because it records that a
+/// log must exist.
 const DATA: [&str; 4] = ["log", "state", "replicas.toml", "identity.toml"];
 /// Time between two checks of the other nodes.
 const INTERVAL: Duration = Duration::from_millis(300);
@@ -59,7 +60,7 @@ impl DataRecovery<'_> {
     /// Sets the data aside that could not be opened, as soon as that is safe.
     ///
     /// # Errors
-    /// The given one, if it means no loss of data, or if there is no other node;
+    /// The given error, if it means no loss of data, or if there is no other node;
     /// [`NodeError::Refused`] when this data is a copy of that of a node that runs.
     pub(crate) async fn recover(&self, error: NodeError) -> Result<(), NodeError> {
         let is_alone = self.links.peers().is_empty();

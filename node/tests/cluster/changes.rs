@@ -50,7 +50,7 @@ async fn a_request_waits_for_the_next_change_of_its_tenant() {
 
     let next = changes(&client, leader, &tenant, ListChanges { wait_ms: WAIT_MS, ..list });
     let writes = async {
-        // Changes of other tenants do not answer the request.
+        // Changes of other tenants do not end the wait.
         client.append(&other, RequestId::random(), "x", SOON).await.expect("it is written");
         client.append(&tenant, RequestId::random(), "x", SOON).await.expect("it is written");
         Instant::now()

@@ -14,7 +14,7 @@ use ranch_proto::schema::{Request, request};
 #[derive(Default)]
 pub struct TestNetwork {
     state: RwLock<State>,
-    /// Number of requests whether a replica still follows a leader.
+    /// Number of requests that ask whether a replica still follows a leader.
     vote_checks: AtomicU64,
 }
 
@@ -24,7 +24,7 @@ struct State {
     lost: HashSet<(NodeId, NodeId)>,
     delay: Duration,
     lost_percent: u8,
-    /// From this node only those requests arrive at the others, and from them to it only pings.
+    /// This node can only ask the others whether they follow it, and they can only ping it.
     allow_only_vote_checks: Option<NodeId>,
 }
 
@@ -34,7 +34,7 @@ impl TestNetwork {
         Arc::new(NodeFilter { me, network: Arc::clone(self) })
     }
 
-    /// Loses everything from one node to another, requests and answers alike.
+    /// Drops all requests and replies from one node to another.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.state.write().lost.insert((from, to));
     }
@@ -52,7 +52,7 @@ impl TestNetwork {
         self.state.write().allow_only_vote_checks = Some(node);
     }
 
-    /// Number of requests whether a replica still follows a leader, from all nodes.
+    /// Number of requests that ask whether a replica still follows a leader, from all nodes.
     pub fn vote_checks(&self) -> u64 {
         self.vote_checks.load(Relaxed)
     }

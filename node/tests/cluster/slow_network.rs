@@ -37,9 +37,9 @@ async fn a_slow_network_loses_and_duplicates_nothing() {
     ranch.stop().await;
 }
 
-/// R1, R3, R10: with a tenth of all requests lost, of clients, votes, heartbeats and log entries
-/// alike, each acknowledged token is there exactly once and in order, and unknown ones at most
-/// once; afterwards the ranch serves and converges by itself.
+/// R1, R3, R10: the network drops a tenth of all client requests, votes, heartbeats and appends.
+/// Each acknowledged token is stored exactly once and in order, and unknown ones at most once.
+/// Afterwards the ranch serves and converges by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lossy_network_loses_and_duplicates_nothing() {
     let ranch = Ranch::start("lossy-network", |_| ()).await;

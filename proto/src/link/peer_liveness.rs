@@ -1,4 +1,4 @@
-//! When a peer was last heard, and whether its process has restarted since.
+//! When the last message of a peer arrived, and whether its process has restarted since.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ impl PeerLiveness {
     }
 
     /// Records the peer's hello. Call it before [`PeerLiveness::record_message`], which overwrites
-    /// the time at which a previous process was last heard.
+    /// the time of the previous process's last message.
     pub(super) fn record_hello(&self, hello: &Hello) -> Result<(), NoCommonProtocol> {
         let support = SupportedVersions::from_hello(hello);
         let protocol = SupportedVersions::ours().negotiate(support, &hello.version)?;

@@ -14,8 +14,8 @@ use crate::schema::{NodeStatusReply, Reply, Request};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Any implementation of [`Shards`]. What is generic over `Shards` is compiled once for this type,
-/// instead of once for each implementation in each program.
+/// Any implementation of [`Shards`]. Code that is generic over `Shards` is compiled once for this
+/// type, instead of once for each implementation in each program.
 pub struct AnyShards(Box<dyn DynShards>);
 
 impl AnyShards {

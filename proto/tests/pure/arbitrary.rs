@@ -1,5 +1,5 @@
-//! Generators of coordinates. Small numbers and few names prevail, so that two coordinates often
-//! share a beginning.
+//! Generators of coordinates. They prefer small numbers and few names, so that two coordinates
+//! often share a prefix.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -36,7 +36,7 @@ pub fn named_text() -> impl Strategy<Value = String> {
         |(mut arms, arm, at, name)| {
             let at = at.index(arms[arm].len());
             arms[arm][at] = name;
-            // A dot tells arms from a path; without one, a padded arm means the same.
+            // A dot distinguishes arms from a path; without one, a padded arm means the same.
             if arms.iter().all(|arm| arm.len() == 1) {
                 arms[2].push("1".to_owned());
             }
@@ -45,7 +45,7 @@ pub fn named_text() -> impl Strategy<Value = String> {
     )
 }
 
-/// A word of a path: often one that earlier versions took for another.
+/// A word of a path: often one that earlier versions confused with another.
 pub fn word() -> impl Strategy<Value = String> {
     let alike =
         ["1", "01", "7", "07", "007", "0", "a", "A", "a.md", "ä", "a\u{308}", "a b", "a ", "%31"];
@@ -54,7 +54,7 @@ pub fn word() -> impl Strategy<Value = String> {
     prop_oneof![6 => proptest::sample::select(alike.to_vec()).prop_map(str::to_owned), 1 => any]
 }
 
-/// A path of words, at least one of which is no number.
+/// A path of words, at least one of which is not a number.
 pub fn path_text() -> impl Strategy<Value = String> {
     (vec(word(), 0..4), "[ab]", vec(word(), 0..3)).prop_map(|(mut words, name, more)| {
         words.push(name);

@@ -32,7 +32,7 @@ fn spellings_of_named_coordinates() {
         ("agent.1.1/x.1/1", "agent.1.1/x.1.1/1.1.1"),
         ("1.1.1/1.1.1/1.1.x", "1.1.1/1.1.1/1.1.x"),
         ("1.1.1/1.1.1.1/a", "1.1.1/1.1.1.1/a.1.1"),
-        // What others are printed as, which scrolls of earlier versions may have.
+        // Printed forms of other coordinates, at which earlier versions may have stored scrolls.
         ("agent/x.1.1/1.1.1", "agent/x.1.1/1.1.1"),
         ("1.2.3.4/1.1.1/a.1.1", "1.2.3.4/1.1.1/a.1.1"),
         ("1.1/notes.x.1/5.5.5", "1.1/notes.x.1/5.5.5"),
@@ -148,7 +148,7 @@ fn order_is_numeric_then_named_component_by_component() {
         "4294967295.1.1/1.1.1/1.1.1",
         // Named: a shorter arm before its extensions, numbers before names.
         "1/a.1.1/1.1.1",
-        // Paths, word by word, with whatever is below a folder in one place.
+        // Paths, word by word, with the contents of each folder next to each other.
         "9/a",
         "1.1/9.a.1/1.1.1",
         "README.md",
@@ -223,7 +223,7 @@ fn other_bytes_are_no_key() {
         b"\x01\x01\x01\x01\x01\x01\x01\x01\x01\x81\x00\xFF",
         b"\x01\x01\x01\x01\x01\x01\x01\x01\x01\x84\x01",
         b"\x01\x01\x01\x01\x01\x01\x01\x01\x01\x90a\0",
-        // Named: no name, an empty arm, a short arm, an empty or odd name, no end.
+        // Named: no name, an empty arm, a short arm, an empty or invalid name, no end.
         b"\x02\x01\0\x01\x01\x01\0\x01\x01\x01\0",
         b"\x02\0\x90a\0\x01\x01\0\x01\x01\x01\0",
         b"\x02\x01\0\x90a\0\x01\0\x01\x01\x01\0",

@@ -1,4 +1,4 @@
-//! Keys: their bytes, which may never change, and their way back.
+//! Keys: their bytes, which must never change, and their decoding.
 
 use proptest::prelude::*;
 use ranch_proto::keys::{self, KeyError, Kind, LogTag};
@@ -221,7 +221,7 @@ proptest! {
         }
     }
 
-    /// R4: a scan of one phext or tenant never meets another's rows.
+    /// R4: a scan of one phext or tenant never returns the rows of another.
     #[test]
     fn bounds_hold_exactly_what_their_names_say(
         a in (TENANT, PHEXT), b in (TENANT, PHEXT), shards in (0..3_u32, 0..3_u32),
@@ -271,7 +271,7 @@ fn everything_of_a_tenant_is_within_its_rows_and_nothing_of_another() {
         ranges.any(|(low, high)| low.as_slice() <= key && key < high.as_slice())
     };
     assert!(rows_of("will").iter().all(|key| within(key)));
-    // A new kind of a tenant's rows belongs into the list above, too.
+    // A new kind of a tenant's rows belongs in the list above, too.
     assert_eq!(keys::tenant_rows(SHARD, "will").count(), rows_of("will").len());
     for other in ["wil", "will-", "will0", "willa", "willi", "a", "z", "0"] {
         assert!(!rows_of(other).iter().any(|key| within(key)), "{other}");

@@ -1,5 +1,5 @@
 //! Tests of the pure core: coordinates, patterns, keys, stored values, phext text, placement. One
-//! binary, because linking is most of its cost. libphext 0.4 is the oracle where it can be.
+//! binary, because linking is most of its cost. libphext 0.4 is the oracle where possible.
 
 #[cfg(test)]
 mod arbitrary;

@@ -1,4 +1,4 @@
-//! Paths: every relative file path is a name of its own.
+//! Paths: every relative file path is a distinct address.
 
 use std::collections::HashMap;
 
@@ -103,7 +103,7 @@ fn refusals_name_the_word_and_the_cause() {
     }
 }
 
-/// What these say is on disks.
+/// Stored data depends on these mappings, so they must not change.
 #[test]
 fn earlier_versions_stored_several_paths_in_one_place() {
     for (path, before) in [

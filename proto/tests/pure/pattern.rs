@@ -1,4 +1,4 @@
-//! Patterns: what they cover, and where to look for it.
+//! Patterns: the coordinates that they match, and their key ranges.
 
 use proptest::prelude::*;
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
@@ -17,7 +17,7 @@ fn covers(pattern: &str, coordinate: &str) -> bool {
     pattern.matches(&Coordinate::parse(coordinate).unwrap())
 }
 
-/// The rules of patterns once more, over printed text and without any cleverness.
+/// A naive reference implementation of patterns, which compares printed coordinates.
 fn covers_by_text(pattern: &str, coordinate: &Coordinate) -> bool {
     let pattern: String = pattern.nfc().collect();
     let split = |text: &str, by: char| text.split(by).map(str::to_owned).collect::<Vec<_>>();
@@ -34,7 +34,7 @@ fn covers_by_text(pattern: &str, coordinate: &Coordinate) -> bool {
     if !pattern.contains('.') && words[0].contains(letter) {
         return false;
     }
-    // In arms, blanks and leading zeros say nothing.
+    // In arms, blanks and leading zeros are ignored.
     let component = |part: &str| match part.trim().parse::<u32>() {
         Ok(number) => number.to_string(),
         Err(_) => part.trim().to_owned(),
@@ -155,7 +155,7 @@ fn ranges_are_as_tight_as_the_literal_beginning() {
     let path = range(b"\x02\x01\x01\0\x90notes\0\x09", b"\x02\x01\x01\0\x90notes\0\x0A");
     let in_arms = range(b"\x02\x90notes\0\0", b"\x02\x90notes\0\x01");
     assert_eq!(ranges("notes/9"), [path.clone(), in_arms.clone()]);
-    // In it is also what earlier versions stored for the same text.
+    // The ranges include the keys under which earlier versions stored the same path.
     assert_eq!(ranges("notes/009/"), [path, in_arms]);
     let (low, high) = Pattern::parse("1.5").unwrap().key_range();
     assert_eq!((low, high), range(&[1, 1, 5], &[2, 1, 6]));
@@ -186,7 +186,7 @@ fn pattern_text() -> impl Strategy<Value = (String, Coordinate)> {
     let edits = proptest::collection::vec((0..10_u8, component()), 48);
     let path = (path_text(), 1..5_usize).prop_filter_map("nothing", |(path, keep)| {
         let end = path.match_indices('/').nth(keep - 1).map_or(path.len(), |(at, _)| at);
-        // Numbers alone would be no pattern, or one of arms.
+        // A text of numbers alone would be invalid, or parsed as arms.
         let named = path[..end].contains(|c: char| c.is_ascii_alphabetic());
         named.then(|| (path[..end].to_owned(), Coordinate::parse(&path).unwrap()))
     });
@@ -255,7 +255,7 @@ proptest! {
         }
     }
 
-    /// What is below a folder is there by whole words, and nothing else is.
+    /// A folder matches exactly the paths that begin with its whole words.
     #[test]
     fn a_folder_covers_what_is_below_it(folder in path_text(), other in path_text()) {
         // In a pattern, the word `*` matches any word.
@@ -283,7 +283,7 @@ proptest! {
         let pattern = Pattern::parse(&text[..end]).unwrap();
         let numeric = pattern.key_ranges().remove(0);
         prop_assert!(within(&numeric, &Coordinate::Numeric(origin).to_key()));
-        // Half of the others share the beginning, so that both answers come up.
+        // Half of the other coordinates share the prefix, so that some match and some do not.
         for shared in [0, length] {
             let mut other = other;
             other[..shared].copy_from_slice(&origin[..shared]);

@@ -13,7 +13,7 @@ use crate::arbitrary::near;
 
 type Scrolls = Vec<([u32; 9], String)>;
 
-/// Reads `text` in pieces of these lengths, the last one over and over.
+/// Reads `text` in pieces of these lengths, repeating the last length.
 fn read(text: &[u8], pieces: &[usize]) -> Result<Scrolls, PhextReadError> {
     let (mut reader, mut scrolls, mut rest) = (PhextReader::new(), Vec::new(), text);
     let mut lengths = pieces.iter().chain(pieces.last().into_iter().cycle());

@@ -1,4 +1,4 @@
-//! Placement: stable over versions, fair, and moving little.
+//! Placement is stable across versions, is balanced, and moves little data.
 
 use std::collections::{HashMap, HashSet};
 

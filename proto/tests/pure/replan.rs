@@ -22,7 +22,7 @@ fn again(nodes: &Nodes, before: &[ShardPlacement], replica_count: usize) -> Vec<
     ids.zip(replan(nodes, before, replica_count)).collect()
 }
 
-/// Replicas that have to be filled anew.
+/// Replicas that are new on their nodes.
 fn moved(before: &[ShardPlacement], after: &[ShardPlacement]) -> usize {
     let new = |((_, before), (_, after)): (&ShardPlacement, &ShardPlacement)| {
         after.iter().filter(|node| !before.contains(node)).count()

@@ -1,4 +1,4 @@
-//! Stored rows: their bytes, which may never change, and what is refused.
+//! Stored rows: their bytes, which must never change, and malformed rows.
 
 use proptest::prelude::*;
 use ranch_proto::value::{

@@ -48,7 +48,7 @@ pub enum GroupError {
     },
 }
 
-/// How far the log of a replica is.
+/// The progress of a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogProgress {
     /// Index of the last entry.
@@ -141,7 +141,7 @@ impl GroupCore {
         self.raft.metrics().borrow_watched().state == ServerState::Leader
     }
 
-    /// How far the log of this replica is.
+    /// The progress of this replica's log.
     #[must_use]
     pub fn log_progress(&self) -> LogProgress {
         let metrics = self.raft.metrics();

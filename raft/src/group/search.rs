@@ -10,7 +10,7 @@ use crate::state::{ReadError, ShardReader};
 
 /// Maximum time that a search waits for others.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Time of a search if the request does not say.
+/// Time of a search if the request specifies none.
 const TIME: Duration = Duration::from_secs(2);
 /// Maximum time of a search.
 const TIME_MAX: Duration = Duration::from_secs(10);

@@ -218,7 +218,7 @@ impl LogStore {
     }
 
     /// Sequence number up to which the log is durable. It grows with every write, and never
-    /// decreases during the life of a log.
+    /// decreases while the log exists.
     #[must_use]
     pub fn durable_sequence(&self) -> u64 {
         self.shared().durable_sequence.load(Relaxed)

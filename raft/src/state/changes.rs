@@ -1,7 +1,7 @@
 //! Pages of changes: the latest of each scroll after a revision, in order.
 //!
-//! The rows of changes are read in order. A row counts if its scroll still has that revision. What
-//! was deleted has rows of its own, which are merged in. See [`super::shard`] for how all of these
+//! The rows of changes are read in order. A row counts if its scroll still has that revision.
+//! Deletions have rows of their own, which are merged in. See [`super::shard`] for how all of these
 //! are written.
 
 use std::collections::HashMap;
@@ -49,7 +49,7 @@ struct Deletion {
     scroll: Vec<u8>,
 }
 
-/// A page while it is filled.
+/// A page under construction.
 struct Page<'a> {
     view: &'a View<'a>,
     group: GroupId,

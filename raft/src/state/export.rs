@@ -1,8 +1,8 @@
 //! Exports the scrolls of a shard for a backup, tenant by tenant, all as of one moment.
 //!
 //! A thread holds a database snapshot. It reads when the first piece is requested, one piece ahead,
-//! and ends after the last piece or when the receiver is gone. What it read of a tenant must match
-//! the tenant's totals, because a backup that lacks scrolls is worthless.
+//! and ends after the last piece or when the receiver is gone. The rows that it read of a tenant
+//! must match the tenant's totals, because a backup that lacks scrolls is worthless.
 
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ impl ShardExport {
             }
             // The receiver of the last piece may close the store.
             drop(store);
-            // Sending fails if the receiver is gone, which needs no answer.
+            // Sending fails if the receiver was dropped, and then nobody needs the result.
             let _ = last.transpose().map(|last| out.blocking_send(last).is_ok());
         });
         spawned.map_err(StateError::io("start a thread to read", "the state database"))?;

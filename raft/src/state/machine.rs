@@ -38,7 +38,7 @@ pub(crate) trait Machine: Send + Sync + 'static {
         batch: &mut ApplyBatch,
     ) -> Result<ApplyResult, StateError>;
 
-    /// Adds to the batch what was held back until its end.
+    /// Adds the deferred writes to the batch.
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError>;
 
     /// Publishes the changes of a batch that has been written.
@@ -130,7 +130,7 @@ impl StateMachine {
         })
     }
 
-    /// How far the state has come.
+    /// The applied and durable indexes.
     pub fn progress(&self) -> &Arc<Progress> {
         &self.progress
     }

@@ -1,4 +1,4 @@
-//! How far the state of a group has come: which entries are applied, and which of them are durable.
+//! The progress of a group's state: which entries are applied, and which of them are durable.
 //!
 //! `durable` never exceeds `applied` and never decreases. The Raft log may be purged only up to
 //! `durable`, since the state has no write-ahead log of its own.

@@ -414,7 +414,7 @@ impl ShardReader {
         Ok(usage)
     }
 
-    /// The generation of a tenant whose rows this replica has; 0 if they do not say.
+    /// The generation of a tenant whose rows this replica has; 0 if they record none.
     ///
     /// # Errors
     /// As [`ShardReader::read`].

@@ -23,7 +23,7 @@ const LINE_MAX: usize = 64 << 10;
 /// Overhead of a scroll in an answer, in bytes.
 const SCROLL_BYTES: usize = 64;
 
-/// A page while it is filled.
+/// A page under construction.
 struct Page<'a> {
     view: &'a View<'a>,
     /// With the tenant's totals, which tell scrolls that several paths share from others.
@@ -170,7 +170,7 @@ impl Page<'_> {
         Ok(usage.is_shared(header.revision))
     }
 
-    /// Reserves space for a scroll of so many bytes. Returns false if the page has too little.
+    /// Reserves space for a scroll of this size. Returns false if the page has too little.
     fn reserve(&mut self, bytes: usize) -> bool {
         let total = self.bytes + bytes + SCROLL_BYTES;
         let fits = self.reply.scrolls.is_empty() || total <= self.bytes_max;

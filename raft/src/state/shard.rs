@@ -205,7 +205,7 @@ impl ShardMachine {
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
         let Some(parts) = self.staging.take(&command.tenant, commit, batch)? else {
-            // The parts also said what to read, so a repeated answer comes without texts.
+            // The read operations were in the staged parts, so a repeated result has no texts.
             let first = dedup_id(command).and_then(|id| self.dedup.find(&id));
             return Ok(first.map_or_else(
                 || single_status(OpStatus::OpNotStaged),

@@ -124,7 +124,7 @@ impl StateStore {
         Ok(())
     }
 
-    /// How far the state of a group has come, if its state machine is open.
+    /// The progress of a group's state, if its state machine is open.
     pub fn progress(&self, group: GroupId) -> Option<Arc<Progress>> {
         self.machines.lock().get(&group).and_then(Weak::upgrade)
     }

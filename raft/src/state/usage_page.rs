@@ -1,4 +1,4 @@
-//! Pages of what the tenants of a shard store and how often they called, for metrics.
+//! Pages with the storage and call counts of a shard's tenants, for metrics.
 
 use std::collections::BTreeMap;
 

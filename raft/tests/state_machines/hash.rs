@@ -78,8 +78,8 @@ fn only_the_applied_index_is_hashed_and_the_rate_limiter_can_stop_it() {
     assert_eq!(none.unwrap(), HashAt::Stopped);
 }
 
-/// A state machine that opens reads rows, and may find a block that has rotted. This ends the node,
-/// and would end every later start as well if the damage were not recorded.
+/// A state machine that opens reads rows, and may find a corrupt block. This ends the node, and
+/// would end every later start as well if the damage were not recorded.
 #[test]
 fn damage_found_when_a_state_machine_opens_is_recorded() {
     let mut replica = Replica::new();

@@ -195,7 +195,7 @@ fn patterns_select_scrolls() {
     assert_eq!(scan("1").len(), 52, "paths lie under 1.1");
 }
 
-/// Counts of all tenants' phexts: what the counts have in common, scrolls and bytes.
+/// Counts of all tenants' phexts: common prefix, scrolls and bytes.
 #[test]
 fn counts_are_those_of_one_phext() {
     let replica = filled();

@@ -13,7 +13,7 @@ use crate::support::*;
 const A: &str = "1.1.1/1.1.1/1.1.1";
 const B: &str = "1.1.1/1.1.1/1.1.2";
 
-/// A text of so many bytes without repetition, in short lines.
+/// A text of this size without repetition, in short lines.
 fn text(bytes: usize) -> String {
     let mut text: String = (0_u32..).map(|n| format!("{n:07}\n")).take(bytes / 8 + 1).collect();
     text.truncate(bytes);

@@ -21,7 +21,7 @@ use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::response::{self, Response};
 
-/// Groups in a response if the request has no limit, and at most.
+/// Default and maximum number of groups in a response.
 const GROUPS: u64 = 1_000;
 const GROUPS_MAX: u64 = 10_000;
 

@@ -22,7 +22,7 @@ use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::response::{self, Response};
 
-/// Number of results if the request does not say.
+/// Number of results if the request specifies none.
 const LIMIT: u32 = 20;
 /// Maximum time of a search.
 const TIME_MAX: Duration = Duration::from_secs(2);
@@ -120,8 +120,8 @@ pub async fn find<S: Shards>(
     }
 }
 
-/// Whether the texts were searched for an earlier page. Fails if the shard would refuse the
-/// request, which could not say why.
+/// Whether the texts were searched for an earlier page. Validates the request here, because a
+/// refusal by the shard would not include the reason.
 fn is_repeated(request: &SearchScrolls) -> Result<bool, ApiError> {
     let invalid = |field, reason: String| ApiError::BadSearch { field, reason };
     Pattern::parse(&request.pattern).map_err(|error| invalid("in", error.to_string()))?;

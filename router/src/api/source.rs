@@ -24,8 +24,8 @@ const IN_FLIGHT: usize = 4;
 /// Maximum attempts to read a text that keeps changing.
 const ATTEMPTS: u32 = 8;
 
-/// Reads from a tenant's shard. It does not borrow from the request, so that responses can be made
-/// while they are sent.
+/// Reads from a tenant's shard. It does not borrow from the request, so that responses can be
+/// streamed.
 pub struct Source<S> {
     app: Arc<App<S>>,
     tenant: String,

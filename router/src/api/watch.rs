@@ -173,8 +173,8 @@ async fn poll<S: Shards>(
     Ok(response::live(JSON, document(watcher, changes)))
 }
 
-/// One JSON document with all changes up to the revision at which the watch began. It is made while
-/// it is sent, because there may be many.
+/// One JSON document with all changes up to the revision at which the watch began. It is streamed,
+/// because there may be many.
 fn document<S: Shards>(watcher: Watcher<S>, changes: Changes) -> Pieces {
     let start = (watcher, changes, b"{\"changes\":[".to_vec(), true);
     Box::pin(stream::try_unfold(Some(start), |state| async move {

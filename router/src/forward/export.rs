@@ -1,8 +1,8 @@
 //! Exports of shards for backups: opening one, and requesting its pieces.
 //!
-//! An export contains everything that was acknowledged before it was requested: the leader says how
-//! far it is, and the node that serves the export must have applied as much. Followers are asked
-//! first, to relieve the leader.
+//! An export contains everything that was acknowledged before it was requested: the leader reports
+//! its applied index, and the node that serves the export must have applied as much. Followers are
+//! asked first, to relieve the leader.
 
 use std::time::{Duration, Instant};
 

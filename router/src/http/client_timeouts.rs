@@ -20,7 +20,7 @@ use tokio::time::{Instant, Sleep};
 
 use crate::http::linger::Linger;
 
-/// What the requests of a connection report to its guard.
+/// The activity that the requests of a connection report to its [`DeadlineStream`].
 #[derive(Debug, Default)]
 pub struct Activity {
     running: AtomicUsize,
@@ -64,7 +64,7 @@ pub struct Timeouts {
     pub head: Duration,
     /// While there is no request.
     pub idle: Duration,
-    /// While the client accepts no byte of what is sent.
+    /// Maximum time for which the client may read nothing of a response.
     pub write: Duration,
     /// Sent to a client whose head is too slow: a complete HTTP/1.1 response.
     pub too_slow: Bytes,

@@ -60,7 +60,7 @@ impl Protocol {
         builder
             .http1()
             .timer(TokioTimer::new())
-            // The guard enforces this deadline; see there.
+            // `DeadlineStream` enforces this deadline instead.
             .header_read_timeout(None)
             .half_close(true)
             .max_buf_size(BUFFER_MAX);

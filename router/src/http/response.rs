@@ -1,4 +1,4 @@
-//! Responses: a body that is complete, or one that is made in pieces while it is sent.
+//! Responses: a body that is complete, or one that is streamed in pieces.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -22,7 +22,7 @@ pub type Response = http::Response<ResponseBody>;
 #[derive(Debug, thiserror::Error)]
 #[error("the response cannot be completed: {reason}")]
 pub struct BodyError {
-    /// The error of whoever makes the body.
+    /// The error of the stream that produces the body.
     pub reason: String,
 }
 
@@ -150,12 +150,12 @@ pub fn text(text: impl Into<Bytes>) -> Response {
     of(TEXT, text.into())
 }
 
-/// A 200 with a text that is made while it is sent.
+/// A 200 with a streamed body.
 pub fn pieces(content_type: HeaderValue, pieces: Pieces) -> Response {
     of(content_type, pieces)
 }
 
-/// A 200 whose content arises while it is sent, and that no proxy may keep back.
+/// A 200 with a live stream, which proxies must not buffer.
 pub fn live(content_type: HeaderValue, pieces: Pieces) -> Response {
     let mut response = of(content_type, pieces);
     let headers = response.headers_mut();

@@ -159,7 +159,7 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
         return Edit { listing, ..Edit::default() };
     }
     let was_unlisted = previous.is_some_and(|previous| !previous.listed);
-    // The record has the state of an entry before its removal, if anything has.
+    // Only the record can still have the state of an entry before its removal.
     let previous = previous.filter(|previous| previous.listed);
     let previous_access = previous.or(recorded.last()).and_then(|state| state.enabled);
     let access = is_edit(recorded, previous, now, |state| state.enabled);

@@ -247,7 +247,7 @@ async fn where_calculates_as_sq_does() {
     let scrolls = format!("{long}\u{17}short\u{17}\u{1}{long}");
     for (query, body, at, rest) in [
         ("", "short", "1.1.1/1.1.1/1.1.1", "algo=xor, limit=100"),
-        // 1 xor 1 is 0, which is no component; where SQ says 0, this is 1.
+        // 1 xor 1 is 0, which is not a valid component. Ranch returns 1 where SQ returns 0.
         ("", long.as_str(), "1.1.1/1.1.1/1.1.1", "algo=xor, limit=100"),
         ("?algo=xor", scrolls.as_str(), "2.1.1/1.1.1/1.1.1", "algo=xor, limit=100"),
         ("?algo=xor&limit=5", scrolls.as_str(), "3.1.1/1.1.1/1.1.3", "algo=xor, limit=5"),

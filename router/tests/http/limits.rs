@@ -42,7 +42,7 @@ async fn each_answered_call_is_counted_once_by_its_verb() {
     will.get(&format!("/api/v2/select?{AT}")).await.is(200, "x");
     will.get("/api/v2/read/1.1.1/1.1.1/1.1.1").await.is(200, "x");
     will.get("/api/v2/read/9.1.1/1.1.1/1.1.1").await.is(404, "no scroll at 9.1.1/1.1.1/1.1.1");
-    // A walk of several messages is one call.
+    // A listing that needs several requests to the shard counts as one call.
     for nth in 2..9 {
         will.post(&format!("/api/v2/update?c=1.1.1/1.1.1/1.1.{nth}"), "x").await;
     }

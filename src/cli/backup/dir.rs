@@ -5,7 +5,7 @@
 //! lock                    locked by processes that use the directory
 //! chunks/ab/cdef…         chunks by the hex of their digest
 //! chunks/ab/cdef….copy    second copy of the tenants' records, which every restore needs
-//! checked                 when each chunk was last read, see [`super::check`]
+//! checked                 when each chunk was last read, see [`super::scrub`]
 //! backups/NAME/manifest   one backup, see [`super::manifest`]
 //! ```
 //!

@@ -1,4 +1,4 @@
-//! Waiting for copies to arrive, with a bar.
+//! Waits for moves of replicas, with a progress bar.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use super::super::http::{ClientError, Http};
 use super::super::output;
 use super::{EVENTS, Message, WHAT, read_answer, refusal};
 
-/// What JSON-RPC calls invalid parameters.
+/// JSON-RPC's code for invalid parameters.
 const INVALID_PARAMS: i32 = -32602;
 /// Pause before a repetition: the first and the longest one. It doubles in between.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));

@@ -89,7 +89,7 @@ class Retry:
         return seconds
 
     def succeeded(self) -> None:
-        """Start anew, and never give up again."""
+        """Reset the retries, and retry without a limit from now on."""
         self._deadline = float("inf")
         self._pause = _PAUSE_MIN_S
 

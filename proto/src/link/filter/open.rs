@@ -22,7 +22,7 @@ impl FilterSlot {
 #[derive(Debug)]
 pub(in crate::link) struct LinkFilter;
 
-/// The queue of a connection itself.
+/// The unfiltered queue of a connection.
 pub(in crate::link) type OutgoingQueue = mpsc::Sender<Frame>;
 
 impl LinkFilter {

@@ -69,7 +69,7 @@ impl MetaFeed {
         *self.directory.write() = directory;
     }
 
-    /// Applies records as one change, and returns its epoch. Followers hear of it from
+    /// Applies records as one change, and returns its epoch. Subscribers are notified by
     /// [`MetaFeed::notify`].
     pub(super) fn apply(&self, records: Vec<Record>) -> u64 {
         let mut recent = self.recent.lock();

@@ -88,7 +88,7 @@ impl ChangesState {
         Ok(false)
     }
 
-    /// Has the next entry take a step.
+    /// Schedules a step for the next entry.
     pub(super) fn request_step(&mut self, batch: &mut ApplyBatch) {
         if let Some(State::Preparing { requested, .. }) = &mut self.state {
             *requested = true;

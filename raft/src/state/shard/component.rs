@@ -16,9 +16,9 @@ pub(super) trait Component {
         Ok(())
     }
 
-    /// Forgets what is in memory of a tenant, because the current batch deletes its rows.
+    /// Drops the cached state of a tenant, because the current batch deletes its rows.
     fn forget_tenant(&mut self, tenant: &str);
 
-    /// Adds to the batch what was held back until its end. The batch is written next.
+    /// Adds the deferred writes to the batch. The batch is written next.
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError>;
 }

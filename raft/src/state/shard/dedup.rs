@@ -3,7 +3,7 @@
 //!
 //! Each log entry has a row with the ids and outcomes of its commands. Entries leave the window one
 //! by one, depending on their stamps and on the memory that the window takes, so all replicas have
-//! the same window. Memory always holds exactly what the rows say.
+//! the same window. The state in memory always matches the rows.
 //!
 //! No window is long enough for every retry, so it also records the last entry that it has
 //! forgotten. A command names an entry that had been applied before the router first sent it

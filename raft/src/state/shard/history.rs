@@ -101,7 +101,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// The budget after a command, for a tenant that stores so many bytes.
+    /// The budget after a command, for a tenant that stores this many bytes.
     pub(super) fn new(command: &Command, storage_bytes: u64, age_ms: u64) -> Self {
         if command.drop_history {
             return Self { bytes: 0, age_ms, dropped_max: DROPPED_TO_FREE_SPACE_MAX };
@@ -126,7 +126,7 @@ impl Budget {
     }
 }
 
-/// Bytes that a version with a text of its own of so many bytes counts.
+/// The cost of a version that stores its own text of this size, in bytes.
 fn version_cost(kept_bytes: u32) -> u64 {
     VERSION_COST + u64::from(kept_bytes)
 }
@@ -233,7 +233,7 @@ impl History {
         batch.put(&self.key, &self.row);
     }
 
-    /// Deletes what only a version that is not kept has.
+    /// Deletes the rows that only a discarded version uses.
     fn discard(&mut self, name: &str, change: &Change, before: ScrollMeta, batch: &mut ApplyBatch) {
         for part in 0..parts_of(before.length) {
             keys::body_part_into(&mut self.key, &change.scroll, before.since, part);

@@ -360,7 +360,7 @@ impl ScrollExecutor {
     }
 
     /// Whether the quota allows a scroll to have `new_length` bytes. An atomic command may exceed
-    /// the quota in between: [`ScrollExecutor::run_atomic`] checks what it leaves.
+    /// the quota in between: [`ScrollExecutor::run_atomic`] checks the final usage.
     fn is_within_quota(&self, run: &mut Run<'_>, at: usize, slot: usize, new_length: u64) -> bool {
         let old_cost = self.scrolls.meta(slot).map_or(0, |scroll| scroll_cost(scroll.length));
         let new_cost = scroll_cost(new_length);
@@ -498,7 +498,7 @@ impl ScrollExecutor {
             is_restored: op.restored.is_some(),
         };
         if change.is_restored {
-            // What a tenant had before its backup is not known. Revisions come in any order.
+            // The changes before the backup are unknown. Revisions come in any order.
             *totals = ChangeTotals::starting_after(revision.max(after.revision));
             change.discarded = before;
             self.history.push(change);

@@ -21,7 +21,7 @@ use crate::state::view;
 /// Maximum spare capacity, in bytes, that an append reserves for further ones.
 const SPARE_MAX: usize = PART_BYTES;
 
-/// What is known of a scroll without reading its text.
+/// The metadata of a scroll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ScrollMeta {
     pub(super) revision: u64,

@@ -2,10 +2,10 @@
 //! another entry commits them or they expire.
 //!
 //! An upload is identified by its tenant and id. Its first part reserves the bytes of all parts, so
-//! concurrent uploads cannot take each other's room. An upload without new parts loses its
-//! reservation to others after seconds, and expires after minutes, by the shard's age. Memory
-//! always holds exactly what the upload rows say. The parts themselves are only in rows, except for
-//! those of the current batch.
+//! concurrent uploads cannot take each other's space. An upload without new parts loses its
+//! reservation to others after seconds, and expires after minutes, by the shard's age. The state in
+//! memory always matches the upload rows. The parts themselves are only in rows, except for those
+//! of the current batch.
 //!
 //! ```text
 //! upload = 0x01 age_ms u64 length u64 parts u32 received u64[4]      big-endian, bit n: part n
@@ -33,7 +33,7 @@ pub const STAGED_MS: u64 = 10 * 60 * 1000;
 pub const STAGED_TENANT_MAX: u64 = 2 * STAGED_BYTES_MAX;
 /// Maximum staged bytes of all tenants of a shard.
 const STAGED_SHARD_MAX: u64 = 1 << 30;
-/// Time without a new part after which an upload may be deleted if others need its room. It is
+/// Time without a new part after which an upload may be deleted if others need its space. It is
 /// longer than a live router retries a part.
 const IDLE_MS: u64 = 15_000;
 

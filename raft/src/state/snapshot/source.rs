@@ -110,7 +110,7 @@ fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Piece
         drop(snapshot);
         drop(store);
         let last = end.transpose().map(|end| end.map(SnapshotPiece::End));
-        // Sending fails if the receiver is gone, which needs no answer.
+        // Sending fails if the receiver was dropped, and then nobody needs the result.
         let _ = last.map(|last| out.blocking_send(last));
     });
     spawned.map_err(StateError::io("start a thread to read", "the state database"))?;

@@ -53,7 +53,7 @@ impl Request {
     }
 }
 
-/// How far the parser is.
+/// The progress of the parser.
 struct Progress {
     ops_max: usize,
     /// Index of the operation that is being parsed.

@@ -18,7 +18,7 @@ use crate::change_feeds::SharedChange;
 use crate::error::ApiError;
 use crate::http::date;
 
-/// Number of changes if the agent does not say where to begin.
+/// Number of changes if the agent specifies no start.
 const LATEST: usize = 50;
 /// Numbers of revisions that are searched for them in turn, until there are enough.
 const SEARCHED: [u64; 3] = [LATEST as u64, 1_000, 20_000];

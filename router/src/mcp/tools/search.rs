@@ -10,7 +10,7 @@ use crate::api::{Call, search};
 use crate::auth::Caller;
 use crate::forward::ForwardError;
 
-/// Maximum results in an answer, which are then shorter than an answer may be.
+/// Maximum results in a response. This keeps the response below its size limit.
 const LIMIT_MAX: u32 = 25;
 
 /// Arguments of `search_scrolls`.

@@ -38,7 +38,7 @@ pub(super) fn remove(directory: &Directory, id: u32) -> Result<Plan, Refusal> {
     Ok(update(node, NodeRecord { leaving: true, ..node.clone() }))
 }
 
-/// Removes the record of a leaving node, once no shard has a replica on it or is to get one.
+/// Removes the record of a leaving node, once no shard has a replica on it or plans to add one.
 pub(super) fn forget(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Plan, Refusal> {
     if directory.removed_nodes.contains_key(&NodeId(id)) {
         return Ok(Plan::default());
@@ -57,7 +57,7 @@ pub(super) fn forget(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Pl
     Ok(Plan { records: vec![record, answer.clone()], answer: Some(answer) })
 }
 
-/// Whether a shard has a replica on a node, or is to get one.
+/// Whether a shard has a replica on a node, or plans to add one.
 fn is_on(shard: &ShardRecord, node: NodeId) -> bool {
     let replicas = shard.replicas.iter().chain([&shard.adding, &shard.removing]);
     let nodes = replicas.map(|replica| ReplicaId(*replica).node());

@@ -14,7 +14,7 @@ use ranch_proto::schema::{
 
 use super::{Plan, Refusal, put};
 
-/// Sets the nodes that shards are to have replicas on.
+/// Sets the target nodes of shards.
 pub(super) fn plan_shards(directory: &Directory, plan: &PlanShards) -> Result<Plan, Refusal> {
     let mut records = Vec::new();
     for goal in &plan.shards {

@@ -16,8 +16,8 @@ use super::{Plan, Refusal, put};
 /// Length of the digest that identifies a backup.
 const DIGEST_BYTES: usize = 32;
 const SALT_BYTES: usize = 32;
-/// Maximum other clusters whose keys are accepted here. Each costs a hash for every key that is not
-/// of this cluster.
+/// Maximum number of other clusters whose keys this one accepts. Each adds one hash computation to
+/// the lookup of a foreign key.
 const SALTS_MAX: usize = 16;
 
 /// Adds a tenant with its keys as in a backup, on the shard that the ring assigns. It is disabled
