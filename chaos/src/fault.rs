@@ -256,7 +256,7 @@ impl FaultKind {
 
     /// Promised maximum time without service if it affects a minority (R6).
     #[must_use]
-    pub fn promised(self) -> Option<Duration> {
+    pub fn outage_max(self) -> Option<Duration> {
         let ms = match self {
             Self::Kill | Self::Replace | Self::LongDead => 1_000,
             Self::Pause => 1_200,

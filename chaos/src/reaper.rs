@@ -86,26 +86,26 @@ impl Reaper {
 
     /// Registers a process group to kill at the end.
     pub fn started(&self, pid: u32) {
-        self.tell("started", &pid);
+        self.send("started", &pid);
     }
 
     /// Unregisters a process group that has ended, because its number may be reused.
     pub fn ended(&self, pid: u32) {
-        self.tell("ended", &pid);
+        self.send("ended", &pid);
     }
 
     /// Registers the directory to remove at the end.
     pub fn removes(&self, dir: &Path) {
-        self.tell("removes", &dir.display());
+        self.send("removes", &dir.display());
     }
 
     /// Makes the shell thaw frozen file systems below that directory as soon as the process that
     /// holds this FIFO open has ended.
     pub fn watches(&self, fifo: &Path) {
-        self.tell("watches", &fifo.display());
+        self.send("watches", &fifo.display());
     }
 
-    fn tell(&self, verb: &str, what: &dyn std::fmt::Display) {
+    fn send(&self, verb: &str, what: &dyn std::fmt::Display) {
         let mut pipe = self.pipe.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if let Some(pipe) = pipe.as_mut() {
             // If the shell is gone, the owner's Drop still ends its processes.

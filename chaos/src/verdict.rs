@@ -213,7 +213,7 @@ impl Evidence<'_> {
         let mut kept = Vec::new();
         let mut broken = Vec::new();
         for (kind, times) in self.recovery_times() {
-            let Some((kind, limit)) = kind.and_then(|kind| Some((kind, kind.promised()?))) else {
+            let Some((kind, limit)) = kind.and_then(|kind| Some((kind, kind.outage_max()?))) else {
                 continue;
             };
             let limit = limit.mul_f64(self.slack);

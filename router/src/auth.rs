@@ -49,7 +49,7 @@ pub fn identify(directory: &Directory, headers: &HeaderMap) -> Result<Identity, 
     if directory.cluster.is_none() {
         return Err(ForwardError::Unavailable.into());
     }
-    let record = presented(headers).find_map(|key| directory.find_key(key));
+    let record = presented_keys(headers).find_map(|key| directory.find_key(key));
     let record = record.filter(|record| !is_expired(record)).ok_or(ApiError::Unauthorized)?;
     let may_write = match record.role() {
         Role::Admin => return Ok(Identity::Admin),
@@ -76,12 +76,12 @@ pub fn without_key(directory: &Directory, tenant: &str) -> Result<Identity, ApiE
 
 /// Whether a request has a key, valid or not.
 pub fn has_key(headers: &HeaderMap) -> bool {
-    presented(headers).next().is_some()
+    presented_keys(headers).next().is_some()
 }
 
 /// The id of the key in a request, for the audit log.
 pub fn key_name(directory: &Directory, headers: &HeaderMap) -> Option<String> {
-    let record = presented(headers).find_map(|key| directory.find_key(key));
+    let record = presented_keys(headers).find_map(|key| directory.find_key(key));
     record.map(|record| record.key_id.clone())
 }
 
@@ -145,7 +145,7 @@ fn is_expired(record: &KeyRecord) -> bool {
 }
 
 /// The keys in a request, from every place that can contain one.
-fn presented(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+fn presented_keys(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let bearer = text(&AUTHORIZATION).map(without_scheme);
     let sq = text(&SQ_KEY).map(str::trim);

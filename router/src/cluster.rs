@@ -108,22 +108,22 @@ fn shard(
     id: GroupId,
     cluster: &mut Cluster,
 ) -> Shard {
-    let accounts = || {
+    let statuses = || {
         replies.iter().filter_map(|(node, reply)| {
             let groups = &reply.as_ref()?.groups;
             Some((*node, groups.iter().find(|group| group.group == id.0)?))
         })
     };
-    let term = accounts().map(|(_, account)| account.term).max().unwrap_or(0);
+    let term = statuses().map(|(_, status)| status.term).max().unwrap_or(0);
     // A former leader that does not know its successor has a lower term.
-    let leading = accounts().filter(|(_, account)| account.state == "leader");
-    let last_leader = leading.max_by_key(|(_, account)| account.term);
+    let leading = statuses().filter(|(_, status)| status.state == "leader");
+    let last_leader = leading.max_by_key(|(_, status)| status.term);
     // A leader that no majority follows can neither write nor read.
-    let leader = last_leader.filter(|(_, account)| !account.lost_majority);
+    let leader = last_leader.filter(|(_, status)| !status.lost_majority);
     let replicas = directory.nodes_of(id);
     let record = directory.shards.get(&id);
     let adding = record.map_or(0, |shard| shard.adding);
-    let lag = leader.and_then(|(_, account)| lag_of(account, adding));
+    let lag = leader.and_then(|(_, status)| lag_of(status, adding));
     let name = verified::name(id);
     match (leader, last_leader, lag) {
         (None, Some((node, _)), _) => cluster.problems.push(format!(
@@ -137,11 +137,11 @@ fn shard(
         _ => {}
     }
     let voters: Vec<ReplicaId> = leader
-        .map(|(_, account)| account.voters.iter().copied().map(ReplicaId).collect())
+        .map(|(_, status)| status.voters.iter().copied().map(ReplicaId).collect())
         .unwrap_or_default();
-    let learners = leader.iter().flat_map(|(_, account)| &account.learners).copied();
+    let learners = leader.iter().flat_map(|(_, status)| &status.learners).copied();
     let members: Vec<_> = voters.iter().copied().chain(learners.map(ReplicaId)).collect();
-    let all = accounts().map(|(_, account)| account);
+    let all = statuses().map(|(_, status)| status);
     cluster.problems.extend(verified::problem(&name, &members, all));
     // A replica that a move adds is not a problem.
     for replica in record.iter().flat_map(|shard| &shard.replicas).copied().map(ReplicaId) {
@@ -150,18 +150,18 @@ fn shard(
             cluster.problems.push(format!("node {node}'s replica of {name} is catching up"));
         }
     }
-    if let Some((_, account)) = leader
+    if let Some((_, status)) = leader
         && id != GroupId::META
     {
-        cluster.scrolls += account.scrolls;
-        cluster.last_write_ms = cluster.last_write_ms.max(account.last_write_ms);
+        cluster.scrolls += status.scrolls;
+        cluster.last_write_ms = cluster.last_write_ms.max(status.last_write_ms);
     }
     Shard {
         id: id.0,
         leader: leader.map(|(node, _)| node.0),
         replicas: replicas.iter().map(|node| node.0).collect(),
         voters: voters.iter().map(ToString::to_string).collect(),
-        moving: record.and_then(|shard| moves::moving(shard, leader.map(|(_, account)| account))),
+        moving: record.and_then(|shard| moves::moving(shard, leader.map(|(_, status)| status))),
         term,
         lag,
     }

@@ -18,7 +18,7 @@ const UNIT: u64 = 64 << 10;
 pub struct Budget {
     units: Arc<Semaphore>,
     units_max: u32,
-    patience: Duration,
+    wait_max: Duration,
 }
 
 /// No memory became free in time.
@@ -33,10 +33,10 @@ pub struct Share {
 }
 
 impl Budget {
-    /// A budget of `bytes`. Requests wait for a share for at most `patience`.
-    pub fn new(bytes: u64, patience: Duration) -> Self {
+    /// A budget of `bytes`. Requests wait for a share for at most `wait_max`.
+    pub fn new(bytes: u64, wait_max: Duration) -> Self {
         let units_max = u32::try_from(bytes / UNIT).unwrap_or(u32::MAX).max(1);
-        Self { units: Arc::new(Semaphore::new(units_max as usize)), units_max, patience }
+        Self { units: Arc::new(Semaphore::new(units_max as usize)), units_max, wait_max }
     }
 
     /// Takes a share for a text of `bytes`. For a text larger than the budget, takes the whole
@@ -47,7 +47,7 @@ impl Budget {
     pub async fn take(&self, bytes: u64) -> Result<Share, BudgetExhausted> {
         let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(self.units_max);
         let taking = Arc::clone(&self.units).acquire_many_owned(units);
-        match tokio::time::timeout(self.patience, taking).await {
+        match tokio::time::timeout(self.wait_max, taking).await {
             Ok(Ok(held)) => Ok(Share { _held: held }),
             // The semaphore is never closed.
             Ok(Err(_)) | Err(_) => Err(BudgetExhausted),

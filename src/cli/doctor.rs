@@ -73,7 +73,7 @@ async fn examine(args: &DoctorArgs) -> Vec<Finding> {
         host: local::host_name(),
         by_addr: local.nodes().into_iter().cloned().collect(),
     };
-    let (mine, found) = nodes::mine(&local.config, &machine);
+    let (mine, found) = nodes::local_nodes(&local.config, &machine);
     findings.push(found);
     let peers = Peers::probe(&local.config, mine.first()).await;
     findings.push(clock::judge(&peers.clocks(&mine), clock::synchronized().await));

@@ -206,7 +206,7 @@ impl Export {
                 add_line(at, text, &mut self.out)?;
                 self.flush(BUFFER_BYTES)
             }
-            Coordinate::Numeric(to) if self.has_place(*to) && !self.is_misread(*to, text) => {
+            Coordinate::Numeric(to) if self.can_reach(*to) && !self.is_misread(*to, text) => {
                 self.advance(*to)?;
                 self.out.extend_from_slice(text.as_bytes());
                 self.flush(BUFFER_BYTES)
@@ -215,7 +215,7 @@ impl Export {
         }
     }
 
-    fn has_place(&self, to: [u32; 9]) -> bool {
+    fn can_reach(&self, to: [u32; 9]) -> bool {
         self.delimiters + delimiters_between(self.at, to) <= DELIMITERS_MAX
     }
 

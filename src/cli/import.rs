@@ -52,7 +52,7 @@ pub struct ImportArgs {
     path: PathBuf,
     /// Store a text file as the scroll at this coordinate, or the texts of a folder below this
     /// path.
-    #[arg(long, value_name = "COORDINATE", value_parser = parse_place, conflicts_with = "format")]
+    #[arg(long, value_name = "COORDINATE", value_parser = parse_target, conflicts_with = "format")]
     at: Option<String>,
     /// Import all text files of a folder, whatever their names, each as the scroll at its path.
     #[arg(long, conflicts_with = "format")]
@@ -196,7 +196,7 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
 }
 
 /// Checks a coordinate, or a path that ends with `/`.
-fn parse_place(text: &str) -> Result<String, String> {
+fn parse_target(text: &str) -> Result<String, String> {
     let file = if text.ends_with('/') { "x" } else { "" };
     let parsed = Coordinate::parse(&format!("{text}{file}"));
     parsed.map(|_| text.to_owned()).map_err(|error| error.to_string())

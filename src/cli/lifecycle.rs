@@ -111,7 +111,7 @@ async fn remove(args: RemoveArgs) -> Result<(), CliError> {
     let RemoveArgs { wait, named } = args;
     let (answer, node) = post_action(&named, "remove", "removing node {}").await?;
     if wait {
-        moves::until_gone(&named.admin, &node.name).await?;
+        moves::wait_until_removed(&named.admin, &node.name).await?;
     }
     if named.json {
         return output::json(&answer);

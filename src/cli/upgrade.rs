@@ -96,7 +96,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     binary.check(&status)?;
     let down = status.nodes.iter().filter(|node| node.state == "down").count();
     // A node that did not come back is where an upgrade continues, or is undone.
-    if let Some(trouble) = status.trouble().filter(|_| down != 1) {
+    if let Some(trouble) = status.blocking_reason().filter(|_| down != 1) {
         return Err(UpgradeError::UnhealthyRanch { trouble }.into());
     }
     let mut restarter = match args.restart {
@@ -255,7 +255,7 @@ impl Upgrade<'_> {
             let last = match ClusterStatus::ask(self.http).await {
                 Ok(status) => match status.node(&before.name) {
                     Some(node) if node.state == "up" && node.pid != before.pid => {
-                        match status.trouble() {
+                        match status.blocking_reason() {
                             None => {
                                 spinner.finish_and_clear();
                                 return Ok(node.clone());

@@ -27,7 +27,7 @@ const TOO_OLD: &str =
 const NO_COMMON_PROTOCOL: &str = "speaks protocol 5 to 6 and this one 1 to 2, so they cannot work \
                                   together: upgrade the older one";
 
-/// A layout without TLS, regardless of the environment; `secure_join` tests joining with TLS.
+/// A layout without TLS, regardless of the environment; `join_with_tls` covers TLS.
 fn plain() -> Layout {
     Layout { plain: true, ..Layout::default() }
 }

@@ -7,11 +7,11 @@ use crate::history::{Action, Operation, Outcome};
 /// Checks each answer by itself.
 pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
     for (at, operation) in index.history.iter().enumerate() {
-        violations.extend(wrong(index, at, operation));
+        violations.extend(find_violation(index, at, operation));
     }
 }
 
-fn wrong(index: &Index<'_>, at: usize, operation: &Operation) -> Option<Violation> {
+fn find_violation(index: &Index<'_>, at: usize, operation: &Operation) -> Option<Violation> {
     match (&operation.action, &operation.outcome) {
         // A repetition under the same key must get the answer of the first request.
         (Action::Again(token), Outcome::Acked { revision }) => {

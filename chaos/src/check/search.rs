@@ -68,7 +68,7 @@ impl fmt::Display for Sample {
 pub fn search(history: &[Operation], sampling: Sampling) -> Result<Sample, Vec<Violation>> {
     let mut sample = Sample::default();
     let mut violations = Vec::new();
-    for ((tenant, scroll), operations) in chosen(history, sampling) {
+    for ((tenant, scroll), operations) in select_scrolls(history, sampling) {
         let name = format!("{tenant}.{scroll}");
         match judge(&operations, sampling.budget) {
             SearchOutcome::Found => {
@@ -89,7 +89,7 @@ pub fn search(history: &[Operation], sampling: Sampling) -> Result<Sample, Vec<V
 type Key<'a> = (&'a str, &'a str);
 
 /// Selects the scrolls to search, each with its operations.
-fn chosen(history: &[Operation], sampling: Sampling) -> Vec<(Key<'_>, Vec<&Operation>)> {
+fn select_scrolls(history: &[Operation], sampling: Sampling) -> Vec<(Key<'_>, Vec<&Operation>)> {
     let mut scrolls: BTreeMap<Key<'_>, (BTreeSet<u32>, Vec<&Operation>)> = BTreeMap::new();
     let about_scrolls = history.iter().filter(|operation| {
         operation.action.is_about_a_scroll() && !operation.action.is_watching()

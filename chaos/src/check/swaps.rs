@@ -57,7 +57,7 @@ fn refusals(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>)
         {
             let returned_us = operation.returned_us.unwrap_or(u64::MAX);
             let settled = first_open_us.is_none_or(|open_us| open_us > returned_us);
-            if settled && held(index, scroll, operation, *expected, floor, &ceilings) {
+            if settled && condition_held(index, scroll, operation, *expected, floor, &ceilings) {
                 let write = index.describe(at);
                 violations.push(Violation::SwapRefused { write });
             }
@@ -67,7 +67,7 @@ fn refusals(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>)
 }
 
 /// Whether the scroll had the expected revision the whole time from request to answer.
-fn held(
+fn condition_held(
     index: &Index<'_>,
     scroll: &Scroll,
     swap: &Operation,

@@ -92,12 +92,14 @@ fn directions(kind: FaultKind, targets: &[u32], all: &[u32]) -> Vec<Direction> {
     match kind {
         FaultKind::OneWayOut => out,
         FaultKind::OneWayIn => reversed(&out),
-        FaultKind::Isolate => both(&[out, outside(ROUTER).collect(), outside(CLIENTS).collect()]),
-        FaultKind::RouterCut => both(&[outside(ROUTER).collect()]),
-        FaultKind::Bridge => both(&[halves(targets, all)]),
-        FaultKind::Star => both(&[spokes(targets, all)]),
-        FaultKind::Loss => both(&[out, outside(ROUTER).collect()]),
-        _ => both(&[out]),
+        FaultKind::Isolate => {
+            both_directions(&[out, outside(ROUTER).collect(), outside(CLIENTS).collect()])
+        }
+        FaultKind::RouterCut => both_directions(&[outside(ROUTER).collect()]),
+        FaultKind::Bridge => both_directions(&[halves(targets, all)]),
+        FaultKind::Star => both_directions(&[spokes(targets, all)]),
+        FaultKind::Loss => both_directions(&[out, outside(ROUTER).collect()]),
+        _ => both_directions(&[out]),
     }
 }
 
@@ -105,7 +107,7 @@ fn reversed(directions: &[Direction]) -> Vec<Direction> {
     directions.iter().map(|(from, to)| (*to, *from)).collect()
 }
 
-fn both<const N: usize>(directions: &[Vec<Direction>; N]) -> Vec<Direction> {
+fn both_directions<const N: usize>(directions: &[Vec<Direction>; N]) -> Vec<Direction> {
     let directions = directions.concat();
     [reversed(&directions), directions].concat()
 }

@@ -123,7 +123,7 @@ impl Worker {
             Kind::Batch => return self.write_many().await,
             Kind::BatchRead => return self.read_many().await,
             Kind::Import => return self.import().await,
-            Kind::Again => return self.again().await.into_iter().collect(),
+            Kind::Again => return self.repeat_request().await.into_iter().collect(),
             Kind::Malformed => return vec![self.malformed(&scroll).await],
             Kind::Measure => return self.measure().await.into_iter().collect(),
             Kind::Past => self.past_read(),
@@ -173,7 +173,7 @@ impl Worker {
     }
 
     /// Repeats one of the last acknowledged requests under its key.
-    async fn again(&mut self) -> Option<Operation> {
+    async fn repeat_request(&mut self) -> Option<Operation> {
         let at = self.rng.usize(..self.acked.len().max(1));
         let AckedRequest { scroll, action, key } = self.acked.remove(at)?;
         let token = action.token()?.to_owned();

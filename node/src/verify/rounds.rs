@@ -81,7 +81,7 @@ async fn verify(handler: &RequestHandler, core: &GroupCore) -> bool {
     handler.verifier.start(group);
     let result = compare_replicas(handler, core).await;
     match &result {
-        Ok(result) => act_on(handler, group, result).await,
+        Ok(result) => report_divergence(handler, group, result).await,
         Err(error) => tracing::info!(%group, "cannot compare the replicas: {error}"),
     }
     handler.verifier.finish(group, result.as_ref().ok());
@@ -173,7 +173,7 @@ async fn send(
 }
 
 /// Logs the result, and tells replicas that differ from a majority.
-async fn act_on(handler: &RequestHandler, group: GroupId, result: &VerifyResult) {
+async fn report_divergence(handler: &RequestHandler, group: GroupId, result: &VerifyResult) {
     let (index, verdict) = (result.index, result.verdict());
     if verdict != Verdict::Divergent {
         tracing::debug!(%group, index, ?verdict, "compared the replicas");
@@ -194,8 +194,8 @@ async fn act_on(handler: &RequestHandler, group: GroupId, result: &VerifyResult)
     }
     for replica in divergent {
         let rows = DivergentRows { index, hash: result.majority.clone() };
-        let told = send(handler, group, replica, request::Body::DivergentRows(rows)).await;
-        if let Err(error) = told {
+        let sent = send(handler, group, replica, request::Body::DivergentRows(rows)).await;
+        if let Err(error) = sent {
             tracing::warn!(%group, %replica, "cannot tell a replica that it differs: {error}");
         }
     }

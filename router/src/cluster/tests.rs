@@ -169,14 +169,14 @@ fn the_leader_with_the_highest_term_counts() {
 
 #[test]
 fn a_replica_far_behind_or_without_progress_is_a_problem() {
-    let mut account = leading(1, 2, 4, 100);
-    account.last_index = 5_000;
+    let mut status = leading(1, 2, 4, 100);
+    status.last_index = 5_000;
     let cluster =
-        summarize(&directory(), &StatusReplies::from([status_reply(2, vec![account.clone()])]));
+        summarize(&directory(), &StatusReplies::from([status_reply(2, vec![status.clone()])]));
     assert_eq!(cluster.shards[0].lag, Some(4_900));
     assert!(cluster.problems.iter().any(|problem| problem.contains("4900 entries behind")));
-    account.progress.retain(|progress| progress.replica != replica(3));
-    let cluster = summarize(&directory(), &StatusReplies::from([status_reply(2, vec![account])]));
+    status.progress.retain(|progress| progress.replica != replica(3));
+    let cluster = summarize(&directory(), &StatusReplies::from([status_reply(2, vec![status])]));
     assert_eq!(cluster.shards[0].lag, Some(5_000));
 }
 
@@ -228,7 +228,7 @@ fn notes_say_what_prevents_the_next_version() {
     use ranch_proto::versions::{SupportedVersions, VersionRange};
 
     let (one, two) = (VersionRange { min: 1, max: 1 }, VersionRange { min: 1, max: 2 });
-    let account = |at: u32, formats: [Option<VersionRange>; 3]| {
+    let cluster_at = |at: u32, formats: [Option<VersionRange>; 3]| {
         let mut directory = directory();
         let cluster = ClusterRecord { version: at, ..directory.cluster.clone().unwrap() };
         directory.apply(Record { entity: Some(Entity::Cluster(cluster)), removed: false });
@@ -240,14 +240,14 @@ fn notes_say_what_prevents_the_next_version() {
         });
         summarize(&directory, &replies.collect())
     };
-    let mixed = account(1, [Some(two), None, Some(two)]);
+    let mixed = cluster_at(1, [Some(two), None, Some(two)]);
     assert_eq!((mixed.cluster_version, mixed.next_version), (1, None));
     assert_eq!(mixed.nodes[1].formats, Versions { min: 1, max: 1 }, "one that says nothing");
     assert_eq!(mixed.notes, ["the ranch stays at cluster version 1 until node2 supports 2, too"]);
-    let ready = account(1, [Some(two); 3]);
+    let ready = cluster_at(1, [Some(two); 3]);
     assert_eq!(ready.next_version, Some(2));
     assert!(ready.notes[0].contains("upgrade --finish"), "{:?}", ready.notes);
-    let done = account(2, [Some(two); 3]);
+    let done = cluster_at(2, [Some(two); 3]);
     assert_eq!((done.cluster_version, done.next_version, done.notes.len()), (2, None, 0));
     let shown = serde_json::to_value(&done).unwrap();
     assert_eq!(shown["cluster_version"], 2);

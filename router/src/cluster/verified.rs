@@ -8,9 +8,9 @@ use ranch_proto::{GroupId, ReplicaId};
 pub(super) fn problem<'a>(
     name: &str,
     members: &[ReplicaId],
-    accounts: impl Iterator<Item = &'a GroupStatus>,
+    statuses: impl Iterator<Item = &'a GroupStatus>,
 ) -> Option<String> {
-    let last = accounts.filter_map(|account| account.verified.as_ref());
+    let last = statuses.filter_map(|status| status.verified.as_ref());
     let last = last.max_by_key(|verified| verified.at_ms)?;
     if last.verdict() != Verdict::Divergent {
         return None;

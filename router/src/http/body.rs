@@ -127,27 +127,27 @@ impl Rest {
 pub async fn read_large(
     body: Incoming,
     limit: u64,
-    patience: Duration,
+    wait_max: Duration,
     budget: &Budget,
 ) -> Result<(Bytes, Option<Share>), ApiError> {
-    collect(body, limit, patience, Some(budget)).await
+    collect(body, limit, wait_max, Some(budget)).await
 }
 
 /// Reads a whole body. If it arrives in one piece, as most do, it is not copied.
 ///
 /// # Errors
 /// [`ApiError::BodyTooLarge`] as soon as more than `limit` bytes are announced or arrive,
-/// [`ApiError::SlowBody`] if no byte arrives for `patience` or the average rate is below
+/// [`ApiError::SlowBody`] if no byte arrives for `wait_max` or the average rate is below
 /// [`RATE_MIN`], [`ApiError::BrokenBody`] if the client stops in the middle.
-pub async fn read(body: Incoming, limit: u64, patience: Duration) -> Result<Bytes, ApiError> {
-    Ok(collect(body, limit, patience, None).await?.0)
+pub async fn read(body: Incoming, limit: u64, wait_max: Duration) -> Result<Bytes, ApiError> {
+    Ok(collect(body, limit, wait_max, None).await?.0)
 }
 
 /// Reads a body. With a budget, a large one takes memory from it.
 async fn collect(
     mut body: Incoming,
     limit: u64,
-    patience: Duration,
+    wait_max: Duration,
     budget: Option<&Budget>,
 ) -> Result<(Bytes, Option<Share>), ApiError> {
     if body.is_end_stream() {
@@ -168,14 +168,14 @@ async fn collect(
     let mut first = Bytes::new();
     let mut all = BytesMut::new();
     loop {
-        let frame = tokio::time::timeout(patience, body.frame());
+        let frame = tokio::time::timeout(wait_max, body.frame());
         let Some(frame) = frame.await.map_err(|_| ApiError::SlowBody)? else { break };
         let Ok(data) = frame.map_err(|_| ApiError::BrokenBody)?.into_data() else { continue };
         let received = (first.len() + all.len() + data.len()) as u64;
         if received > limit {
             return Err(ApiError::BodyTooLarge { limit });
         }
-        if started.elapsed() > patience + Duration::from_secs(received / RATE_MIN) {
+        if started.elapsed() > wait_max + Duration::from_secs(received / RATE_MIN) {
             return Err(ApiError::SlowBody);
         }
         if received > SMALL_BYTES

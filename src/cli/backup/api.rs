@@ -25,13 +25,13 @@ const NOTICE_MIN: Duration = Duration::from_secs(3);
 pub struct Api {
     http: Http,
     /// How long a request is retried.
-    pub patience: Duration,
+    pub wait_max: Duration,
 }
 
 impl Api {
-    /// Creates a client that retries each request for `patience`.
-    pub fn new(http: Http, patience: Duration) -> Self {
-        Self { http, patience }
+    /// Creates a client that retries each request for `wait_max`.
+    pub fn new(http: Http, wait_max: Duration) -> Self {
+        Self { http, wait_max }
     }
 
     /// Describes the ranch to back up.
@@ -165,7 +165,7 @@ impl Api {
         let (mut pause, mut reported) = (PAUSE.0, false);
         loop {
             match self.http.ask_bytes(call).await {
-                Err(error) if error.is_transient() && started.elapsed() < self.patience => {
+                Err(error) if error.is_transient() && started.elapsed() < self.wait_max => {
                     if !reported && started.elapsed() > NOTICE_MIN {
                         output::notice(&format!("{error}; retrying"));
                         reported = true;

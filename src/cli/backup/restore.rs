@@ -102,7 +102,7 @@ impl<'a> Restore<'a> {
             return Err(damaged.remove(0).1.into());
         }
         let there = self.api.tenants().await?;
-        let others = self.others(&there);
+        let others = self.other_tenants(&there);
         if !others.is_empty() {
             let more = if others.len() > NAMED { " …" } else { "" };
             let tenants = others[..others.len().min(NAMED)].join(", ") + more;
@@ -214,7 +214,7 @@ impl<'a> Restore<'a> {
     }
 
     /// Tenants of the ranch that were not restored from this backup.
-    fn others(&self, there: &ExistingTenants) -> Vec<String> {
+    fn other_tenants(&self, there: &ExistingTenants) -> Vec<String> {
         let mine = hex::encode(&self.stored.digest);
         let others = there.tenants.iter().filter(|known| {
             let untouched = known.tenant_id == DEMO && there.untouched_demo;

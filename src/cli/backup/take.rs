@@ -134,7 +134,7 @@ pub async fn take(
         tenants: tenants(&records, shards),
     };
     let name = dir.finish(&name_of(&info.now), &manifest)?;
-    Ok((run.taken(name, &manifest, started), manifest))
+    Ok((run.summary(name, &manifest, started), manifest))
 }
 
 /// Name of a backup that was begun at `moment`, which is in RFC 3339 format.
@@ -178,7 +178,7 @@ impl BackupRun<'_> {
         if !source.is_transient() {
             return source.into();
         }
-        let seconds = self.api.patience.as_secs();
+        let seconds = self.api.wait_max.as_secs();
         BackupError::ShardUnavailable { shard, seconds, source: Box::new(source) }.into()
     }
 
@@ -290,7 +290,7 @@ impl BackupRun<'_> {
         Ok(!here)
     }
 
-    fn taken(&self, name: String, manifest: &Manifest, started: Instant) -> BackupSummary {
+    fn summary(&self, name: String, manifest: &Manifest, started: Instant) -> BackupSummary {
         let (scrolls, storage_bytes) = manifest.totals();
         BackupSummary {
             name,

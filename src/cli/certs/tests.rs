@@ -86,12 +86,12 @@ fn errors_change_nothing() {
     say(dir, &["init", "--ca-only"]).unwrap();
     assert!(say(dir, &["rotate"]).unwrap_err().contains("no certificates to renew"));
     let made = all(dir);
-    for (words, said) in [
+    for (words, expected) in [
         (&["issue", "node9"][..], "node1, node2, node3, or `router`"),
         (&["issue", "node1", "--san", "not a host"], "not a host"),
     ] {
         let refused = say(dir, words).unwrap_err();
-        assert!(refused.contains(said), "{refused}");
+        assert!(refused.contains(expected), "{refused}");
     }
     fs::write(dir.join("certs/ca.key"), "nonsense").unwrap();
     assert!(say(dir, &["issue", "node1"]).unwrap_err().contains("ca.key"));
@@ -146,7 +146,7 @@ fn an_unlisted_node_needs_an_unused_id() {
     let dir = dir.path();
     say(dir, &["init"]).unwrap();
     let made = all(dir);
-    for (words, said) in [
+    for (words, expected) in [
         (&["issue", "late", "--id", "2"][..], "node2 of ranch.toml has the id 2 already"),
         (&["issue", "node2", "--id", "4"], "node2 of ranch.toml has the id 2 already"),
         (&["issue", "late"], "add --id"),
@@ -157,20 +157,20 @@ fn an_unlisted_node_needs_an_unused_id() {
         (&["rotate", "late"], "no [[node]] is named late"),
     ] {
         let refused = say(dir, words).unwrap_err();
-        assert!(refused.contains(said), "{words:?}: {refused}");
+        assert!(refused.contains(expected), "{words:?}: {refused}");
     }
     assert_eq!(all(dir), made);
     say(dir, &["issue", "late", "--id", "4", "--san", "late.example.org"]).unwrap();
     opens(dir, "late", "ranch://the%20farm/node/4").unwrap();
     let made = all(dir);
     assert_eq!(made.len(), 12);
-    for (words, said) in [
+    for (words, expected) in [
         (&["issue", "later", "--id", "4"][..], "late.crt is for node 4 already"),
         (&["issue", "late", "--id", "5", "--force"], "late.crt is for node 4 already"),
         (&["issue", "late", "--id", "4"], "late.crt already exists"),
     ] {
         let refused = say(dir, words).unwrap_err();
-        assert!(refused.contains(said), "{words:?}: {refused}");
+        assert!(refused.contains(expected), "{words:?}: {refused}");
     }
     assert_eq!(all(dir), made);
     // For nodes in `ranch.toml`, the id is optional.

@@ -34,7 +34,7 @@ pub fn configuration(local: &LocalConfig) -> Finding {
 
 /// Determines the nodes of this machine. There are several only if none has the host's name, as in
 /// a ranch on a single machine.
-pub fn mine(config: &Config, machine: &ThisMachine) -> (Vec<NodeConfig>, Finding) {
+pub fn local_nodes(config: &Config, machine: &ThisMachine) -> (Vec<NodeConfig>, Finding) {
     let known: Vec<_> = config.nodes.iter().map(|node| node.name.as_str()).collect();
     let known = known.join(", ");
     if let Some(requested) = &machine.requested
@@ -86,7 +86,7 @@ mod tests {
     }
 
     fn ids(machine: &ThisMachine) -> (Vec<u32>, Level) {
-        let (nodes, finding) = mine(&Config::default(), machine);
+        let (nodes, finding) = local_nodes(&Config::default(), machine);
         (nodes.iter().map(|node| node.id).collect(), finding.level)
     }
 
@@ -102,7 +102,7 @@ mod tests {
     fn an_unlisted_machine_gets_the_list_of_nodes() {
         let requested = machine(Some("node9"), "node2", &[]);
         assert_eq!(ids(&requested), (Vec::new(), Level::Problem));
-        let (_, finding) = mine(&Config::default(), &requested);
+        let (_, finding) = local_nodes(&Config::default(), &requested);
         assert!(finding.remedy.unwrap().contains("node1, node2, node3"));
         assert_eq!(ids(&machine(None, "elsewhere", &[])), (Vec::new(), Level::Warning));
     }

@@ -242,14 +242,14 @@ async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, 
         ranch: reply.cluster_name,
         removed: reply.removed,
         round_trip,
-        ahead_us: ahead(reply.clock_us, asked_us, round_trip),
+        ahead_us: clock_offset_us(reply.clock_us, asked_us, round_trip),
         pid: status.as_ref().map(|status| status.pid),
         version: status.map(|status| status.version),
     })
 }
 
 /// Offset of a clock that was read halfway between request and response.
-fn ahead(clock_us: u64, asked_us: u64, round_trip: Duration) -> Option<i64> {
+fn clock_offset_us(clock_us: u64, asked_us: u64, round_trip: Duration) -> Option<i64> {
     let halfway = asked_us + round_trip.as_micros() as u64 / 2;
     (clock_us != 0).then(|| clock_us.cast_signed() - halfway.cast_signed())
 }
@@ -323,9 +323,9 @@ mod tests {
 
     #[test]
     fn clock_offsets_account_for_the_round_trip() {
-        assert_eq!(ahead(2_000, 1_000, Duration::from_micros(200)), Some(900));
-        assert_eq!(ahead(500, 1_000, Duration::from_micros(200)), Some(-600));
-        assert_eq!(ahead(0, 1_000, Duration::ZERO), None, "a version that does not say");
+        assert_eq!(clock_offset_us(2_000, 1_000, Duration::from_micros(200)), Some(900));
+        assert_eq!(clock_offset_us(500, 1_000, Duration::from_micros(200)), Some(-600));
+        assert_eq!(clock_offset_us(0, 1_000, Duration::ZERO), None, "a version that does not say");
     }
 
     #[tokio::test]

@@ -106,7 +106,7 @@ impl Installation {
         }
         // Files without a tenant matter only if the whole directory was given.
         if path.is_dir() {
-            read.remark_others(path, &owned)?;
+            read.report_unowned_files(path, &owned)?;
         }
         read.expect_files(path);
         Ok(read)
@@ -220,7 +220,7 @@ impl Installation {
     }
 
     /// Reports files in the directory that belong to no tenant.
-    fn remark_others(&mut self, dir: &Path, owned: &[PathBuf]) -> Result<(), CliError> {
+    fn report_unowned_files(&mut self, dir: &Path, owned: &[PathBuf]) -> Result<(), CliError> {
         let same = |path: &Path| fs::canonicalize(path).ok();
         let owned: Vec<_> = owned.iter().filter_map(|path| same(path)).collect();
         let entries = fs::read_dir(dir).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);

@@ -13,7 +13,7 @@ use super::super::output;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until no node of this name is in the ranch.
-pub async fn until_gone(admin: &AdminArgs, name: &str) -> Result<(), CliError> {
+pub async fn wait_until_removed(admin: &AdminArgs, name: &str) -> Result<(), CliError> {
     let (http, _) = admin.http()?;
     let question = Call::get("/api/v2/admin/cluster", "reading the progress of moves");
     let bar = output::progress(0, "replicas");

@@ -39,7 +39,7 @@ impl ClusterStatus {
     }
 
     /// The reason why no node may be stopped now, if there is one.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn blocking_reason(&self) -> Option<String> {
         if let Some(problem) = self.problems.first() {
             return Some(problem.clone());
         }

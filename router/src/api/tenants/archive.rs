@@ -61,7 +61,7 @@ pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response
     super::audit(call, "archive tenant", id);
     let about = {
         let keys = call.app.shards.directory().read().keys_of(id).count();
-        serde_json::to_vec_pretty(&show::listed(&tenant, keys)).unwrap_or_default()
+        serde_json::to_vec_pretty(&show::tenant_info(&tenant, keys)).unwrap_or_default()
     };
     let phexts: Vec<String> = list.phexts.into_iter().map(|phext| phext.name).collect();
     let archive = Archive {

@@ -42,7 +42,7 @@ pub async fn patch<S: Shards>(
     let action = Action::PatchTenant(changes.patch(id)?);
     let tenant = propose_for_tenant(call, action, "change tenant", id).await?;
     let keys = call.app.shards.directory().read().keys_of(id).count();
-    Ok(response::json(StatusCode::OK, &show::listed(&tenant, keys)))
+    Ok(response::json(StatusCode::OK, &show::tenant_info(&tenant, keys)))
 }
 
 /// Enables or disables a tenant. Its data and keys stay as they are.
@@ -62,27 +62,27 @@ impl Changes {
     fn patch(self, id: &str) -> Result<PatchTenant, ApiError> {
         let mut values = TenantRecord::default();
         let mut fields = Vec::new();
-        if self.quota_mb.is_there() {
+        if self.quota_mb.is_present() {
             values.quota_bytes = self.quota_mb.value().map(input::quota_bytes).transpose()?;
             fields.push(Field::QuotaBytes);
         }
-        if self.rate_per_s.is_there() {
+        if self.rate_per_s.is_present() {
             values.rate_per_s = self.rate_per_s.value().map(input::rate).transpose()?;
             fields.push(Field::RatePerS);
         }
-        if self.calls_per_day.is_there() {
+        if self.calls_per_day.is_present() {
             values.calls_per_day = self.calls_per_day.value();
             fields.push(Field::CallsPerDay);
         }
-        if self.profile.is_there() {
+        if self.profile.is_present() {
             values.set_profile(self.profile.value().unwrap_or(ProfileName::Sq).into());
             fields.push(Field::Profile);
         }
-        if self.admin_email.is_there() {
+        if self.admin_email.is_present() {
             values.admin_email = self.admin_email.value().unwrap_or_default();
             fields.push(Field::AdminEmail);
         }
-        if self.enabled.is_there() {
+        if self.enabled.is_present() {
             let not_null =
                 ApiError::BadParameter { field: "enabled", expected: "true or false, not null" };
             values.enabled = self.enabled.value().ok_or(not_null)?;

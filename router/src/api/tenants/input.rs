@@ -61,7 +61,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for PatchField<T> {
 
 impl<T> PatchField<T> {
     /// Whether the field is to be changed.
-    pub(super) fn is_there(&self) -> bool {
+    pub(super) fn is_present(&self) -> bool {
         !matches!(self, Self::Absent)
     }
 

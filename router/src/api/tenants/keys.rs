@@ -97,7 +97,7 @@ pub async fn add<S: Shards>(
     };
     let record = propose(call, Action::AddKey(key), "add key", tenant).await?;
     let Some(record::Entity::Key(key)) = record.entity else { return Err(ApiError::InvalidReply) };
-    let shown = KeyInfo { api_key: Some(secret.expose().to_owned()), ..shown(&key) };
+    let shown = KeyInfo { api_key: Some(secret.expose().to_owned()), ..key_info(&key) };
     Ok(response::json(StatusCode::CREATED, &WithTenant { tenant_id: tenant, shown }))
 }
 
@@ -109,7 +109,7 @@ pub fn list<S: Shards>(call: &Call<'_, S>, tenant: &str) -> Result<Response, Api
         directory.keys_of(tenant).cloned().collect()
     };
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.key_id).cmp(&(b.created_ms, &b.key_id)));
-    let shown = List { keys: keys.iter().map(shown).collect() };
+    let shown = List { keys: keys.iter().map(key_info).collect() };
     Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
 }
 
@@ -130,7 +130,7 @@ pub async fn revoke<S: Shards>(
     Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
 }
 
-fn shown(key: &KeyRecord) -> KeyInfo {
+fn key_info(key: &KeyRecord) -> KeyInfo {
     let expired = key.expires_ms.is_some_and(|expires| expires <= date::now_ms());
     KeyInfo {
         key_id: key.key_id.clone(),

@@ -79,19 +79,19 @@ pub async fn respond<S: Shards>(
     endpoint: Endpoint<'_>,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let patience = call.app.options.body_timeout;
+    let wait_max = call.app.options.body_timeout;
     match endpoint {
         Endpoint::List => list(call).await,
-        Endpoint::Begin => begin(call, body::read(body, BODY_MAX, patience).await?).await,
+        Endpoint::Begin => begin(call, body::read(body, BODY_MAX, wait_max).await?).await,
         Endpoint::Scrolls(id) => {
             let budget = &call.app.budget;
-            let (chunk, share) = body::read_large(body, CHUNK_BYTES_MAX, patience, budget).await?;
+            let (chunk, share) = body::read_large(body, CHUNK_BYTES_MAX, wait_max, budget).await?;
             let response = scrolls(call, id, chunk).await;
             drop(share);
             response
         }
         Endpoint::Finish(id) => {
-            finish(call, id, &body::read(body, BODY_MAX, patience).await?).await
+            finish(call, id, &body::read(body, BODY_MAX, wait_max).await?).await
         }
     }
 }

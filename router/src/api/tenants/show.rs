@@ -50,17 +50,17 @@ struct Stats<'a> {
 pub fn list<S: Shards>(call: &Call<'_, S>) -> Response {
     let directory = call.app.shards.directory().read();
     let tenants = directory.tenants.values();
-    let tenants = tenants.map(|tenant| listed(tenant, directory.keys_of(&tenant.id).count()));
+    let tenants = tenants.map(|tenant| tenant_info(tenant, directory.keys_of(&tenant.id).count()));
     response::json(StatusCode::OK, &List { tenants: tenants.collect() })
 }
 
 pub fn one<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let tenant = find_tenant(call, id)?;
     let keys = call.app.shards.directory().read().keys_of(id).count();
-    Ok(response::json(StatusCode::OK, &listed(&tenant, keys)))
+    Ok(response::json(StatusCode::OK, &tenant_info(&tenant, keys)))
 }
 
-pub(super) fn listed(tenant: &TenantRecord, keys: usize) -> TenantInfo {
+pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
     TenantInfo {
         tenant_id: tenant.id.clone(),
         status: status(tenant),
