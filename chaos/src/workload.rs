@@ -192,8 +192,9 @@ impl RunningWorkload {
         self.stopped.send_replace(true);
         let mut watchers = join(&mut self.watchers).await?;
         let mut last = Vec::new();
-        // Before the reads, which then show whether something replaced a missing change, and after
-        // them, so that a deletion that they show cannot be missing.
+        // The watchers catch up twice. Before the final reads, so that these show whether a missing
+        // change was replaced. And after them, so that the watchers receive every deletion that the
+        // reads show.
         if catch_up(&mut watchers).await && self.read_all(&history, &mut last).await? {
             catch_up(&mut watchers).await;
         }

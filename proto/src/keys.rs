@@ -322,8 +322,7 @@ pub fn deletion(group: GroupId, tenant: &str, number: u64) -> Vec<u8> {
     })
 }
 
-/// Key of the earlier version, with this revision, of the scroll whose header or body `scroll` is
-/// the key of.
+/// Key of an earlier version of a scroll. `scroll` is the key of its header or body.
 pub fn version_into(key: &mut Vec<u8>, scroll: &[u8], revision: u64) {
     key.clear();
     key.extend_from_slice(scroll);

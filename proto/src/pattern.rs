@@ -149,7 +149,7 @@ impl Pattern {
             return (Vec::new(), None);
         }
         let mut ranges = self.key_ranges().into_iter();
-        // There always is a range. An empty one would be correct otherwise.
+        // `key_ranges` returns at least one range. If it did not, an empty range would be correct.
         let (low, high) = ranges.next().unwrap_or((Vec::new(), Some(Vec::new())));
         (low, ranges.last().map_or(high, |(_, high)| high))
     }
@@ -166,7 +166,7 @@ impl Pattern {
             .iter()
             .flat_map(|form| numeric_prefix(form).into_iter().chain([named_prefix(form)]));
         let mut prefixes: Vec<_> = by_form.chain(self.path_prefixes()).collect();
-        // Sorted, a prefix precedes all longer ones whose ranges it includes.
+        // After sorting, a prefix precedes all longer ones whose ranges it includes.
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, first| later.starts_with(first));
         prefixes.into_iter().map(|prefix| (prefix.clone(), successor(prefix))).collect()

@@ -115,7 +115,8 @@ impl<S: Shards> Forward<S> {
     ) -> Result<CommandResult, ForwardError> {
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
         if command.encoded_len() + ADDED_BYTES_MAX > COMMAND_BYTES_MAX {
-            // Rare and long, so boxed: the future of a plain write stays small.
+            // This path is rare and its future is large. With the box, the future of a plain write
+            // stays small.
             return Box::pin(self.staged(location, command)).await;
         }
         command.sent_after = self.sent_after(location.shard).await;

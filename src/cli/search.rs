@@ -132,7 +132,7 @@ fn line(hit: &Hit, coloured: bool) -> String {
     let (place, plain) = (code(PLACE), code(PLAIN));
     let mut line = format!("{place}{} {}{plain}: ", hit.p, hit.coordinate);
     for (index, part) in hit.parts.iter().enumerate() {
-        // Line breaks, and whatever else a terminal would obey.
+        // Line breaks and other control characters would affect the terminal.
         let part: String = part.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         if index % 2 == 1 {
             line.extend([code(MATCH), &part, plain]);

@@ -10,7 +10,7 @@ use super::local;
 use super::options::AdminArgs;
 use super::output;
 
-/// Characters of the bar that shows how far moves are.
+/// Width of the progress bar for moves, in characters.
 const BAR: u64 = 30;
 
 /// Arguments of `ranch status`.
@@ -35,7 +35,7 @@ pub async fn run(args: StatusArgs) -> Result<(), CliError> {
     keep_local_pids(&mut json, local::is_this_machine);
     let response: ClusterResponse = http.parse_json(&call.what, json.clone())?;
     if args.json {
-        // As it came, so that members which this version does not know are kept.
+        // The JSON stays untyped, so that members which this version does not know are kept.
         output::json(&json)?;
     } else {
         output::line(&text(&response))?;

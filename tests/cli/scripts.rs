@@ -58,7 +58,7 @@ fn a_binary_that_cannot_run_here_is_explained() {
         (&dir.path().join("absent"), "no such file"),
     ] {
         for name in ["up", "install"] {
-            // Nothing may be installed, but if it is, then here.
+            // The script must install nothing. If it does, the files land in this directory.
             let output = script(name)
                 .env("RANCH_BINARY", binary)
                 .env("PREFIX", dir.path().join("installed"))

@@ -53,7 +53,7 @@ const NODE_MODULES: [&str; 17] = [
     "storage",
     "verify",
 ];
-/// Phrases about earlier builds, which belong into `CHANGELOG.md`.
+/// Phrases about earlier builds, which belong in `CHANGELOG.md`.
 const HISTORY: [&str; 9] = [
     "earlier build",
     "previous build",
@@ -258,7 +258,7 @@ fn is_document_path(word: &str) -> bool {
     })
 }
 
-/// The node's other modules belong into the folders of these.
+/// The node's other modules belong in the folders of these.
 #[test]
 fn the_node_has_few_modules_at_its_top_level() {
     let mut faults = Vec::new();

@@ -174,7 +174,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Receives the changes that there are, or waits for one.
+    /// Receives the available changes, or waits for one.
     async fn poll(&mut self, wait_s: u32) -> Result<(), Operation> {
         let (from, options) = (self.revision, self.options());
         let target = format!("/api/v2/watch?p={PHEXT}&from={from}&wait={wait_s}{options}");

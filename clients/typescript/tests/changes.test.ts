@@ -1,4 +1,4 @@
-// Searches, watches, histories and phexts, with a real ranch, as far as it has them.
+// Searches, watches, histories and phexts, with a real cluster, if it supports them.
 
 import assert from 'node:assert/strict';
 import { beforeEach, test } from 'node:test';

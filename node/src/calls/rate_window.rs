@@ -77,7 +77,7 @@ mod tests {
 
     const START: u64 = 1_772_366_400_123;
 
-    /// Number of admitted calls of one every millisecond from `from` to `to`.
+    /// Makes one call per millisecond from `from` to `to`, and returns how many are admitted.
     fn admitted_between(window: &mut RateWindow, from: u64, to: u64) -> u64 {
         (from..to).filter(|ms| window.admit(START + ms).is_ok()).count() as u64
     }

@@ -19,7 +19,7 @@ pub(super) struct VersionRaiser {
 }
 
 impl VersionRaiser {
-    /// Returns the command that raises the version when its time has come. With `is_held`, only an
+    /// Returns the command that raises the version once that is due. With `is_held`, only an
     /// operator raises it.
     pub(super) fn next_command(&mut self, replicas: &Replicas, is_held: bool) -> Option<Action> {
         let is_leader = replicas.meta().is_some_and(|meta| meta.core().is_leader());

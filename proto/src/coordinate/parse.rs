@@ -87,7 +87,7 @@ pub(super) fn nearest(malformed: &BoundedText) -> Option<[u32; 9]> {
     let mut components = [1; 9];
     let mut next = components.iter_mut();
     for (index, arm) in text.trim_matches(is_arm_separator).split(is_arm_separator).enumerate() {
-        // Nobody knows which components an arm in the middle lacks.
+        // If a middle arm is short, it is unclear which components are missing.
         if next.len() != 9_usize.checked_sub(3 * index)? {
             return None;
         }

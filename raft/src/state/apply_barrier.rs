@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 /// Maximum time that a state machine pauses for a thread. Opening a snapshot takes far less.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The lowest barrier where there is none.
+/// The value of the lowest barrier if none is registered.
 const NO_BARRIER: u64 = u64::MAX;
 
 /// The barriers of one state machine.

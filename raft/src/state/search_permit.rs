@@ -13,7 +13,7 @@ const SEARCHES_MAX: usize = 4;
 const TENANT_SEARCHES_MAX: usize = 2;
 /// Maximum searches of a tenant that run or wait.
 const TENANT_QUEUE_MAX: usize = 32;
-/// Maximum threads that help the first ones of all searches.
+/// Maximum additional threads for all searches together, beyond one for each.
 const HELPERS_MAX: usize = 3;
 
 /// Hands out the permits of a node.

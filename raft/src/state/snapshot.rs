@@ -1,4 +1,4 @@
-//! Snapshots: the rows of a group as of one applied log id, on their way between stores.
+//! Snapshots transfer the rows of a group, as of one applied log id, between stores.
 //!
 //! Building a snapshot costs nothing: it only reports up to where the state of this node is
 //! durable, which is how far the log may be purged. The rows are read when a follower needs them

@@ -254,7 +254,8 @@ fn nodes_exchange_names_and_addresses() {
     let (_, reason) = at_version(2).refused(as_other(1, 2));
     assert!(reason.contains("node 2 has it"), "{reason}");
 
-    // A ring of three, one after the other; in between each place has one node.
+    // Three nodes rotate their names and addresses, one after the other. No two nodes ever have the
+    // same.
     let mut meta = at_version(3);
     let others = meta.directory().nodes[&NodeId(2)].clone();
     for (id, other, then) in [(1, 2, [2, 1, 3, 4]), (2, 3, [2, 3, 1, 4]), (3, 1, [2, 3, 1, 4])] {
@@ -268,7 +269,7 @@ fn nodes_exchange_names_and_addresses() {
         others
     );
 
-    // A new machine has nothing to give in return.
+    // A new node has no old name or address to exchange.
     let (_, reason) = meta.refused(as_other(5, 4));
     assert!(reason.contains("node 4 has it"), "{reason}");
 }
@@ -285,7 +286,7 @@ fn a_token_admits_only_unused_ids() {
         uses: 2,
         ..JoinToken::default()
     };
-    // As the version before does: there a token beside an id means nothing.
+    // As in the previous version, the token is ignored if the node has an id.
     let mut old = four_nodes();
     assert_eq!(is_node(&old.run(asks(node(9, 9), 7))).id, 9);
 
@@ -301,8 +302,8 @@ fn a_token_admits_only_unused_ids() {
         "a node that has joined may repeat its request"
     );
     assert_eq!(used(&meta), 1);
-    // Not that of another, not even without its data, nor a second one for the same machine, nor
-    // one that has left.
+    // Refused: the id of another node, even one that lost its data; a second id for the same
+    // machine; the id of a removed node.
     let same_name = NodeRecord { boot_nonce: vec![33; 16].into(), ..node(3, 3) };
     for requested in [same_name, NodeRecord { id: 3, ..node(8, 8) }] {
         let (status, reason) = meta.refused(asks(requested, 9));
@@ -332,7 +333,7 @@ fn tokens_expire() {
             ..JoinToken::default()
         })
     };
-    // Entries are stamped 1000 and their index.
+    // The stamp of an entry is 1000 plus its index.
     meta.run(token(1, 1_020));
     while meta.next < 30 {
         meta.run(Action::ShardInitialized(1));

@@ -182,7 +182,7 @@ pub async fn part<S: Shards>(
         return Err(ApiError::InvalidReply);
     };
     let VersionReply { version, text, parts, dropped } = reply;
-    // The first part has determined the revision of the others, which can only be dropped since.
+    // The first part fixed the revision. The history may drop that version, but never changes it.
     let version = version.filter(|found| part == 0 || at == At::Revision(found.revision));
     version.map(|version| Part { version, text, parts }).ok_or_else(|| {
         let (coordinate, moment) = (address.coordinate.to_string(), printed(at));

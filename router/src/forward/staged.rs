@@ -44,7 +44,8 @@ impl<S: Shards> Forward<S> {
             self.stage(location, &cut, until).await?;
             let mut commit = cut.commit();
             let kind = if round == 0 {
-                // Only now, because staging takes long. Later rounds are retries of the first.
+                // Read after staging, because that takes long. Later rounds are retries of the
+                // first.
                 sent_after = self.sent_after(location.shard).await;
                 RequestKind::Write
             } else {

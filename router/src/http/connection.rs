@@ -1,4 +1,4 @@
-//! One client connection: hyper on a guarded stream. The first bytes distinguish HTTP/1 from
+//! One client connection: hyper on a stream with deadlines. The first bytes distinguish HTTP/1 from
 //! HTTP/2.
 
 use std::convert::Infallible;

@@ -17,8 +17,8 @@ use crate::request_log::RequestLine;
 /// The response to one request.
 pub type Response = http::Response<ResponseBody>;
 
-/// Why a response cannot be completed. Its connection is closed, so that no client takes a part for
-/// the whole.
+/// Why a response cannot be completed. Its connection is closed, so that no client mistakes a
+/// truncated body for a complete one.
 #[derive(Debug, thiserror::Error)]
 #[error("the response cannot be completed: {reason}")]
 pub struct BodyError {

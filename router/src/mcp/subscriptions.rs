@@ -94,7 +94,7 @@ impl<S: Shards> Follower<S> {
         }
     }
 
-    /// Waits for news. If it is cancelled, nothing is lost.
+    /// Waits for the next event. Cancel-safe.
     async fn next(&mut self) -> StreamEvent {
         loop {
             if self.app.feeds.is_closed() {
@@ -107,7 +107,7 @@ impl<S: Shards> Follower<S> {
             }
             let until = self.next_comment;
             if self.resources.is_empty() {
-                // Nobody reads the changes of a tenant without a reason.
+                // Without subscriptions, there is no need to read the changes of the tenant.
                 let _ = tokio::time::timeout_at(until, self.app.feeds.closed()).await;
             } else if let Ok(uris) = tokio::time::timeout_at(until, self.updated()).await
                 && !uris.is_empty()

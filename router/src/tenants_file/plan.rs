@@ -15,7 +15,7 @@ use super::{FileContents, FileKey, FileTenant, Quota, TenantsFileError};
 use crate::http::date;
 use crate::tenant_records::key_record;
 
-/// Number of tenants from which on disabling most of them needs a confirmation.
+/// With at least this many tenants, disabling most of them needs a confirmation.
 const MANY: usize = 4;
 
 /// The commands for one tenant, or for the admin key.

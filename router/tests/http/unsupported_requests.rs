@@ -80,7 +80,7 @@ async fn a_part_of_a_text_or_an_encoded_one_is_refused() {
             assert_eq!(answer.header("accept-encoding"), "identity");
         }
     }
-    // An encoded question cannot be understood, either.
+    // Reads reject an encoded body, too.
     let encoded = client.with("content-encoding", "gzip").post("/api/v2/delta", "x").await;
     assert_eq!(encoded.status.as_u16(), 415);
     client.get("/api/v2/select").await.is(200, "the first half, the second");

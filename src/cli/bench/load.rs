@@ -114,7 +114,7 @@ pub async fn fill<T: Target>(
         return Ok(clients);
     }
     let count = clients.len() as u32;
-    // Dropped, it aborts its tasks: no write follows an interrupt.
+    // Dropping it aborts its tasks, so that no write follows an interrupt.
     let mut fills = JoinSet::new();
     for (mut client, index) in clients.into_iter().zip(0_u32..) {
         let plan = Arc::clone(plan);

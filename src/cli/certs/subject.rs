@@ -1,5 +1,5 @@
-//! Whom a certificate is for: a node of `ranch.toml`, a node that joined by token, which is known
-//! here only by its certificate, or all routers, which share one.
+//! The subject of a certificate: a node of `ranch.toml`, a node that joined by token, which is
+//! known here only by its certificate, or all routers, which share one.
 
 use std::fs;
 

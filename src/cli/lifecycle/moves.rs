@@ -30,7 +30,7 @@ pub async fn wait_until_removed(admin: &AdminArgs, name: &str) -> Result<(), Cli
                 bar.set_length(most);
                 bar.set_position(most - left);
             }
-            // A router on its way somewhere else; the moves go on without it.
+            // The router may be unavailable for a moment. The moves continue without it.
             Err(error) if error.is_transient() => {}
             Err(error) => return Err(error.into()),
         }

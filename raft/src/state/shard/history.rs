@@ -34,7 +34,7 @@ use crate::state::view::part_at;
 pub(crate) const DELETIONS_KEPT: u64 = 4_096;
 /// How long the history keeps a version after it was replaced, by the shard's age.
 pub const HISTORY_MS: u64 = 7 * 24 * 3_600_000;
-/// Time after which expired versions are dropped, so that not each write drops one.
+/// Time after which expired versions are dropped, so that most writes drop none.
 const HISTORY_SLACK_MS: u64 = 3_600_000;
 /// Share of a tenant's quota that its history may take.
 pub const HISTORY_QUOTA_DIVISOR: u64 = 10;
@@ -45,7 +45,7 @@ pub const VERSION_COST: u64 = 128;
 /// Changes whose versions one command may drop, beside two for each of its operations. It bounds
 /// the time that a command takes after the budget has shrunk.
 const DROPPED_MAX: usize = 256;
-/// The same for a command that is to free disk space. It takes up to about a tenth of a second.
+/// The same for a command that frees disk space. It takes up to about a tenth of a second.
 const DROPPED_TO_FREE_SPACE_MAX: usize = 32_768;
 
 /// The text of a version that is replaced.
@@ -119,7 +119,7 @@ impl Budget {
     }
 
     /// Whether to drop a version that was replaced at `stamp_ms`. Once the budget is exceeded, a
-    /// sixteenth of it is freed, so that not each write drops a version.
+    /// sixteenth of it is freed, so that most writes drop nothing.
     fn drops(self, stamp_ms: u64, totals: &ChangeTotals, exceeded: bool) -> bool {
         stamp_ms.saturating_add(HISTORY_MS) < self.age_ms
             || (exceeded && totals.history_bytes > self.bytes - self.bytes / 16)

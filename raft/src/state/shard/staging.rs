@@ -153,7 +153,7 @@ impl Staging {
         }
         let matches = whole.len() as u64 == commit.length
             && commit.hash == xxh3_128(&whole).to_be_bytes().as_slice();
-        // Deleted even if they do not match: the same parts would never do.
+        // Deleted even if they do not match: a retry with the same parts would fail again.
         self.delete(&id, batch);
         Ok(matches.then(|| whole.into()))
     }

@@ -83,7 +83,7 @@ impl<S: Shards> Watcher<S> {
         self.first_revision.is_some_and(|first| self.list.after >= first)
     }
 
-    /// Further changes that there are at the moment; none if they do not concern the client.
+    /// Further changes that are available now; none if they do not concern the client.
     ///
     /// # Errors
     /// If the key is not valid any more, if changes may be missing, or if the shard does not reply.

@@ -144,7 +144,7 @@ impl<S: Shards> Notifications<S> {
                     StreamEvent::Updated(uris) => {
                         let events = uris.iter().map(|uri| updated(uri, None));
                         let events: Vec<String> = events.collect();
-                        // Only after the last one, the client knows everything.
+                        // The client is up to date only after the last notification.
                         let (last, before) = events.split_last()?;
                         Some(format!("{}id: {}\n{last}", before.concat(), self.event_id()))
                     }

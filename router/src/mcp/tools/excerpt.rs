@@ -1,4 +1,4 @@
-//! Parts of texts that are as long as an answer may be. Only the rows that contain a part are read.
+//! Splits texts into parts that fit into a response. Only the rows that contain a part are read.
 
 use bytes::Bytes;
 use ranch_proto::schema::{Change, GetScroll, Scroll, get_version::At};

@@ -49,7 +49,7 @@ pub struct State {
     calls: BTreeMap<(String, i32), u64>,
     /// All changes of all scrolls, in order.
     log: Vec<LoggedChange>,
-    /// The revision from which on changes and earlier versions are kept.
+    /// The first revision for which changes and earlier versions are kept.
     pub dropped_until: u64,
 }
 
@@ -384,7 +384,7 @@ impl State {
             info.name.clone_from(phext);
             info.scrolls += 1;
             info.storage_bytes += text.len() as u64 + SCROLL_COST;
-            // As of a phext that has not changed since an earlier version.
+            // Simulates a phext that was last changed by an earlier version of Ranch.
             if phext != OLD_PHEXT {
                 info.revision = info.revision.max(*revision);
                 info.modified_ms = EPOCH_MS + info.revision;
