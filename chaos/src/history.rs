@@ -90,8 +90,9 @@ pub enum Action {
     },
     /// Reads the scroll from any replica, which may be behind.
     StaleRead,
-    /// Reads the scroll as part of its phext, without a revision.
-    Glance,
+    /// Reads the text without its revision, by `select` or as part of its phext.
+    #[serde(rename = "glance")]
+    TextRead,
     /// Repeats the write of this token under its Idempotency-Key.
     Again(String),
     /// A malformed request with this token, which must be refused.

@@ -93,7 +93,7 @@ impl Default for Layout {
 
 /// The addresses and the data directory of a node.
 #[derive(Clone, Debug)]
-pub struct NodePlace {
+pub struct NodeConfig {
     /// Its id in `ranch.toml`.
     pub id: u32,
     /// Its name in `ranch.toml`.
@@ -119,7 +119,7 @@ pub struct Deployment {
     /// The address of the router.
     pub router: SocketAddr,
     /// The nodes, by ascending id.
-    pub nodes: Vec<NodePlace>,
+    pub nodes: Vec<NodeConfig>,
     /// The directory for certificates, if TLS is enabled.
     pub certs: Option<PathBuf>,
 }
@@ -136,7 +136,7 @@ impl Layout {
         let mut next = || addresses.next().unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let router = next();
         let nodes = (1..=self.machines())
-            .map(|id| NodePlace {
+            .map(|id| NodeConfig {
                 id,
                 name: node_name(id),
                 addr: next(),
@@ -206,7 +206,7 @@ impl Layout {
     pub(crate) fn config<'a>(
         &self,
         router: SocketAddr,
-        nodes: impl IntoIterator<Item = &'a NodePlace>,
+        nodes: impl IntoIterator<Item = &'a NodeConfig>,
         certs: Option<&Path>,
     ) -> String {
         let Self { shards, replicas, flush_interval_ms, log_keep_entries, .. } = self;
@@ -230,7 +230,7 @@ impl Layout {
             let _ = writeln!(text, "dir = {certs}");
         }
         for node in nodes {
-            let NodePlace { id, name, addr, listen, data_dir } = node;
+            let NodeConfig { id, name, addr, listen, data_dir } = node;
             let data_dir = toml::Value::from(data_dir.to_string_lossy().as_ref());
             let _ = write!(
                 text,

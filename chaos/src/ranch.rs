@@ -14,7 +14,7 @@ use crate::client::{Client, Response};
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
 use crate::fault::clock;
-use crate::layout::{Deployment, Layout, NodePlace};
+use crate::layout::{Deployment, Layout, NodeConfig};
 use crate::process::{Process, Recipe};
 use crate::reaper::Reaper;
 use crate::wait::until;
@@ -207,7 +207,7 @@ impl Ranch {
     ///
     /// # Errors
     /// When there is no such node.
-    pub fn node_place(&self, id: u32) -> Result<&NodePlace, HarnessError> {
+    pub fn node_config(&self, id: u32) -> Result<&NodeConfig, HarnessError> {
         let found = self.deployment.nodes.iter().find(|node| node.id == id);
         found.ok_or_else(|| HarnessError::NotRunning { name: format!("node {id}") })
     }

@@ -145,7 +145,7 @@ mod tests {
             let status = crate::wait::until("the kill", Duration::from_secs(5), gone).await;
             assert!(!status.unwrap().success());
         }
-        assert!(reported.try_wait().unwrap().is_none(), "told it was gone, yet killed");
+        assert!(reported.try_wait().unwrap().is_none(), "an unregistered group was killed");
         reported.kill().unwrap();
         reported.wait().unwrap();
     }

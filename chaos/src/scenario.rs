@@ -286,7 +286,7 @@ impl Scenario {
             return Err(wrong("it must name promises, minutes and overlap above 0".to_owned()));
         }
         scenario.fits_its_topology().map_err(wrong)?;
-        scenario.has_what_it_takes().map_err(wrong)?;
+        scenario.check_machines().map_err(wrong)?;
         Ok(scenario)
     }
 
@@ -316,7 +316,7 @@ impl Scenario {
     }
 
     /// Checks that the ranch has the machines that its membership faults need.
-    fn has_what_it_takes(&self) -> Result<(), String> {
+    fn check_machines(&self) -> Result<(), String> {
         let RanchShape { nodes, spare, replicas, replace_dead_after_s, .. } = self.ranch;
         for fault in &self.faults {
             let lacks = match fault.kind {

@@ -254,7 +254,7 @@ pub fn verify(args: VerifyArgs) -> Result<(), CliError> {
         None => dir.names()?,
     };
     if names.is_empty() {
-        return Err(BackupError::Nothing { path: args.dir }.into());
+        return Err(BackupError::NoCompleteBackup { path: args.dir }.into());
     }
     let bar = output::progress_bytes(0, "verify");
     let mut verifier = Verifier::new(&dir, &bar);

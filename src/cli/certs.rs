@@ -181,7 +181,7 @@ pub enum CertsError {
     #[error("--id needs exactly one name, as in `ranch certs issue node4 --id 4`")]
     OneId,
     #[error("{} has no certificates to renew: run `ranch certs issue --all`", dir.display())]
-    Nothing { dir: PathBuf },
+    NoCertificates { dir: PathBuf },
     #[error(
         "{} was issued by an older CA: run `ranch certs rotate` and copy the new certificates to \
          their machines first",
@@ -291,7 +291,7 @@ fn rotate(args: &RotateArgs) -> Result<(), CliError> {
     }
     subjects.retain(|subject| !args.names.is_empty() || certs.cert(subject.stem()).exists());
     if subjects.is_empty() {
-        return Err(CertsError::Nothing { dir: certs.dir().to_owned() }.into());
+        return Err(CertsError::NoCertificates { dir: certs.dir().to_owned() }.into());
     }
     let authority = Authority::open(&certs)?;
     for subject in &subjects {

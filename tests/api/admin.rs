@@ -114,7 +114,7 @@ async fn every_router_serves_the_same() {
     let layout = Layout { embedded: true, ..Layout::default() };
     let (ranch, key) = launch(&layout, "will").await;
     let inside: Vec<_> =
-        ranch.node_ids().into_iter().map(|id| ranch.node_place(id).unwrap().listen).collect();
+        ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen).collect();
     let routers: Vec<_> = inside.into_iter().flatten().chain([ranch.addr()]).collect();
     assert_eq!(routers.len(), 4);
     for (nth, router) in routers.iter().enumerate() {

@@ -36,7 +36,7 @@ async fn stats(ranch: &Ranch, tenant: &str) -> Value {
 async fn several_routers() -> (Ranch, Vec<SocketAddr>) {
     let layout = Layout { embedded: true, ..Layout::default() };
     let (ranch, _) = launch(&layout, "first").await;
-    let inside = ranch.node_ids().into_iter().map(|id| ranch.node_place(id).unwrap().listen);
+    let inside = ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen);
     let routers = inside.flatten().chain([ranch.addr()]).collect();
     (ranch, routers)
 }

@@ -34,7 +34,7 @@ fn warnings(ranch: &mut Ranch) -> usize {
 async fn tenants_and_nodes_are_the_same_from_every_router() {
     let layout = Layout { embedded: true, ..Layout::default() };
     let (mut ranch, key) = launch(&layout, "will").await;
-    let embedded = ranch.node_place(1).unwrap().listen.unwrap();
+    let embedded = ranch.node_config(1).unwrap().listen.unwrap();
     let routers = [ranch.addr(), embedded];
     for router in routers {
         let mut client = Client::new(router, Some(&key));

@@ -34,7 +34,7 @@ async fn admin(client: &mut Client, method: Method, path: &str, body: Value) -> 
 async fn a_revoked_key_is_refused_by_every_router_within_a_second() {
     let layout = Layout { embedded: true, ..Layout::default() };
     let (ranch, key) = launch(&layout, "will").await;
-    let inside = ranch.node_ids().into_iter().map(|id| ranch.node_place(id).unwrap().listen);
+    let inside = ranch.node_ids().into_iter().map(|id| ranch.node_config(id).unwrap().listen);
     let routers: Vec<SocketAddr> = inside.flatten().chain([ranch.addr()]).collect();
     assert_eq!(routers.len(), 4);
     let mut admin_client = ranch.client(Some(ADMIN_KEY));

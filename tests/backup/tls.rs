@@ -16,7 +16,7 @@ async fn backups_work_through_every_router_with_tls() {
     let (ranch, key) = launch(&layout, "will").await;
     fill(&ranch, &key, 0..300, 1_000).await;
     let before = tenant_data(&ranch, "will", &["barn"]).await;
-    let embedded = (1..=3).map(|id| ranch.node_place(id).unwrap().listen.unwrap());
+    let embedded = (1..=3).map(|id| ranch.node_config(id).unwrap().listen.unwrap());
     let routers: Vec<_> = std::iter::once(ranch.addr()).chain(embedded).collect();
     let age = async |router| {
         let metrics = Client::new(router, Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap();

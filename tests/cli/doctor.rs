@@ -73,7 +73,7 @@ async fn doctor_finds_no_problem_until_a_node_is_missing() {
     );
 
     // Another process listens at the node's address.
-    let addr = ranch.node_place(2).unwrap().addr;
+    let addr = ranch.node_config(2).unwrap().addr;
     let other = TcpListener::bind(addr).await.unwrap();
     let closing = tokio::spawn(async move { while other.accept().await.is_ok() {} });
     let (findings, succeeded) = examine(&ranch, &["--name", "node2"]).await;

@@ -84,7 +84,7 @@ async fn a_data_directory_of_another_process_or_node_is_refused() {
     client.write("p", "1.1.1/1.1.1/1.1.1", "kept").await.unwrap();
 
     // A second process uses the directory of a running one, with another address.
-    let place = ranch.node_place(1).unwrap().clone();
+    let place = ranch.node_config(1).unwrap().clone();
     let elsewhere = free_ports(1).unwrap()[0].to_string();
     let config =
         with_replaced_text(ranch.config(), "second.toml", &place.addr.to_string(), &elsewhere);
@@ -95,7 +95,7 @@ async fn a_data_directory_of_another_process_or_node_is_refused() {
     // The directory of another node.
     ranch.node(1).unwrap().kill().unwrap();
     ranch.node(2).unwrap().kill().unwrap();
-    let other = ranch.node_place(2).unwrap().data_dir.clone();
+    let other = ranch.node_config(2).unwrap().data_dir.clone();
     let aside = other.with_extension("aside");
     fs::rename(&place.data_dir, &aside).unwrap();
     fs::rename(&other, &place.data_dir).unwrap();
@@ -122,7 +122,7 @@ async fn damaged_data_is_replaced_by_that_of_other_nodes() {
         let at = format!("1.1.1/1.1.1/1.1.{n}");
         assert_eq!(client.write("p", &at, format!("text {n}")).await.unwrap().status, 200);
     }
-    let place = ranch.node_place(3).unwrap().clone();
+    let place = ranch.node_config(3).unwrap().clone();
     let damages: [(Damage, &str); 5] = [
         (damage_identity, "its identity file was damaged"),
         (lose_watermark, "the watermark of its log was lost"),
@@ -160,7 +160,7 @@ async fn a_damaged_majority_is_kept_as_it_is() {
     let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
     assert_eq!(client.write("p", "1.1.1/1.1.1/1.1.1", "kept").await.unwrap().status, 200);
     let watermark =
-        |ranch: &Ranch, id| ranch.node_place(id).unwrap().data_dir.join("log/watermark");
+        |ranch: &Ranch, id| ranch.node_config(id).unwrap().data_dir.join("log/watermark");
     for id in [2, 3] {
         ranch.node(id).unwrap().kill().unwrap();
         let path = watermark(&ranch, id);

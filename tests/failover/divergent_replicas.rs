@@ -25,7 +25,7 @@ async fn corrupt_row(ranch: &mut Ranch, key: &str, node: u32) {
     wait_until_healthy(ranch).await;
     let shard = ranch.cluster().await.unwrap().shard_of(TENANT).unwrap().id;
     ranch.node(node).unwrap().stop(LIMIT).await.unwrap();
-    let dir = ranch.node_place(node).unwrap().data_dir.join("state");
+    let dir = ranch.node_config(node).unwrap().data_dir.join("state");
     let store = StateStore::open(dir, StateOptions::default()).unwrap();
     assert!(store.corrupt_row(GroupId(shard), Kind::Body).unwrap(), "the scroll is on its disk");
     drop(store);

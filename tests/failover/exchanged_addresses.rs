@@ -110,7 +110,7 @@ async fn a_copy_of_a_node_is_refused_at_another_address() {
     let (mut ranch, key) = launch(&Layout { spare: 1, ..Layout::default() }, TENANT).await;
     wait_for_configured_addresses(&ranch).await;
     let running = load(&ranch, &key, 65).await;
-    let (place, free) = (ranch.node_place(1).unwrap().clone(), ranch.node_place(4).unwrap().addr);
+    let (place, free) = (ranch.node_config(1).unwrap().clone(), ranch.node_config(4).unwrap().addr);
     let (copy, config) = (ranch.dir().join("copy"), ranch.dir().join("copy.toml"));
     ranch.node(1).unwrap().stop(LIMIT).await.expect("SIGTERM stops a node");
     let copied = Command::new("cp").arg("-a").args([&place.data_dir, &copy]).status().unwrap();

@@ -91,7 +91,7 @@ async fn ranch_on_disks(mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)>
     let disks = ranch.node_ids().into_iter().map(|id| Disk::make(place.path(), id, mib));
     let disks: Vec<_> = disks.collect();
     for (id, disk) in ranch.node_ids().into_iter().zip(&disks) {
-        symlink(disk.mount.join("data"), &ranch.node_place(id).unwrap().data_dir).unwrap();
+        symlink(disk.mount.join("data"), &ranch.node_config(id).unwrap().data_dir).unwrap();
     }
     ranch.start_all().unwrap();
     ranch.wait_ready().await.unwrap();

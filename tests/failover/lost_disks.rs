@@ -31,7 +31,7 @@ async fn a_node_with_a_lost_disk_gets_its_data_again() {
     for lost in [follower, leader] {
         ranch.node(lost).unwrap().kill().unwrap();
         running.progress(MANY, MANY_LIMIT).await.expect("requests succeed");
-        fs::remove_dir_all(&ranch.node_place(lost).unwrap().data_dir).unwrap();
+        fs::remove_dir_all(&ranch.node_config(lost).unwrap().data_dir).unwrap();
         ranch.node(lost).unwrap().start().unwrap();
         wait_until_healthy(&ranch).await;
         assert!(was_sent_a_snapshot(&mut ranch, lost), "node {lost} was filled from the log");
@@ -75,7 +75,7 @@ async fn an_old_copy_of_a_data_directory_is_detected() {
     let (mut ranch, key) = ranch_with(TENANT).await;
     let running = load(&ranch, &key, 23).await;
     let (_, follower) = leader_and_follower(&ranch).await;
-    let dir = ranch.node_place(follower).unwrap().data_dir.clone();
+    let dir = ranch.node_config(follower).unwrap().data_dir.clone();
     let backup = dir.with_extension("backup");
     ranch.node(follower).unwrap().kill().unwrap();
     let paths = [dir.to_str().unwrap(), backup.to_str().unwrap()];

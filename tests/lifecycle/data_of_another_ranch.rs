@@ -62,7 +62,7 @@ async fn data_of_another_ranch_is_refused_and_neither_ranch_changes() {
         for id in 1..=nodes {
             other.node(id).unwrap().stop(LIMIT).await.unwrap();
         }
-        let identity = other.node_place(1).unwrap().data_dir.join("identity.toml");
+        let identity = other.node_config(1).unwrap().data_dir.join("identity.toml");
         let theirs = fs::read_to_string(&identity).unwrap();
 
         refused(&growing, &other, nodes).await;
@@ -91,7 +91,7 @@ async fn data_of_another_ranch_is_refused_and_neither_ranch_changes() {
 /// Starts node 1 of one ranch with the data of node 1 of another one.
 async fn refused(growing: &GrowingRanch, other: &Ranch, nodes: u32) {
     let data_dir =
-        |ranch: &Ranch| format!("\"{}\"", ranch.node_place(1).unwrap().data_dir.display());
+        |ranch: &Ranch| format!("\"{}\"", ranch.node_config(1).unwrap().data_dir.display());
     let config = fs::read_to_string(growing.ranch.config()).unwrap();
     let with_other_data = config.replace(&data_dir(&growing.ranch), &data_dir(other));
     assert_ne!(with_other_data, config);

@@ -62,7 +62,7 @@ async fn three_become_five_and_three_again_without_a_failed_request() {
         let node = growing.ranch.node(leaving).unwrap();
         node.wait_exit(LIMIT).await.expect("a removed node exits");
         assert!(node.log().contains("has left this ranch"), "{}", node.log());
-        let place = growing.ranch.node_place(leaving).unwrap().data_dir.join("replicas.toml");
+        let place = growing.ranch.node_config(leaving).unwrap().data_dir.join("replicas.toml");
         let manifest = fs::read_to_string(place).unwrap();
         assert!(manifest.contains("gone = ") && !manifest.contains("replica = "), "{manifest}");
     }

@@ -91,7 +91,7 @@ impl GrowingRanch {
     /// that joined a moment later.
     pub fn assert_moved_once(&self, new: &[u32], status: &Value) {
         for (id, load) in loads(status) {
-            let place = self.ranch.node_place(id as u32).unwrap();
+            let place = self.ranch.node_config(id as u32).unwrap();
             let manifest = fs::read_to_string(place.data_dir.join("replicas.toml")).unwrap();
             let manifest: toml::Table = manifest.parse().unwrap();
             let shards = manifest["shard"].as_array().unwrap();

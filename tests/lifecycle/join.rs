@@ -108,7 +108,7 @@ async fn a_machine_joins_by_token_and_restarts_with_stored_settings() {
     let running = load(&growing.ranch, &key, 71).await;
     let made = token(&growing, &key, &[]).await;
     let token = made["token"].as_str().unwrap();
-    let at = growing.ranch.node_place(2).unwrap().addr;
+    let at = growing.ranch.node_config(2).unwrap().addr;
     let new_machine = NewMachine::new(&growing, "late");
     let mut joined = new_machine.joining(at, token, "late");
     joined.start().unwrap();
@@ -164,8 +164,8 @@ async fn refused_joins_are_explained_and_change_nothing() {
     let made = SystemTime::now();
     let expired = async || (made.elapsed().unwrap() > Duration::from_millis(1_200)).then_some(());
     until("a token to expire", LIMIT, expired).await.unwrap();
-    let at = growing.ranch.node_place(1).unwrap().addr;
-    let taken = growing.ranch.node_place(2).unwrap().addr.to_string();
+    let at = growing.ranch.node_config(1).unwrap().addr;
+    let taken = growing.ranch.node_config(2).unwrap().addr.to_string();
     let (ranch_part, random) = good["ranch-join-".len()..].split_once('-').unwrap();
     let wrong = format!("ranch-join-{ranch_part}-{}", "0".repeat(random.len()));
     let other_ranch = format!("ranch-join-ffffffff-{random}");
@@ -214,7 +214,7 @@ async fn join_with_certificate(growing: &GrowingRanch, new_machine: &NewMachine,
         let args = [args, &["--dir", &certs]].concat();
         stdout(&crate::tls::certs(&growing.ranch, &args).await);
     }
-    let at = growing.ranch.node_place(1).unwrap().addr;
+    let at = growing.ranch.node_config(1).unwrap().addr;
     let own = new_machine.addr.to_string();
     let process = new_machine.joining_as(at, token, "x", &own, &["--tls-dir", &certs]);
     let expected = "there is no TLS at … join without --tls-dir and without [tls] dir";
@@ -227,8 +227,8 @@ async fn join_at_the_address_of_a_stopped_node(
     new_machine: &NewMachine,
     token: &str,
 ) {
-    let at = growing.ranch.node_place(1).unwrap().addr;
-    let third = growing.ranch.node_place(3).unwrap().addr.to_string();
+    let at = growing.ranch.node_config(1).unwrap().addr;
+    let third = growing.ranch.node_config(3).unwrap().addr.to_string();
     growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
     let expected = format!(
         "cannot have the address {third}: node 3 has it; give it another one, or remove node 3 \

@@ -66,7 +66,7 @@ async fn machines_join_by_certificate_and_restart_with_stored_settings() {
     let new_machine = NewMachine::new(&growing, "late");
     new_machine.equip(&dir, "late", "late");
     let mut late =
-        new_machine.joining_by_tls(growing.ranch.node_place(2).unwrap().addr, token, "late");
+        new_machine.joining_by_tls(growing.ranch.node_config(2).unwrap().addr, token, "late");
     late.start().unwrap();
     let status = growing.wait_until_settled(&[1, 2, 3, 7], 3).await;
     assert_eq!(loads(&status)[&7], 3, "{status:#}");
@@ -133,7 +133,7 @@ async fn refused_joins_with_tls_are_explained_and_change_nothing() {
     let (of_ranch, random) = good["ranch-join-".len()..].split_once('-').unwrap();
     let wrong = format!("ranch-join-{of_ranch}-{}", "0".repeat(random.len()));
     let dir = ranch.certs().unwrap().to_owned();
-    let at = ranch.node_place(1).unwrap().addr;
+    let at = ranch.node_config(1).unwrap().addr;
     let new_machine = NewMachine::new(&growing, "x");
     let own = new_machine.addr.to_string();
     growing.wait_until_settled(&[1, 2, 3], 3).await;

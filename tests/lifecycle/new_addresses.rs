@@ -14,7 +14,7 @@ use crate::{LIMIT, judge, load};
 async fn a_node_announces_its_new_address() {
     let (mut growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
     let running = load(&growing.ranch, &key, 51).await;
-    let before = growing.ranch.node_place(3).unwrap().addr.to_string();
+    let before = growing.ranch.node_config(3).unwrap().addr.to_string();
     let new = free_ports(1).unwrap()[0].to_string();
     let stopped = growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
     assert!(stopped.success(), "{stopped}");
@@ -46,7 +46,7 @@ async fn all_nodes_can_change_their_addresses_at_once() {
     let mut config = fs::read_to_string(growing.ranch.config()).unwrap();
     for (id, new) in (1..=3).zip(free_ports(3).unwrap()) {
         growing.ranch.node(id).unwrap().stop(LIMIT).await.unwrap();
-        let before = growing.ranch.node_place(id).unwrap().addr.to_string();
+        let before = growing.ranch.node_config(id).unwrap().addr.to_string();
         config = config.replace(&before, &new.to_string());
     }
     fs::write(growing.ranch.config(), config).unwrap();

@@ -79,7 +79,7 @@ async fn bad_joins_are_refused_and_change_nothing() {
     let before = cluster_state(&growing).await;
     growing.list(4);
     let config = fs::read_to_string(growing.ranch.config()).unwrap();
-    let addr = |id: u32| growing.ranch.node_place(id).unwrap().addr.to_string();
+    let addr = |id: u32| growing.ranch.node_config(id).unwrap().addr.to_string();
     let (second, fourth) = (addr(2), addr(4));
     let parts: Vec<&str> = config.split("\n[[node]]").collect();
     let others = [parts[0], parts[1], parts[3]].join("\n[[node]]");

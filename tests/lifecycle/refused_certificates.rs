@@ -70,7 +70,7 @@ async fn certificates_are_valid_only_for_their_process() {
     let (mut growing, _key) = GrowingRanch::launch(&secure(), 3).await;
     let ranch = &mut growing.ranch;
     let dir = ranch.certs().unwrap().to_owned();
-    let addr = |id: u32| ranch.node_place(id).unwrap().addr;
+    let addr = |id: u32| ranch.node_config(id).unwrap().addr;
     let (one, two) = (addr(1), addr(2));
 
     // Node 3 with the certificate of node 2.
@@ -226,7 +226,7 @@ async fn a_removed_machine_is_refused_by_its_certificate() {
     growing.wait_until_settled(&[1, 2, 3], 3).await;
     let node4 = growing.ranch.node(4).unwrap();
     node4.wait_exit(LIMIT).await.expect("a removed node exits");
-    let place = growing.ranch.node_place(4).unwrap().clone();
+    let place = growing.ranch.node_config(4).unwrap().clone();
     for keep_data in [true, false] {
         if !keep_data {
             fs::remove_dir_all(&place.data_dir).unwrap();
@@ -238,7 +238,7 @@ async fn a_removed_machine_is_refused_by_its_certificate() {
         assert!(node4.log().matches("has left this ranch").count() > exits, "{}", node4.log());
     }
     let dir = growing.ranch.certs().unwrap().to_owned();
-    let addr = growing.ranch.node_place(1).unwrap().addr;
+    let addr = growing.ranch.node_config(1).unwrap().addr;
     let removed_node = links(4, security_of(&dir, "node4", &node(4)), addr);
     let error = removed_node.node_status(NodeId(1), soon()).await.unwrap_err().to_string();
     assert!(error.contains("node 4 has left this ranch"), "{error}");

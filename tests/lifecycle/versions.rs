@@ -296,7 +296,7 @@ async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
 async fn a_node_without_a_common_protocol_exits_with_an_explanation() {
     let (mut growing, key) = GrowingRanch::launch(&Layout::default(), NODES).await;
     for with_data in [true, false] {
-        let data = growing.ranch.node_place(3).unwrap().data_dir.clone();
+        let data = growing.ranch.node_config(3).unwrap().data_dir.clone();
         let node = growing.ranch.node(3).unwrap();
         node.stop(LIMIT).await.unwrap();
         if !with_data {

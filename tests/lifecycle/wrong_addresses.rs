@@ -13,7 +13,7 @@ async fn a_machine_with_wrong_addresses_exits_and_names_them() {
     let (mut growing, _key) = GrowingRanch::launch(&layout, 3).await;
     growing.list(4);
     let right = fs::read_to_string(growing.ranch.config()).unwrap();
-    let addr = |id: u32| growing.ranch.node_place(id).unwrap().addr.to_string();
+    let addr = |id: u32| growing.ranch.node_config(id).unwrap().addr.to_string();
     let [first, second, third] = [1, 2, 3].map(addr);
     let exchanged = right
         .replace(&first, "first")

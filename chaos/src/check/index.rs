@@ -195,7 +195,7 @@ impl<'a> Index<'a> {
     pub fn describe(&self, at: Position) -> String {
         let Operation { client, action, scroll, tenant, .. } = &self.history[at];
         match action {
-            Action::Read | Action::StaleRead | Action::Glance | Action::PastRead { .. } => {
+            Action::Read | Action::StaleRead | Action::TextRead | Action::PastRead { .. } => {
                 format!("client {client}'s read of {tenant}.{scroll}")
             }
             Action::Write(token) => format!("the write of {token} to {tenant}.{scroll}"),

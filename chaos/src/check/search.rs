@@ -120,7 +120,7 @@ fn judge(operations: &[&Operation], budget: u64) -> SearchOutcome {
 fn describe(operation: &Operation) -> String {
     let Operation { client, action, .. } = operation;
     let what = match action {
-        Action::Read | Action::Glance | Action::StaleRead | Action::PastRead { .. } => "read",
+        Action::Read | Action::TextRead | Action::StaleRead | Action::PastRead { .. } => "read",
         Action::Write(_) => "write",
         Action::Append(_) => "append",
         Action::Delete => "removal",

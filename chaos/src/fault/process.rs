@@ -39,7 +39,7 @@ impl DownNodes {
                 }
                 FaultKind::LostDisk => {
                     ranch.node(node)?.kill()?;
-                    let dir = ranch.node_place(node)?.data_dir.clone();
+                    let dir = ranch.node_config(node)?.data_dir.clone();
                     fs::remove_dir_all(&dir).map_err(HarnessError::io("losing a disk"))?;
                 }
                 _ => ranch.node(node)?.kill()?,

@@ -41,7 +41,7 @@ impl DamagedData {
         ranch.revive()?;
         for &node in nodes {
             ranch.node(node)?.kill()?;
-            let dir = ranch.node_place(node)?.data_dir.clone();
+            let dir = ranch.node_config(node)?.data_dir.clone();
             if spec.kind == FaultKind::StaleBackup {
                 copy(&dir, &backup_of(&dir))?;
                 ranch.node(node)?.start()?;
@@ -62,7 +62,7 @@ impl DamagedData {
                 if ranch.node(node)?.is_running() {
                     ranch.node(node)?.kill()?;
                 }
-                let dir = ranch.node_place(node)?.data_dir.clone();
+                let dir = ranch.node_config(node)?.data_dir.clone();
                 let backup = backup_of(&dir);
                 self.changed += u64::from(newest(&dir) > newest(&backup));
                 fs::remove_dir_all(&dir).map_err(HarnessError::io("restoring a backup"))?;

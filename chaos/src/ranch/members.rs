@@ -10,7 +10,7 @@ use http::Method;
 use super::{ADMIN_KEY, Ranch};
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
-use crate::layout::NodePlace;
+use crate::layout::NodeConfig;
 use crate::wait::until;
 
 /// Maximum wait until the ranch accepts a removal; an election may be in progress.
@@ -116,7 +116,7 @@ impl Ranch {
 
     /// The certificate and key files of a node, if any.
     fn certificate(&self, id: u32) -> Result<Vec<PathBuf>, HarnessError> {
-        let name = &self.node_place(id)?.name;
+        let name = &self.node_config(id)?.name;
         let file = |end| self.certs().map(|dir| dir.join(format!("{name}.{end}")));
         Ok(["crt", "key"].into_iter().filter_map(file).collect())
     }
@@ -133,7 +133,7 @@ impl Ranch {
     fn exchange<T: Clone>(
         &mut self,
         ids: &[u32],
-        part: impl Fn(&mut NodePlace) -> &mut T,
+        part: impl Fn(&mut NodeConfig) -> &mut T,
     ) -> Result<(), HarnessError> {
         let places = &mut self.deployment.nodes;
         let find = |id: u32| {
@@ -153,7 +153,7 @@ impl Ranch {
     #[must_use]
     pub fn is_as_configured(&self, cluster: &Cluster) -> bool {
         cluster.nodes.iter().all(|node| {
-            self.node_place(node.id).is_ok_and(|place| {
+            self.node_config(node.id).is_ok_and(|place| {
                 (&place.name, place.addr.to_string()) == (&node.name, node.addr.clone())
             })
         })

@@ -87,7 +87,7 @@ impl Worker {
     }
 
     /// Reads the whole phext, and records the scrolls that this client knows.
-    pub async fn glance_at_all(&mut self) -> Vec<Operation> {
+    pub async fn read_whole_phext(&mut self) -> Vec<Operation> {
         let invoked_us = self.elapsed_us();
         let answer = self.client.get(&format!("/api/v2/get?p={}", escape(PHEXT))).await;
         let returned_us = answer.is_ok().then(|| self.elapsed_us());
@@ -105,7 +105,7 @@ impl Worker {
                 let scroll = self.scroll(1);
                 return vec![self.operation(
                     &scroll,
-                    Action::Glance,
+                    Action::TextRead,
                     invoked_us,
                     returned_us,
                     outcome,
@@ -116,7 +116,7 @@ impl Worker {
         let seen = scrolls.map(|scroll| {
             let tokens = token::tokens(&found.remove(&scroll).unwrap_or_default());
             let outcome = Outcome::Seen { revision: None, tokens, applied: None };
-            self.operation(&scroll, Action::Glance, invoked_us, returned_us, outcome)
+            self.operation(&scroll, Action::TextRead, invoked_us, returned_us, outcome)
         });
         seen.collect()
     }

@@ -13,8 +13,8 @@ pub(super) fn of(action: &Action, answer: Result<Response, ClientError>) -> Outc
     };
     let status = answer.status;
     match (action, status) {
-        (Action::Read | Action::StaleRead | Action::PastRead { .. } | Action::Glance, 200) => {
-            let revision = answer.etag().filter(|_| *action != Action::Glance);
+        (Action::Read | Action::StaleRead | Action::PastRead { .. } | Action::TextRead, 200) => {
+            let revision = answer.etag().filter(|_| *action != Action::TextRead);
             Outcome::Seen {
                 revision,
                 tokens: token::tokens(&answer.text()),
@@ -26,7 +26,7 @@ pub(super) fn of(action: &Action, answer: Result<Response, ClientError>) -> Outc
         }
         // Nothing was deleted, so there is no new revision: the answer says the same as a read.
         (Action::Delete, 200) if answer.text() == "Removed 0 bytes" => nothing(None),
-        (Action::Read | Action::StaleRead | Action::PastRead { .. } | Action::Glance, _) => {
+        (Action::Read | Action::StaleRead | Action::PastRead { .. } | Action::TextRead, _) => {
             Outcome::Refused { status }
         }
         (_, 200..300) => {
@@ -93,7 +93,7 @@ mod tests {
         let seen = |revision, applied| Outcome::Seen { revision, tokens: tokens.clone(), applied };
         let of_read = |action, headers| of(&action, Ok(answer(200, headers, "a\nb\n")));
         assert_eq!(of_read(Action::Read, &[("etag", "\"9\"")]), seen(Some(9), None));
-        assert_eq!(of_read(Action::Glance, &[]), seen(None, None));
+        assert_eq!(of_read(Action::TextRead, &[]), seen(None, None));
         let headers = [("etag", "\"9\""), ("x-ranch-applied", "88")];
         assert_eq!(of_read(Action::StaleRead, &headers), seen(Some(9), Some(88)));
         assert_eq!(of_read(Action::PastRead { at: 12 }, &[("etag", "\"9\"")]), seen(Some(9), None));

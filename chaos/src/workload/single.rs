@@ -39,7 +39,7 @@ impl Worker {
                 (Method::PUT, path("write"), token::line(token))
             }
             Action::Delete => (Method::DELETE, path("delete"), String::new()),
-            Action::Glance => (Method::GET, at("select"), String::new()),
+            Action::TextRead => (Method::GET, at("select"), String::new()),
             Action::StaleRead => (Method::GET, path("read") + "&consistency=stale", String::new()),
             Action::PastRead { at } => {
                 (Method::GET, format!("{}&at={at}", path("read")), String::new())

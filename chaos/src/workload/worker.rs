@@ -26,7 +26,7 @@ const CANARY: usize = 10;
 /// Maximum length of an appended line in bytes.
 const LINE_MAX: u64 = 600;
 
-/// A client.
+/// One simulated user of the cluster.
 pub(super) struct Worker {
     pub number: u32,
     pub tenant: String,
@@ -40,9 +40,9 @@ pub(super) struct Worker {
     pub known: HashMap<String, u64>,
     /// The last acknowledged token.
     pub written: Option<String>,
-    numbers: u64,
+    last_number: u64,
     acked: VecDeque<AckedRequest>,
-    /// Revisions of the tenant.
+    /// A sample of the tenant's revisions, for historical reads.
     revisions: Vec<u64>,
 }
 
@@ -68,7 +68,7 @@ impl Worker {
             began,
             known: HashMap::new(),
             written: None,
-            numbers: 0,
+            last_number: 0,
             acked: VecDeque::new(),
             revisions: Vec::new(),
         }
@@ -114,8 +114,8 @@ impl Worker {
         let action = match kind {
             Kind::Read => Action::Read,
             Kind::Stale => Action::StaleRead,
-            Kind::Glance if self.rng.bool() => return self.glance_at_all().await,
-            Kind::Glance => Action::Glance,
+            Kind::Glance if self.rng.bool() => return self.read_whole_phext().await,
+            Kind::Glance => Action::TextRead,
             Kind::Append => Action::Append(self.short_token()),
             Kind::Write => Action::Write(self.short_token()),
             Kind::Swap => self.swap(&scroll),
@@ -250,13 +250,13 @@ impl Worker {
 
     /// The highest number that this client has used.
     pub fn last_number(&self) -> u64 {
-        self.numbers
+        self.last_number
     }
 
     /// A number that this client has not used yet.
     pub fn next_number(&mut self) -> u64 {
-        self.numbers += 1;
-        self.numbers
+        self.last_number += 1;
+        self.last_number
     }
 
     pub fn operation(

@@ -47,14 +47,14 @@ fn a_restarted_node_keeps_its_incarnation_and_replicas() {
     let mut meta = Meta::bootstrapped();
     let before = meta.directory();
     let again = meta.run(join(node(1, 1)));
-    assert_eq!(is_node(&again), &before.nodes[&NodeId(1)]);
+    assert_eq!(node_record_of(&again), &before.nodes[&NodeId(1)]);
     assert_eq!(meta.directory().epoch, before.epoch, "nothing to change");
     let moved = NodeRecord { addr: "10.0.0.1:7".into(), version: "0.2".into(), ..node(1, 1) };
-    assert_eq!(is_node(&meta.run(join(moved.clone()))), &moved);
+    assert_eq!(node_record_of(&meta.run(join(moved.clone()))), &moved);
     assert_eq!(meta.directory().shards, before.shards);
     // Node 2 was listed at bootstrap but has not started yet, so its first nonce begins no new
     // incarnation.
-    assert_eq!(is_node(&meta.run(join(node(2, 9)))), &node(2, 9));
+    assert_eq!(node_record_of(&meta.run(join(node(2, 9)))), &node(2, 9));
     assert_eq!(meta.directory().shards, before.shards);
 }
 
@@ -62,18 +62,18 @@ fn a_restarted_node_keeps_its_incarnation_and_replicas() {
 fn a_node_without_its_data_gets_a_new_incarnation() {
     let mut meta = Meta::bootstrapped();
     let back = meta.run(join(NodeRecord { incarnation: 0, ..node(1, 99) }));
-    assert_eq!(is_node(&back).incarnation, 2);
+    assert_eq!(node_record_of(&back).incarnation, 2);
     let directory = meta.directory();
     for shard in directory.shards.values() {
         assert_eq!(shard.replicas, [replica(2, 1), replica(3, 1), replica(1, 2)]);
     }
     assert_eq!(directory.replica_on(NodeId(1)), Some(ReplicaId::new(NodeId(1), 2)));
     assert_eq!(
-        is_node(&meta.run(join(node(1, 99)))).incarnation,
+        node_record_of(&meta.run(join(node(1, 99)))).incarnation,
         2,
         "a restart keeps the incarnation"
     );
-    assert_eq!(is_node(&meta.run(join(node(1, 98)))).incarnation, 3);
+    assert_eq!(node_record_of(&meta.run(join(node(1, 98)))).incarnation, 3);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_new_node_must_not_conflict_with_another() {
     let mut meta = Meta::bootstrapped();
     let before = meta.directory();
     let added = meta.run(join(NodeRecord { incarnation: 7, ..node(4, 4) }));
-    assert_eq!(is_node(&added).incarnation, 1);
+    assert_eq!(node_record_of(&added).incarnation, 1);
     assert_eq!(meta.directory().shards, before.shards, "a new node has no replicas yet");
     for (bad, word) in [
         (NodeRecord { name: "node1".into(), ..node(5, 5) }, "name"),

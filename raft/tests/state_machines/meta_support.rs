@@ -155,7 +155,7 @@ pub fn join(node: NodeRecord) -> Action {
     Action::Join(JoinNode { node: Some(node), ..JoinNode::default() })
 }
 
-pub fn is_node(result: &MetaResult) -> &NodeRecord {
+pub fn node_record_of(result: &MetaResult) -> &NodeRecord {
     match result.record.as_ref().and_then(|record| record.entity.as_ref()) {
         Some(Is::Node(node)) => node,
         other => panic!("not a node: {other:?}"),

@@ -86,7 +86,7 @@ fn replica_numbers_are_never_reused() {
     }
     // A later incarnation of the node does not reuse them either.
     let reborn = meta.run(join(NodeRecord { incarnation: 0, ..node(4, 44) }));
-    assert_eq!(is_node(&reborn).incarnation, 5);
+    assert_eq!(node_record_of(&reborn).incarnation, 5);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_node_leaves_only_without_replicas_and_if_enough_nodes_stay() {
     );
     assert_eq!(meta.refused(Action::RemoveNode(9)).0, MetaStatus::MetaNotFound);
     assert_eq!(meta.refused(Action::ForgetNode(2)).0, MetaStatus::MetaExists, "not leaving");
-    assert!(is_node(&meta.run(Action::RemoveNode(2))).leaving);
+    assert!(node_record_of(&meta.run(Action::RemoveNode(2))).leaving);
     assert!(meta.directory().is_draining(NodeId(2)));
     assert_eq!(meta.refused(Action::RemoveNode(3)).0, MetaStatus::MetaExists, "one is leaving");
     assert!(meta.refused(Action::ForgetNode(2)).1.contains("still on node 2"));
@@ -162,13 +162,17 @@ fn undraining_cancels_a_removal_and_lost_nodes_are_marked() {
     let mut meta = four_nodes();
     meta.run(Action::RemoveNode(2));
     let undrained = meta.run(Action::DrainNode(DrainNode { id: 2, draining: false }));
-    assert!(!is_node(&undrained).leaving && !is_node(&undrained).draining);
-    assert!(is_node(&meta.run(Action::MarkNodeLost(MarkNodeLost { id: 3, lost: true }))).lost);
+    assert!(!node_record_of(&undrained).leaving && !node_record_of(&undrained).draining);
+    assert!(
+        node_record_of(&meta.run(Action::MarkNodeLost(MarkNodeLost { id: 3, lost: true }))).lost
+    );
     // A node that restarts does not change these marks.
     meta.run(Action::DrainNode(DrainNode { id: 3, draining: true }));
     let restarted = meta.run(join(NodeRecord { version: "9".into(), ..node(3, 3) }));
-    assert!(is_node(&restarted).lost && is_node(&restarted).draining);
-    assert!(!is_node(&meta.run(Action::MarkNodeLost(MarkNodeLost { id: 3, lost: false }))).lost);
+    assert!(node_record_of(&restarted).lost && node_record_of(&restarted).draining);
+    assert!(
+        !node_record_of(&meta.run(Action::MarkNodeLost(MarkNodeLost { id: 3, lost: false }))).lost
+    );
 }
 
 #[test]
@@ -188,9 +192,9 @@ fn nodes_without_an_id_join_by_token_and_get_one() {
     assert_eq!(meta.refused(Action::AddToken(token(9, 1))).0, MetaStatus::MetaInvalid);
     assert_eq!(meta.run(Action::AddToken(token(9, u64::MAX))).status(), MetaStatus::MetaOk);
     let joined = meta.run(by_token(node(7, 7), 9));
-    assert_eq!((is_node(&joined).id, is_node(&joined).incarnation), (5, 1));
+    assert_eq!((node_record_of(&joined).id, node_record_of(&joined).incarnation), (5, 1));
     let again = meta.run(by_token(node(7, 7), 9));
-    assert_eq!(is_node(&again).id, 5, "a node that repeats its request keeps its id");
+    assert_eq!(node_record_of(&again).id, 5, "a node that repeats its request keeps its id");
     let neighbour = NodeRecord { addr: "127.0.0.1:3".into(), ..node(8, 8) };
     assert!(
         meta.refused(by_token(neighbour, 9)).1.contains("the address 127.0.0.1:3: node 3 has it")
@@ -217,11 +221,15 @@ fn a_token_admits_a_limited_number_of_nodes() {
         let node = Some(NodeRecord { id: 0, ..node(u32::from(nonce), nonce) });
         Action::Join(JoinNode { node, token: vec![9; 32].into() })
     };
-    assert_eq!(is_node(&meta.run(join(7))).id, 5);
+    assert_eq!(node_record_of(&meta.run(join(7))).id, 5);
     assert_eq!(meta.directory().tokens.values().map(|token| token.used).sum::<u32>(), 1);
     let (_, reason) = meta.refused(join(8));
     assert!(reason.contains("as many machines as it may"), "{reason}");
-    assert_eq!(is_node(&meta.run(join(7))).id, 5, "a node that has joined may repeat its request");
+    assert_eq!(
+        node_record_of(&meta.run(join(7))).id,
+        5,
+        "a node that has joined may repeat its request"
+    );
 }
 
 /// A cluster of four nodes at version `at`, all of which support the latest version.
@@ -260,7 +268,7 @@ fn nodes_exchange_names_and_addresses() {
     let others = meta.directory().nodes[&NodeId(2)].clone();
     for (id, other, then) in [(1, 2, [2, 1, 3, 4]), (2, 3, [2, 3, 1, 4]), (3, 1, [2, 3, 1, 4])] {
         let answer = meta.run(as_other(id, other));
-        assert_eq!(is_node(&answer).name, format!("node{other}"));
+        assert_eq!(node_record_of(&answer).name, format!("node{other}"));
         assert_eq!(places(&meta), of(then), "after node {id}");
     }
     let second = meta.directory().nodes[&NodeId(2)].clone();
@@ -277,7 +285,7 @@ fn nodes_exchange_names_and_addresses() {
 /// With TLS a machine's certificate has its id before it joins.
 #[test]
 fn a_token_admits_only_unused_ids() {
-    let asks = |node: NodeRecord, token: u8| {
+    let join_with_token = |node: NodeRecord, token: u8| {
         Action::Join(JoinNode { node: Some(current(node)), token: vec![token; 32].into() })
     };
     let token = || JoinToken {
@@ -288,16 +296,16 @@ fn a_token_admits_only_unused_ids() {
     };
     // As in the previous version, the token is ignored if the node has an id.
     let mut old = four_nodes();
-    assert_eq!(is_node(&old.run(asks(node(9, 9), 7))).id, 9);
+    assert_eq!(node_record_of(&old.run(join_with_token(node(9, 9), 7))).id, 9);
 
     let mut meta = at_version(2);
     meta.run(Action::AddToken(token()));
     let used = |meta: &Meta| meta.directory().tokens.values().map(|token| token.used).sum::<u32>();
-    let (_, reason) = meta.refused(asks(node(9, 9), 7));
+    let (_, reason) = meta.refused(join_with_token(node(9, 9), 7));
     assert!(reason.contains("not one of this ranch"), "{reason}");
-    assert_eq!(is_node(&meta.run(asks(node(9, 9), 9))).id, 9);
+    assert_eq!(node_record_of(&meta.run(join_with_token(node(9, 9), 9))).id, 9);
     assert_eq!(
-        is_node(&meta.run(asks(node(9, 9), 7))).id,
+        node_record_of(&meta.run(join_with_token(node(9, 9), 7))).id,
         9,
         "a node that has joined may repeat its request"
     );
@@ -306,20 +314,20 @@ fn a_token_admits_only_unused_ids() {
     // machine; the id of a removed node.
     let same_name = NodeRecord { boot_nonce: vec![33; 16].into(), ..node(3, 3) };
     for requested in [same_name, NodeRecord { id: 3, ..node(8, 8) }] {
-        let (status, reason) = meta.refused(asks(requested, 9));
+        let (status, reason) = meta.refused(join_with_token(requested, 9));
         assert_eq!(status, MetaStatus::MetaExists);
         assert!(reason.contains("id 3 is taken by node node3 at 127.0.0.1:3"), "{reason}");
     }
     let twice = NodeRecord { id: 10, ..node(9, 9) };
-    assert!(meta.refused(asks(twice, 9)).1.contains("node 9 has it"));
+    assert!(meta.refused(join_with_token(twice, 9)).1.contains("node 9 has it"));
     meta.run(Action::RemoveNode(9));
     meta.run(Action::ForgetNode(9));
-    let (_, reason) = meta.refused(asks(node(9, 9), 9));
+    let (_, reason) = meta.refused(join_with_token(node(9, 9), 9));
     assert!(reason.contains("has left this ranch") && reason.contains("new id"), "{reason}");
-    assert_eq!(used(&meta), 1, "what is refused uses nothing up");
-    assert_eq!(is_node(&meta.run(asks(node(u32::MAX, 8), 9))).id, u32::MAX);
+    assert_eq!(used(&meta), 1, "a refused join does not use the token");
+    assert_eq!(node_record_of(&meta.run(join_with_token(node(u32::MAX, 8), 9))).id, u32::MAX);
     meta.run(Action::AddToken(JoinToken { hash: vec![5; 32].into(), ..token() }));
-    let (_, reason) = meta.refused(asks(NodeRecord { id: 0, ..node(7, 7) }, 5));
+    let (_, reason) = meta.refused(join_with_token(NodeRecord { id: 0, ..node(7, 7) }, 5));
     assert!(reason.contains("the highest id"), "{reason}");
 }
 
@@ -342,10 +350,10 @@ fn tokens_expire() {
         JoinNode { node: Some(NodeRecord { id: 0, ..node(7, 7) }), token: vec![1; 32].into() };
     assert!(meta.refused(Action::Join(late)).1.contains("expired"));
     meta.run(token(2, u64::MAX));
-    assert_eq!(meta.directory().tokens.len(), 1, "what has expired goes");
+    assert_eq!(meta.directory().tokens.len(), 1, "expired tokens are removed");
 }
 
-/// Rows written before there were moves, and the bytes of those written now.
+/// Records without the fields of moves still decode, and the encoding with them is stable.
 #[test]
 fn records_match_the_golden_bytes() {
     let old = [0x08, 2, 0x12, 6, 0x81, 0x80, 0x80, 0x80, 0x10, 0x02, 0x18, 1];

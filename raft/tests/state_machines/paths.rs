@@ -25,7 +25,7 @@ fn old_entry(ops: Vec<Op>) -> ShardEntry {
     ShardEntry { version: BEFORE, ..entry(500, vec![command(ops)]) }
 }
 
-fn stored_before(scrolls: &[(&str, &str)]) -> Replica {
+fn with_legacy_paths(scrolls: &[(&str, &str)]) -> Replica {
     let mut replica = Replica::new();
     let writes = scrolls.iter().map(|(path, text)| write(path, text)).collect();
     replica.apply(&[old_entry(writes)]);
@@ -60,7 +60,7 @@ fn new_paths_do_not_share_scrolls() {
 
 #[test]
 fn scrolls_of_earlier_versions_are_found_by_the_path_that_stored_them() {
-    let replica = stored_before(&[("issue/7/1", "seven"), ("log/2026/01/02", "day")]);
+    let replica = with_legacy_paths(&[("issue/7/1", "seven"), ("log/2026/01/02", "day")]);
     for path in ["issue/7/1", "issue/7", "issue/007"] {
         assert_eq!(replica.text(path).as_deref(), Some("seven"), "{path}");
     }
@@ -90,7 +90,7 @@ fn scrolls_of_earlier_versions_are_found_by_the_path_that_stored_them() {
 
 #[test]
 fn a_write_does_not_change_a_shared_scroll() {
-    let mut replica = stored_before(&[("issue/7", "seven")]);
+    let mut replica = with_legacy_paths(&[("issue/7", "seven")]);
     let late = at_revision(9, write("issue/7/1", "first"));
     assert_eq!(replica.op(late), refused(OpStatus::OpPreconditionFailed, 1));
     assert_eq!(replica.op(at_revision(1, write("issue/7/1", "first"))), ok(2, 5));
@@ -109,7 +109,7 @@ fn a_write_does_not_change_a_shared_scroll() {
 
 #[test]
 fn a_shared_scroll_is_deleted_by_any_of_its_paths() {
-    let mut replica = stored_before(&[("issue/7/1", "seven")]);
+    let mut replica = with_legacy_paths(&[("issue/7/1", "seven")]);
     assert_eq!(replica.op(delete("issue/7/1")), ok(2, 5));
     assert_eq!((replica.text("issue/7"), replica.text("issue/7/1")), (None, None));
     assert_eq!(usage(&replica), (0, 0));
@@ -117,7 +117,7 @@ fn a_shared_scroll_is_deleted_by_any_of_its_paths() {
 
 #[test]
 fn a_changed_scroll_is_no_longer_shared() {
-    let mut replica = stored_before(&[("issue/7", "seven")]);
+    let mut replica = with_legacy_paths(&[("issue/7", "seven")]);
     replica.op(append("issue/7", "!"));
     assert_eq!(replica.text("issue/7").as_deref(), Some("seven!"));
     assert_eq!(replica.text("issue/7/1"), None);
@@ -140,7 +140,7 @@ fn a_large_shared_scroll_is_copied_whole() {
 
 #[test]
 fn a_refused_batch_changes_no_shared_scroll() {
-    let mut replica = stored_before(&[("issue/7", "seven"), ("issue/8", "eight")]);
+    let mut replica = with_legacy_paths(&[("issue/7", "seven"), ("issue/8", "eight")]);
     replica.op(write("issue/8/1", "own"));
     let (rows, usage_before) = (replica.rows(), usage(&replica));
     let ops = vec![

@@ -179,16 +179,16 @@ fn shared_paths_are_restored_as_such() {
 fn only_a_restore_may_set_revisions_and_times() {
     let mut replica = Replica::new();
     replica.op(write("notes/todo", "hay"));
-    let was = Some(Restored { revision: 99, created_ms: 1, modified_ms: 2 });
-    let forged = Op { restored: was, ..write("notes/todo", "straw") };
+    let metadata = Some(Restored { revision: 99, created_ms: 1, modified_ms: 2 });
+    let forged = Op { restored: metadata, ..write("notes/todo", "straw") };
     assert_eq!(replica.op(forged.clone()), refused(OpStatus::OpInvalid, 0));
-    let append = Op { restored: was, ..append("notes/todo", "straw") };
+    let append = Op { restored: metadata, ..append("notes/todo", "straw") };
     let result = replica.run(5_000, restoring(vec![append], 0));
     assert_eq!(result.results[0].status(), OpStatus::OpInvalid);
     let totals = RestoredTotals { revision: 99, last_write_ms: 9 };
     replica.run(5_000, Command { totals: Some(totals), ..command(Vec::new()) });
     assert_eq!(replica.op(write("notes/todo", "hay")).revision, 2, "the totals are unchanged");
-    // This also holds for a command in parts whose commit does not allow it.
+    // This also holds for a command in parts whose commit lacks the flag `restoring`.
     let large = Op { text: "y".repeat(700_000).into(), ..forged };
     let mut parts = in_parts(&Command { restoring: true, ..command(vec![large]) });
     let commit = parts.pop().unwrap();

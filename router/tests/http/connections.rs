@@ -176,7 +176,7 @@ async fn too_many_connections_are_told_to_come_back() {
     drop(first);
     let deadline = Instant::now() + Duration::from_secs(10);
     while router.client(WILL).get("/api/v2/select").await.status.as_u16() != 200 {
-        assert!(Instant::now() < deadline, "room is made again");
+        assert!(Instant::now() < deadline, "a slot becomes free");
     }
 }
 

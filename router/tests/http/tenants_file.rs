@@ -157,7 +157,7 @@ async fn an_invalid_file_changes_nothing_and_is_reported_once_without_keys() {
         assert!(!error.contains("SECRET") && !error.contains("pmb-v1"), "{error}");
         let dir = place.dir.path().to_str().unwrap();
         assert!(!error.contains(dir), "{error}");
-        assert_eq!(file.errors(), errors, "said once");
+        assert_eq!(file.errors(), errors, "reported once");
         assert_eq!(shards.directory().read().epoch, before);
         assert_eq!(std::fs::read_to_string(place.path()).unwrap(), text, "left alone");
     }

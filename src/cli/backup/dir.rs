@@ -119,7 +119,9 @@ impl BackupDir {
                 return Err(BackupError::NoBackup { name, path });
             }
             Some(name) => name,
-            None => names.last().ok_or_else(|| BackupError::Nothing { path: self.root.clone() })?,
+            None => names
+                .last()
+                .ok_or_else(|| BackupError::NoCompleteBackup { path: self.root.clone() })?,
         };
         self.read(name)
     }
@@ -536,7 +538,7 @@ mod tests {
         assert!(matches!(BackupDir::open(&path), Err(BackupError::InUse { .. })));
         drop(first);
         let readers = (BackupDir::open(&path).unwrap(), BackupDir::open(&path).unwrap());
-        assert!(matches!(readers.0.backup(None), Err(BackupError::Nothing { .. })));
+        assert!(matches!(readers.0.backup(None), Err(BackupError::NoCompleteBackup { .. })));
         drop(readers);
         fs::write(path.join("ranch-backup"), "ranch-backup 2\n").unwrap();
         assert!(matches!(BackupDir::open(&path), Err(BackupError::Format { .. })));

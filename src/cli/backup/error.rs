@@ -33,7 +33,7 @@ pub enum BackupError {
     #[error("another `ranch backup` is using {}: wait until it has ended", path.display())]
     InUse { path: PathBuf },
     #[error("no complete backup in {}: create one with `ranch backup`", path.display())]
-    Nothing { path: PathBuf },
+    NoCompleteBackup { path: PathBuf },
     #[error("no backup {name} in {}: `ranch backup --list` lists them", path.display())]
     NoBackup { name: String, path: PathBuf },
     #[error(

@@ -146,7 +146,7 @@ fn seen_us<'a>(operations: &[&'a Operation]) -> HashMap<&'a str, u64> {
 fn effect(operation: &Operation, writers: &HashMap<u64, u32>) -> Option<Effect> {
     let done = !matches!(operation.outcome, Outcome::Refused { .. });
     Some(match (&operation.action, &operation.outcome) {
-        (Action::Read | Action::Glance | Action::Delete, Outcome::Seen { tokens, .. }) => {
+        (Action::Read | Action::TextRead | Action::Delete, Outcome::Seen { tokens, .. }) => {
             Effect::Show(tokens.iter().fold(0, |text, token| extended(text, hash(token))))
         }
         (Action::Append(token), _) if done => Effect::Append(hash(token)),

@@ -126,7 +126,7 @@ impl HistoryBuilder {
     /// Turns the last read into a read of the whole phext, which shows no revision.
     pub fn glance(mut self) -> Self {
         let last = self.0.last_mut().unwrap();
-        last.action = Action::Glance;
+        last.action = Action::TextRead;
         if let Outcome::Seen { revision, .. } = &mut last.outcome {
             *revision = None;
         }

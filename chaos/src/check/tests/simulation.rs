@@ -41,7 +41,7 @@ impl Store {
             |(revision, tokens): Version, applied| Outcome::Seen { revision, tokens, applied };
         match action {
             Action::Read => return seen((found, tokens), None),
-            Action::Glance => return seen((None, tokens), None),
+            Action::TextRead => return seen((None, tokens), None),
             Action::StaleRead => {
                 let past = self.scrolls.get(&scroll).filter(|past| !past.is_empty());
                 let version = past.map(|past| past[rng.usize(..past.len())].clone());
@@ -160,7 +160,7 @@ fn choose(rng: &mut Rng, store: &Store, scroll: u32, name: &str) -> Action {
     let token = if rng.bool() { name.to_owned() } else { format!("{name}+{}", rng.u32(20..300)) };
     match rng.u32(0..18) {
         0..4 => Action::Read,
-        4 => Action::Glance,
+        4 => Action::TextRead,
         5 => Action::StaleRead,
         6..11 => Action::Append(token),
         11 => Action::Write(token),

@@ -76,7 +76,7 @@ fn free_space_is_judged_by_the_reserve() {
     assert_eq!(levels(&with(600, 5_120))[2], Level::Problem, "the reserve and a quarter");
     assert_eq!(levels(&with(700, 5_120))[2], Level::Warning);
     assert_eq!(levels(&with(2_000, 5_120))[2], Level::Ok);
-    assert_eq!(levels(&with(90, 500))[2], Level::Warning, "a tenth of a small disk is kept back");
+    assert_eq!(levels(&with(90, 500))[2], Level::Warning, "a tenth of a small disk is reserved");
     assert_eq!(levels(&with(9_000, 100_000))[2], Level::Warning, "less than a tenth");
 }
 
