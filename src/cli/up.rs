@@ -6,6 +6,7 @@
 
 mod child;
 pub mod control;
+mod full_disk;
 mod plan;
 mod supervisor;
 mod welcome;

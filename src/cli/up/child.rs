@@ -114,7 +114,7 @@ impl RunningChild {
             return status.to_string();
         }
         let line = last_line(&self.log, self.log_start).unwrap_or_default();
-        line.unwrap_or_else(|| status.to_string())
+        super::full_disk::explain(line.unwrap_or_else(|| status.to_string()), &self.log)
     }
 
     /// Asks the process to stop, and kills it if it does not stop in time.
