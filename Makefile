@@ -6,6 +6,8 @@ SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/ranch/target
 # Tests write their data here: durability tests need a real disk, and /tmp may be a tmpfs.
 export TMPDIR ?= $(CARGO_TARGET_DIR)/tmp
+# Compilers and apt also use it, and fail if it does not exist.
+$(shell mkdir -p "$(TMPDIR)")
 
 # Extra arguments for the command a target runs: make up ARGS="--listen 127.0.0.1:8080"
 ARGS ?=
@@ -16,10 +18,10 @@ export PREFIX ?= /usr/local
 export DESTDIR ?=
 export RANCH_BINARY ?=
 
-.PHONY: help up build install test test-tls verify fix bench chaos soak campaign bugs deny dist deps tools
+.PHONY: help up build install test test-tls verify fix bench chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 up: ## Build and run a whole ranch on this machine until Ctrl-C.
 	@exec scripts/up $(ARGS)
@@ -31,7 +33,7 @@ install: ## Install binary, systemd units, user: make install DESTDIR=/tmp/root 
 	@scripts/install
 
 test: deps tools verify ## Run all checks of CI: verify, all tests, documentation examples, clients, explorer.
-	@mkdir -p $(TMPDIR)
+	@scripts/deps clients
 	scripts/nextest $(ARGS)
 	NEXTEST_PROFILE=tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 	cargo test --workspace --locked --doc --quiet
@@ -40,15 +42,16 @@ test: deps tools verify ## Run all checks of CI: verify, all tests, documentatio
 	scripts/deny bans licenses sources
 
 test-tls: deps tools ## Run all tests with TLS between nodes and routers.
-	@mkdir -p $(TMPDIR)
 	RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 
 verify: ## Check formatting, lints and conventions. Writes nothing to the checkout.
+	scripts/lint
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 	cargo test --workspace --locked --quiet --test tidy
 
 fix: ## Format the code and apply the automatic fixes of clippy.
+	scripts/lint --fix
 	cargo fmt --all
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
@@ -61,22 +64,18 @@ SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone power
     grow-shrink replace-dead kill-while-moving slow-follower big-shard-moves flood mixed
 
 chaos: build tools ## Run the main fault scenarios, a minute each, and check the responses.
-	@mkdir -p $(TMPDIR)
 	@failed=; for scenario in $(SCENARIOS); do \
 	    $(CARGO_TARGET_DIR)/release/ranch-chaos run $$scenario --minutes 1 \
 	        --report chaos-report/$$scenario $(ARGS) || failed="$$failed $$scenario"; \
 	done; [ -z "$$failed" ] || { echo "make chaos: failed:$$failed"; exit 1; }
 
 soak: build tools ## Inject faults of every kind for a given time: make soak ARGS="--minutes 60".
-	@mkdir -p $(TMPDIR)
 	$(CARGO_TARGET_DIR)/release/ranch-chaos run mixed --report chaos-report/soak $(ARGS)
 
 campaign: build tools ## Run every scenario with many seeds, and print a summary: make campaign ARGS="--seeds 20".
-	@mkdir -p $(TMPDIR)
 	@scripts/campaign $(ARGS)
 
 bugs: deps tools ## Reintroduce known bugs, and check that a test catches each: make bugs ARGS="03 07".
-	@mkdir -p $(TMPDIR)
 	cargo run --locked --quiet --package ranch-chaos -- bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
 
 deny: ## Check licences, advisories and banned crates of all dependencies.
@@ -85,6 +84,9 @@ deny: ## Check licences, advisories and banned crates of all dependencies.
 dist: ## Fill dist/ with the binaries and packages of a release: make dist ARGS=x86_64.
 	@scripts/release/build $(ARGS)
 	@scripts/release/package
+
+test-dist: ## Test the files in dist/ on a bare Debian: binary, package, image. Needs root or sudo.
+	@scripts/release/test
 
 deps:
 	@scripts/deps

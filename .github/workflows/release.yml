@@ -12,7 +12,7 @@ permissions:
 
 env:
   # The Rust version that binaries are built with, so that they can be reproduced.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
   dependencies:
@@ -45,6 +45,9 @@ jobs:
           - { runner: macos-14, target: x86_64-apple-darwin, name: ranch-client-macos-x86_64 }
           - { runner: windows-2022, target: x86_64-pc-windows-msvc, name: ranch-client-windows-x86_64.exe }
     runs-on: ${{ matrix.runner }}
+    env:
+      CARGO_PROFILE_DIST_DEBUG: "false"
+      CARGO_PROFILE_DIST_STRIP: symbols
     defaults:
       run: { shell: bash }
     steps:
@@ -58,23 +61,20 @@ jobs:
       - uses: actions/upload-artifact@v4
         with: { name: "${{ matrix.name }}", path: dist, if-no-files-found: error }
 
-  try:
+  test:
     needs: linux
     strategy:
       matrix:
-        include:
-          - { runner: ubuntu-24.04, package: amd64 }
-          - { runner: ubuntu-24.04-arm, package: arm64 }
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with: { name: linux, path: dist }
-      - run: sudo apt-get install -y ./dist/ranch_*_${{ matrix.package }}.deb
-      - run: scripts/release/try /usr/bin/ranch
+      - run: make test-dist
 
   release:
-    needs: [dependencies, linux, client, try]
+    needs: [dependencies, linux, client, test]
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/download-artifact@v4
