@@ -237,6 +237,7 @@ pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) {
         let (store, log) = (Arc::clone(&replicas.context.store), replicas.context.log.clone());
         let disk = replicas.admission.disk().space();
         let collecting = tokio::task::spawn_blocking(move || {
+            store.expire_search_indexes(disk.scarce);
             // The log first: its space is free at once, and compactions of the state need some.
             if let Err(error) = log.adjust_blob_gc(disk) {
                 tracing::warn!("{error}");

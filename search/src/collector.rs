@@ -6,6 +6,7 @@
 //! texts were better by the statistics of at least 16,384, and fewer than 100 by those of all.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use crate::rank::Formula;
 
@@ -36,13 +37,28 @@ pub(crate) struct Place {
     pub(crate) key: Vec<u8>,
 }
 
+impl Place {
+    pub(crate) fn parts(&self) -> (f64, u64, &[u8]) {
+        (self.score, self.revision, &self.key)
+    }
+}
+
 impl Order {
     pub(crate) fn compare(self, one: &Place, other: &Place) -> Ordering {
-        let by_key = || one.key.cmp(&other.key);
+        self.compare_parts(one.parts(), other.parts())
+    }
+
+    /// Compares places by their [`Place::parts`].
+    pub(crate) fn compare_parts(
+        self,
+        (score, revision, key): (f64, u64, &[u8]),
+        (other_score, other_revision, other_key): (f64, u64, &[u8]),
+    ) -> Ordering {
+        let by_key = || key.cmp(other_key);
         match self {
-            Self::Rank => other.score.total_cmp(&one.score).then_with(by_key),
+            Self::Rank => other_score.total_cmp(&score).then_with(by_key),
             Self::Coordinate => by_key(),
-            Self::Newest => other.revision.cmp(&one.revision).then_with(by_key),
+            Self::Newest => other_revision.cmp(&revision).then_with(by_key),
         }
     }
 }
@@ -56,6 +72,7 @@ pub(crate) struct Match {
     /// See [`crate::text_state::TextState`].
     pub(crate) first: u64,
     pub(crate) best: u64,
+    pub(crate) first_range: Range<u64>,
 }
 
 #[derive(Debug)]

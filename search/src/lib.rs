@@ -1,4 +1,4 @@
-//! Full-text search without an index and without I/O.
+//! Full-text search without I/O.
 //!
 //! The caller reads texts in the order of their keys and passes each to a [`Scan`]. The scan finds
 //! the texts that match a [`Query`], and at the end returns the best ones as a [`Page`]:
@@ -23,18 +23,21 @@
 //! ```
 //!
 //! Several threads can each scan a part of the keys; [`Scan::merge`] joins their results. A scan
-//! that runs out of time stops, within a large text too, and [`Page::next`] continues it.
+//! that runs out of time stops, within a large text too, and [`Page::next`] continues it. An
+//! [`Index`] tells which texts the scan can do without.
 //!
 //! What must hold:
 //! - A word matches the same text whether the text is ASCII and searched as it is (`window.rs`), or
 //!   is folded first (`fold.rs`).
 //! - Memory does not depend on the number of matches (`collector.rs`).
 //! - Pages of one search neither repeat nor omit a text that did not change (`search.rs`).
+//! - A page is the same with and without an index (`index/selection.rs`).
 
 mod chars;
 mod collector;
 mod cursor;
 mod fold;
+mod index;
 mod needle;
 mod parse;
 mod query;
@@ -50,6 +53,9 @@ mod words;
 pub use chars::Case;
 pub use collector::Order;
 pub use cursor::CursorError;
+pub use index::{
+    Index, IndexError, Scope, Segment, SegmentBuilder, SelectedText, Selection, Storage,
+};
 pub use query::{QUERY_BYTES_MAX, Query, QueryError, TERMS_MAX};
 pub use scan::Scan;
 pub use search::{Hit, LIMIT_MAX, Page, Search};

@@ -1,9 +1,12 @@
 //! What texts are searched for.
 
 use regex_automata::meta;
+use regex_automata::nfa::thompson::WhichCaptures;
 use regex_syntax::ParserBuilder;
+use regex_syntax::hir::{Hir, HirKind};
 
 use crate::chars::Case;
+use crate::index::Filter;
 use crate::parse;
 use crate::term::{Pattern, Term};
 
@@ -12,8 +15,10 @@ pub const QUERY_BYTES_MAX: usize = 1_024;
 /// Maximum number of words, phrases and exclusions in a query.
 pub const TERMS_MAX: usize = 32;
 
-/// Maximum memory of a compiled regular expression in bytes. It bounds the time for a text, since
-/// each byte may be compared with every state.
+/// Maximum states in which a regular expression can be at a time. It bounds the time for a window,
+/// since each byte may be compared with every state.
+const REGEX_STATES_MAX: usize = 1_024;
+/// Maximum memory of a compiled regular expression in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 /// Maximum memory of the states that a search of a regular expression caches, in bytes.
 const REGEX_CACHE_BYTES: usize = 4 << 20;
@@ -59,7 +64,7 @@ pub enum QueryError {
         /// What is wrong.
         reason: String,
     },
-    /// The regular expression needs too much memory.
+    /// The regular expression needs too much memory or time.
     #[error("the regular expression is too large: use smaller repetitions or fewer classes")]
     RegexTooLarge,
 }
@@ -120,7 +125,12 @@ impl Query {
             .build()
             .parse(expression)
             .map_err(|error| invalid_regex(expression, &error))?;
+        let states = states(&parsed);
+        if states > REGEX_STATES_MAX {
+            return Err(QueryError::RegexTooLarge);
+        }
         let config = meta::Config::new()
+            .which_captures(WhichCaptures::Implicit)
             .nfa_size_limit(Some(REGEX_BYTES_MAX))
             .hybrid_cache_capacity(REGEX_CACHE_BYTES);
         let regex = meta::Builder::new()
@@ -128,17 +138,42 @@ impl Query {
             .build_from_hir(&parsed)
             .map_err(|_| QueryError::RegexTooLarge)?;
         let matches_nothing = parsed.properties().minimum_len().is_none_or(|length| length == 0);
+        let filter = Filter::of_regex(&parsed);
         Ok(Self {
-            terms: vec![Term::Pattern(Pattern { regex, matches_nothing })],
+            terms: vec![Term::Pattern(Pattern { regex, matches_nothing, states, filter })],
             excluded: Vec::new(),
             case,
             hash: hash("regex", expression, case),
         })
     }
 
-    /// Whether a term compares words, for which texts are folded.
-    pub(crate) fn has_words(&self) -> bool {
-        self.terms.iter().chain(&self.excluded).any(|term| matches!(term, Term::Phrase(_)))
+    /// How texts are folded; `None` if no term compares words.
+    pub(crate) fn folding(&self) -> Option<Case> {
+        let mut terms = self.terms.iter().chain(&self.excluded);
+        terms.any(|term| matches!(term, Term::Phrase(_))).then_some(self.case)
+    }
+
+    pub(crate) fn is_regex(&self) -> bool {
+        matches!(self.terms.as_slice(), [Term::Pattern(_)])
+    }
+}
+
+/// The number of characters, assertions and branches of an expression, with repetitions written
+/// out.
+fn states(expression: &Hir) -> usize {
+    match expression.kind() {
+        HirKind::Empty | HirKind::Class(_) => 1,
+        // A word boundary decodes and looks up two characters.
+        HirKind::Look(_) => 4,
+        HirKind::Literal(literal) => literal.0.len(),
+        HirKind::Capture(capture) => states(&capture.sub),
+        HirKind::Repetition(repetition) => {
+            let copies = repetition.max.unwrap_or(repetition.min).max(1) as usize;
+            let branches = repetition.max.map_or(1, |max| max - repetition.min) as usize;
+            states(&repetition.sub).saturating_mul(copies).saturating_add(branches)
+        }
+        HirKind::Concat(parts) => parts.iter().map(states).fold(0, usize::saturating_add),
+        HirKind::Alternation(parts) => parts.iter().map(states).fold(1, usize::saturating_add),
     }
 }
 
@@ -189,6 +224,7 @@ mod tests {
         let unknown = regex_error(r"é\p{Klingon}");
         assert!(matches!(unknown, QueryError::InvalidRegex { position: 2, .. }), "{unknown}");
         assert_eq!(regex_error(r"(\w{100}){100}"), QueryError::RegexTooLarge);
+        assert_eq!(regex_error("a[ab]{5000}c"), QueryError::RegexTooLarge);
         assert_eq!(regex_error(""), QueryError::Empty);
     }
 

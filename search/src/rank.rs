@@ -29,6 +29,14 @@ impl Statistics {
         }
     }
 
+    pub(crate) fn remove_text(&mut self, words: u64, frequencies: &[u32]) {
+        self.texts -= 1;
+        self.words -= words;
+        for (texts, &frequency) in self.texts_with_term.iter_mut().zip(frequencies) {
+            *texts -= u64::from(frequency > 0);
+        }
+    }
+
     pub(crate) fn add(&mut self, other: &Self) {
         self.texts = self.texts.saturating_add(other.texts);
         self.words = self.words.saturating_add(other.words);

@@ -8,12 +8,10 @@ use crate::rank::{Formula, Statistics};
 use crate::search::{Hit, Page, Search};
 use crate::snippet;
 use crate::text_state::{Effort, TextState};
-use crate::window::{REACH_BYTES, WINDOW_BYTES, Windows};
+use crate::window::{Piece, REACH_BYTES, WINDOW_BYTES, Windows, char_start};
 
 /// What a text costs besides its bytes, in bytes that could be searched in that time.
-const TEXT_COST: usize = 256;
-/// How much of a large text is in memory at a time, in bytes.
-const PIECE_BYTES: usize = 4 << 20;
+pub(crate) const TEXT_COST: usize = 256;
 
 /// Searches texts for a page. With several threads, each has a scan of its own.
 pub struct Scan<'a> {
@@ -38,7 +36,7 @@ impl<'a> Scan<'a> {
             search,
             may_continue,
             effort: search.effort(),
-            windows: Windows::new(query.has_words().then_some(query.case), false),
+            windows: Windows::new(query.folding(), false),
             text: TextState::default(),
             // One more tells whether there is a next page.
             collector: Collector::new(search.order, search.limit + 1),
@@ -53,7 +51,7 @@ impl<'a> Scan<'a> {
     /// needed: time ran out, or the results are complete.
     pub fn text(&mut self, key: &[u8], revision: u64, text: &[u8]) -> ControlFlow<()> {
         if self.begin_text(key, revision)? {
-            self.search_piece(key, &Piece { text, offset: 0, is_last: true })?;
+            self.search_piece(key, &Piece::whole(text))?;
             self.add_text(key);
         }
         self.end_texts(key, 1)
@@ -76,12 +74,9 @@ impl<'a> Scan<'a> {
             ControlFlow::Continue(true) => {}
         }
         loop {
-            // Words may begin before the window.
-            let offset = self.text.position.saturating_sub(REACH_BYTES as u64);
-            let text = read(offset..offset.saturating_add(PIECE_BYTES as u64))?;
-            let text = text.as_ref();
-            let piece = Piece { text, offset, is_last: text.len() < PIECE_BYTES };
-            match self.search_piece(key, &piece) {
+            let range = Piece::range_for(self.text.position);
+            let text = read(range.clone())?;
+            match self.search_piece(key, &Piece::new(text.as_ref(), &range)) {
                 ControlFlow::Break(()) => return Ok(ControlFlow::Break(())),
                 ControlFlow::Continue(true) => break,
                 ControlFlow::Continue(false) => {}
@@ -139,11 +134,23 @@ impl<'a> Scan<'a> {
         matches.truncate(search.limit);
 
         let mut excerpts = Excerpts::new(search, &mut read);
-        let hits = matches.iter().map(|found| excerpts.hit(found)).collect::<Result<_, E>>()?;
+        let may_search = || !search.query.is_regex() || (self.may_continue)();
+        let hits = matches.iter().map(|found| excerpts.hit(found, may_search()));
+        let hits = hits.collect::<Result<_, E>>()?;
         let last = matches.pop().filter(|_| has_more).map(|found| found.place);
         let is_complete = end.is_none() || (search.order == Order::Coordinate && has_more);
         let next = search.next(last, end, statistics).map(|cursor| cursor.to_text());
         Ok(Page { hits, next, is_complete })
+    }
+
+    /// The first key that was not searched to its end, if time ran out.
+    pub(crate) fn stopped_at(&self) -> Option<&[u8]> {
+        self.stopped.as_ref().map(|position| &*position.key)
+    }
+
+    /// Counts texts that were not passed to this scan.
+    pub(crate) fn add_statistics(&mut self, statistics: &Statistics) {
+        self.statistics.add(statistics);
     }
 
     /// Whether no text from this key on is needed.
@@ -176,16 +183,13 @@ impl<'a> Scan<'a> {
     fn search_piece(&mut self, key: &[u8], piece: &Piece<'_>) -> ControlFlow<(), bool> {
         let query = &self.search.query;
         loop {
-            // Only a changed cursor has a position beyond the text.
-            let position = self.text.position.saturating_sub(piece.offset);
-            let position = usize::try_from(position).unwrap_or(usize::MAX);
-            let left = piece.text.len().saturating_sub(position);
-            if !piece.is_last && left <= WINDOW_BYTES + 2 * REACH_BYTES {
+            let Some(position) = piece.window_at(self.text.position) else {
                 return ControlFlow::Continue(false);
-            }
+            };
             let window = self.windows.open(piece.text, position);
             self.text.add(query, &window, self.effort);
-            self.unasked += window.core.len();
+            // A regular expression can be slow even for a short text.
+            self.unasked += if query.is_regex() { WINDOW_BYTES } else { window.core.len() };
             let is_decided =
                 self.effort == Effort::Match && (self.text.is_excluded || self.text.is_match());
             // An excluded word may still come.
@@ -234,6 +238,7 @@ impl<'a> Scan<'a> {
             frequencies: text.frequencies.as_slice().into(),
             first: text.first.unwrap_or_default(),
             best: text.best,
+            first_range: text.match_start..text.match_end,
         };
         let formula = || self.final_formula.clone().unwrap_or_else(|| self.statistics.formula());
         self.collector.add(found, self.effort != Effort::Statistics, formula);
@@ -249,14 +254,6 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// A part of a text that is in memory.
-struct Piece<'a> {
-    text: &'a [u8],
-    /// Where it begins in the text.
-    offset: u64,
-    is_last: bool,
-}
-
 /// Reads results again to show where they match.
 struct Excerpts<'a, R> {
     search: &'a Search,
@@ -267,17 +264,29 @@ struct Excerpts<'a, R> {
 impl<'a, T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Excerpts<'a, R> {
     fn new(search: &'a Search, read: R) -> Self {
         let query = &search.query;
-        let windows = Windows::new(query.has_words().then_some(query.case), true);
+        let windows = Windows::new(query.folding(), true);
         Self { search, windows, read }
     }
 
-    fn hit(&mut self, found: &Match) -> Result<Hit, E> {
-        let (mut offset, parts) = self.excerpt(found, found.best)?;
-        if found.first != found.best {
+    fn hit(&mut self, found: &Match, may_search: bool) -> Result<Hit, E> {
+        let (mut offset, parts) =
+            if may_search { self.excerpt(found, found.best)? } else { self.first_match(found)? };
+        if may_search && found.first != found.best {
             (offset, _) = self.excerpt(found, found.first)?;
         }
         let Place { score, revision, key } = found.place.clone();
         Ok(Hit { key, revision, score, offset, parts })
+    }
+
+    /// The first match of a regular expression and a snippet with it, without searching again.
+    fn first_match(&mut self, found: &Match) -> Result<(u64, Vec<String>), E> {
+        let Range { start, end } = found.first_range;
+        let offset = start.saturating_sub(REACH_BYTES as u64);
+        let text = (self.read)(&found.place.key, offset..start.saturating_add(REACH_BYTES as u64))?;
+        let text = text.as_ref();
+        let within = |position: u64| char_start(text, (position - offset) as usize);
+        let range = within(start)..within(end.max(start));
+        Ok((start, snippet::parts(text, &[snippet::Found { range, term: 0 }])))
     }
 
     /// The first match in the window that begins at a position, and the snippet from there.

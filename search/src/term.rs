@@ -5,6 +5,7 @@ use std::ops::Range;
 use memchr::memmem;
 use regex_automata::{Input, meta};
 
+use crate::index::Filter;
 use crate::needle::Needle;
 use crate::window::Window;
 use crate::words::is_word_byte;
@@ -12,6 +13,9 @@ use crate::words::is_word_byte;
 /// Matches of a regular expression that are counted in a window. More hardly change a rank, and `.`
 /// would match a million times.
 const COUNTED_MAX: usize = 100;
+/// Maximum steps for the matches of a regular expression in a window, unless the first needs more.
+/// At worst, each match takes a step for each state and byte.
+const STEPS_MAX: usize = 1 << 26;
 
 #[derive(Debug)]
 pub(crate) enum Term {
@@ -42,6 +46,17 @@ pub(crate) struct Pattern {
     pub(crate) regex: meta::Regex,
     /// Matches everywhere, so only the first match in a window is of interest.
     pub(crate) matches_nothing: bool,
+    /// Maximum states in which the automaton is at a time.
+    pub(crate) states: usize,
+    pub(crate) filter: Filter,
+}
+
+impl Pattern {
+    /// Maximum matches that are looked for in a window.
+    fn matches_max(&self, window: &Window<'_>) -> usize {
+        let steps = (self.states * window.core.len()).max(1);
+        if self.matches_nothing { 1 } else { (STEPS_MAX / steps).clamp(1, COUNTED_MAX) }
+    }
 }
 
 impl Term {
@@ -50,9 +65,7 @@ impl Term {
         let (start, left) = match self {
             Self::Phrase(_) => (window.words().1.start, usize::MAX),
             Self::Symbols(_) => (window.core.start, usize::MAX),
-            Self::Pattern(pattern) => {
-                (window.core.start, if pattern.matches_nothing { 1 } else { COUNTED_MAX })
-            }
+            Self::Pattern(pattern) => (window.core.start, pattern.matches_max(window)),
         };
         Matches { term: self, window, start, left }
     }

@@ -1,6 +1,7 @@
 //! What is known of a text after some of its windows.
 
 use crate::query::Query;
+use crate::term::Term;
 use crate::window::Window;
 
 /// Which facts about texts a scan needs.
@@ -37,6 +38,11 @@ pub(crate) struct TextState {
     pub(crate) best: u64,
     #[prost(uint32, tag = "8")]
     best_terms: u32,
+    /// Where the first match of a regular expression begins and ends.
+    #[prost(uint64, tag = "9")]
+    pub(crate) match_start: u64,
+    #[prost(uint64, tag = "10")]
+    pub(crate) match_end: u64,
 }
 
 impl TextState {
@@ -55,6 +61,37 @@ impl TextState {
 
     /// Adds the next window.
     pub(crate) fn add(&mut self, query: &Query, window: &Window<'_>, effort: Effort) {
+        let terms = match query.terms.as_slice() {
+            [regex @ Term::Pattern(_)] => self.add_regex(regex, window, effort),
+            _ => self.add_words(query, window, effort),
+        };
+        if terms > 0 {
+            self.first.get_or_insert(self.position);
+        }
+        if terms > self.best_terms {
+            (self.best, self.best_terms) = (self.position, terms);
+        }
+        self.position += window.core.len() as u64;
+    }
+
+    /// As [`TextState::add_words`], in a single pass, because an expression can be slow.
+    fn add_regex(&mut self, regex: &Term, window: &Window<'_>, effort: Effort) -> u32 {
+        if effort != Effort::Match {
+            self.words = self.words.saturating_add(window.count_words());
+        }
+        let mut matches = regex.matches(window);
+        let Some(found) = matches.next() else { return 0 };
+        if self.first.is_none() {
+            let in_text = |at: usize| self.position.saturating_add((at - window.core.start) as u64);
+            (self.match_start, self.match_end) = (in_text(found.start), in_text(found.end));
+        }
+        let more = if effort == Effort::Match { 0 } else { matches.count() };
+        self.frequencies[0] = self.frequencies[0].saturating_add(1 + more as u32);
+        1
+    }
+
+    /// Counts words and matches. Returns how many terms the window has.
+    fn add_words(&mut self, query: &Query, window: &Window<'_>, effort: Effort) -> u32 {
         self.is_excluded |= query.excluded.iter().any(|term| term.is_in(window));
         let needs_statistics = effort == Effort::Statistics;
         let mut found = 0_u32;
@@ -80,13 +117,6 @@ impl TextState {
         if counts || needs_statistics {
             self.words = self.words.saturating_add(window.count_words());
         }
-        let terms = found.count_ones();
-        if terms > 0 {
-            self.first.get_or_insert(self.position);
-        }
-        if terms > self.best_terms {
-            (self.best, self.best_terms) = (self.position, terms);
-        }
-        self.position += window.core.len() as u64;
+        found.count_ones()
     }
 }

@@ -13,6 +13,42 @@ pub(crate) const WINDOW_BYTES: usize = 128 << 10;
 pub(crate) const REACH_BYTES: usize = 8 << 10;
 /// Bytes before a window that are folded with it, to know how the character before it joins.
 const CONTEXT_BYTES: usize = 64;
+/// How much of a large text is in memory at a time, in bytes.
+const PIECE_BYTES: u64 = 4 << 20;
+
+/// A part of a text that is in memory.
+pub(crate) struct Piece<'a> {
+    pub(crate) text: &'a [u8],
+    /// Where it begins in the text.
+    offset: u64,
+    is_last: bool,
+}
+
+impl<'a> Piece<'a> {
+    /// The range of a text to read for the windows from a position on.
+    pub(crate) fn range_for(position: u64) -> Range<u64> {
+        // Words may begin before the window.
+        let offset = position.saturating_sub(REACH_BYTES as u64);
+        offset..offset.saturating_add(PIECE_BYTES)
+    }
+
+    /// The bytes that a text has of a range.
+    pub(crate) fn new(text: &'a [u8], range: &Range<u64>) -> Self {
+        Self { text, offset: range.start, is_last: (text.len() as u64) < PIECE_BYTES }
+    }
+
+    pub(crate) fn whole(text: &'a [u8]) -> Self {
+        Self { text, offset: 0, is_last: true }
+    }
+
+    /// Where a position of the text is in this piece; `None` if its window needs the next piece.
+    pub(crate) fn window_at(&self, position: u64) -> Option<usize> {
+        // Only a changed cursor has a position beyond the text.
+        let position = usize::try_from(position.saturating_sub(self.offset)).unwrap_or(usize::MAX);
+        let left = self.text.len().saturating_sub(position);
+        (self.is_last || left > WINDOW_BYTES + 2 * REACH_BYTES).then_some(position)
+    }
+}
 
 /// A part of a text, ready to be searched.
 #[derive(Debug)]

@@ -79,6 +79,8 @@ section! {
         block_cache_mb: u64 = 32,
         /// Size of a node's memory for writes that are not flushed yet, in MiB.
         write_buffer_mb: u64 = 32,
+        /// Maximum memory of a node's search indexes, in MiB; 0 disables them.
+        search_index_mb: u64 = 64,
         /// Maximum write rate of flushes and compactions for each of a node's two databases, in MiB
         /// per second.
         compaction_rate_mb_s: u64 = 128,

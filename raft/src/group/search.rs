@@ -42,6 +42,7 @@ pub(super) async fn search(
         let reply = |found| ReadReply { applied, kind: Some(read_reply::Kind::Search(found)) };
         // The caller may have gone away.
         let _ = sender.send(found.map(reply));
+        reader.maintain_search_index(&tenant);
     };
     background::spawn("search".to_owned(), work).map_err(|error| unavailable(error.to_string()))?;
     receiver.await.map_err(|_| unavailable("the search failed".to_owned()))

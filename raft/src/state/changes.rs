@@ -19,7 +19,6 @@ use crate::state::reader::{ReadError, usage_row};
 use crate::state::shard::{
     self, ChangeKind, ChangeRow, ChangeTotals, DELETIONS_KEPT, DeletionRow, UsageRow,
 };
-use crate::state::store::StateStore;
 use crate::state::versions::Versions;
 use crate::state::view::{View, decode_body};
 
@@ -65,18 +64,17 @@ struct Page<'a> {
     reply: ChangesReply,
 }
 
-/// Reads one page. The tenant and phext are valid.
+/// Reads one page from a snapshot. The tenant and phext are valid.
 pub(crate) fn page(
-    store: &StateStore,
+    view: &View<'_>,
     group: GroupId,
     tenant: &str,
     list: &ListChanges,
     stale: bool,
 ) -> Result<ChangesReply, ReadError> {
-    let view = View::snapshot(store);
     let pattern = Pattern::parse(&list.pattern)?;
-    let usage = usage_row(&view, group, tenant)?;
-    let changes = usage.changes.unwrap_or(ChangeTotals::starting_after(usage.revision));
+    let usage = usage_row(view, group, tenant)?;
+    let changes = usage.change_totals();
     let reply = ChangesReply {
         complete_to: list.after,
         revision: usage.revision,
@@ -90,21 +88,21 @@ pub(crate) fn page(
     if list.after > usage.revision {
         return if stale { Err(ReadError::Behind) } else { Ok(too_old()) };
     }
-    if list.after < changes.since && !is_prepared(&view, group)? {
+    if list.after < changes.since && !is_prepared(view, group)? {
         return Err(ReadError::NotPrepared);
     }
     let deletions_after = list.after.max(list.deletions_after);
     let deletions = if deletions_after == 0 {
         Vec::new()
     } else {
-        match deletions(&view, group, tenant, &changes, deletions_after)? {
+        match deletions(view, group, tenant, &changes, deletions_after)? {
             Some(deletions) => deletions,
             None => return Ok(too_old()),
         }
     };
     let limit = list.limit as usize;
     let page = Page {
-        view: &view,
+        view,
         group,
         tenant,
         list,

@@ -14,6 +14,8 @@ pub struct StateOptions {
     pub block_cache_bytes: usize,
     /// Size of a write buffer, in bytes. There are at most three.
     pub write_buffer_bytes: usize,
+    /// Maximum memory of search indexes, in bytes.
+    pub search_index_bytes: usize,
     /// Maximum files kept open.
     pub open_files_max: i32,
     /// Size of a blob file, in bytes. Less garbage than that is not collected.
@@ -31,6 +33,7 @@ impl Default for StateOptions {
         Self {
             block_cache_bytes: 48 << 20,
             write_buffer_bytes: 16 << 20,
+            search_index_bytes: 64 << 20,
             open_files_max: 512,
             blob_file_bytes: 64 << 20,
             compaction_bytes_per_s: rocks::WRITE_BYTES_PER_S,

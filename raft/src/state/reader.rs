@@ -310,7 +310,7 @@ impl ShardReader {
         stale: bool,
     ) -> Result<ChangesReply, ReadError> {
         check_names(tenant, (!list.phext.is_empty()).then_some(&list.phext))?;
-        changes::page(&self.store, self.group(), tenant, list, stale)
+        changes::page(&View::snapshot(&self.store), self.group(), tenant, list, stale)
     }
 
     /// Whether all scrolls have change rows.
@@ -380,6 +380,14 @@ impl ShardReader {
     ) -> Result<SearchReply, ReadError> {
         check_names(tenant, (!request.phext.is_empty()).then_some(&request.phext))?;
         search::search(&self.store, self.group(), tenant, request, helpers, may_continue)
+    }
+
+    /// Builds or updates the search index of a tenant, if it is large enough for one. This can take
+    /// seconds; searches go on meanwhile.
+    pub fn maintain_search_index(&self, tenant: &str) {
+        if is_tenant_id(tenant) {
+            search::maintain_index(&self.store, &(self.group(), tenant.to_owned()));
+        }
     }
 
     /// Waits for the permit to search. `None` if too many searches of the tenant wait already.

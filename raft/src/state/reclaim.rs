@@ -135,6 +135,7 @@ impl StateStore {
     /// before the process ends if a thread may still have the database open: `RocksDB`'s background
     /// work must not outlive its globals.
     pub fn cancel_compactions(&self) {
+        self.search_indexes.close();
         self.db().cancel_all_background_work(true);
         for thread in self.compactions.lock().drain(..) {
             // A thread that panicked has ended as well.

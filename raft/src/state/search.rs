@@ -3,11 +3,15 @@
 //! Header rows say which scrolls to search ([`Candidates`]), and have the whole text of the
 //! shortest ones. Threads take batches of scrolls in key order and read the other texts. Whatever
 //! matches, memory is bounded: texts over 1 MiB are read in pieces, and `ranch_search` keeps only
-//! the best matches.
+//! the best matches. If the tenant has an index, that says which scrolls to search ([`indexed`]).
 //!
 //! Results are identified by the rest of their key after the tenant: `phext 0x00 coordinate`.
 
 mod candidates;
+mod index_cache;
+mod index_space;
+mod indexed;
+mod indexer;
 
 use std::ops::Range;
 use std::panic::resume_unwind;
@@ -25,7 +29,10 @@ use crate::state::error::StateError;
 use crate::state::reader::{ReadError, usage_row};
 use crate::state::store::StateStore;
 use crate::state::view::{View, decode_body, part_at};
-use candidates::{Batch, Candidate, Candidates};
+use candidates::{Batch, Batches, Candidate, Candidates};
+pub(super) use index_cache::IndexCache;
+use indexer::Indexer;
+pub(super) use indexer::maintain_index;
 
 /// Stored bytes from which a second thread saves more time than it takes to start.
 const HELP_BYTES_MIN: u64 = 4 << 20;
@@ -41,22 +48,24 @@ pub(super) fn search(
     may_continue: &(dyn Fn() -> bool + Sync),
 ) -> Result<SearchReply, ReadError> {
     let search = parse(request)?;
+    let (cache, key) = (&store.search_indexes, &(group, tenant.to_owned()));
+    let index = cache.get(key);
     let view = View::snapshot(store);
     let usage = usage_row(&view, group, tenant)?;
     let helpers = if usage.storage_bytes < HELP_BYTES_MIN { 0 } else { helpers };
-    let candidates = Candidates::new(&view, group, tenant, usage, request, search.start())?;
-    let candidates = Mutex::new(candidates);
     let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, group, tenant) };
-    let run = || texts.search(search.scan(may_continue), &candidates);
-    let scan = thread::scope(|scope| {
-        let start = |_| thread::Builder::new().name("search".into()).spawn_scoped(scope, run).ok();
-        let helpers: Vec<_> = (0..helpers).map_while(start).collect();
-        let mut scan = run()?;
-        for helper in helpers {
-            scan.merge(helper.join().unwrap_or_else(|panic| resume_unwind(panic))?);
-        }
-        Ok::<_, StateError>(scan)
-    })?;
+    let with_index = index.and_then(|index| {
+        let indexer = Indexer { cache, key, texts: &texts, usage };
+        let scan = indexed::scan(&indexer, index, request, &search, helpers, may_continue);
+        // If the database is at fault, the scan of all texts fails too.
+        scan.inspect_err(|error| cache.fail(key, error)).ok()?
+    });
+    let scan = if let Some(scan) = with_index {
+        scan
+    } else {
+        let candidates = Candidates::new(&view, group, tenant, usage, request, search.start())?;
+        texts.scan(&search, candidates, helpers, may_continue)?
+    };
     let page = scan.finish(|key, range| texts.read(key, range))?;
     let hits = page.hits.into_iter().map(|hit| texts.hit(hit)).collect::<Result<_, _>>()?;
     let revision = usage.revision;
@@ -87,10 +96,32 @@ struct Texts<'a> {
 }
 
 impl Texts<'_> {
+    /// Searches scrolls on this thread and up to `helpers` further ones.
+    fn scan<'s>(
+        &self,
+        search: &'s Search,
+        candidates: impl Batches,
+        helpers: usize,
+        may_continue: &'s (dyn Fn() -> bool + Sync),
+    ) -> Result<Scan<'s>, StateError> {
+        let candidates = Mutex::new(candidates);
+        let run = || self.search(search.scan(may_continue), &candidates);
+        thread::scope(|scope| {
+            let start =
+                |_| thread::Builder::new().name("search".into()).spawn_scoped(scope, run).ok();
+            let helpers: Vec<_> = (0..helpers).map_while(start).collect();
+            let mut scan = run()?;
+            for helper in helpers {
+                scan.merge(helper.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+            }
+            Ok(scan)
+        })
+    }
+
     fn search<'s>(
         &self,
         mut scan: Scan<'s>,
-        candidates: &Mutex<Candidates<'_>>,
+        candidates: &Mutex<impl Batches>,
     ) -> Result<Scan<'s>, StateError> {
         let mut rows = self.view.rows(self.bounds.clone());
         let mut batch = Batch::default();

@@ -28,6 +28,7 @@ use crate::state::large_command_permit::LargeCommandLimiter;
 use crate::state::options::StateOptions;
 use crate::state::progress::Progress;
 use crate::state::reclaim::RemovedRanges;
+use crate::state::search::IndexCache;
 use crate::state::search_permit::SearchLimiter;
 use crate::state::view::for_each_row;
 use crate::types::LogId;
@@ -48,6 +49,7 @@ pub struct StateStore {
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
     searches: SearchLimiter,
+    pub(super) search_indexes: IndexCache,
     damage: OnceLock<DamageMarker>,
     pub(super) collector: BlobGc,
     /// Threads that compact ranges of removed rows.
@@ -87,6 +89,7 @@ impl StateStore {
             machines: Mutex::default(),
             large_commands: Arc::default(),
             searches: SearchLimiter::default(),
+            search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
             damage: OnceLock::new(),
             collector: BlobGc::new(options.blobs()),
             compactions: Mutex::default(),
@@ -140,6 +143,7 @@ impl StateStore {
         batch.delete_range(low, high);
         self.write(batch)?;
         self.machines.lock().remove(&group);
+        self.search_indexes.remove_group(group);
         self.flush()
     }
 
@@ -203,7 +207,7 @@ impl StateStore {
 
     /// Metrics of the database.
     pub fn metrics(&self) -> Vec<MetricFamily> {
-        rocks_metrics::families("state", &self.db)
+        [rocks_metrics::families("state", &self.db), vec![self.search_indexes.metric()]].concat()
     }
 
     pub(crate) fn register(&self, progress: &Arc<Progress>) {

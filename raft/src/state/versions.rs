@@ -186,7 +186,7 @@ impl<'a> Versions<'a> {
 
     fn totals(&self) -> Result<ChangeTotals, StateError> {
         let usage = usage_row(self.view, self.group, self.tenant)?;
-        Ok(usage.changes.unwrap_or(ChangeTotals::starting_after(usage.revision)))
+        Ok(usage.change_totals())
     }
 
     fn current(&self) -> Result<Option<ScrollHeader>, StateError> {

@@ -21,6 +21,7 @@ mod purge;
 mod repeats;
 mod restore;
 mod search;
+mod search_index;
 mod semantics;
 mod snapshot;
 mod staging;

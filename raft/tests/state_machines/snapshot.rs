@@ -24,13 +24,13 @@ const UPLOADED: &str = "6.1.1/1.1.1/1.1.1";
 
 /// A snapshot as it is sent.
 #[derive(Clone)]
-struct SentSnapshot {
+pub struct SentSnapshot {
     meta: SnapshotMeta,
     chunks: Vec<SnapshotChunk>,
     end: SnapshotEnd,
 }
 
-fn send(store: &Arc<StateStore>) -> SentSnapshot {
+pub fn send(store: &Arc<StateStore>) -> SentSnapshot {
     block_on(async {
         let mut source = SnapshotSource::open(store, GROUP).await.unwrap();
         let mut chunks = Vec::new();
@@ -91,7 +91,7 @@ fn target() -> Replica {
     replica
 }
 
-fn install(replica: &mut Replica, sent: &SentSnapshot) {
+pub fn install(replica: &mut Replica, sent: &SentSnapshot) {
     let handle = receive(replica.store(), sent).unwrap();
     block_on(replica.machine().install_snapshot(&sent.meta, handle)).unwrap();
     replica.next = sent.meta.last_log_id.unwrap().index + 1;

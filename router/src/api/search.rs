@@ -105,15 +105,20 @@ pub async fn find<S: Shards>(
         let meaning = "the upgrade of all nodes must be finished first";
         return Err(ApiError::NotImplemented { endpoint: "search", meaning });
     }
-    // A large regular expression takes milliseconds to compile.
     let deadline = call.app.options.request_deadline;
-    let checked = tokio::task::spawn_blocking(move || {
+    let is_regex = matches!(request.query, Some(search_scrolls::Query::Regex(_)));
+    let check = move || {
         let time = if is_repeated(&request)? { REPEATED_TIME_MAX } else { TIME_MAX };
         // The rest is for waiting and sending.
         let time_ms = time.min(deadline / 2).as_millis() as u32;
         Ok::<_, ApiError>(SearchScrolls { time_ms, ..request })
-    });
-    let request = checked.await.map_err(|_| ApiError::InvalidReply)??;
+    };
+    // A large regular expression takes milliseconds to compile.
+    let request = if is_regex {
+        tokio::task::spawn_blocking(check).await.map_err(|_| ApiError::InvalidReply)??
+    } else {
+        check()?
+    };
     match Source::new(call, caller)?.ask(read_request::Kind::Search(request)).await? {
         (Some(read_reply::Kind::Search(found)), applied) => Ok((found, applied)),
         _ => Err(ForwardError::InvalidReply.into()),

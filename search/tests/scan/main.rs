@@ -3,6 +3,7 @@
 // In a test, a panic reports a failure.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod index;
 mod reference;
 
 use std::collections::BTreeMap;
@@ -440,6 +441,16 @@ fn regular_expressions_match_lines() {
     assert_eq!(ignoring("x*"), [0, 1, 2, 3]);
     assert_eq!(ignoring(r"\Afirst"), [0]);
     assert_eq!(ignoring(r"\Aline"), []);
+}
+
+#[test]
+fn no_regular_expression_runs_after_the_time_is_over() {
+    let texts: Texts = (1..4).map(|key| (vec![key], (1, "é ab, ab".to_owned()))).collect();
+    let search = Search::new(Query::regex("a.", Case::Ignore).unwrap(), Order::Rank, 9);
+    assert_eq!(page(&search, &texts, &|| true).hits[0].parts, ["é ", "ab", ", ", "ab", ""]);
+    let late = page(&search, &texts, &|| false);
+    assert_eq!((late.hits.len(), late.hits[0].offset, late.is_complete), (1, 3, false));
+    assert_eq!(late.hits[0].parts, ["é ", "ab", ", ab"]);
 }
 
 #[test]

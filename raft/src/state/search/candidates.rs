@@ -14,11 +14,20 @@ use crate::state::shard::UsageRow;
 use crate::state::view::View;
 
 /// Bytes of texts in a batch, which takes a thread less than a millisecond.
-const BATCH_BYTES: u64 = 1 << 20;
+pub(super) const BATCH_BYTES: u64 = 1 << 20;
 /// What a header row counts as, in bytes.
-const ROW_COST: u64 = 256;
+pub(super) const ROW_COST: u64 = 256;
 
 /// The scrolls that are still to be searched.
+pub(super) trait Batches: Send {
+    /// Replaces a batch by the next one. Returns whether there was any scroll left.
+    fn fill(&mut self, batch: &mut Batch) -> Result<bool, StateError>;
+
+    /// No further batch is needed.
+    fn stop(&mut self);
+}
+
+/// All scrolls that a request is about.
 pub(super) struct Candidates<'a> {
     headers: DBRawIteratorWithThreadMode<'a, DB>,
     /// Ranges of header rows after the current one.
@@ -93,9 +102,10 @@ impl<'a> Candidates<'a> {
             phext_at,
         })
     }
+}
 
-    /// Replaces a batch by the next one. Returns whether there was any scroll left.
-    pub(super) fn fill(&mut self, batch: &mut Batch) -> Result<bool, StateError> {
+impl Batches for Candidates<'_> {
+    fn fill(&mut self, batch: &mut Batch) -> Result<bool, StateError> {
         batch.scrolls.clear();
         batch.passed_over = 0;
         let mut bytes = 0;
@@ -134,8 +144,7 @@ impl<'a> Candidates<'a> {
         Ok(bytes > 0)
     }
 
-    /// No further batch is needed.
-    pub(super) fn stop(&mut self) {
+    fn stop(&mut self) {
         self.ranges = Box::new(std::iter::empty());
         self.end.clear();
     }
@@ -170,6 +179,15 @@ fn matches(
 ) -> Result<bool, StateError> {
     let coordinate = keys::coordinate_part(key).and_then(Coordinate::from_key);
     let coordinate = coordinate.map_err(|source| StateError::Key { what: "scroll", source })?;
-    Ok(pattern.matches(&coordinate)
-        || (pattern.matches_legacy(&coordinate) && usage.is_shared(revision)))
+    Ok(is_in_pattern(pattern, usage, &coordinate, revision))
+}
+
+/// Whether a pattern matches a scroll, or one of the paths that share it.
+pub(super) fn is_in_pattern(
+    pattern: &Pattern,
+    usage: &UsageRow,
+    coordinate: &Coordinate,
+    revision: u64,
+) -> bool {
+    pattern.matches(coordinate) || (pattern.matches_legacy(coordinate) && usage.is_shared(revision))
 }

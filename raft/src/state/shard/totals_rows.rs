@@ -136,6 +136,11 @@ impl UsageRow {
         Ok(Self { generation, paths_shared_until, changes, ..totals })
     }
 
+    /// The totals of the changes, also before the first one is recorded.
+    pub(crate) fn change_totals(&self) -> ChangeTotals {
+        self.changes.unwrap_or(ChangeTotals::starting_after(self.revision))
+    }
+
     /// Bytes of earlier versions.
     pub(crate) fn history_bytes(&self) -> u64 {
         self.changes.map_or(0, |changes| changes.history_bytes)

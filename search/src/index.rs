@@ -1,0 +1,96 @@
+//! An inverted index that tells a search which texts it need not read.
+//!
+//! The index never makes a result. It selects texts for a [`crate::Scan`], and supplies the ranking
+//! statistics of all others, so the page is that of a scan of all texts.
+//!
+//! An index is a list of immutable segments. A changed text is marked as removed in its segment and
+//! added to a new one. Segments are merged by indexing their texts again. The format has no
+//! version, because an index does not outlive its process.
+
+mod builder;
+mod filter;
+mod member;
+mod segment;
+mod selection;
+mod tokens;
+
+use std::io;
+
+pub use builder::SegmentBuilder;
+pub(crate) use filter::Filter;
+use member::Member;
+pub use segment::{Segment, Storage};
+pub use selection::{Scope, SelectedText, Selection};
+
+/// Minimum number of small segments that are merged at a time.
+const MERGED_MIN: usize = 4;
+
+/// Why an index cannot be used any more.
+#[derive(Debug, thiserror::Error)]
+pub enum IndexError {
+    /// The storage of a segment failed.
+    #[error("cannot read the search index: {0}")]
+    Read(#[from] io::Error),
+    /// The storage returned other bytes than it was given.
+    #[error("the search index is damaged")]
+    Damaged,
+}
+
+/// An index of texts. Clones share their segments, and change independently.
+#[derive(Clone, Debug, Default)]
+pub struct Index {
+    members: Vec<Member>,
+}
+
+impl Index {
+    /// Adds texts whose keys the index does not have.
+    pub fn add(&mut self, segment: Segment) {
+        self.members.push(Member::new(segment));
+    }
+
+    /// Removes the text of a key, if there is one.
+    pub fn remove(&mut self, key: &[u8]) {
+        self.members.retain_mut(|member| {
+            member.remove(key);
+            member.totals.texts > 0
+        });
+    }
+
+    /// Number of texts.
+    pub fn texts(&self) -> u64 {
+        self.members.iter().map(|member| member.totals.texts).sum()
+    }
+
+    /// Whether [`Index::split_for_merge`] finds texts to index again.
+    pub fn needs_merge(&self) -> bool {
+        self.members.iter().any(self.merge_rule())
+    }
+
+    /// The index without its wasteful segments, and the sorted keys of their texts.
+    pub fn split_for_merge(&self) -> (Self, Vec<&[u8]>) {
+        let is_merged = self.merge_rule();
+        let (merged, kept): (Vec<_>, Vec<_>) = self.members.iter().partition(|one| is_merged(one));
+        let mut keys: Vec<_> = merged.into_iter().flat_map(Member::keys).collect();
+        keys.sort_unstable();
+        (Self { members: kept.into_iter().cloned().collect() }, keys)
+    }
+
+    /// A small segment is merged with all smaller ones when they together reach its size. So a
+    /// text is indexed a logarithmic number of times.
+    fn merge_rule(&self) -> impl Fn(&Member) -> bool {
+        let small = self.members.iter().filter(|member| !member.segment.is_full);
+        let mut sizes: Vec<_> = small.map(|member| member.totals.cost()).collect();
+        sizes.sort_unstable();
+        let (mut sum, mut largest) = (0, 0);
+        for (number, size) in (1..).zip(sizes) {
+            if number >= MERGED_MIN && size <= sum {
+                largest = size;
+            }
+            sum += size;
+        }
+        move |member| {
+            let is_small = !member.segment.is_full && member.totals.cost() <= largest;
+            is_small || member.is_mostly_removed()
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Which tokens a text must have to match a term.
+
+use regex_syntax::hir::{Class, Hir, HirKind};
+
+use super::tokens::{CUT_WORD, TOKEN_BYTES_MAX, spaceless_pair};
+use crate::chars::Case;
+use crate::term::{Term, Word};
+
+/// Minimum length of a string that is looked up within words, in bytes. Most texts have the
+/// shorter ones.
+const INFIX_BYTES_MIN: usize = 3;
+
+/// A condition that all texts with a match fulfil.
+#[derive(Clone, Debug)]
+pub(crate) enum Filter {
+    /// Each occurrence of these tokens is a match, and there are no other matches.
+    Tokens(Tokens),
+    /// The text may match if it fulfils all of these; so any text may if there are none.
+    All(Vec<Filter>),
+    /// The text may match if it fulfils one of these.
+    Any(Vec<Filter>),
+}
+
+/// A set of tokens.
+#[derive(Clone, Debug)]
+pub(crate) enum Tokens {
+    Equal(Vec<u8>),
+    StartingWith(Vec<u8>),
+    Containing(Vec<u8>),
+}
+
+impl Filter {
+    pub(super) fn of_term(term: &Term, case: Case) -> Self {
+        match term {
+            Term::Symbols(_) => Self::All(Vec::new()),
+            Term::Pattern(pattern) => pattern.filter.clone(),
+            // Outside of ASCII, letters and the ends of words depend on the folding.
+            Term::Phrase(phrase) if case == Case::Match => {
+                let words = phrase.words.iter().map(|word| word.needle.bytes());
+                Self::All(words.flat_map(infixes).collect())
+            }
+            Term::Phrase(phrase) => {
+                let is_prefix = |number| phrase.is_prefix && number == phrase.words.len();
+                let words = phrase.words.iter().zip(1..);
+                let mut all: Vec<_> =
+                    words.map(|(word, number)| Self::of_word(word, is_prefix(number))).collect();
+                if all.len() == 1 { all.remove(0) } else { Self::All(all) }
+            }
+        }
+    }
+
+    fn of_word(word: &Word, is_prefix: bool) -> Self {
+        let bytes = word.needle.bytes();
+        let equal = |token: &[u8]| Self::Tokens(Tokens::Equal(token.to_vec()));
+        if word.is_spaceless {
+            if spaceless_pair(bytes).is_none_or(|pair| pair == bytes) {
+                return equal(bytes);
+            }
+            let pairs = (0..bytes.len()).filter_map(|at| spaceless_pair(&bytes[at..]));
+            Self::All(pairs.map(equal).collect())
+        } else if let Some(cut) = bytes.get(..TOKEN_BYTES_MAX) {
+            Self::All(vec![equal(cut)])
+        } else if is_prefix {
+            Self::Tokens(Tokens::StartingWith(bytes.to_vec()))
+        } else {
+            equal(bytes)
+        }
+    }
+
+    /// Requires the runs of ASCII letters and digits that each match of an expression has.
+    pub(crate) fn of_regex(expression: &Hir) -> Self {
+        let parts = match expression.kind() {
+            HirKind::Concat(parts) => parts.as_slice(),
+            _ => std::slice::from_ref(expression),
+        };
+        // The literal text of the expression, with a space for everything else.
+        let mut outline = Vec::new();
+        let mut all = Vec::new();
+        for part in parts {
+            match part.kind() {
+                HirKind::Literal(literal) => outline.extend_from_slice(&literal.0),
+                HirKind::Class(class) => outline.push(only_letter(class).unwrap_or(b' ')),
+                other => {
+                    outline.push(b' ');
+                    all.extend(Self::of_group(other));
+                }
+            }
+        }
+        all.extend(infixes(&outline));
+        Self::All(all)
+    }
+
+    fn of_group(group: &HirKind) -> Option<Self> {
+        match group {
+            HirKind::Capture(capture) => Some(Self::of_regex(&capture.sub)),
+            HirKind::Repetition(inner) if inner.min > 0 => Some(Self::of_regex(&inner.sub)),
+            HirKind::Alternation(all) => Some(Self::Any(all.iter().map(Self::of_regex).collect())),
+            _ => None,
+        }
+    }
+}
+
+/// Folding keeps a run of ASCII letters and digits within one word.
+fn infixes(text: &[u8]) -> impl Iterator<Item = Filter> {
+    let runs = text.split(|byte| !byte.is_ascii_alphanumeric());
+    runs.filter(|run| run.len() >= INFIX_BYTES_MIN).map(|run| {
+        let sets = [Tokens::Containing(run.to_ascii_lowercase()), Tokens::Equal(CUT_WORD.to_vec())];
+        Filter::Any(sets.map(Filter::Tokens).into())
+    })
+}
+
+/// The ASCII letter to which all characters of a class are folded.
+fn only_letter(class: &Class) -> Option<u8> {
+    let Class::Unicode(class) = class else { return None };
+    let mut letters = class.iter().flat_map(|range| range.start()..=range.end()).map(|c| match c {
+        // The Kelvin sign and the long s are cases of ASCII letters.
+        '\u{212a}' => 'k',
+        'ſ' => 's',
+        _ => c.to_ascii_lowercase(),
+    });
+    let first = letters.next().filter(char::is_ascii)?;
+    letters.all(|letter| letter == first).then_some(first as u8)
+}

@@ -1,0 +1,186 @@
+//! The immutable index of some texts, and its format.
+//!
+//! Memory holds the keys and lengths of the texts, and the first token of each block of the
+//! dictionary. Everything else is in a [`Storage`], with checksums:
+//!
+//! ```text
+//! segment  = (postings* block)*                   in the order of the tokens
+//! block    = (length token length checksum)*      the last two describe the token's postings
+//! postings = (gap * 2 | gap * 2 + 1, count)*      gap: to the number of the previous text
+//! ```
+//! All numbers are varints. A count of 1 is left out.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::Range;
+
+use memchr::memmem::Finder;
+
+use super::IndexError;
+use super::filter::Tokens;
+
+/// Size from which a block of the dictionary is complete, in bytes.
+const BLOCK_BYTES: usize = 4 << 10;
+/// Cost of a read besides its bytes, in bytes that could be decoded in that time.
+const READ_COST: usize = 256;
+
+/// Holds the bytes of a segment.
+pub trait Storage: Debug + Send + Sync {
+    /// Returns a range of the bytes.
+    ///
+    /// # Errors
+    /// If they cannot be read.
+    fn read(&self, range: Range<usize>) -> io::Result<Vec<u8>>;
+}
+
+impl Storage for Vec<u8> {
+    fn read(&self, range: Range<usize>) -> io::Result<Vec<u8>> {
+        Ok(self.get(range).ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
+    }
+}
+
+/// The index of some texts, made by a [`super::SegmentBuilder`].
+#[derive(Debug)]
+pub struct Segment {
+    /// In the order of their keys. The position of a text is its number.
+    pub(super) texts: Box<[TextInfo]>,
+    pub(super) keys: Box<[u8]>,
+    /// Numbers of the texts whose tokens did not all fit.
+    pub(super) incomplete: Vec<usize>,
+    /// Whether the builder had no room for more.
+    pub(super) is_full: bool,
+    pub(super) blocks: Box<[Block]>,
+    pub(super) storage: Box<dyn Storage>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TextInfo {
+    /// A range of [`Segment::keys`].
+    pub(super) key: Range<u32>,
+    pub(super) revision: u64,
+    pub(super) bytes: u32,
+    /// Number of words with each of [`super::builder::FOLDINGS`].
+    pub(super) words: [u32; 3],
+}
+
+#[derive(Debug)]
+pub(super) struct Block {
+    pub(super) first_token: Box<[u8]>,
+    postings_at: usize,
+    range: Range<usize>,
+    checksum: usize,
+}
+
+impl Segment {
+    pub(super) fn key(&self, text: &TextInfo) -> &[u8] {
+        &self.keys[text.key.start as usize..text.key.end as usize]
+    }
+
+    /// How often each text has one of these tokens. Subtracts the bytes read from `budget`, and
+    /// returns `None` when nothing is left of it.
+    pub(super) fn count(
+        &self,
+        tokens: &Tokens,
+        budget: &mut usize,
+    ) -> Result<Option<Vec<u32>>, IndexError> {
+        let (Tokens::Equal(wanted) | Tokens::StartingWith(wanted) | Tokens::Containing(wanted)) =
+            tokens;
+        let finder = Finder::new(wanted);
+        let is_wanted = |token: &[u8]| match tokens {
+            Tokens::Equal(_) => token == wanted,
+            Tokens::StartingWith(_) => token.starts_with(wanted),
+            Tokens::Containing(_) => finder.find(token).is_some(),
+        };
+        let blocks = if let Tokens::Containing(_) = tokens {
+            &self.blocks[..]
+        } else {
+            let next = self.blocks.partition_point(|block| *block.first_token <= **wanted);
+            let more = self.blocks[next..].partition_point(|block| is_wanted(&block.first_token));
+            &self.blocks[next.saturating_sub(1)..next + more]
+        };
+        let mut counts = vec![0; self.texts.len()];
+        for block in blocks {
+            if *budget == 0 {
+                return Ok(None);
+            }
+            let entries = self.read(block.range.clone(), block.checksum, budget)?;
+            if finder.find(&entries).is_none() {
+                continue;
+            }
+            let (mut entries, mut at) = (entries.as_slice(), block.postings_at);
+            while !entries.is_empty() {
+                let length = take_number(&mut entries)?;
+                let token = entries.split_off(..length).ok_or(IndexError::Damaged)?;
+                let (length, checksum) = (take_number(&mut entries)?, take_number(&mut entries)?);
+                if is_wanted(token) {
+                    add_postings(&self.read(at..at + length, checksum, budget)?, &mut counts)?;
+                }
+                at += length;
+            }
+        }
+        Ok(Some(counts))
+    }
+
+    fn read(
+        &self,
+        range: Range<usize>,
+        expected_checksum: usize,
+        budget: &mut usize,
+    ) -> Result<Vec<u8>, IndexError> {
+        *budget = budget.saturating_sub(range.len() + READ_COST);
+        let bytes = self.storage.read(range)?;
+        if checksum(&bytes) == expected_checksum { Ok(bytes) } else { Err(IndexError::Damaged) }
+    }
+}
+
+/// The stored bytes and the blocks for sorted tokens with their postings.
+pub(super) fn encode(tokens: Vec<(Box<[u8]>, Vec<u8>)>) -> (Vec<u8>, Box<[Block]>) {
+    let (mut bytes, mut blocks, mut entries) = (Vec::new(), Vec::new(), Vec::new());
+    let mut tokens = tokens.into_iter().peekable();
+    while let Some((first_token, _)) = tokens.peek() {
+        let (first_token, postings_at) = (first_token.clone(), bytes.len());
+        while let Some((token, postings)) = tokens.next_if(|_| entries.len() < BLOCK_BYTES) {
+            put_number(&mut entries, token.len());
+            entries.extend_from_slice(&token);
+            put_number(&mut entries, postings.len());
+            put_number(&mut entries, checksum(&postings));
+            bytes.extend_from_slice(&postings);
+        }
+        let range = bytes.len()..bytes.len() + entries.len();
+        blocks.push(Block { first_token, postings_at, range, checksum: checksum(&entries) });
+        bytes.append(&mut entries);
+    }
+    (bytes, blocks.into())
+}
+
+pub(super) fn put_posting(postings: &mut Vec<u8>, gap: u32, count: u32) {
+    put_number(postings, gap as usize * 2 + usize::from(count > 1));
+    if count > 1 {
+        put_number(postings, count as usize);
+    }
+}
+
+fn add_postings(mut postings: &[u8], counts: &mut [u32]) -> Result<(), IndexError> {
+    let mut text = 0;
+    while !postings.is_empty() {
+        let head = take_number(&mut postings)?;
+        text += head / 2;
+        let count = if head % 2 == 1 { take_number(&mut postings)? } else { 1 };
+        *counts.get_mut(text).ok_or(IndexError::Damaged)? += count as u32;
+    }
+    Ok(())
+}
+
+fn checksum(bytes: &[u8]) -> usize {
+    xxhash_rust::xxh3::xxh3_64(bytes) as u32 as usize
+}
+
+fn put_number(bytes: &mut Vec<u8>, number: usize) {
+    prost::encoding::encode_varint(number as u64, bytes);
+}
+
+#[inline]
+fn take_number(bytes: &mut &[u8]) -> Result<usize, IndexError> {
+    let number = prost::encoding::decode_varint(bytes).map_err(|_| IndexError::Damaged)?;
+    Ok(number as usize)
+}

@@ -1,0 +1,273 @@
+//! Selects the texts that a search has to read.
+//!
+//! The index counts the matches of words and prefixes exactly. If a query has nothing else, only
+//! the texts of the page are selected. For other terms the index only knows which texts cannot
+//! match, and all others are selected.
+
+use std::borrow::Cow;
+
+use super::builder::FOLDINGS;
+use super::member::{Member, Totals};
+use super::segment::{Segment, TextInfo};
+use super::{Filter, Index, IndexError};
+use crate::rank::Statistics;
+use crate::scan::Scan;
+use crate::search::Search;
+use crate::text_state::Effort;
+
+/// The number of matches in a text that may have any.
+const UNKNOWN: u32 = u32::MAX;
+/// Maximum bytes of the index that a search reads. Later lookups exclude no text.
+const READ_BYTES_MAX: usize = 64 << 20;
+/// Maximum memory for the candidates of a search, in bytes.
+const CANDIDATES_BYTES_MAX: usize = 16 << 20;
+/// Maximum bytes of the texts of a page that are read without regard to the time.
+const PAGE_BYTES_MAX: u64 = 32 << 20;
+
+/// Whether a search is about the text with this key and revision.
+pub type Scope<'a> = &'a dyn Fn(&[u8], u64) -> bool;
+
+/// A text that a search has to read.
+#[derive(Clone, Copy, Debug)]
+pub struct SelectedText<'a> {
+    /// Its key.
+    pub key: &'a [u8],
+    /// Its revision.
+    pub revision: u64,
+    /// Its length.
+    pub bytes: u64,
+}
+
+/// The texts that a search has to read, and statistics of the others.
+pub struct Selection<'a> {
+    index: &'a Index,
+    search: &'a Search,
+    scope: Option<Scope<'a>>,
+    /// The position of the query's folding in [`FOLDINGS`].
+    folding: usize,
+    candidates: Vec<Candidate<'a>>,
+    /// The matches of each term in each candidate.
+    frequencies: Vec<u32>,
+    /// Statistics of all texts in the scope. An unknown number counts as a match.
+    statistics: Statistics,
+    is_page: bool,
+}
+
+struct Candidate<'a> {
+    segment: &'a Segment,
+    text: &'a TextInfo,
+    frequencies_at: usize,
+    score: f64,
+}
+
+impl Candidate<'_> {
+    fn place(&self) -> (f64, u64, &[u8]) {
+        (self.score, self.text.revision, self.segment.key(self.text))
+    }
+}
+
+impl Index {
+    /// The texts to pass to the scan of a search; `None` if there are too many to list. Without a
+    /// scope, the search is about all texts.
+    ///
+    /// # Errors
+    /// If a segment cannot be read.
+    pub fn select<'a>(
+        &'a self,
+        search: &'a Search,
+        scope: Option<Scope<'a>>,
+    ) -> Result<Option<Selection<'a>>, IndexError> {
+        let end = search.cursor.end.as_ref().map(|end| &*end.key);
+        let Some(mut selection) = Selection::before(self, search, scope, end)? else {
+            return Ok(None);
+        };
+        selection.is_page = selection.is_page && selection.keep_page();
+        selection.candidates.sort_by_key(|candidate| candidate.segment.key(candidate.text));
+        Ok(Some(selection))
+    }
+}
+
+impl<'a> Selection<'a> {
+    /// The texts, in the order of their keys.
+    pub fn texts(&self) -> impl ExactSizeIterator<Item = SelectedText<'a>> + Send {
+        self.candidates.iter().map(|&Candidate { segment, text, .. }| SelectedText {
+            key: segment.key(text),
+            revision: text.revision,
+            bytes: text.bytes.into(),
+        })
+    }
+
+    /// Whether the texts are only the best matches. Their scan must then not run out of time,
+    /// because it would omit the other matches before the key at which it stops.
+    pub fn is_page(&self) -> bool {
+        self.is_page
+    }
+
+    /// Whether a scan of all texts is faster than seeking the selected ones.
+    pub fn is_most(&self) -> bool {
+        !self.is_page && self.candidates.len() as u64 > self.statistics.texts / 2
+    }
+
+    /// Adds the statistics of the other texts to the scan that has read the selected ones.
+    ///
+    /// # Errors
+    /// If a segment cannot be read.
+    pub fn complete(&self, scan: &mut Scan<'_>) -> Result<(), IndexError> {
+        if self.search.effort() != Effort::Statistics {
+            return Ok(());
+        }
+        let scanned = match scan.stopped_at() {
+            Some(end) => Self::before(self.index, self.search, self.scope, Some(end))?,
+            None => None,
+        };
+        let scanned = scanned.as_ref().unwrap_or(self);
+        let mut others = scanned.statistics.clone();
+        for candidate in &scanned.candidates {
+            let words = candidate.text.words[self.folding].into();
+            others.remove_text(words, &scanned.frequencies[candidate.frequencies_at..]);
+        }
+        scan.add_statistics(&others);
+        Ok(())
+    }
+
+    /// All candidates with keys before `end`.
+    fn before(
+        index: &'a Index,
+        search: &'a Search,
+        scope: Option<Scope<'a>>,
+        end: Option<&[u8]>,
+    ) -> Result<Option<Self>, IndexError> {
+        let query = &search.query;
+        let folding = FOLDINGS.iter().position(|&case| case == query.folding()).unwrap_or_default();
+        let texts_with_term = vec![0; query.terms.len()];
+        let mut selection = Self {
+            index,
+            search,
+            scope,
+            folding,
+            candidates: Vec::new(),
+            frequencies: Vec::new(),
+            statistics: Statistics { texts_with_term, ..Statistics::default() },
+            is_page: true,
+        };
+        let terms = query.terms.iter().chain(&query.excluded);
+        let filters: Vec<_> = terms.map(|term| Filter::of_term(term, query.case)).collect();
+        let mut budget = READ_BYTES_MAX;
+        for member in &index.members {
+            let counts = filters.iter().map(|filter| count(&member.segment, filter, &mut budget));
+            selection.add(member, &counts.collect::<Result<Vec<_>, _>>()?, end);
+            let bytes = size_of_val(&*selection.candidates) + size_of_val(&*selection.frequencies);
+            if bytes > CANDIDATES_BYTES_MAX {
+                return Ok(None);
+            }
+        }
+        Ok(Some(selection))
+    }
+
+    /// Adds the texts of a segment, given the matches of each term and then of each exclusion.
+    fn add(&mut self, member: &'a Member, counts: &[Vec<u32>], end: Option<&[u8]>) {
+        let (in_scope, totals) = self.in_scope(member, end);
+        self.statistics.texts += totals.texts;
+        self.statistics.words += totals.words[self.folding];
+        let (terms, excluded) = counts.split_at(self.search.query.terms.len());
+        // These loops have no branches, so the compiler turns them into vector instructions.
+        let mut is_selected = in_scope.to_vec();
+        for (counts, texts) in terms.iter().zip(&mut self.statistics.texts_with_term) {
+            let found =
+                counts.iter().zip(&*in_scope).map(|(&count, &is_in)| u32::from(is_in).min(count));
+            *texts += u64::from(found.sum::<u32>());
+            for (is_selected, &count) in is_selected.iter_mut().zip(counts) {
+                *is_selected &= count > 0;
+            }
+        }
+        for counts in excluded {
+            for (is_selected, &count) in is_selected.iter_mut().zip(counts) {
+                *is_selected &= matches!(count, 0 | UNKNOWN);
+            }
+        }
+        // The weight of a term depends on all texts that have it, also on those that do not match.
+        let needs_statistics = self.search.effort() == Effort::Statistics;
+        for counts in terms.iter().filter(|counts| needs_statistics && counts.contains(&UNKNOWN)) {
+            for ((selected, &count), &is_in) in is_selected.iter_mut().zip(counts).zip(&*in_scope) {
+                *selected |= is_in && count == UNKNOWN;
+            }
+        }
+        let segment = &*member.segment;
+        for (number, _) in is_selected.iter().enumerate().filter(|(_, is_selected)| **is_selected) {
+            let (text, frequencies_at) = (&segment.texts[number], self.frequencies.len());
+            self.candidates.push(Candidate { segment, text, frequencies_at, score: 0.0 });
+            self.frequencies.extend(terms.iter().map(|counts| counts[number]));
+            self.is_page &= counts.iter().all(|counts| counts[number] != UNKNOWN);
+        }
+    }
+
+    /// Whether the search is about each text of a segment, and the totals of those texts.
+    fn in_scope(&self, member: &'a Member, end: Option<&[u8]>) -> (Cow<'a, [bool]>, Totals) {
+        let (segment, start) = (&member.segment, self.search.start());
+        if self.scope.is_none() && start.is_empty() && end.is_none() {
+            return (Cow::Borrowed(&member.is_live), member.totals);
+        }
+        let in_scope = segment.texts.iter().zip(&*member.is_live).map(|(text, &is_live)| {
+            let key = segment.key(text);
+            let is_within = (start.is_empty() || key >= start) && end.is_none_or(|end| key < end);
+            is_live && is_within && self.scope.is_none_or(|scope| scope(key, text.revision))
+        });
+        let in_scope: Vec<_> = in_scope.collect();
+        let texts = segment.texts.iter().zip(&in_scope).filter(|(_, is_in)| **is_in);
+        let totals = Totals::of(texts.map(|(text, _)| text));
+        (in_scope.into(), totals)
+    }
+
+    /// Keeps only the candidates of the page, unless they are too large. Returns whether it did.
+    fn keep_page(&mut self) -> bool {
+        let Search { order, limit, cursor, .. } = self.search;
+        if self.search.effort() != Effort::Match {
+            let mut statistics = self.statistics.clone();
+            statistics.add(&cursor.statistics);
+            let formula = self.search.final_formula().unwrap_or_else(|| statistics.formula());
+            for Candidate { text, frequencies_at, score, .. } in &mut self.candidates {
+                let words = text.words[self.folding].into();
+                *score = formula.score(words, &self.frequencies[*frequencies_at..]);
+            }
+        }
+        if let Some(last) = &cursor.last {
+            self.candidates.retain(|next| order.compare_parts(next.place(), last.parts()).is_gt());
+        }
+        // One more tells whether there is a next page.
+        let wanted = limit + 1;
+        if self.candidates.len() > wanted {
+            self.candidates.select_nth_unstable_by(wanted, |one, other| {
+                order.compare_parts(one.place(), other.place())
+            });
+        }
+        let fits = self.texts().take(wanted).map(|text| text.bytes).sum::<u64>() <= PAGE_BYTES_MAX;
+        if fits {
+            self.candidates.truncate(wanted);
+        }
+        fits
+    }
+}
+
+/// The number of matches in each text of a segment, or [`UNKNOWN`].
+fn count(segment: &Segment, filter: &Filter, budget: &mut usize) -> Result<Vec<u32>, IndexError> {
+    let (filters, needs_all) = match filter {
+        Filter::All(filters) => (filters, true),
+        Filter::Any(filters) => (filters, false),
+        Filter::Tokens(tokens) => {
+            let counts = segment.count(tokens, budget)?;
+            let mut counts = counts.unwrap_or_else(|| vec![UNKNOWN; segment.texts.len()]);
+            for &number in &segment.incomplete {
+                counts[number] = UNKNOWN;
+            }
+            return Ok(counts);
+        }
+    };
+    let mut counts = vec![if needs_all { UNKNOWN } else { 0 }; segment.texts.len()];
+    for filter in filters {
+        for (total, count) in counts.iter_mut().zip(count(segment, filter, budget)?) {
+            let count = if count > 0 { UNKNOWN } else { 0 };
+            *total = if needs_all { count.min(*total) } else { count.max(*total) };
+        }
+    }
+    Ok(counts)
+}
