@@ -105,7 +105,8 @@ async fn a_purge_under_load_deletes_everything_and_late_writes_are_refused() {
         let mut new = ranch.client(created["api_key"].as_str());
         assert_eq!(new.read("index", AT).await.unwrap().status, 404);
         let begun = new.write("index", AT, "new").await.unwrap();
-        assert_eq!((begun.status, begun.revision()), (200, Some(1)));
+        assert_eq!(begun.status, 200);
+        assert_eq!(new.get("/api/v2/watch?from=1&wait=0").await.unwrap().status, 410);
         assert_eq!(client.read("index", AT).await.unwrap().status, 401);
         stop.store(true, Ordering::Relaxed);
         let mut stored = 0;

@@ -21,14 +21,18 @@ fn acked(operation: &Operation) -> Option<u64> {
 /// R1: asserts that a restored tenant equals its state at one moment during the backup, according
 /// to the history of its load: each scroll has all writes until then and none after. These include
 /// all writes that were acknowledged before the backup began, and none that began after its end.
-/// `taken` is the time of the backup on the clock of the history. Writes a scroll into the tenant.
-pub async fn check_one_moment(ranch: &Ranch, key: &str, history: &[Operation], taken: Range<u64>) {
+/// `taken` is the time of the backup on the clock of the history. `moment` is the tenant's
+/// revision in the backup.
+pub async fn check_one_moment(
+    ranch: &Ranch,
+    key: &str,
+    history: &[Operation],
+    taken: Range<u64>,
+    moment: u64,
+) {
     let is_unknown = |one: &&Operation| matches!(one.outcome, Outcome::Unknown { .. });
     assert_eq!(history.iter().find(is_unknown), None, "the outcome of every write is known");
     let mut client = ranch.client(Some(key)).with_limit(LIMIT);
-    // New revisions continue after the last one in the backup.
-    let next = client.write("after", "1.1.1/1.1.1/1.1.1", "next").await.unwrap();
-    let moment = next.revision().expect("a write has a revision") - 1;
     let has_returned = |one: &&Operation| one.returned_us.is_some_and(|at_us| at_us < taken.start);
     let before = history.iter().filter(has_returned).filter_map(acked).max();
     let after = history.iter().filter(|one| one.invoked_us > taken.end).filter_map(acked).min();

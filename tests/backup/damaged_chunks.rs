@@ -16,11 +16,7 @@ fn small() -> Layout {
 
 /// Paths of a tenant's chunks in a backup.
 fn chunks_of(dir: &Path, name: &Value, tenant: &str) -> Vec<PathBuf> {
-    let manifest = dir.join("backups").join(name.as_str().unwrap()).join("manifest");
-    let manifest = fs::read_to_string(manifest).unwrap();
-    let manifest: Value = serde_json::from_str(manifest.lines().nth(1).unwrap()).unwrap();
-    let tenants = manifest["tenants"].as_array().unwrap();
-    let tenant = tenants.iter().find(|one| one["tenant_id"] == tenant).unwrap();
+    let tenant = crate::tenant_in_manifest(dir, name, tenant);
     let digests = tenant["chunks"].as_array().unwrap().iter().map(|one| one["digest"].as_str());
     let file = |digest: &str| dir.join("chunks").join(&digest[..2]).join(&digest[2..]);
     digests.map(|digest| file(digest.unwrap())).collect()

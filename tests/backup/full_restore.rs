@@ -62,7 +62,8 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
     println!("{message} in {:?}", started.elapsed());
     assert!(message.contains("4 tenants"), "{message}");
     assert_eq!(tenant_data(&other, "will", &phexts).await, before);
-    consistency::check_one_moment(&other, &busy, &history, during).await;
+    let moment = crate::tenant_in_manifest(&dir, &taken["name"], "busy")["revision"].as_u64();
+    consistency::check_one_moment(&other, &busy, &history, during, moment.unwrap()).await;
     keys_work(&other, &key, &reader, &revoked).await;
     let (_, shown) = admin(&other, Method::GET, "tenants/quiet", Value::Null).await;
     assert_eq!((&shown["quota_mb"], &shown["rate_per_s"]), (&json!(1.0), &json!(50.0)));
@@ -71,12 +72,12 @@ async fn a_backup_is_restored_into_a_ranch_of_another_size() {
     let mut client = other.client(Some(&quiet));
     assert_eq!(client.write("p", "1.1.1/1.1.1/1.1.1", "new").await.unwrap().status, 200);
 
-    // New revisions follow the last one that was assigned, not the last one of an existing scroll.
+    // New revisions are beyond all that can have been assigned, and exact in JavaScript.
     let mut client = other.client(Some(&key)).with_limit(LIMIT);
     let next = client.write("notes", "notes/todo", "feed cows").await.unwrap();
     let todo = client.read("notes", "notes/todo").await.unwrap();
     assert_eq!((next.status, todo.text().as_str()), (200, "feed cows"));
-    assert_eq!(todo.etag().unwrap(), 600 + 2 + 2 + 1);
+    assert!((1 << 50..1 << 53).contains(&todo.etag().unwrap()));
 
     // Existing tenants are not overwritten, and completely restored ones are skipped.
     let again = out(&other, &["restore", path(&dir)]).await;

@@ -70,6 +70,15 @@ fn backups(ranch: &Ranch) -> PathBuf {
     ranch.dir().join("backups")
 }
 
+/// The entry of a tenant in the manifest of a backup.
+fn tenant_in_manifest(dir: &Path, name: &Value, id: &str) -> Value {
+    let manifest = dir.join("backups").join(name.as_str().unwrap()).join("manifest");
+    let manifest = std::fs::read_to_string(manifest).unwrap();
+    let manifest: Value = serde_json::from_str(manifest.lines().nth(1).unwrap()).unwrap();
+    let tenants = manifest["tenants"].as_array().unwrap();
+    tenants.iter().find(|tenant| tenant["tenant_id"] == id).unwrap().clone()
+}
+
 /// A ranch without tenants.
 async fn empty(nodes: u32, shards: u32) -> Ranch {
     let layout = Layout { nodes, shards, replicas: nodes.min(3), ..Layout::default() };

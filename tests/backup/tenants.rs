@@ -41,6 +41,14 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     assert_eq!(tenant_data(&ranch, "will", &["barn"]).await, before);
     let read = ranch.client(Some(&key)).read("barn", &crate::at(1)).await.unwrap();
     assert!(read.text().starts_with("1 hay"), "{}", read.text());
+    // A watcher has seen revision 301, which the backup lacks.
+    fill(&ranch, &key, 0..5, 10).await;
+    let mut watch =
+        async |from: u64| client.get(&format!("/api/v2/watch?wait=0&from={from}")).await.unwrap();
+    assert_eq!(watch(301).await.status, 410);
+    let all: Value = serde_json::from_slice(&watch(0).await.body).unwrap();
+    assert_eq!(all["changes"].as_array().unwrap().len(), 300);
+    assert_eq!(watch(all["revision"].as_u64().unwrap()).await.status, 200);
     let (_, others) = admin(&ranch, Method::GET, "tenants/other/stats", Value::Null).await;
     assert_eq!(others["scrolls"], 50);
     running.progress(50, LIMIT).await.expect("requests succeed");

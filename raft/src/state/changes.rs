@@ -95,7 +95,9 @@ pub(crate) fn page(
     let deletions = if deletions_after == 0 {
         Vec::new()
     } else {
-        match deletions(view, group, tenant, &changes, deletions_after)? {
+        // A client at revision 0 has no scroll from before the feed began.
+        let first = if list.after == 0 { changes.since } else { 0 };
+        match deletions(view, group, tenant, &changes, deletions_after.max(first))? {
             Some(deletions) => deletions,
             None => return Ok(too_old()),
         }

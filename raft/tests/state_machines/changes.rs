@@ -387,6 +387,17 @@ fn missed_deletions_are_noticed() {
 }
 
 #[test]
+fn no_change_is_lost_between_pages_that_are_full_of_texts() {
+    let mut replica = Replica::new();
+    for place in PLACES {
+        replica.op(write(place, &"x".repeat(400_000)));
+    }
+    let changes = all_changes(&replica, ListChanges { texts: true, ..ListChanges::default() });
+    let revisions: Vec<_> = changes.iter().map(|change| change.revision).collect();
+    assert_eq!(revisions, [1, 2, 3, 4], "the feed has every change");
+}
+
+#[test]
 fn changes_are_filtered_by_phext_and_pattern() {
     let mut replica = Replica::new();
     replica.op(write(PLACES[0], "one"));
@@ -428,15 +439,20 @@ fn a_successor_of_a_purged_tenant_has_no_history() {
     let purge_and_more = vec![of(3, false, vec![write(PLACES[1], "late")]), of(3, true, vec![])];
     replica.apply(&[entry(3, purge_and_more)]);
     assert_eq!(replica.reader().history_bytes(), 0);
+    assert!(!page(&replica, &ListChanges { deletions_after: 1, ..ListChanges::default() }).too_old);
     for text in ["a", "b", "c", "d", "e"] {
         replica.run(4, of(8, false, vec![write(PLACES[1], text)]));
     }
     let place = Bytes::from(key(PLACES[0]));
     assert!(versions(&replica, &place, 0).is_empty());
     assert_eq!(text_at(&replica, &place, At::Revision(2)), None);
-    let after = |generation| ListChanges { after: 3, generation, ..ListChanges::default() };
+    let after = |generation| ListChanges { after: 6, generation, ..ListChanges::default() };
     assert!(page(&replica, &after(3)).too_old, "the revision is of an earlier generation");
     assert_eq!(page(&replica, &after(8)).changes.len(), 1);
+    // Clients do not know the generation.
+    for after in 1..=4 {
+        assert!(page(&replica, &ListChanges { after, ..ListChanges::default() }).too_old);
+    }
 }
 
 /// An entry of the last cluster version that recorded no changes.

@@ -98,7 +98,7 @@ fn commands_for_a_purged_generation_are_refused() {
     assert_eq!(status(&replica.run(4, first)), OpStatus::OpTenantGone);
 
     let new = replica.run(5, put(9, vec![write(AT, "new"), read(AT)]));
-    assert_eq!(new.results, [ok(1, 3), ok_text(1, "new")]);
+    assert_eq!(new.results, [ok(4, 3), ok_text(4, "new")], "no revision is used again");
     // A repeated purge does not affect the next generation.
     replica.run(6, purge(7));
     assert_eq!(replica.text(AT), Some("new".to_owned()));

@@ -1,8 +1,8 @@
 //! Commands that arrive in parts: they run once and completely, or expire without a trace.
 
 use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, OpStatus, ScanScrolls, ShardEntry, StageCommit, StagePart,
-    TenantGeneration, Usage,
+    Command, CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry,
+    StageCommit, StagePart, TenantGeneration, Usage,
 };
 use ranch_proto::stage::STAGED_BYTES_MAX;
 use ranch_proto::value::SCROLL_COST;
@@ -208,9 +208,10 @@ fn a_purge_deletes_uploads_and_parts() {
     assert_eq!(status(&replica.run(5, successor)), OpStatus::OpNotStaged);
     // The ended generation and two request ids stay.
     assert!(replica.rows().pairs <= before + 3, "{} {before}", replica.rows().pairs);
-    // Revisions start again from 1, and the hash state of the old text must not be continued.
-    let ops = || vec![write(A, &"b".repeat(LENGTH)), append(A, "c")];
-    let anew = Command { generation: generation(1, false), ..large() };
+    // A restore uses revision 1 again, and the hash state of the old text must not be continued.
+    let restored = Some(Restored { revision: 1, created_ms: 1, modified_ms: 1 });
+    let ops = || vec![Op { restored, ..write(A, &"b".repeat(LENGTH)) }, append(A, "c")];
+    let anew = Command { generation: generation(1, false), restoring: true, ..large() };
     for op in ops() {
         replica.run(6, Command { ops: vec![op], ..with_new_id(&anew) });
     }

@@ -169,7 +169,8 @@ impl ScrollExecutor {
             return Ok(None);
         }
         let generation = generation.saturating_add(1);
-        self.tenants.set(slot, UsageRow { generation, ..UsageRow::default() });
+        let changes = usage.changes_of_successor().filter(|_| self.records_changes);
+        self.tenants.set(slot, UsageRow { generation, changes, ..UsageRow::default() });
         self.purged.push(tenant.to_owned());
         Ok(Some(usage))
     }
@@ -390,7 +391,7 @@ impl ScrollExecutor {
                 ScrollMeta { revision, created_ms, modified_ms, length, since: 0 }
             }
             None => ScrollMeta {
-                revision: self.tenants.get(run.tenant).revision + 1,
+                revision: self.tenants.get(run.tenant).next_revision(),
                 created_ms: before.map_or(run.stamp_ms, |scroll| scroll.created_ms),
                 modified_ms: run.stamp_ms,
                 length,

@@ -33,7 +33,7 @@ pub(crate) struct UsageRow {
     pub(crate) revision: u64,
     pub(crate) last_write_ms: u64,
     /// The generation of the tenant with this id. Commands for earlier ones are refused. All that
-    /// stays of a purged tenant is a row with this number.
+    /// stays of a purged tenant is a row with this number and [`UsageRow::changes_of_successor`].
     pub(crate) generation: u64,
     /// The last revision before each path got a scroll of its own. `None` until a write after that.
     pub(crate) paths_shared_until: Option<u64>,
@@ -139,6 +139,18 @@ impl UsageRow {
     /// The totals of the changes, also before the first one is recorded.
     pub(crate) fn change_totals(&self) -> ChangeTotals {
         self.changes.unwrap_or(ChangeTotals::starting_after(self.revision))
+    }
+
+    /// The revision of the next change.
+    pub(crate) fn next_revision(&self) -> u64 {
+        self.revision.max(self.change_totals().since) + 1
+    }
+
+    /// The changes with which the next tenant of this id begins. Its revisions follow those of this
+    /// one after a gap, so the feed refuses every revision that a watcher of this one has.
+    pub(crate) fn changes_of_successor(&self) -> Option<ChangeTotals> {
+        let since = self.next_revision();
+        (since > 1).then_some(ChangeTotals { since, ..ChangeTotals::default() })
     }
 
     /// Bytes of earlier versions.

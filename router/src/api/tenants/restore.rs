@@ -28,7 +28,13 @@ use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
 use crate::http::body::{self, Incoming};
+use crate::http::date;
 use crate::http::response::{self, Response};
+
+/// Minimum revision of a restored tenant, whatever the clock says: the year 2001 in microseconds.
+const UNUSED_REVISION_MIN: u64 = 1_000_000_000_000_000;
+/// Minimum number of revisions that a restore skips.
+const REVISION_GAP_MIN: u64 = 1_000_000;
 
 /// Maximum body of requests without a chunk, in bytes: a tenant with thousands of keys.
 const BODY_MAX: u64 = 4 << 20;
@@ -228,14 +234,10 @@ async fn finish<S: Shards>(
     let tenant = restoring(call, id)?;
     let totals =
         RestoredTotals { revision: expected.revision, last_write_ms: expected.last_write_ms };
-    let command = Command {
-        request_id: Bytes::copy_from_slice(&RequestId::random().0),
-        tenant: id.to_owned(),
-        totals: Some(totals),
-        ..Command::default()
-    };
-    call.app.forward.command(TenantLocation::from(&tenant), command).await?;
+    raise_totals(call, &tenant, totals).await?;
     compare(id, &usage(call, &tenant).await?, &expected)?;
+    let revision = unused_revision(expected.revision, date::now_ms());
+    raise_totals(call, &tenant, RestoredTotals { revision, ..totals }).await?;
     let has_keys = call.app.shards.directory().read().all_keys_of(id).next().is_some();
     let secret = (expected.new_key && !has_keys).then(|| keys::secret(None)).transpose()?;
     if let Some(secret) = &secret {
@@ -249,13 +251,40 @@ async fn finish<S: Shards>(
     Ok(response::json(StatusCode::OK, &finish_response(&tenant, api_key)))
 }
 
+async fn raise_totals<S: Shards>(
+    call: &Call<'_, S>,
+    tenant: &TenantRecord,
+    totals: RestoredTotals,
+) -> Result<(), ApiError> {
+    let command = Command {
+        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        tenant: tenant.id.clone(),
+        totals: Some(totals),
+        ..Command::default()
+    };
+    call.app.forward.command(TenantLocation::from(tenant), command).await?;
+    Ok(())
+}
+
+/// The revision after which a restored tenant continues: the time in microseconds.
+///
+/// Clients may have revisions from after the backup, and nobody knows how many there were. If they
+/// were used again, a watcher would miss changes and a condition would match another text. No
+/// tenant averages a change per microsecond, and JavaScript's numbers are exact until 2255.
+fn unused_revision(in_backup: u64, now_ms: u64) -> u64 {
+    (now_ms * 1_000).max(UNUSED_REVISION_MIN).max(in_backup.saturating_add(REVISION_GAP_MIN))
+}
+
 fn finish_response(tenant: &TenantRecord, api_key: Option<String>) -> FinishRestoreResponse {
     let (tenant_id, status) = (tenant.id.clone(), status(tenant).to_owned());
     FinishRestoreResponse { tenant_id, status, api_key }
 }
 
 fn compare(id: &str, found: &Usage, expected: &ExpectedTotals) -> Result<(), ApiError> {
-    let found = (found.scrolls, found.storage_bytes, found.phexts, found.revision);
+    // An earlier attempt may have raised the revision, after it passed this comparison.
+    let is_raised = found.revision >= unused_revision(expected.revision, 0);
+    let revision = if is_raised { expected.revision } else { found.revision };
+    let found = (found.scrolls, found.storage_bytes, found.phexts, revision);
     let wanted = (expected.scrolls, expected.storage_bytes, expected.phexts, expected.revision);
     if found == wanted {
         return Ok(());
@@ -281,6 +310,15 @@ async fn usage<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<U
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn totals_still_match_after_the_revision_was_raised() {
+        let totals = r#"{"scrolls":0,"storage_bytes":0,"phexts":0,"revision":7,"last_write_ms":0}"#;
+        let expected = serde_json::from_str(totals).unwrap();
+        let matches =
+            |revision| compare("a", &Usage { revision, ..Usage::default() }, &expected).is_ok();
+        assert!(matches(7) && !matches(8) && matches(unused_revision(7, date::now_ms())));
+    }
 
     #[test]
     fn finds_endpoints_by_path() {
