@@ -1,0 +1,41 @@
+"""Generated ASCII texts of 4 to 12 KiB, as files and in an FTS5 table."""
+
+import random
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+TEXT_BYTES = 8 << 10
+
+
+def _vocabulary() -> list[str]:
+    generator = random.Random(7)
+    ends = ["", "", "n", "r", "s", "t"]
+    syllables = [c + v + end for c in "tnshrdlcmfpgwybvk" for v in "aeiou" for end in ends]
+    words = dict.fromkeys(["the", "of", "and", "to", "in", "a", "is", "that", "for", "it", "as"])
+    while len(words) < 1 << 15:
+        words["".join(generator.choices(syllables, k=generator.randint(2, 4)))] = None
+    return list(words)
+
+
+# By falling frequency, which follows Zipf's law as in natural language.
+WORDS = _vocabulary()
+
+
+def generate(directory: Path, mib: int) -> None:
+    """Write `texts/` and `fts.db` into a directory, unless an earlier run has."""
+    if (directory / "fts.db").exists():
+        return
+    (directory / "texts").mkdir(parents=True)
+    generator = random.Random(mib)
+    pool = [word for rank, word in enumerate(WORDS, 1) for _ in range(100_000 // rank)]
+    pool[::12] = [f"{word.capitalize()}.\n" for word in pool[::12]]
+    with closing(sqlite3.connect(directory / "fts.new")) as database, database:
+        database.execute("CREATE VIRTUAL TABLE texts USING fts5(text)")
+        for number in range((mib << 20) // TEXT_BYTES):
+            length = generator.randint(TEXT_BYTES // 2, TEXT_BYTES * 3 // 2)
+            text = " ".join(generator.choices(pool, k=length // 6))[:length]
+            (directory / "texts" / f"n{number:06}").write_text(text)
+            database.execute("INSERT INTO texts(rowid, text) VALUES (?, ?)", (number, text))
+        database.execute("INSERT INTO texts(texts) VALUES ('optimize')")
+    (directory / "fts.new").rename(directory / "fts.db")

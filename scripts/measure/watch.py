@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""Compare the delay of events with that of etcd's watches. Needs etcd.
+
+Both clusters have three nodes, and each watcher has its own connection. The kernel records when
+responses arrive while this program sleeps, so the speed of the client does not count.
+"""
+
+import resource
+import socket
+import struct
+import time
+from collections.abc import Callable
+from statistics import median
+
+import etcd
+from cluster import connect, request, row, start_ranch
+
+# From Linux's asm-generic/socket.h.
+SO_TIMESTAMPNS = 35
+# Watchers, writes, and seconds between writes.
+ROUNDS = [(1, 400, 0.01), (1_000, 60, 0.06)]
+TEXT = "x" * 100
+
+Check = Callable[[bytes], bool]
+
+
+def arrival_ns(connection: socket.socket, is_complete: Check) -> int | None:
+    """Read a message, and return when it arrived; None if a bookmark obscures that."""
+    received, ancillary = b"", list[tuple[int, int, bytes]]()
+    while not is_complete(received):
+        data, ancillary, _, _ = connection.recvmsg(1 << 16, 64)
+        if not data:
+            raise ConnectionError(received)
+        received += data
+    if not ancillary or b"bookmark" in received:
+        return None
+    seconds, nanoseconds = struct.unpack("ll", ancillary[0][2])
+    return int(seconds * 10**9 + nanoseconds)
+
+
+def delays_ms(
+    writer: socket.socket,
+    watchers: list[socket.socket],
+    writes: list[bytes],
+    pause: float,
+    is_acknowledgement: Check,
+) -> tuple[float, float]:
+    """Return the median times to an event from the acknowledgement, and from sending the write."""
+    for connection in [writer, *watchers]:
+        connection.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+    after_acknowledgement, after_sending = [], []
+    for write in writes:
+        sent = time.time_ns()
+        writer.sendall(write)
+        time.sleep(pause)
+        acknowledged = arrival_ns(writer, is_acknowledgement)
+        for watcher in watchers:
+            arrived = arrival_ns(watcher, lambda event: TEXT.encode() in event)
+            if arrived and acknowledged:
+                after_acknowledgement.append(arrived - acknowledged)
+                after_sending.append(arrived - sent)
+    for connection in [writer, *watchers]:
+        connection.close()
+    return median(after_acknowledgement) / 1e6, median(after_sending) / 1e6
+
+
+def main() -> None:
+    """Measure one system after the other."""
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    row("system", "watchers", "acknowledged to event, p50 ms", "sent to event")
+    with start_ranch() as ranch:
+        key = ranch.add_tenant("watched")
+        for count, writes, pause in ROUNDS:
+            watchers = [connect(ranch.port) for _ in range(count)]
+            for watcher in watchers:
+                watcher.sendall(request(key, "watch?texts=true"))
+                arrival_ns(watcher, lambda events: b"event: ready" in events)
+            puts = [request(key, "write/notes/key", TEXT)] * writes
+            writer = connect(ranch.port)
+            delays = delays_ms(writer, watchers, puts, pause, lambda text: b"Updated" in text)
+            row("Ranch", count, *(f"{delay:.3f}" for delay in delays))
+    with etcd.start_etcd() as port:
+        for count, writes, pause in ROUNDS:
+            watchers = [etcd.connect_grpc(port) for _ in range(count)]
+            for watcher in watchers:
+                watcher.sendall(etcd.watch(b"key"))
+                arrival_ns(watcher, etcd.has_message)
+            puts = [etcd.put(number, b"key", TEXT.encode()) for number in range(writes)]
+            delays = delays_ms(etcd.connect_grpc(port), watchers, puts, pause, etcd.has_message)
+            row("etcd", count, *(f"{delay:.3f}" for delay in delays))
+
+
+if __name__ == "__main__":
+    main()
