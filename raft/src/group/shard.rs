@@ -151,7 +151,11 @@ impl ShardGroup {
         loop {
             let mut notified = std::pin::pin!(waiter.notified());
             notified.as_mut().enable();
-            let reply = self.read_blocking(request.clone()).await?;
+            let reply = if self.has_few_changes(&request) {
+                self.reader.read(&request).map_err(|error| self.read_error(&error))?
+            } else {
+                self.read_blocking(request.clone()).await?
+            };
             let Some(read_reply::Kind::Changes(changes)) = &reply.kind else { return Ok(reply) };
             let is_complete = changes.complete_to >= changes.revision;
             if !changes.changes.is_empty() || changes.too_old || !is_complete {
@@ -178,6 +182,16 @@ impl ShardGroup {
                 }
             }
         }
+    }
+
+    /// Whether the requested changes take less time to read than a switch to another thread.
+    fn has_few_changes(&self, request: &ReadRequest) -> bool {
+        /// Maximum number of such changes.
+        const CHANGES_MAX: u64 = 8;
+
+        let Some(Kind::Changes(list)) = &request.kind else { return false };
+        let usage = self.reader.usage(&request.tenant);
+        usage.is_ok_and(|usage| usage.revision.saturating_sub(list.after) <= CHANGES_MAX)
     }
 
     async fn read_blocking(&self, request: ReadRequest) -> Result<ReadReply, ShardError> {
