@@ -8,7 +8,9 @@
 //! member needs.
 //!
 //! If a member needs more entries than there is space for, the leader stops serving it from the
-//! log: its stream ends, the log is purged, and the member receives a snapshot.
+//! log: its stream ends, the log is purged, and the member receives a snapshot. A member that fell
+//! behind although it was connected is slow: more log would not let it catch up, so the leader
+//! keeps no more for it during and after its snapshots than for any other member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,6 +62,10 @@ struct Member {
     /// When it last made progress or had all entries.
     progressed: Instant,
     snapshot: SnapshotStatus,
+    /// Whether the last purge kept entries for it.
+    is_served: bool,
+    /// It fell too far behind while it was connected, and has not caught up since.
+    is_slow: bool,
 }
 
 /// Status of the last snapshot for a member.
@@ -104,8 +110,9 @@ impl Retention {
     #[must_use]
     pub fn begin_snapshot(self: &Arc<Self>, to: ReplicaId, last: u64) -> SnapshotTransfer {
         let snapshot = SnapshotStatus::Sending;
-        let member = Member { position: last, progressed: Instant::now(), snapshot };
-        self.members.lock().insert(to, member);
+        let mut members = self.members.lock();
+        let is_slow = members.get(&to).is_some_and(|member| member.is_slow);
+        members.insert(to, Member { snapshot, is_slow, ..Member::new(last, Instant::now()) });
         SnapshotTransfer { retention: Arc::clone(self), to }
     }
 
@@ -114,7 +121,7 @@ impl Retention {
         if let Some(member) = members.get_mut(&to)
             && member.snapshot == SnapshotStatus::Sending
         {
-            *member = Member { progressed: Instant::now(), snapshot, ..*member };
+            *member = Member { progressed: Instant::now(), snapshot, is_served: false, ..*member };
         }
     }
 
@@ -156,14 +163,15 @@ impl Retention {
         let excess = durable.checked_sub(limits.entries);
         let mut members = self.members.lock();
         update_members(&mut members, metrics, excess, now);
-        let needed_after = |(replica, member): (&ReplicaId, &Member)| {
-            let needs_log = member.needs_log(is_connected(replica.node()), now);
+        let needed_after = |(replica, member): (&ReplicaId, &mut Member)| {
+            let is_connected = is_connected(replica.node());
             let may_lag = member.may_lag(metrics.last_log_index);
             let too_far = if may_lag { None } else { limits.purge_lagging };
-            let is_served = member.position + 1 >= first && Some(member.position) >= too_far;
-            (needs_log && is_served).then_some(member.position)
+            let is_near = member.position + 1 >= first && Some(member.position) >= too_far;
+            member.set_served(is_near && member.needs_log(is_connected, now), is_connected);
+            member.is_served.then_some(member.position)
         };
-        let needed_after = members.iter().filter_map(needed_after).min().unwrap_or(u64::MAX);
+        let needed_after = members.iter_mut().filter_map(needed_after).min().unwrap_or(u64::MAX);
         let replicated = replicated_to_all(metrics, |replica| {
             let member = members.get(&replica)?;
             (member.snapshot != SnapshotStatus::None).then_some(member.position)
@@ -190,6 +198,18 @@ impl Retention {
 }
 
 impl Member {
+    fn new(position: u64, now: Instant) -> Self {
+        let snapshot = SnapshotStatus::None;
+        Self { position, progressed: now, snapshot, is_served: false, is_slow: false }
+    }
+
+    fn set_served(&mut self, is_served: bool, is_connected: bool) {
+        let fell_behind = self.is_served && !is_served;
+        let has_caught_up = is_served && self.snapshot == SnapshotStatus::None;
+        self.is_slow = (self.is_slow || fell_behind) && is_connected && !has_caught_up;
+        self.is_served = is_served;
+    }
+
     /// Whether the leader keeps entries for this member.
     fn needs_log(&self, is_connected: bool, now: Instant) -> bool {
         let silence = now.saturating_duration_since(self.progressed);
@@ -203,6 +223,7 @@ impl Member {
     /// Whether the member may need more of the log than [`RetentionLimits::purge_lagging`] allows.
     fn may_lag(&self, last: Option<u64>) -> bool {
         match self.snapshot {
+            _ if self.is_slow => false,
             SnapshotStatus::None => false,
             SnapshotStatus::Sending => true,
             SnapshotStatus::Installed { lag_max } => lag_max >= Some(self.lag(last)),
@@ -233,11 +254,8 @@ fn update_members(
         let matched = matched.as_ref().map(|id| id.index);
         // A member with an unknown position may need the whole log.
         let before_log = first_index(metrics).saturating_sub(1);
-        let member = members.entry(ReplicaId(*replica)).or_insert(Member {
-            position: matched.unwrap_or(before_log),
-            progressed: now,
-            snapshot: SnapshotStatus::None,
-        });
+        let new = Member::new(matched.unwrap_or(before_log), now);
+        let member = members.entry(ReplicaId(*replica)).or_insert(new);
         if member.snapshot == SnapshotStatus::Sending {
             continue;
         }
@@ -245,6 +263,8 @@ fn update_members(
         if has_all_entries || matched.is_some_and(|matched| matched > member.position) {
             member.progressed = now;
         }
+        // The position of a new member is only assumed, so it cannot fall behind.
+        member.is_served &= matched.is_some();
         member.position = match member.snapshot {
             SnapshotStatus::Installed { .. } => member.position.max(matched.unwrap_or(0)),
             _ => matched.unwrap_or(before_log),

@@ -147,6 +147,7 @@ fn purges_entries_of_members_that_lag_too_far() {
     assert_eq!(log.purge(&few, LIMITS), None);
     assert_eq!(log.purge(&few, lagging(7_950)), Some(7_950), "a few large entries");
 
+    let log = Log::new();
     let transfer = log.retention.begin_snapshot(id(3), 2_000);
     assert_eq!(log.purge(&metrics, lagging(5_000)), Some(2_000), "a snapshot is being sent");
     let always = |upto| RetentionLimits { purge_always: Some(upto), ..LIMITS };
@@ -166,6 +167,24 @@ fn purges_entries_of_a_member_that_falls_behind_after_a_snapshot() {
     assert_eq!(log.purge(&metrics(10_000, 2_500), limits), Some(2_500), "it may catch up");
     assert_eq!(log.purge(&metrics(12_000, 3_000), limits), Some(11_000), "it lags too far");
     assert!(log.retention.needs_snapshot(3_000));
+}
+
+#[test]
+fn keeps_a_limited_log_during_the_snapshots_of_a_slow_member() {
+    let log = Log::new();
+    let lagging = |upto| RetentionLimits { purge_lagging: Some(upto), ..LIMITS };
+    let metrics = |first, last| leader(first, last, &[(2, Some(last)), (3, Some(2_000))]);
+    assert_eq!(log.purge(&metrics(1, 6_000), lagging(2_000)), Some(2_000));
+    assert_eq!(log.purge(&metrics(2_001, 9_000), lagging(5_000)), Some(8_000), "it falls behind");
+    let transfer = log.retention.begin_snapshot(id(3), 9_000);
+    assert_eq!(log.purge(&metrics(8_001, 12_000), lagging(8_000)), Some(9_000));
+    assert_eq!(log.purge(&metrics(9_001, 20_000), lagging(16_000)), Some(19_000));
+    drop(transfer);
+
+    log.purge_without(3, &metrics(19_001, 20_000));
+    let _transfer = log.retention.begin_snapshot(id(3), 20_000);
+    let upto = log.purge(&metrics(19_001, 40_000), lagging(36_000));
+    assert_eq!(upto, Some(20_000), "it may have been repaired while it was away");
 }
 
 #[test]
