@@ -31,8 +31,8 @@ const SCARCE: u64 = 3;
 /// The file that occupies part of the reserve.
 const FILE: &str = "reserve";
 /// Minimum size of the file. Even a small database needs this on a full disk: the log keeps two
-/// write-ahead files for reuse, and allocates all of a file (17.6 MiB) when it creates it.
-const FILE_MIN: u64 = 48 << 20;
+/// write-ahead files for reuse, and allocates 4 MiB for each.
+const FILE_MIN: u64 = 24 << 20;
 /// The file occupies at most the reserve divided by this.
 const FILE_PART: u64 = 2;
 /// The file is removed when less than the reserve divided by this is free.
@@ -263,10 +263,9 @@ fn add_size(dir: &Path, bytes: u64, bytes_max: u64) -> u64 {
     sum.unwrap_or_else(|above| above)
 }
 
-/// Size of the reserve file for databases of `data` bytes. It doubles, so that the file grows in
-/// few steps.
+/// Size of the reserve file for databases of `data` bytes.
 fn file_bytes(data: u64, reserve: u64) -> u64 {
-    (data * 2).next_power_of_two().max(FILE_MIN).min(reserve / FILE_PART)
+    (FILE_MIN + data * 2).min(reserve / FILE_PART)
 }
 
 /// Creates or extends the reserve file, with all its space or not at all.
@@ -348,7 +347,7 @@ mod tests {
     #[test]
     fn the_file_grows_with_the_data() {
         let megabytes = |data_mb: u64| file_bytes(data_mb << 20, 512 << 20) >> 20;
-        assert_eq!([0, 9, 30, 100, 9_000].map(megabytes), [48, 48, 64, 256, 256]);
+        assert_eq!([0, 9, 30, 100, 9_000].map(megabytes), [24, 42, 84, 224, 256]);
         let assess =
             |allocated_mb, data_mb| usage(9_000, allocated_mb, 512, data_mb).assess(Level::Free);
         assert_eq!(assess(48, 9), (Level::Free, FileAction::None));
@@ -363,7 +362,7 @@ mod tests {
             |free_mb, allocated_mb| usage(free_mb, allocated_mb, 512, 1).assess(Level::Full);
         assert_eq!(assess(0, 48), (Level::Full, FileAction::Remove));
         assert_eq!(assess(48, 0), (Level::Full, FileAction::None), "scrolls can still be deleted");
-        assert_eq!(assess(11, 0), (Level::Exhausted, FileAction::None));
+        assert_eq!(assess(6, 0), (Level::Exhausted, FileAction::None));
     }
 
     #[test]
@@ -399,10 +398,10 @@ mod tests {
             assert!(found.blocks() * 512 >= found.len());
             found.len() >> 20
         };
-        assert_eq!(size(), 48);
+        assert_eq!(size(), 24);
         fs::create_dir_all(dir.path().join("state/db")).unwrap();
         let table = fs::File::create(dir.path().join("state/db/1.sst")).unwrap();
         table.set_len(30 << 20).unwrap();
-        assert_eq!(size(), 64);
+        assert_eq!(size(), 84);
     }
 }

@@ -33,6 +33,8 @@ const TABLE_BYTES: u64 = 64 << 20;
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of write-ahead files that are kept for reuse.
 const RECYCLED_FILES: usize = 2;
+/// Bytes by which a write-ahead file grows. By default, even an empty log occupies a whole file.
+const ALLOCATION_BYTES: u64 = 4 << 20;
 
 /// The reading side of an open database.
 pub(super) struct RocksEngine {
@@ -98,6 +100,8 @@ fn database_options(options: &LogOptions) -> Options {
     o.create_if_missing(true);
     o.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     o.set_recycle_log_file_num(RECYCLED_FILES);
+    // With a single column family, this limits nothing but the allocation.
+    o.set_max_total_wal_size(ALLOCATION_BYTES);
     o.set_compression_type(DBCompressionType::None);
     o.set_write_buffer_size(options.write_buffer_bytes);
     o.set_max_write_buffer_number(WRITE_BUFFERS);

@@ -202,3 +202,14 @@ async fn reclaims_purged_entries_without_further_writes() {
     }
     assert_holds(&store, 1, ENTRIES - 8..ENTRIES).await;
 }
+
+#[tokio::test]
+async fn an_empty_log_occupies_little_space() {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let dir = tempfile::tempdir().unwrap();
+    let _store = LogStore::open(dir.path(), LogOptions::default()).unwrap();
+    let files = std::fs::read_dir(dir.path().join("db")).unwrap();
+    let occupied: u64 = files.map(|file| file.unwrap().metadata().unwrap().blocks() * 512).sum();
+    assert!(occupied < 6 << 20, "{occupied} bytes");
+}
