@@ -11,6 +11,7 @@ use crate::change_feeds::ChangeFeeds;
 use crate::cluster;
 use crate::forward::Forward;
 use crate::http::cors::{Cors, OriginError};
+use crate::http::known_length::SpoolLimit;
 use crate::large::Budget;
 use crate::mcp::Sessions;
 use crate::metrics::Metrics;
@@ -42,6 +43,8 @@ pub struct App<S> {
     pub tenants_file: Option<TenantsFile>,
     /// Memory for large texts.
     pub budget: Budget,
+    /// Temporary space for responses to HTTP/1.0 clients.
+    pub spooled: SpoolLimit,
     /// The router accepts no new connections, and existing ones close after their next response.
     pub ending: AtomicBool,
     connections: AtomicU64,
@@ -68,6 +71,7 @@ impl<S: Shards> App<S> {
                 .clone()
                 .map(|path| TenantsFile::start(Arc::clone(&shards), path)),
             budget: Budget::new(options.large_bytes_max, options.request_deadline),
+            spooled: SpoolLimit::default(),
             shards,
             options,
             ending: AtomicBool::new(false),

@@ -58,7 +58,7 @@ pub async fn respond<S: Shards>(
     };
     let outcome = match outcome {
         Ok(response) if parts.version < Version::HTTP_11 && parts.method != Method::HEAD => {
-            Box::pin(known_length::add(response)).await
+            Box::pin(known_length::add(response, &app.spooled)).await
         }
         outcome => outcome,
     };
@@ -131,7 +131,9 @@ async fn route<S: Shards>(
         }
         Audience::Tenants => Some(tenant(app, identity, query.as_ref().ok())?),
     };
-    let served = serve(app, peer.connection, parts, body, target, seen.as_ref(), query);
+    // Pinned here, so that the futures around it hold a reference and not a copy each.
+    let served =
+        std::pin::pin!(serve(app, peer.connection, parts, body, target, seen.as_ref(), query));
     match &*seen {
         Some(caller) => {
             let method = CallMethod::from_verb(paths::verb(parts.uri.path()));
@@ -209,7 +211,9 @@ fn check_parameters(target: &Route<'_>, parts: &Parts, query: &Query<'_>) -> Res
     // Clients send the same parameters to all of SQ's endpoints, and `consistency` with all
     // requests.
     let of_sq = if matches!(target, Route::Sq(_)) { &["p", "c", "s"][..] } else { &[] };
-    if query.names().all(|name| of_sq.contains(&name)) {
+    // The usual parameters of writes need no search in the descriptions.
+    let usual = if matches!(target, Route::Rest(..)) { &["p"][..] } else { of_sq };
+    if query.names().all(|name| usual.contains(&name)) {
         return Ok(());
     }
     let path = parts.uri.path().strip_prefix(paths::BASE).unwrap_or_default();

@@ -169,6 +169,7 @@ impl RequestHandler {
         // Older routers send no expiry.
         let expires = (request.expires_ms != 0)
             .then(|| Instant::now() + Duration::from_millis(request.expires_ms.into()));
+        // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
             request::Body::Gossip(gossip) => {
@@ -176,7 +177,7 @@ impl RequestHandler {
             }
             request::Body::Confirm(_) => {
                 let core = replicas.core(group).ok_or(ShardError::NoReplica)?;
-                core.disk_barrier().await.map(|()| reply::Body::Pong(true))
+                Box::pin(core.disk_barrier()).await.map(|()| reply::Body::Pong(true))
             }
             request::Body::StillFollows(leader) => {
                 let follows = raft_requests::still_follows(replicas, group, target, &leader);
@@ -187,11 +188,12 @@ impl RequestHandler {
                 reply.map(reply::Body::Append)
             }
             request::Body::Vote(vote) => {
-                let reply = raft_requests::vote(replicas, group, target, vote).await;
+                let reply = Box::pin(raft_requests::vote(replicas, group, target, vote)).await;
                 reply.map(reply::Body::Vote)
             }
             request::Body::Transfer(transfer) => {
-                let reply = raft_requests::transfer(replicas, group, target, transfer).await;
+                let reply =
+                    Box::pin(raft_requests::transfer(replicas, group, target, transfer)).await;
                 reply.map(reply::Body::Transfer)
             }
             request::Body::Command(command) => {
@@ -202,10 +204,10 @@ impl RequestHandler {
             }
             request::Body::Read(read) => self.read(group, request.generation, read, call).await,
             request::Body::PendingCalls(pending) => self.pending_calls(group, &pending, call),
-            request::Body::Meta(command) => self.meta_command(command, expires).await,
-            request::Body::Members(_) => self.members(group).await,
+            request::Body::Meta(command) => Box::pin(self.meta_command(command, expires)).await,
+            request::Body::Members(_) => Box::pin(self.members(group)).await,
             request::Body::TransferLeadership(request) => {
-                let reply = transfer_leadership::handle(replicas, group, request).await;
+                let reply = Box::pin(transfer_leadership::handle(replicas, group, request)).await;
                 reply.map(reply::Body::TransferLeadership)
             }
             request::Body::HashRows(request) => {
@@ -214,17 +216,17 @@ impl RequestHandler {
                 let hash = self.verifier.hash_rows(store, version, group, target, request.index);
                 Ok(reply::Body::RowsHash(hash.await))
             }
-            request::Body::Verify(request) => self.verify(group, &request).await,
+            request::Body::Verify(request) => Box::pin(self.verify(group, &request)).await,
             request::Body::DivergentRows(rows) => {
                 replicas.find(group, target)?;
                 self.verifier.quarantine(group, target, &rows)?;
                 Ok(reply::Body::Pong(true))
             }
-            request::Body::MayDiscardData(node) => {
-                self.may_discard_data(NodeId(node)).await.map(|()| reply::Body::Pong(true))
-            }
+            request::Body::MayDiscardData(node) => Box::pin(self.may_discard_data(NodeId(node)))
+                .await
+                .map(|()| reply::Body::Pong(true)),
             request::Body::Export(request) => {
-                let reply = self.backups.handle(replicas, group, request).await;
+                let reply = Box::pin(self.backups.handle(replicas, group, request)).await;
                 reply.map(reply::Body::Export)
             }
         }
@@ -313,11 +315,11 @@ impl RequestHandler {
         self.verifier.check(group)?;
         match &read.kind {
             Some(read_request::Kind::Usages(_)) if read.tenant.is_empty() => {
-                return self.calls.read_usages(&shard, read).await.map(reply::Body::Read);
+                return Box::pin(self.calls.read_usages(&shard, read)).await.map(reply::Body::Read);
             }
             Some(read_request::Kind::Usage(_)) => {
                 self.admit(TenantRef::current(group, &read.tenant))?;
-                return self.calls.read_usage(&shard, read).await.map(reply::Body::Read);
+                return Box::pin(self.calls.read_usage(&shard, read)).await.map(reply::Body::Read);
             }
             _ => {}
         }
