@@ -1,13 +1,15 @@
-//! `ranch bench` puts load on a ranch, or on an etcd for comparison, and measures throughput and
-//! latency.
+//! `ranch bench` puts load on a ranch, or on etcd or NATS for comparison, and measures throughput
+//! and latency.
 //!
 //! Closed loop: each client sends its next request after the response to the last one. Open loop
 //! (`--rate`): requests are scheduled at fixed times, and latency includes the delay of requests
-//! that start late. Both systems are measured by the same loop, so that the results can be
+//! that start late. All systems are measured by the same loop, so that the results can be
 //! compared.
 
+mod comparison;
 mod etcd;
 mod load;
+mod nats;
 mod ranch;
 mod report;
 mod run;
@@ -26,6 +28,7 @@ use super::options::{AdminArgs, parse_secret};
 use super::output;
 use super::server::ServerError;
 use super::shutdown::StopSignals;
+use comparison::Comparison;
 use load::{Measurements, Plan, Target};
 use report::Report;
 use run::Interval;
@@ -37,11 +40,17 @@ use temporary_tenants::TemporaryTenants;
   ranch bench --mode write --clients 64 --size 1024
   ranch bench --mode read --rate 5000 --json
   ranch bench --rate 500 --seconds 3600 --interval 10
-  ranch bench --target etcd --etcd-url http://127.0.0.1:2379")]
+  ranch bench --target etcd --etcd-url http://127.0.0.1:2379
+  ranch bench --target ranch,etcd,nats --rounds 3")]
 pub struct BenchArgs {
-    /// System to benchmark.
-    #[arg(long, value_enum, default_value_t = TargetKind::Ranch)]
-    target: TargetKind,
+    /// Systems to benchmark, separated by commas. They take turns, and the first is compared with
+    /// the others.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "ranch")]
+    target: Vec<TargetKind>,
+    /// Number of measurements of each system, whose median and range are printed.
+    #[arg(long, default_value_t = 1, conflicts_with = "interval",
+          value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
     /// Kind of requests.
     #[arg(long, value_enum, default_value_t = Mode::Mixed)]
     mode: Mode,
@@ -77,6 +86,9 @@ pub struct BenchArgs {
     #[arg(long, value_name = "N", conflicts_with = "key",
           value_parser = clap::value_parser!(u32).range(1..))]
     tenants: Option<u32>,
+    /// Keep the temporary tenants and their scrolls.
+    #[arg(long, conflicts_with = "key")]
+    keep_tenants: bool,
     /// API key of the tenant to use, whose phext `bench` is overwritten [default: create a
     /// temporary tenant with the admin key].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
@@ -93,6 +105,15 @@ pub struct BenchArgs {
     #[arg(long, value_name = "N", default_value_t = 8,
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     etcd_connections: u32,
+    /// Addresses of NATS, separated by commas, for `--target nats`. The buckets `ranch-bench-N` get
+    /// one replica for each address, at most three.
+    #[arg(
+        long,
+        value_name = "URL",
+        value_delimiter = ',',
+        default_value = "nats://127.0.0.1:4222"
+    )]
+    nats_url: Vec<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -107,6 +128,8 @@ enum TargetKind {
     Ranch,
     /// etcd 3, over gRPC, with linearizable reads.
     Etcd,
+    /// The key-value store of NATS, with reads from the leader.
+    Nats,
 }
 
 /// The kind of requests.
@@ -143,46 +166,31 @@ pub enum BenchError {
 /// Measures, and prints the results.
 pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {
     // With an address and a key, a faulty ranch.toml in this directory does not matter.
-    if args.target == TargetKind::Ranch && !(args.admin.url.is_given() && args.key.is_some()) {
+    if args.target.contains(&TargetKind::Ranch)
+        && !(args.admin.url.is_given() && args.key.is_some())
+    {
         let local = LocalConfig::load(&args.admin.local)?;
         args.admin.url = args.admin.url.or_local(&local);
     }
     let plan = Arc::new(Plan::new(&args));
     let mut stop = StopSignals::new().map_err(|source| ServerError::Signals { source })?;
-    match (args.target, &args.key) {
-        (TargetKind::Etcd, _) => {
-            let clients = etcd::clients(&args).await?;
-            print(&args, &measure(&args, plan, clients, 1, &mut stop).await?)
-        }
-        (TargetKind::Ranch, Some(key)) => {
-            let clients = ranch::clients(&args, std::slice::from_ref(key)).await?;
-            print(&args, &measure(&args, plan, clients, 1, &mut stop).await?)
-        }
-        (TargetKind::Ranch, None) => with_temporary_tenants(&args, plan, &mut stop).await,
-    }
-}
-
-/// Measures with tenants that are created for it and deleted afterwards.
-async fn with_temporary_tenants(
-    args: &BenchArgs,
-    plan: Arc<Plan>,
-    stop: &mut StopSignals,
-) -> Result<(), CliError> {
     let count = args.tenants.unwrap_or(1);
-    if count > args.clients {
+    if count > args.clients && args.target != [TargetKind::Etcd] {
         return Err(BenchError::TooManyTenants { tenants: count, clients: args.clients }.into());
     }
-    let (http, _) = args.admin.http()?;
-    let mut tenants = TemporaryTenants::new(http);
+    if args.key.is_some() || !args.target.contains(&TargetKind::Ranch) {
+        return run_rounds(&args, &plan, args.key.as_slice(), &mut stop).await;
+    }
+    let mut tenants = TemporaryTenants::new(args.admin.http()?.0);
     let measured = async {
-        tenants.create(count, stop).await?;
-        let clients = ranch::clients(args, &tenants.keys).await?;
-        measure(args, plan, clients, count, stop).await
+        tenants.create(count, &mut stop).await?;
+        run_rounds(&args, &plan, &tenants.keys, &mut stop).await
     };
     let measured = measured.await;
-    let printed = measured.and_then(|report| print(args, &report));
-    let purged = tenants.purge(stop).await;
-    match (printed, purged) {
+    if args.keep_tenants {
+        return measured;
+    }
+    match (measured, tenants.purge(&mut stop).await) {
         (Ok(()), purged) => Ok(purged?),
         (Err(error), Ok(())) => Err(error),
         (Err(error), Err(left)) => {
@@ -192,28 +200,70 @@ async fn with_temporary_tenants(
     }
 }
 
-/// Prints the results of a run, unless they were printed in intervals as JSON.
-fn print(args: &BenchArgs, report: &Report) -> Result<(), CliError> {
-    if report.succeeded() == 0 {
-        return Err(BenchError::NothingSucceeded { reason: report.most_frequent_failure() }.into());
+/// Measures the targets in turn, and prints the results. `keys` are those of the ranch's tenants.
+async fn run_rounds(
+    args: &BenchArgs,
+    plan: &Arc<Plan>,
+    keys: &[Secret],
+    stop: &mut StopSignals,
+) -> Result<(), CliError> {
+    let mut rounds = Vec::new();
+    'rounds: for _ in 0..args.rounds {
+        let mut round = Vec::new();
+        for &target in &args.target {
+            let (report, is_complete) = match target {
+                TargetKind::Ranch => {
+                    measure(args, target, plan, ranch::clients(args, keys).await?, stop).await?
+                }
+                TargetKind::Etcd => {
+                    measure(args, target, plan, etcd::clients(args).await?, stop).await?
+                }
+                TargetKind::Nats => {
+                    measure(args, target, plan, nats::clients(args).await?, stop).await?
+                }
+            };
+            let is_comparison = args.rounds > 1 || args.target.len() > 1;
+            if is_comparison && !is_complete {
+                break 'rounds;
+            }
+            if report.succeeded() == 0 {
+                let reason = report.most_frequent_failure();
+                return Err(BenchError::NothingSucceeded { reason }.into());
+            }
+            if !is_comparison {
+                return print(args, &report, &report.text());
+            }
+            round.push(report);
+        }
+        rounds.push(round);
     }
+    if rounds.is_empty() {
+        return Err(BenchError::Interrupted.into());
+    }
+    let comparison = Comparison::new(rounds);
+    print(args, &comparison, &comparison.text())
+}
+
+/// Prints the results, unless they were printed in intervals as JSON.
+fn print(args: &BenchArgs, json: &impl serde::Serialize, text: &str) -> Result<(), CliError> {
     match (args.json, args.interval) {
         (true, Some(_)) => Ok(()),
-        (true, None) => output::json(report),
-        (false, _) => output::line(&report.text()),
+        (true, None) => output::json(json),
+        (false, _) => output::line(text),
     }
 }
 
+/// Measures one target. Also returns whether the measurement ran to its end.
 async fn measure<T: Target>(
     args: &BenchArgs,
-    plan: Arc<Plan>,
+    target: TargetKind,
+    plan: &Arc<Plan>,
     clients: Vec<T>,
-    tenants: u32,
     stop: &mut StopSignals,
-) -> Result<Report, CliError> {
+) -> Result<(Report, bool), CliError> {
     let spinner = output::spinner(format!("writing {} scrolls", args.keys));
     let clients = tokio::select! {
-        filled = load::fill(&plan, clients, tenants) => filled?,
+        filled = load::fill(plan, clients, args.tenants.unwrap_or(1)) => filled?,
         () = stop.next() => return Err(BenchError::Interrupted.into()),
     };
     spinner.set_message(format!("measuring for {} s", args.seconds));
@@ -224,15 +274,19 @@ async fn measure<T: Target>(
         if args.interval.is_none() {
             return Ok(());
         }
-        spinner.suspend(|| print_interval(args, &interval))
+        spinner.suspend(|| print_interval(args, target, &interval))
     };
-    run::run(&plan, clients, stop.next(), on_interval).await?;
+    run::run(plan, clients, stop.next(), on_interval).await?;
     spinner.finish_and_clear();
-    Ok(Report::new(args, took, &sum))
+    Ok((Report::new(args, target, took, &sum), took >= plan.measured))
 }
 
-fn print_interval(args: &BenchArgs, interval: &Interval) -> Result<(), CliError> {
-    let report = Report::new(args, interval.took, &interval.measurements);
+fn print_interval(
+    args: &BenchArgs,
+    target: TargetKind,
+    interval: &Interval,
+) -> Result<(), CliError> {
+    let report = Report::new(args, target, interval.took, &interval.measurements);
     if args.json {
         return output::json_line(&report.at(interval.from));
     }

@@ -70,4 +70,10 @@ async fn temporary_tenants_are_deleted_after_a_run_and_after_an_interrupt() {
     let ended = measuring.wait_with_output().await.unwrap();
     assert!(ended.status.success(), "{}", text(&ended.stderr));
     assert_eq!(tenants(&ranch).await, ["will"]);
+
+    let args = ["--target", "ranch,ranch", "--seconds", "1", "--keys", "20", "--keep-tenants"];
+    let compared = bench(&ranch, &args).wait_with_output().await.unwrap();
+    let compared: Value = serde_json::from_slice(&compared.stdout).unwrap();
+    assert!(compared["summary"][1]["ratio"]["median"].as_f64() > Some(0.0), "{compared}");
+    assert_eq!(tenants(&ranch).await.len(), 3);
 }

@@ -50,6 +50,8 @@ struct KeyValue {
 pub struct EtcdClient {
     grpc: Grpc<Channel>,
     url: String,
+    /// Each tenant has its own keys, as in a ranch.
+    tenant: u32,
     size: usize,
 }
 
@@ -64,12 +66,13 @@ pub async fn clients(args: &BenchArgs) -> Result<Vec<EtcdClient>, CliError> {
         })?;
         connections.push((channel, url));
     }
-    let client = |(channel, url): &(Channel, &String)| EtcdClient {
+    let client = |((channel, url), index): (&(Channel, &String), u32)| EtcdClient {
         grpc: Grpc::new(channel.clone()),
         url: (*url).clone(),
+        tenant: index % args.tenants.unwrap_or(1),
         size: args.size as usize,
     };
-    Ok(connections.iter().cycle().take(args.clients as usize).map(client).collect())
+    Ok(connections.iter().cycle().zip(0..args.clients).map(client).collect())
 }
 
 async fn connect(url: &str) -> Result<Channel, tonic::transport::Error> {
@@ -90,8 +93,8 @@ impl EtcdClient {
     }
 }
 
-fn key_bytes(key: u32) -> Bytes {
-    format!("ranch-bench/{key:08}").into()
+fn key_bytes(tenant: u32, key: u32) -> Bytes {
+    format!("ranch-bench/{tenant}/{key:08}").into()
 }
 
 impl Target for EtcdClient {
@@ -100,7 +103,7 @@ impl Target for EtcdClient {
     }
 
     async fn read(&mut self, key: u32) -> Result<(), String> {
-        let request = RangeRequest { key: key_bytes(key) };
+        let request = RangeRequest { key: key_bytes(self.tenant, key) };
         let answer: RangeResponse = self.call(RANGE, request).await?;
         match answer.kvs.first() {
             Some(found) if found.value.len() == self.size => Ok(()),
@@ -110,7 +113,7 @@ impl Target for EtcdClient {
     }
 
     async fn write(&mut self, key: u32, text: Bytes) -> Result<(), String> {
-        let request = PutRequest { key: key_bytes(key), value: text };
+        let request = PutRequest { key: key_bytes(self.tenant, key), value: text };
         self.call::<_, PutResponse>(PUT, request).await.map(drop)
     }
 }

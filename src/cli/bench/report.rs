@@ -41,24 +41,30 @@ pub struct Report {
 
 /// Latencies of one kind of request, in milliseconds.
 #[derive(Debug, Serialize)]
-struct Times {
+pub struct Times {
     count: u64,
-    per_second: f64,
+    pub per_second: f64,
     mean_ms: f64,
-    p50_ms: f64,
+    pub p50_ms: f64,
     p90_ms: f64,
     p95_ms: f64,
-    p99_ms: f64,
+    pub p99_ms: f64,
     p999_ms: f64,
     max_ms: f64,
 }
 
 impl Report {
     /// Summarizes what a run with these arguments measured in the time `took`.
-    pub fn new(args: &BenchArgs, took: Duration, measurements: &Measurements) -> Self {
-        let target = match args.target {
+    pub fn new(
+        args: &BenchArgs,
+        target: TargetKind,
+        took: Duration,
+        measurements: &Measurements,
+    ) -> Self {
+        let target = match target {
             TargetKind::Ranch => format!("ranch {}", args.admin.url.url()),
             TargetKind::Etcd => format!("etcd {}", args.etcd_url.join(",")),
+            TargetKind::Nats => format!("nats {}", args.nats_url.join(",")),
         };
         let mode = args.mode.to_possible_value();
         let mode = mode.map(|mode| mode.get_name().to_owned()).unwrap_or_default();
@@ -111,6 +117,21 @@ impl Report {
     fn note_of_stolen(&self) -> Option<String> {
         let ms = self.stolen_ms;
         (ms > 0).then(|| format!("the hypervisor withheld the processor for {ms} ms (steal)"))
+    }
+
+    /// Name of the target without its addresses.
+    pub fn system(&self) -> &str {
+        self.target.split(' ').next().unwrap_or_default()
+    }
+
+    /// Results of reads or writes, if any succeeded.
+    pub fn times(&self, operation: &str) -> Option<&Times> {
+        self.operations.get(operation)
+    }
+
+    /// Number of failed requests.
+    pub fn failed(&self) -> u64 {
+        self.failures.values().sum()
     }
 
     /// Number of successful requests.
@@ -207,7 +228,7 @@ mod tests {
         measurements.writes.record(1_500).unwrap();
         measurements.failures.insert("429 too many".to_owned(), 2);
         measurements.stolen = Duration::from_millis(140);
-        let report = Report::new(&args, Duration::from_secs(5), &measurements);
+        let report = Report::new(&args, TargetKind::Ranch, Duration::from_secs(5), &measurements);
         let rows = report.at(Duration::from_secs(10)).rows();
         let lines: Vec<_> = rows.lines().collect();
         assert_eq!(lines[0].len() + 1, ROW_HEADING.len(), "{rows}");
