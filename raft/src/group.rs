@@ -7,6 +7,7 @@
 
 mod barrier;
 mod core;
+mod election_timer;
 mod meta;
 mod options;
 mod pending_proposals;

@@ -54,7 +54,9 @@ pub(crate) async fn run(replicas: Arc<Replicas>, lease: Duration) {
             _ = tick.tick() => {}
             () = replicas.context.links.peer_refused() => tick.reset_after(EXIT_MARGIN),
         }
+        let now = Instant::now();
         for core in replicas.cores() {
+            core.update_election_timer(now);
             let Some(failure) = detect_failure(&replicas, &core, lease) else {
                 detectors.remove(&core.group());
                 continue;

@@ -3,6 +3,8 @@
 //! A message for a replica that is not here is refused: an earlier replica of the same group on
 //! this node has another history.
 
+use std::time::Instant;
+
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
@@ -39,6 +41,7 @@ pub(crate) async fn append(
     if !append.entries.is_empty() {
         replicas.admission.admit_entries(append.use_disk_reserve)?;
     }
+    let arrived = Instant::now();
     let response = core.raft().append_entries(append_from_wire(append)?).await;
     let outcome = match response.map_err(ShardError::stopped)? {
         AppendEntriesResponse::Success => append_reply::Outcome::Success(true),
@@ -53,6 +56,9 @@ pub(crate) async fn append(
             append_reply::Outcome::HigherVote(vote_to_wire(&vote))
         }
     };
+    if !matches!(outcome, append_reply::Outcome::HigherVote(_)) {
+        core.record_append(arrived);
+    }
     Ok(AppendReply { outcome: Some(outcome) })
 }
 

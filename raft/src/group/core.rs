@@ -13,6 +13,7 @@ use ranch_proto::schema::{GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 
 use super::barrier::{Barrier, Followers, Leadership, confirm_by_heartbeats};
+use super::election_timer::ElectionTimer;
 use super::options::GroupOptions;
 use super::pending_proposals::PendingProposals;
 use super::retention::{Retention, RetentionLimits, first_index, replicated_to_all};
@@ -66,6 +67,7 @@ pub struct GroupCore {
     latest_vote: LatestVote,
     barrier: Barrier,
     pending: Arc<PendingProposals>,
+    election_timer: Arc<ElectionTimer>,
     /// [`Followers::is_connected`] of the group's network.
     is_connected: Arc<dyn Fn(ReplicaId) -> bool + Send + Sync>,
 }
@@ -103,7 +105,17 @@ impl GroupCore {
         };
         let barrier = Barrier::start(group, leadership);
         let is_connected = Arc::new(move |replica| followers.is_connected(replica));
-        Ok(Self { group, replica, raft, latest_vote, barrier, pending, is_connected })
+        let election_timer = Arc::default();
+        Ok(Self {
+            group,
+            replica,
+            raft,
+            latest_vote,
+            barrier,
+            pending,
+            election_timer,
+            is_connected,
+        })
     }
 
     /// Starts taking part in elections and replication.
@@ -204,6 +216,17 @@ impl GroupCore {
     #[must_use]
     pub fn latest_vote(&self) -> &LatestVote {
         &self.latest_vote
+    }
+
+    /// Records when an append of the current leader arrived.
+    pub fn record_append(&self, arrived: Instant) {
+        self.election_timer.record_append(arrived);
+    }
+
+    /// Stops the election timer while the group has a leader, and starts it otherwise. After the
+    /// first call, this must be called several times within each election timeout.
+    pub fn update_election_timer(&self, now: Instant) {
+        self.election_timer.update(&self.raft, self.is_leader(), now);
     }
 
     /// Ends the lease of the group's leader, whose process has ended, so that this replica votes
@@ -312,15 +335,11 @@ impl GroupCore {
     /// Waits until this replica stops without [`GroupCore::shutdown`], and returns the error that
     /// caused it.
     pub async fn stopped(&self) -> String {
-        let mut metrics = self.raft.metrics();
-        loop {
-            if let Err(fatal) = &metrics.borrow_watched().running_state {
-                return fatal.to_string();
-            }
-            if metrics.changed().await.is_err() {
-                return "its metrics ended".to_owned();
-            }
-        }
+        // These metrics change rarely, and end with openraft's core.
+        let mut server = self.raft.server_metrics();
+        while server.changed().await.is_ok() {}
+        let fatal = self.metrics().running_state.err();
+        fatal.map_or_else(|| "its metrics ended".to_owned(), |fatal| fatal.to_string())
     }
 
     /// Stops the replica, waiting at most `limit`.
