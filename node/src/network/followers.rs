@@ -6,15 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use ranch_proto::ReplicaId;
-use ranch_proto::link::Lane;
+use ranch_proto::link::{Lane, PendingReply};
 use ranch_proto::schema::{Reply, reply, request};
 use ranch_proto::versions::STILL_FOLLOWS_SINCE;
 use ranch_raft::convert::vote_to_wire;
 use ranch_raft::group::Followers;
 use ranch_raft::types::{LogId, Vote};
-use tokio::sync::oneshot;
 
 use super::Network;
+
+/// The request in flight to one follower.
+type RequestSlot = Arc<tokio::sync::Mutex<Option<PendingReply>>>;
 
 /// State that the connections of this replica to its followers share.
 #[derive(Default)]
@@ -23,7 +25,7 @@ pub(super) struct FollowerState {
     announced_commit: AtomicU64,
     /// Allows one request at a time to each follower. Otherwise thousands might queue up at a slow
     /// one, in front of heartbeats.
-    requests: Mutex<HashMap<ReplicaId, Arc<tokio::sync::Mutex<()>>>>,
+    requests: Mutex<HashMap<ReplicaId, RequestSlot>>,
 }
 
 impl FollowerState {
@@ -32,29 +34,28 @@ impl FollowerState {
         self.announced_commit.fetch_max(committed.map_or(0, |id| id.index), Ordering::AcqRel);
     }
 
-    fn request_lock(&self, at: ReplicaId) -> Arc<tokio::sync::Mutex<()>> {
+    fn request_slot(&self, at: ReplicaId) -> RequestSlot {
         Arc::clone(self.requests.lock().entry(at).or_default())
     }
 }
 
 impl Followers for Network {
     async fn still_follows(&self, leader: Vote, at: ReplicaId) -> bool {
-        let lock = self.followers.request_lock(at).lock_owned().await;
+        let mut in_flight = self.followers.request_slot(at).lock_owned().await;
+        if let Some(earlier) = &mut *in_flight {
+            // Its caller stopped waiting, and its answer is too old for this call.
+            let _ = earlier.await;
+            *in_flight = None;
+        }
         let Some(link) = self.links.get(at.node(), Lane::Control) else { return false };
         if link.protocol().is_none_or(|protocol| protocol < STILL_FOLLOWS_SINCE) {
             return false;
         }
         let body = request::Body::StillFollows(vote_to_wire(&leader));
         let Ok(sent) = link.send(self.request(at, body)) else { return false };
-        let (sender, receiver) = oneshot::channel();
-        // Holds the lock until the answer arrives, even if the caller no longer waits for it.
-        tokio::spawn(async move {
-            let follows =
-                matches!(sent.await, Ok(Reply { body: Some(reply::Body::StillFollows(true)) }));
-            drop(lock);
-            let _ = sender.send(follows);
-        });
-        receiver.await.unwrap_or(false)
+        let reply = in_flight.insert(sent).await;
+        *in_flight = None;
+        matches!(reply, Ok(Reply { body: Some(reply::Body::StillFollows(true)) }))
     }
 
     fn announced_commit(&self) -> u64 {

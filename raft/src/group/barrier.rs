@@ -26,7 +26,7 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{ReadPolicy, ServerState};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::core::{RaftHandle, not_leader};
 use super::pending_proposals::PendingProposals;
@@ -49,6 +49,10 @@ const VOTES_TIMEOUT: Duration = Duration::from_millis(100);
 /// Time after such a timeout during which only heartbeats are used, because the followers may
 /// always be that far away.
 const VOTES_BACKOFF: Duration = Duration::from_secs(1);
+/// Maximum wait for the followers that confirmed the last round. After that, all are asked.
+const PREFERRED_TIMEOUT: Duration = Duration::from_millis(20);
+/// One of this many rounds asks all followers, to find the fastest ones.
+const ASK_ALL_ROUNDS: u64 = 64;
 
 type Waiter = oneshot::Sender<Result<(), ShardError>>;
 
@@ -99,8 +103,14 @@ fn stopping() -> ShardError {
 }
 
 async fn run_rounds<F: Followers>(leadership: Leadership<F>, mut waiters: mpsc::Receiver<Waiter>) {
-    let mut confirmer = Confirmer { leadership, ready_vote: None, heartbeats_until: None };
-    let mut round = Vec::with_capacity(ROUND_MAX);
+    let mut confirmer = Confirmer {
+        leadership,
+        ready_vote: None,
+        heartbeats_until: None,
+        last_majority: BTreeSet::new(),
+        rounds: 0,
+    };
+    let mut round = Vec::new();
     while waiters.recv_many(&mut round, ROUND_MAX).await > 0 {
         let result = confirmer.confirm().await;
         for waiter in round.drain(..) {
@@ -128,6 +138,9 @@ struct Confirmer<F> {
     ready_vote: Option<Vote>,
     /// Until this time, only heartbeats are used.
     heartbeats_until: Option<Instant>,
+    /// The replicas that confirmed the last round by votes.
+    last_majority: BTreeSet<u64>,
+    rounds: u64,
 }
 
 impl<F: Followers> Confirmer<F> {
@@ -138,7 +151,7 @@ impl<F: Followers> Confirmer<F> {
         // There is a majority, so entries that are still pending after this time will be rejected,
         // for example because disks are full.
         let pending = self.leadership.pending.wait_for_overdue();
-        let _ = tokio::time::timeout(PENDING_TIMEOUT, pending).await;
+        let _ = timeout(PENDING_TIMEOUT, pending).await;
         Ok(())
     }
 
@@ -166,10 +179,17 @@ impl<F: Followers> Confirmer<F> {
         }
         let Leadership { latest_vote, progress, followers, .. } = &self.leadership;
         let announced = followers.announced_commit();
+        self.rounds += 1;
+        if self.rounds.is_multiple_of(ASK_ALL_ROUNDS) {
+            self.last_majority.clear();
+        }
         let confirmed = async {
-            still_leads(vote, &voters, followers).await && has_applied(progress, announced).await
+            let majority = still_leads(vote, &voters, &self.last_majority, followers).await;
+            let Some(majority) = majority else { return false };
+            self.last_majority = majority;
+            has_applied(progress, announced).await
         };
-        let confirmed = tokio::time::timeout(VOTES_TIMEOUT, confirmed).await;
+        let confirmed = timeout(VOTES_TIMEOUT, confirmed).await;
         if confirmed.is_err() {
             self.heartbeats_until = Some(Instant::now() + VOTES_BACKOFF);
         }
@@ -192,24 +212,34 @@ impl<F: Followers> Leadership<F> {
     }
 }
 
-/// Whether a majority of the voters, including the leader itself, still follows the leader with
-/// this vote. Each follower answers for some moment after this call began.
-async fn still_leads<F: Followers>(leader: Vote, voters: &[BTreeSet<u64>], followers: &F) -> bool {
+/// The replicas, including the leader itself, that still follow the leader with this vote, if they
+/// are a majority of the voters. Each follower answers for some moment after this call began.
+///
+/// Asks the `preferred` replicas first, and the others only if those are too few or too slow.
+async fn still_leads<F: Followers>(
+    leader: Vote,
+    voters: &[BTreeSet<u64>],
+    preferred: &BTreeSet<u64>,
+    followers: &F,
+) -> Option<BTreeSet<u64>> {
     let own = leader.leader_id.node_id;
-    let all: BTreeSet<u64> = voters.iter().flatten().copied().collect();
-    let others = all.into_iter().filter(|voter| *voter != own);
+    let others = voters.iter().flatten().filter(|voter| **voter != own);
+    let (first, mut spare): (BTreeSet<u64>, _) = others.partition(|id| preferred.contains(id));
     let ask = |voter| async move {
         followers.still_follows(leader, ReplicaId(voter)).await.then_some(voter)
     };
-    let mut answers: FuturesUnordered<_> = others.map(ask).collect();
+    let mut answers: FuturesUnordered<_> = first.into_iter().map(ask).collect();
     let mut following = BTreeSet::from([own]);
     while !is_majority(voters, &following) {
-        match answers.next().await {
-            Some(answer) => following.extend(answer),
-            None => return false,
+        if spare.is_empty() {
+            following.extend(answers.next().await?);
+        } else if let Ok(Some(Some(voter))) = timeout(PREFERRED_TIMEOUT, answers.next()).await {
+            following.insert(voter);
+        } else {
+            answers.extend(std::mem::take(&mut spare).into_iter().map(ask));
         }
     }
-    true
+    Some(following)
 }
 
 /// Waits until the entry at `index` is applied here. `false` if the state machine has stopped.
@@ -225,8 +255,7 @@ fn is_majority(sets: &[BTreeSet<u64>], replicas: &BTreeSet<u64>) -> bool {
 
 /// Confirms leadership with a majority and waits until the read index is applied here.
 pub(super) async fn confirm_by_heartbeats(raft: &RaftHandle) -> Result<(), ShardError> {
-    let confirmed =
-        tokio::time::timeout(HEARTBEAT_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex));
+    let confirmed = timeout(HEARTBEAT_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex));
     match confirmed.await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
@@ -276,8 +305,17 @@ mod tests {
         let leader = Vote { leader_id: LeaderId::new(3, 1), committed: true };
         let voters = voters.map(|set| set.iter().copied().collect());
         let followers = Following(Arc::new(following.iter().copied().collect()));
-        let leads = still_leads(leader, &voters, &followers);
-        tokio::time::timeout(VOTES_TIMEOUT, leads).await.unwrap_or(false)
+        let preferred = BTreeSet::from([2]);
+        let leads = still_leads(leader, &voters, &preferred, &followers);
+        timeout(VOTES_TIMEOUT, leads).await.is_ok_and(|majority| majority.is_some())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn preferred_followers_are_asked_first() {
+        let leader = Vote { leader_id: LeaderId::new(3, 1), committed: true };
+        let followers = Following(Arc::new([2, 3].into()));
+        let majority = still_leads(leader, &[[1, 2, 3].into()], &[3].into(), &followers).await;
+        assert_eq!(majority, Some([1, 3].into()));
     }
 
     #[tokio::test(start_paused = true)]
