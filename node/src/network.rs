@@ -4,6 +4,7 @@
 //! their results are returned in that order. A broken connection is an error and never an answer,
 //! least of all a granted pre-vote.
 
+mod commit_delay;
 mod followers;
 
 use std::future::Future;
@@ -197,6 +198,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         Box::pin(async move {
             let link = self.connected_link().await?;
             let peer = &*self;
+            // Every node needs changes of the directory at once.
+            let input = if peer.network.group == GroupId::META {
+                input.left_stream()
+            } else {
+                commit_delay::coalesce(input.map(commit_delay::throttle())).right_stream()
+            };
             // `send_append` queues the request before it returns, which keeps openraft's order.
             let sent = input.map(move |rpc| peer.send_append(&link, &rpc));
             let results = sent.buffered(IN_FLIGHT_MAX);
