@@ -82,12 +82,9 @@ impl StateOptions {
     }
 
     /// Options for the staging files of received snapshots. They are written like those of the
-    /// database, with a small cache, since staging never reads. `RocksDB` would compress them as a
-    /// last level, but compactions soon rewrite them with blobs, so fast compression is enough.
+    /// database, with a small cache, since staging never reads.
     pub(crate) fn staging() -> Options {
-        let mut options = tables(&Cache::new_lru_cache(1 << 20), rocks::WRITE_BYTES_PER_S);
-        options.set_bottommost_compression_type(DBCompressionType::Lz4);
-        options
+        tables(&Cache::new_lru_cache(1 << 20), rocks::WRITE_BYTES_PER_S)
     }
 }
 
@@ -113,10 +110,9 @@ fn tables(cache: &Cache, compaction_bytes_per_s: u64) -> Options {
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = rocks::options(compaction_bytes_per_s);
     options.set_block_based_table_factory(&blocks);
-    // Fast compression everywhere except in the last level, which holds most bytes and is written
-    // least.
+    // Also in the last level, which a small database rewrites after every few flushes: with Zstd,
+    // that takes a tenth of the processor time under load. Files with Zstd can still be read.
     options.set_compression_type(DBCompressionType::Lz4);
-    options.set_bottommost_compression_type(DBCompressionType::Zstd);
     options
 }
 
