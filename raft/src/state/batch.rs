@@ -21,6 +21,8 @@ use crate::types::SnapshotMeta;
 const ENTRIES_MAX: usize = 256;
 /// Bytes of memory that entries hold after which a batch is written.
 const BYTES_MAX: usize = 4 << 20;
+/// Size of an entry or a batch that can have thousands of operations, in bytes.
+pub(crate) const SLOW_BYTES: usize = 128 << 10;
 
 /// Version of the applied row.
 const APPLIED_VERSION: u8 = 1;
@@ -73,8 +75,9 @@ impl ApplyBatch {
         }
     }
 
-    pub(crate) fn has_large_command(&self) -> bool {
-        self.permit.is_some()
+    /// Whether writing the batch would delay other tasks noticeably.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.permit.is_some() || self.held_bytes >= SLOW_BYTES
     }
 
     /// Whether the batch must be written now.

@@ -14,7 +14,7 @@ use openraft::{EntryPayload, OptionalSend};
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 
-use crate::state::batch::{ApplyBatch, decode_applied};
+use crate::state::batch::{ApplyBatch, SLOW_BYTES, decode_applied};
 use crate::state::error::StateError;
 use crate::state::meta::{MetaFeed, MetaMachine};
 use crate::state::progress::Progress;
@@ -171,7 +171,9 @@ impl StateMachine {
             }
             EntryPayload::Normal(proposal) => {
                 batch.count_entry(proposal.0.len());
-                self.machine.apply(entry.log_id.index, proposal.0, batch)?
+                let is_slow = proposal.0.len() >= SLOW_BYTES;
+                let apply = || self.machine.apply(entry.log_id.index, proposal.0, batch);
+                if is_slow { run_blocking(apply)? } else { apply()? }
             }
             EntryPayload::Membership(membership) => {
                 batch.count_entry(0);
@@ -218,11 +220,7 @@ impl StateMachine {
     }
 
     fn commit(&mut self, batch: ApplyBatch) -> Result<(), StateError> {
-        if batch.has_large_command() {
-            run_blocking(|| self.write(batch))
-        } else {
-            self.write(batch)
-        }
+        if batch.is_slow() { run_blocking(|| self.write(batch)) } else { self.write(batch) }
     }
 
     fn write(&mut self, mut batch: ApplyBatch) -> Result<(), StateError> {

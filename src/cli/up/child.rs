@@ -24,6 +24,8 @@ const STOP_MAX: Duration = Duration::from_secs(15);
 const LOG_MAX: u64 = 64 << 20;
 /// Bytes at the end of a log in which the last error is searched.
 const TAIL: u64 = 8 << 10;
+/// tokio's variable for the number of worker threads.
+const THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
 /// How to start a process.
 #[derive(Clone, Debug)]
@@ -33,6 +35,8 @@ pub struct ChildSpec {
     /// The `ranch` binary to run.
     pub program: PathBuf,
     pub args: Vec<String>,
+    /// Worker threads of its runtime, unless the environment sets them.
+    pub threads: usize,
     /// Admin key, passed in the environment, which other users cannot read.
     pub admin_key: Option<Secret>,
     /// File to which its output is appended.
@@ -80,6 +84,9 @@ impl ChildSpec {
             .stderr(log)
             .process_group(0)
             .kill_on_drop(true);
+        if std::env::var_os(THREADS_VARIABLE).is_none() {
+            command.env(THREADS_VARIABLE, self.threads.to_string());
+        }
         if let Some(key) = &self.admin_key {
             command.env("RANCH_ADMIN_KEY", key.expose());
         }
@@ -174,6 +181,7 @@ mod tests {
 
     fn shell(dir: &Path, script: &str) -> ChildSpec {
         ChildSpec {
+            threads: 1,
             name: "shell".to_owned(),
             program: "/bin/sh".into(),
             args: vec!["-c".to_owned(), script.to_owned()],

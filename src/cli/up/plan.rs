@@ -194,12 +194,16 @@ impl Plan {
     ) -> Result<Vec<ChildSpec>, CliError> {
         let program = std::env::current_exe()
             .map_err(CliError::file("find the program", Path::new("ranch")))?;
+        // The nodes share the processors. More threads would only wake each other.
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = processors.div_ceil(self.nodes.len().max(1));
         let spec = |name: &str, mut args: Vec<String>, key: Option<&Secret>| {
             args.extend(self.local_args());
             ChildSpec {
                 name: name.to_owned(),
                 program: program.clone(),
                 args,
+                threads,
                 admin_key: key.cloned(),
                 log: self.root().join(format!("{name}.log")),
                 listener: None,
