@@ -10,7 +10,6 @@ use ranch_proto::link::{
     KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LinkOptions, Links, MESSAGE_BYTES_MAX,
 };
 use ranch_proto::schema::ranch_server::RanchServer;
-use ranch_proto::tls::LogThrottle;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use ranch_raft::group::{self, Timers};
@@ -82,15 +81,14 @@ impl Node {
         let (report_fault, faults) = mpsc::channel(FAULTS_MAX);
         let handler = request_handler(&options, data, disk, links, report_fault.clone())?;
 
-        let throttle = Arc::<LogThrottle>::default();
-        let service = RanchServer::new(Service {
+        let service = Arc::new(Service {
             handler: Arc::clone(&handler),
             identity: Arc::clone(&identity),
             cluster_name: options.config.cluster.name.clone(),
-            throttle: Arc::clone(&throttle),
+            throttle: Arc::default(),
             settings: settings_of(&options.config),
         });
-        let service = service
+        let grpc = RanchServer::from_arc(Arc::clone(&service))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let (stop_server, server_stopped) = oneshot::channel::<()>();
@@ -99,9 +97,9 @@ impl Node {
             .initial_connection_window_size(MESSAGE_BYTES_MAX as u32)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-            .add_service(service)
+            .add_service(grpc)
             .serve_with_incoming_shutdown(
-                incoming::accept(listener, options.security.clone(), throttle),
+                incoming::accept(listener, options.security.clone(), service),
                 async {
                     // Dropping the sender stops the server, too.
                     let _ = server_stopped.await;

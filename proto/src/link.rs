@@ -18,6 +18,7 @@ mod connection;
 mod dial;
 mod envelope_stream;
 mod filter;
+mod framed;
 mod join_call;
 mod links;
 mod peer_liveness;
@@ -37,6 +38,7 @@ pub use connection::{Caller, Connection};
 pub use envelope_stream::EnvelopeStream;
 #[cfg(feature = "faults")]
 pub use filter::{Filter, Verdict};
+pub use framed::{Inbound, start_framed};
 pub use join_call::{JoinCallError, ask_to_join};
 pub use links::{Lane, Links};
 pub use peer_liveness::PeerInfo;

@@ -32,9 +32,11 @@ use crate::schema::{Hello, Versions};
 /// release in between.
 pub const FORMATS: VersionRange = VersionRange { min: 1, max: 3 };
 /// Protocols that this binary supports.
-pub const PROTOCOLS: VersionRange = VersionRange { min: 1, max: 2 };
+pub const PROTOCOLS: VersionRange = VersionRange { min: 1, max: 3 };
 /// First protocol with the request `still_follows`.
 pub const STILL_FOLLOWS_SINCE: u32 = 2;
+/// First protocol with links that do not use HTTP/2.
+pub const FRAMED_LINKS_SINCE: u32 = 3;
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -307,7 +307,7 @@ async fn a_node_without_a_common_protocol_exits_with_an_explanation() {
         node.wait_exit(LIMIT).await.expect("it exits");
         let log = node.log();
         let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
-        assert!(message.contains("speaks protocol 1 to 2 and this one 7 to 8"), "{message}");
+        assert!(message.contains("speaks protocol 1 to 3 and this one 7 to 8"), "{message}");
         assert!(message.contains("upgrade the older one"), "{message}");
         if !with_data {
             fs::remove_dir_all(&data).unwrap();

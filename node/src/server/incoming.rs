@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use ranch_proto::link::Connection;
-use ranch_proto::tls::{LogThrottle, Security};
+use ranch_proto::tls::Security;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+
+use crate::server::service::Service;
 
 /// Maximum concurrent TLS handshakes. Further connections wait to be accepted.
 const HANDSHAKES_MAX: usize = 128;
@@ -19,17 +21,18 @@ const READY_MAX: usize = 64;
 /// Pause after a failure to accept, usually because the process has no free file descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
-/// The connections to `listener`, which is closed when the stream is dropped.
+/// The gRPC connections to `listener`, which is closed when the stream is dropped. Framed links go
+/// to `service` directly.
 pub(crate) fn accept(
     listener: TcpListener,
     security: Security,
-    throttle: Arc<LogThrottle>,
+    service: Arc<Service>,
 ) -> impl Stream<Item = io::Result<Connection>> {
     let (ready, connections) = mpsc::channel(READY_MAX);
     tokio::spawn(async move {
         tokio::select! {
             () = ready.closed() => {}
-            () = accept_all(&listener, &security, &throttle, &ready) => {}
+            () = accept_all(&listener, &security, &service, &ready) => {}
         }
     });
     ReceiverStream::new(connections)
@@ -38,7 +41,7 @@ pub(crate) fn accept(
 async fn accept_all(
     listener: &TcpListener,
     security: &Security,
-    throttle: &Arc<LogThrottle>,
+    service: &Arc<Service>,
     ready: &mpsc::Sender<io::Result<Connection>>,
 ) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -53,14 +56,21 @@ async fn accept_all(
                 continue;
             }
         };
-        let (security, throttle, ready) = (security.clone(), Arc::clone(throttle), ready.clone());
+        let (security, ready) = (security.clone(), ready.clone());
+        // A silent caller must not keep the databases of a stopped node open.
+        let (throttle, service) = (Arc::clone(&service.throttle), Arc::downgrade(service));
         tokio::spawn(async move {
             // A failed handshake has been logged.
-            if let Ok(connection) = Connection::accept(stream, &security, &throttle).await {
+            let accepted = Connection::accept(stream, &security, &throttle).await;
+            drop(permit);
+            let Ok(mut connection) = accepted else { return };
+            let Ok(is_framed) = connection.is_framed_link().await else { return };
+            if !is_framed {
                 // Fails only when the node is stopping.
                 let _ = ready.send(Ok(connection)).await;
+            } else if let Some(service) = service.upgrade() {
+                service.open_framed_link(connection).await;
             }
-            drop(permit);
         });
     }
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use ranch_proto::schema::{Envelope, Frame, Reply, frame};
+use ranch_proto::link::Inbound;
+use ranch_proto::schema::{Frame, Reply, frame};
 use tokio::sync::mpsc;
-use tonic::Streaming;
 
 use crate::membership::removed_node::CLEARING_MAX;
 use crate::replicas::Replicas;
@@ -37,7 +37,7 @@ type PendingReply = Pin<Box<dyn Future<Output = Frame> + Send>>;
 pub(crate) async fn serve(
     handler: Arc<RequestHandler>,
     caller: CallerRole,
-    mut inbound: Streaming<Envelope>,
+    mut inbound: Inbound,
     out: mpsc::Sender<Frame>,
 ) {
     let mut pending: FuturesUnordered<PendingReply> = FuturesUnordered::new();

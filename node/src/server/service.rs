@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
-use ranch_proto::link::{Caller, EnvelopeStream};
+use ranch_proto::link::{Caller, Connection, EnvelopeStream, Inbound, start_framed};
 use ranch_proto::schema::ranch_server::Ranch;
 use ranch_proto::schema::{
     Envelope, Frame, Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply,
@@ -17,6 +17,7 @@ use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::membership::join_server;
@@ -115,10 +116,36 @@ impl Service {
         Status::permission_denied(why)
     }
 
+    /// Starts to serve a framed link. A refusal closes the connection: the caller gets the reason
+    /// from its next attempt, which begins with gRPC.
+    pub(crate) async fn open_framed_link(&self, connection: Connection) {
+        let caller = connection.connect_info();
+        let (out, replies) = mpsc::channel(REPLIES_MAX);
+        if let Err(status) = self.open_link(&caller, start_framed(connection, replies), out).await {
+            tracing::debug!("refused a framed link: {status}");
+        }
+    }
+
+    /// Checks the caller, exchanges hellos, and starts to serve its link.
+    async fn open_link(
+        &self,
+        caller: &Caller,
+        mut inbound: Inbound,
+        out: mpsc::Sender<Frame>,
+    ) -> Result<(), Status> {
+        let role = self.admit(caller)?;
+        let hello = self.receive_hello(&mut inbound).await?;
+        role.authorize_id(hello.node).map_err(|why| self.refuse(caller, why))?;
+        // The queue is new and empty, so the hello fits.
+        let _ = out.try_send(self.hello());
+        tokio::spawn(link_server::serve(Arc::clone(&self.handler), role, inbound, out));
+        Ok(())
+    }
+
     /// Reads and checks the peer's hello.
-    async fn receive_hello(&self, inbound: &mut Streaming<Envelope>) -> Result<Hello, Status> {
-        let first = tokio::time::timeout(HELLO_MAX, inbound.message()).await;
-        let first = first.map_err(|_| Status::deadline_exceeded("no hello came"))??;
+    async fn receive_hello(&self, inbound: &mut Inbound) -> Result<Hello, Status> {
+        let first = tokio::time::timeout(HELLO_MAX, inbound.next()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded("no hello came"))?.transpose()?;
         let mut frames = first.map(|envelope| envelope.frames).unwrap_or_default().into_iter();
         let Some(frame::Body::Hello(hello)) = frames.next().and_then(|frame| frame.body) else {
             return Err(Status::invalid_argument("a link begins with a hello"));
@@ -156,14 +183,8 @@ impl Ranch for Service {
         request: Request<Streaming<Envelope>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let caller = caller(&request);
-        let role = self.admit(&caller)?;
-        let mut inbound = request.into_inner();
-        let hello = self.receive_hello(&mut inbound).await?;
-        role.authorize_id(hello.node).map_err(|why| self.refuse(&caller, why))?;
         let (out, replies) = mpsc::channel(REPLIES_MAX);
-        // The queue is new and empty, so the hello fits.
-        let _ = out.try_send(self.hello());
-        tokio::spawn(link_server::serve(Arc::clone(&self.handler), role, inbound, out));
+        self.open_link(&caller, Box::pin(request.into_inner()), out).await?;
         Ok(Response::new(Box::pin(EnvelopeStream::new(replies).map(Ok))))
     }
 

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::server::Connected;
 
+use super::framed::PREFACE;
 use crate::ids::NodeId;
 use crate::tls::{Certificate, Identity, LogThrottle, Security, Stream, explain_io, lacks_tls};
 
@@ -179,6 +180,29 @@ impl Connection {
         let identity = identity_of(&stream).map_err(|error| faults.report(error))?;
         let caller = Caller { addr, identity: Some(identity) };
         Ok(Self { stream: stream.into(), caller, first_tls_byte: None, faults })
+    }
+
+    /// Whether the caller begins a framed link and not HTTP/2. Consumes the preface of the former.
+    ///
+    /// # Errors
+    /// If the connection fails, or the caller sends nothing.
+    pub async fn is_framed_link(&mut self) -> io::Result<bool> {
+        let first = with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the first byte", self.stream.peek());
+        if first.await.map_err(|error| self.faults.report(error))? != Some(PREFACE) {
+            return Ok(false);
+        }
+        self.read_u8().await?;
+        // Takes the place of HTTP/2 pings.
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::net::sockopt;
+
+            let socket = &*self.stream.tcp();
+            sockopt::set_tcp_keepidle(socket, super::KEEPALIVE_INTERVAL)?;
+            sockopt::set_tcp_keepintvl(socket, Duration::from_secs(1))?;
+            sockopt::set_socket_keepalive(socket, true)?;
+        }
+        Ok(true)
     }
 
     /// Recognises a peer that uses TLS by the first byte that it sends.

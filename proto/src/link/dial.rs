@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use hyper_util::rt::TokioIo;
+use tokio::io::AsyncWriteExt as _;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 use tower_service::Service;
 
 use super::connection::{Connection, FaultReporter, PeerFault};
+use super::framed::PREFACE;
 use super::task::LinkError;
 use super::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use crate::ids::NodeId;
@@ -41,6 +43,15 @@ impl Dialer {
     /// Connects to `node`, which is expected at `addr`.
     pub(super) async fn dial(&self, node: NodeId, addr: &str) -> Result<PeerChannel, LinkError> {
         self.connect(Some(node), format!("node {node} at {addr}"), addr).await
+    }
+
+    /// Connects to `node` at `addr` for a framed link.
+    pub(super) async fn dial_framed(&self, node: NodeId, addr: &str) -> io::Result<Connection> {
+        let peer = format!("node {node} at {addr}");
+        let faults = FaultReporter::new(peer, Arc::clone(&self.throttle));
+        let mut connection = Connection::dial(addr, Some(node), &self.security, faults).await?;
+        connection.write_u8(PREFACE).await?;
+        Ok(connection)
     }
 
     /// Connects to whichever node is at `addr`.

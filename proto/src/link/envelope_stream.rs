@@ -1,5 +1,5 @@
 //! Packs the frames that are waiting in a queue into one message. A busy link then sends few large
-//! HTTP/2 messages instead of many small ones.
+//! messages instead of many small ones.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -26,6 +26,29 @@ impl EnvelopeStream {
     pub fn new(queue: mpsc::Receiver<Frame>) -> Self {
         Self { queue }
     }
+
+    /// The next message. Other tasks that are ready run first, so that it includes their frames.
+    pub(super) async fn next_after_yield(&mut self) -> Option<Envelope> {
+        let first = self.queue.recv().await?;
+        tokio::task::yield_now().await;
+        Some(self.pack(first))
+    }
+
+    /// Whether all senders of the queue have been dropped.
+    pub(super) fn is_closed(&self) -> bool {
+        self.queue.is_closed()
+    }
+
+    fn pack(&mut self, first: Frame) -> Envelope {
+        let mut bytes = first.encoded_len();
+        let mut frames = vec![first];
+        while frames.len() < FRAMES_MAX && bytes < BYTES_TARGET {
+            let Ok(frame) = self.queue.try_recv() else { break };
+            bytes += frame.encoded_len();
+            frames.push(frame);
+        }
+        Envelope { frames }
+    }
 }
 
 impl Stream for EnvelopeStream {
@@ -35,14 +58,7 @@ impl Stream for EnvelopeStream {
         let Some(first) = std::task::ready!(self.queue.poll_recv(cx)) else {
             return Poll::Ready(None);
         };
-        let mut bytes = first.encoded_len();
-        let mut frames = vec![first];
-        while frames.len() < FRAMES_MAX && bytes < BYTES_TARGET {
-            let Ok(frame) = self.queue.try_recv() else { break };
-            bytes += frame.encoded_len();
-            frames.push(frame);
-        }
-        Poll::Ready(Some(Envelope { frames }))
+        Poll::Ready(Some(self.pack(first)))
     }
 }
 

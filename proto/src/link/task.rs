@@ -12,12 +12,13 @@ use tonic::transport::Channel;
 use super::addresses::Addresses;
 use super::dial::{Dialer, PeerChannel};
 use super::filter::LinkFilter;
+use super::framed::{Inbound, start_framed};
 use super::pending_requests::PendingRequests;
 use super::{ActiveConnection, EnvelopeStream, LinkOptions, LinkState, MESSAGE_BYTES_MAX};
 use crate::ids::NodeId;
 use crate::schema::ranch_client::RanchClient;
 use crate::schema::{Envelope, Frame, Request, frame, request};
-use crate::versions::NoCommonProtocol;
+use crate::versions::{FRAMED_LINKS_SINCE, NoCommonProtocol};
 
 /// Maximum frames waiting to be sent. Further requests are refused as overload.
 const QUEUE_FRAMES_MAX: usize = 16_384;
@@ -47,8 +48,7 @@ pub(super) struct LinkTask {
 /// A connection on which the peer has introduced itself.
 struct NewConnection {
     active: ActiveConnection,
-    channel: PeerChannel,
-    inbound: tonic::Streaming<Envelope>,
+    inbound: Inbound,
 }
 
 /// Why a link could not connect, or why its connection ended.
@@ -58,6 +58,8 @@ pub(super) enum LinkError {
     Address { source: tonic::transport::Error },
     #[error("cannot connect: {source}")]
     Connect { source: tonic::transport::Error },
+    #[error("cannot connect: {0}")]
+    ConnectFramed(#[from] io::Error),
     #[error("the stream failed: {status}")]
     Stream { status: Box<tonic::Status> },
     #[error("refused: {reason}")]
@@ -130,52 +132,69 @@ impl LinkTask {
 
     /// Uses a connection until it ends, and returns why.
     async fn serve(&self, addr: &str, connection: NewConnection) -> LinkError {
-        let NewConnection { active, channel, inbound } = connection;
+        let NewConnection { active, inbound } = connection;
         tracing::debug!(node = %self.node, peer = %addr, "link up");
         self.addresses.succeeded(addr);
         *self.state.active.write() = Some(active.clone());
         self.state.connected.notify_waiters();
-        match self.deliver_replies(&active, inbound).await {
-            LinkError::Stream { status } => channel.explain(*status),
-            error => error,
-        }
+        self.deliver_replies(&active, inbound).await
     }
 
-    /// Connects and checks that the peer is the expected node: another node may use its address by
-    /// now.
+    /// Connects with gRPC, which every version speaks and which explains refusals. Changes to a
+    /// framed link if the peer supports that.
     async fn connect(&self, addr: &str) -> Result<NewConnection, LinkError> {
         if !self.filter.can_connect() {
             return Err(LinkError::Blocked);
         }
+        let grpc = self.connect_grpc(addr).await?;
+        if self.state.liveness.protocol() < Some(FRAMED_LINKS_SINCE) {
+            return Ok(grpc);
+        }
+        drop(grpc);
+        let connection = self.dialer.dial_framed(self.node, addr).await?;
+        let (queue, frames) = self.queue_with_hello();
+        self.receive_hello(queue, start_framed(connection, frames)).await
+    }
+
+    async fn connect_grpc(&self, addr: &str) -> Result<NewConnection, LinkError> {
         let channel = self.dialer.dial(self.node, addr).await?;
         let mut client = client_on(&channel);
-        let (queue, receiver) = mpsc::channel(QUEUE_FRAMES_MAX);
-        let hello = self.options.hello();
-        // The queue is new, so it has room and a receiver.
-        let _ = queue.try_send(Frame { id: 0, body: Some(frame::Body::Hello(hello)) });
-        let opening = client.link(EnvelopeStream::new(receiver));
+        let (queue, frames) = self.queue_with_hello();
+        let opening = client.link(EnvelopeStream::new(frames));
         let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;
         let response = opened.map_err(|_| LinkError::Silent)?.map_err(|status| {
             self.dialer.warn_refused(self.node, &status);
             channel.explain(status)
         })?;
-        let mut inbound = response.into_inner();
-        let first = tokio::time::timeout(OPEN_TIMEOUT, inbound.message()).await;
-        let first = first.map_err(|_| LinkError::Silent)?;
-        let first = first.map_err(|status| channel.explain(status))?.ok_or(LinkError::Closed)?;
+        self.receive_hello(queue, Box::pin(response.into_inner())).await
+    }
+
+    fn queue_with_hello(&self) -> (mpsc::Sender<Frame>, mpsc::Receiver<Frame>) {
+        let (queue, frames) = mpsc::channel(QUEUE_FRAMES_MAX);
+        let hello = self.options.hello();
+        // The queue is new, so it has room and a receiver.
+        let _ = queue.try_send(Frame { id: 0, body: Some(frame::Body::Hello(hello)) });
+        (queue, frames)
+    }
+
+    /// Checks that the peer is the expected node: another node may use its address by now.
+    async fn receive_hello(
+        &self,
+        queue: mpsc::Sender<Frame>,
+        mut inbound: Inbound,
+    ) -> Result<NewConnection, LinkError> {
+        let first = tokio::time::timeout(OPEN_TIMEOUT, inbound.next()).await;
+        let first = first.map_err(|_| LinkError::Silent)?.ok_or(LinkError::Closed)?;
+        let first = first.map_err(|status| LinkError::Stream { status: Box::new(status) })?;
         let active =
             ActiveConnection { queue: self.filter.outgoing(queue), pending: Arc::default() };
         self.deliver(&active.pending, first)?;
         self.state.liveness.record_message();
-        Ok(NewConnection { active, channel, inbound })
+        Ok(NewConnection { active, inbound })
     }
 
     /// Delivers replies until the stream ends or the peer is silent for too long.
-    async fn deliver_replies(
-        &self,
-        active: &ActiveConnection,
-        mut inbound: tonic::Streaming<Envelope>,
-    ) -> LinkError {
+    async fn deliver_replies(&self, active: &ActiveConnection, mut inbound: Inbound) -> LinkError {
         let opened = Instant::now();
         let mut tick = tokio::time::interval(PING_AFTER);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
@@ -22,6 +22,17 @@ impl Stream {
         match self {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream.get_mut().0,
+        }
+    }
+
+    /// Waits for the next byte without consuming it. `None` at the end of the stream.
+    pub(crate) async fn peek(&mut self) -> io::Result<Option<u8>> {
+        match self {
+            Self::Plain(stream) => {
+                let mut byte = [0];
+                Ok((stream.peek(&mut byte).await? > 0).then_some(byte[0]))
+            }
+            Self::Tls(stream) => Ok(stream.fill_buf().await?.first().copied()),
         }
     }
 }
