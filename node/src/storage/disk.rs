@@ -44,6 +44,9 @@ const BURST: u64 = 64 << 20;
 const EXHAUSTED_PART: u64 = 4;
 /// Number of free-space measurements between two measurements of the databases' size.
 const DATA_INTERVAL: u32 = 20;
+/// Consecutive measurements above the reserve after which a disk is no longer full, however small
+/// the margin.
+const RECOVERED_AFTER: u32 = 100;
 
 /// The kinds of writes that the free space allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,6 +88,7 @@ impl Disk {
             reserve_max,
             data: 0,
             measurements: 0,
+            above_reserve: 0,
             can_allocate: true,
         };
         watcher.update(&disk).map_err(failed("measure the disk of"))?;
@@ -159,6 +163,8 @@ struct Watcher {
     /// Size of the databases, in bytes; not more than the reserve.
     data: u64,
     measurements: u32,
+    /// Consecutive measurements at which the reserve was free.
+    above_reserve: u32,
     /// Whether the file system can allocate space for a file before it is written.
     can_allocate: bool,
 }
@@ -189,6 +195,8 @@ impl Watcher {
                 databases.iter().fold(0, |bytes, dir| add_size(dir, bytes, self.reserve_max));
         }
         let usage = self.measure(allocated)?;
+        let is_above = usage.free + usage.allocated >= usage.reserve;
+        self.above_reserve = if is_above { self.above_reserve.saturating_add(1) } else { 0 };
         let (level, action) = usage.assess(before);
         disk.free.store(usage.free + usage.allocated, Relaxed);
         disk.reserve.store(usage.reserve, Relaxed);
@@ -222,7 +230,8 @@ impl Watcher {
             let reserve = self.reserve_max.min(disk.f_blocks * disk.f_frsize / 10);
             let free = disk.f_bavail * disk.f_frsize;
             let file_bytes = file_bytes(self.data, reserve);
-            let usage = DiskUsage { free, allocated, reserve, file_bytes };
+            let has_recovered = self.above_reserve >= RECOVERED_AFTER;
+            let usage = DiskUsage { free, allocated, reserve, file_bytes, has_recovered };
             if fullest.as_ref().is_none_or(|fullest| usage.free < fullest.free) {
                 fullest = Some(usage);
             }
@@ -286,6 +295,8 @@ struct DiskUsage {
     reserve: u64,
     /// Target size of the reserve file.
     file_bytes: u64,
+    /// The reserve has been free for some seconds.
+    has_recovered: bool,
 }
 
 /// What to do with the reserve file.
@@ -298,10 +309,10 @@ enum FileAction {
 
 impl DiskUsage {
     /// Determines the level and what to do with the reserve file. A disk that was full needs a
-    /// quarter more than the reserve to change back, so that the level does not change with every
-    /// write.
+    /// quarter more than the reserve to change back at once, so that the level does not change with
+    /// every write.
     fn assess(&self, before: Level) -> (Level, FileAction) {
-        let Self { free, allocated, reserve, file_bytes } = *self;
+        let Self { free, allocated, reserve, file_bytes, has_recovered } = *self;
         let total = free + allocated;
         let is_plenty = total >= reserve + reserve / 4;
         let remove_below = (reserve / REMOVE_PART).max(BURST).min(file_bytes);
@@ -314,7 +325,7 @@ impl DiskUsage {
         };
         let level = if total < file_bytes / EXHAUSTED_PART {
             Level::Exhausted
-        } else if total < reserve || (before != Level::Free && !is_plenty) {
+        } else if total < reserve || (before != Level::Free && !is_plenty && !has_recovered) {
             Level::Full
         } else {
             Level::Free
@@ -329,7 +340,8 @@ mod tests {
 
     fn usage(free_mb: u64, allocated_mb: u64, reserve_mb: u64, data_mb: u64) -> DiskUsage {
         let (free, allocated, reserve) = (free_mb << 20, allocated_mb << 20, reserve_mb << 20);
-        DiskUsage { free, allocated, reserve, file_bytes: file_bytes(data_mb << 20, reserve) }
+        let file_bytes = file_bytes(data_mb << 20, reserve);
+        DiskUsage { free, allocated, reserve, file_bytes, has_recovered: false }
     }
 
     /// With a reserve of 800 MiB and much data.
@@ -378,6 +390,13 @@ mod tests {
         assert_eq!(assess(100, 0, Exhausted), (Full, None));
         assert_eq!(assess(999, 0, Full), (Full, None), "not enough to change back");
         assert_eq!(assess(1_000, 0, Full), (Free, Allocate));
+    }
+
+    #[test]
+    fn a_disk_does_not_stay_full_just_above_the_reserve() {
+        let later = |free_mb| DiskUsage { has_recovered: true, ..usage(free_mb, 0, 800, 5_000) };
+        assert_eq!(later(801).assess(Level::Full).0, Level::Free);
+        assert_eq!(later(799).assess(Level::Full).0, Level::Full);
     }
 
     #[test]
