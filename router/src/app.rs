@@ -19,9 +19,9 @@ use crate::options::Options;
 use crate::pending_calls::PendingCalls;
 use crate::tenants_file::TenantsFile;
 
-/// Maximum age of the cluster status for health endpoints. They need no key, so frequent requests
-/// must not cause load.
-const HEALTH_AGE_MAX: Duration = Duration::from_millis(250);
+/// Minimum time between two queries of the nodes for health endpoints. These need no key, so
+/// frequent requests must not cause load.
+const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One router.
 pub struct App<S> {
@@ -93,13 +93,16 @@ impl<S: Shards> App<S> {
         cluster
     }
 
-    /// A recent status of the cluster. Concurrent callers share one query of the nodes.
+    /// A status of the cluster that was completed after this call began. Concurrent callers share
+    /// one query of the nodes.
     pub async fn recent_cluster(&self) -> Arc<Cluster> {
+        let asked = Instant::now();
         let mut known = self.health.lock().await;
-        if let Some((gathered, cluster)) = &*known
-            && gathered.elapsed() < HEALTH_AGE_MAX
-        {
-            return Arc::clone(cluster);
+        if let Some((gathered, cluster)) = &*known {
+            if *gathered > asked {
+                return Arc::clone(cluster);
+            }
+            tokio::time::sleep_until((*gathered + HEALTH_INTERVAL).into()).await;
         }
         let cluster = Arc::new(self.cluster().await);
         *known = Some((Instant::now(), Arc::clone(&cluster)));

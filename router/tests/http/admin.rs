@@ -128,6 +128,8 @@ async fn health_needs_no_key_and_follows_the_leaders() {
     let health = anyone.get("/health").await.json();
     assert_eq!((&health["status"], &health["shards"]), (&"ok".into(), &2.into()));
     assert!(health.get("scrolls").is_some() && health.get("last_write").is_some());
+    *healthy.shards.leader.lock() = None;
+    assert_eq!(anyone.get("/health/ready").await.status.as_u16(), 503, "no status is reused");
 
     let leaderless = Router::start().await;
     *leaderless.shards.leader.lock() = None;
