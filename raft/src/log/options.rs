@@ -25,7 +25,7 @@ pub struct LogOptions {
     /// Maximum bytes of entries in one read for replication, which returns at least one entry.
     pub read_bytes_max: usize,
     /// Size of one of the database's write buffers, and roughly that of one write-ahead file. Up to
-    /// four buffers are in memory while the disk is slow.
+    /// eight buffers are in memory while the disk is slow.
     pub write_buffer_bytes: usize,
     /// Maximum bytes per second that flushes and compactions write.
     pub compaction_bytes_per_s: u64,
@@ -49,7 +49,7 @@ impl Default for LogOptions {
             queue_bytes_max: 32 << 20,
             cache_bytes_max: 16 << 20,
             read_bytes_max: 1 << 20,
-            write_buffer_bytes: 16 << 20,
+            write_buffer_bytes: 8 << 20,
             compaction_bytes_per_s: rocks::WRITE_BYTES_PER_S,
         }
     }

@@ -27,7 +27,9 @@ use crate::rocks_metrics::{self, BACKGROUND_ERRORS};
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
 const BLOCK_BYTES: usize = 16 << 10;
 /// Maximum number of write buffers. If all but one wait to be flushed, writes are stalled.
-const WRITE_BUFFERS: i32 = 4;
+const WRITE_BUFFERS: i32 = 8;
+/// Flushes after which a compaction begins. Only compactions delete the files of purged entries.
+const FLUSHES_PER_COMPACTION: i32 = 2;
 const TABLE_BYTES: u64 = 64 << 20;
 /// Minimum time between two compactions of purged entries while disk space is scarce.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(3);
@@ -105,6 +107,7 @@ fn database_options(options: &LogOptions) -> Options {
     o.set_compression_type(DBCompressionType::None);
     o.set_write_buffer_size(options.write_buffer_bytes);
     o.set_max_write_buffer_number(WRITE_BUFFERS);
+    o.set_level_zero_file_num_compaction_trigger(FLUSHES_PER_COMPACTION);
     o.set_target_file_size_base(TABLE_BYTES);
     // Only one thread writes, so concurrent memtable writes would be pure overhead.
     o.set_allow_concurrent_memtable_write(false);
