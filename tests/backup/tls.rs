@@ -83,7 +83,10 @@ async fn a_failed_backup_is_reported_also_after_a_restart() {
     ranch.router().kill().unwrap();
     ranch.start_all().unwrap();
     ranch.wait_ready().await.unwrap();
-    assert_eq!(last_backup(&ranch).await["ended_at"], reported["ended_at"]);
+    // The shard can be ready before the meta group has applied its last entry again.
+    let is_reported =
+        async || (last_backup(&ranch).await["ended_at"] == reported["ended_at"]).then_some(());
+    ranch_chaos::wait::until("the failed backup", crate::LIMIT, is_reported).await.unwrap();
     let status = crate::out(&ranch, &["status"]).await;
     assert!(status.contains("FAILED"), "{status}");
     crate::back_up(&ranch, &dir).await;
