@@ -23,7 +23,13 @@ const SHARDS: u32 = 8;
 async fn moves_finish_although_involved_nodes_are_killed() {
     let snapshot_rate_mb_s = Some(RATE_MB_S);
     let layout = Layout { nodes: 4, shards: SHARDS, snapshot_rate_mb_s, ..Layout::default() };
-    let (mut growing, key) = GrowingRanch::launch(&layout, 3).await;
+    let mut growing = GrowingRanch::prepare(&layout);
+    // Followers purge their logs, too. As new leaders they would otherwise finish a move without a
+    // snapshot, and leave too few moves for the next kills.
+    for id in 1..=layout.nodes {
+        growing.ranch.node(id).unwrap().set_env("RANCH_STORAGE_LOG_KEEP_MB", Some("1"));
+    }
+    let key = growing.start(3).await;
     fill(&growing).await;
     let running = load(&growing.ranch, &key, 33).await;
 
