@@ -89,7 +89,12 @@ async fn an_atomic_batch_fails_as_a_whole_and_names_the_op() {
         (json!({"op": "write", "c": "2.2.2", "text": "x"}), 400, "op 1: ", json!("c")),
         (json!({"op": "write", "text": "x"}), 400, "op 1: c must be given", json!("c")),
         (json!({"op": "write", "c": A}), 400, "op 1: text must be given", json!("text")),
-        (json!({"op": "read", "c": A, "text": "x"}), 400, "op 1: text must be left", json!("text")),
+        (
+            json!({"op": "read", "c": A, "text": "x"}),
+            400,
+            "op 1: text must be omitted",
+            json!("text"),
+        ),
         (json!({"op": "append", "c": A, "text": "\u{17}"}), 400, "op 1: the scroll", json!("text")),
         (json!({"op": "write", "p": "../x", "c": A, "text": "x"}), 403, "op 1: Forb", json!("p")),
         (json!({"op": "copy", "c": A}), 400, "op 1: the body is not", json!("body")),
