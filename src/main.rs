@@ -1,12 +1,4 @@
 //! The `ranch` binary: nodes, routers, and the commands to use and administrate a ranch.
-//!
-//! Each command parses its arguments, calls a library and prints the result. An error is one
-//! sentence on standard error and a non-zero exit status.
-
-// The client uses only a part of the helpers. The build with all features reports unused code.
-#![cfg_attr(not(feature = "server"), allow(dead_code))]
-
-mod cli;
 
 use std::process::ExitCode;
 
@@ -38,5 +30,5 @@ fn main() -> ExitCode {
     // If they cannot be disabled, everything still works.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    cli::main()
+    ranch::main()
 }
