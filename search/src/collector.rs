@@ -11,7 +11,7 @@ use std::ops::Range;
 use crate::rank::Formula;
 
 /// Matches that are kept while their final order is not known. They take about 2 MB.
-const UNRANKED_MAX: usize = 8_192;
+pub(crate) const UNRANKED_MAX: usize = 8_192;
 
 /// How results are ordered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -55,7 +55,7 @@ impl Statistics {
             if weight > 0.0 { weight } else { WEIGHT_MIN }
         };
         Formula {
-            average_words: self.words as f64 / texts,
+            average_words: self.words.max(1) as f64 / texts.max(1.0),
             weights: self.texts_with_term.iter().map(weight).collect(),
         }
     }

@@ -36,7 +36,7 @@ impl<'a> Scan<'a> {
             search,
             may_continue,
             effort: search.effort(),
-            windows: Windows::new(query.folding(), false),
+            windows: Windows::of(query, false),
             text: TextState::default(),
             // One more tells whether there is a next page.
             collector: Collector::new(search.order, search.limit + 1),
@@ -264,7 +264,7 @@ struct Excerpts<'a, R> {
 impl<'a, T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Excerpts<'a, R> {
     fn new(search: &'a Search, read: R) -> Self {
         let query = &search.query;
-        let windows = Windows::new(query.folding(), true);
+        let windows = Windows::of(query, true);
         Self { search, windows, read }
     }
 
@@ -293,7 +293,7 @@ impl<'a, T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Excerpt
     fn excerpt(&mut self, found: &Match, position: u64) -> Result<(u64, Vec<String>), E> {
         // As much as the scan had for this window, and some text before it for the snippet.
         let start = position.saturating_sub(REACH_BYTES as u64);
-        let end = position + (WINDOW_BYTES + 2 * REACH_BYTES) as u64;
+        let end = position.saturating_add((WINDOW_BYTES + 2 * REACH_BYTES) as u64);
         let text = (self.read)(&found.place.key, start..end)?;
         let text = text.as_ref();
         let window = self.windows.open(text, (position - start) as usize);

@@ -7,7 +7,7 @@ use regex_automata::{Input, meta};
 
 use crate::index::Filter;
 use crate::needle::Needle;
-use crate::window::Window;
+use crate::window::{REACH_BYTES, WINDOW_BYTES, Window};
 use crate::words::is_word_byte;
 
 /// Matches of a regular expression that are counted in a window. More hardly change a rank, and `.`
@@ -15,7 +15,9 @@ use crate::words::is_word_byte;
 const COUNTED_MAX: usize = 100;
 /// Maximum steps for the matches of a regular expression in a window, unless the first needs more.
 /// At worst, each match takes a step for each state and byte.
-const STEPS_MAX: usize = 1 << 26;
+const STEPS_MAX: usize = 1 << 25;
+/// Steps for one pass over a window. At worst they take about a tenth of a second.
+const WINDOW_STEPS: usize = 1 << 23;
 
 #[derive(Debug)]
 pub(crate) enum Term {
@@ -52,9 +54,14 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
+    /// Large expressions get small windows, because a search cannot stop within one.
+    pub(crate) fn window_bytes(&self) -> usize {
+        (WINDOW_STEPS / self.states.max(1)).clamp(REACH_BYTES, WINDOW_BYTES)
+    }
+
     /// Maximum matches that are looked for in a window.
     fn matches_max(&self, window: &Window<'_>) -> usize {
-        let steps = (self.states * window.core.len()).max(1);
+        let steps = (self.states * (window.end - window.core.start)).max(1);
         if self.matches_nothing { 1 } else { (STEPS_MAX / steps).clamp(1, COUNTED_MAX) }
     }
 }

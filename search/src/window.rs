@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use crate::chars::Case;
 use crate::fold::{Cuts, FoldedText, is_continuation};
+use crate::query::Query;
+use crate::term::Term;
 
 /// Bytes of a text in which matches begin that are found at a time. A window is searched in less
 /// than a millisecond, and stays in the processor's cache for all terms.
@@ -65,22 +67,33 @@ pub(crate) struct Window<'a> {
 #[derive(Debug)]
 pub(crate) struct Windows {
     folded: Option<FoldedText>,
+    /// Size of a window, at most [`WINDOW_BYTES`].
+    bytes: usize,
 }
 
 impl Windows {
     /// Without a `case`, words are not searched for, so nothing is folded. Only windows with
     /// origins can tell where in the text a match is.
     pub(crate) fn new(case: Option<Case>, with_origins: bool) -> Self {
-        Self { folded: case.map(|case| FoldedText::new(case, with_origins)) }
+        Self { folded: case.map(|case| FoldedText::new(case, with_origins)), bytes: WINDOW_BYTES }
+    }
+
+    /// The windows in which a query is searched.
+    pub(crate) fn of(query: &Query, with_origins: bool) -> Self {
+        let bytes = match query.terms.as_slice() {
+            [Term::Pattern(pattern)] => pattern.window_bytes(),
+            _ => WINDOW_BYTES,
+        };
+        Self { bytes, ..Self::new(query.folding(), with_origins) }
     }
 
     /// The window that begins at a position.
     pub(crate) fn open<'a>(&'a mut self, text: &'a [u8], position: usize) -> Window<'a> {
         let start = char_start(text, position);
-        let (core_end, end) = if text.len() - start <= WINDOW_BYTES + REACH_BYTES {
+        let (core_end, end) = if text.len() - start <= self.bytes + REACH_BYTES {
             (text.len(), text.len())
         } else {
-            let core_end = char_start(text, start + WINDOW_BYTES);
+            let core_end = char_start(text, start + self.bytes);
             (core_end, char_start(text, core_end + REACH_BYTES))
         };
         let core = start..core_end;

@@ -52,7 +52,8 @@ pub(super) fn search(
     let index = cache.get(key);
     let view = View::snapshot(store);
     let usage = usage_row(&view, group, tenant)?;
-    let helpers = if usage.storage_bytes < HELP_BYTES_MIN { 0 } else { helpers };
+    let needs_help = usage.storage_bytes >= HELP_BYTES_MIN && search.allows_threads();
+    let helpers = if needs_help { helpers } else { 0 };
     let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, group, tenant) };
     let with_index = index.and_then(|index| {
         let indexer = Indexer { cache, key, texts: &texts, usage };

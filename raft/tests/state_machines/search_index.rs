@@ -2,7 +2,9 @@
 
 use proptest::prelude::*;
 use ranch_proto::schema::search_scrolls::Query;
-use ranch_proto::schema::{Command, Op, Restored, SearchReply, SearchScrolls, TenantGeneration};
+use ranch_proto::schema::{
+    Command, Op, Restored, SearchOrder, SearchReply, SearchScrolls, TenantGeneration,
+};
 use ranch_raft::state::StateOptions;
 
 use crate::snapshot::{install, send};
@@ -106,6 +108,8 @@ fn an_index_follows_an_installed_snapshot() {
     source.op(delete("notes/old"));
     source.op(write("notes/large", &format!("{}leader", " ".repeat(2 << 20))));
     install(&mut target, &send(source.store()));
+    assert!(!uses_index(&target, TENANT), "a scan is faster than indexing the large text");
+    target.reader().maintain_search_index(TENANT);
     assert!(uses_index(&target, TENANT));
     source.store().expire_search_indexes(true);
     assert_eq!(search(&target, &words("leader")), search(&source, &words("leader")));
@@ -169,4 +173,32 @@ fn indexes_stay_within_their_limits() {
     assert!(gets_index("b"));
     replica.store().expire_search_indexes(true);
     assert!(!gets_index("b"), "the disk is nearly full");
+}
+
+#[test]
+fn the_best_of_many_matches_is_found_with_an_index() {
+    let mut replica = Replica::new();
+    let text = |number: u32| match number {
+        1 => "new leader new leader log x x",
+        _ if number % 9 < 4 => "new leader log log log log log",
+        _ => "log x x x x x x",
+    };
+    let ops = (0..38_000).map(|number| write(&format!("n/n{number}"), text(number)));
+    replica.run(1, command(ops.collect()));
+    replica.reader().maintain_search_index(TENANT);
+    assert_eq!(replica.store().search_index_count(), 1);
+    assert_eq!(search(&replica, &words("\"new leader\" log")).hits[0].parts.concat(), text(1));
+}
+
+/// Another thread could drop matches that are needed when this one runs out of time.
+#[test]
+fn one_thread_looks_for_the_newest_matches() {
+    let mut replica = Replica::new();
+    let text = "leader ".repeat(10_000);
+    replica.run(1, command((0..200).map(|at| write(&format!("n/n{at}"), &text)).collect()));
+    let request = SearchScrolls { order: SearchOrder::Newest.into(), ..words("follower") };
+    let thread = std::thread::current().id();
+    let reply =
+        replica.reader().search(TENANT, &request, 3, &|| std::thread::current().id() == thread);
+    assert!(reply.unwrap().complete);
 }

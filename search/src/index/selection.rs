@@ -10,6 +10,7 @@ use super::builder::FOLDINGS;
 use super::member::{Member, Totals};
 use super::segment::{Segment, TextInfo};
 use super::{Filter, Index, IndexError};
+use crate::collector::UNRANKED_MAX;
 use crate::rank::Statistics;
 use crate::scan::Scan;
 use crate::search::Search;
@@ -82,6 +83,12 @@ impl Index {
             return Ok(None);
         };
         selection.is_page = selection.is_page && selection.keep_page();
+        // The scan would drop matches by the statistics of the selected texts, in which every term
+        // is frequent. With a single term, its weight does not affect the order.
+        let needs_weights = search.effort() == Effort::Statistics && search.query.terms.len() > 1;
+        if needs_weights && selection.candidates.len() >= 2 * UNRANKED_MAX {
+            return Ok(None);
+        }
         selection.candidates.sort_by_key(|candidate| candidate.segment.key(candidate.text));
         Ok(Some(selection))
     }

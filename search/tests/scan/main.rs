@@ -454,6 +454,24 @@ fn no_regular_expression_runs_after_the_time_is_over() {
 }
 
 #[test]
+fn a_large_regular_expression_can_stop_within_a_small_text() {
+    let text = format!("{}{}", " ".repeat(40_900), "x".repeat(1_000));
+    let texts: Texts = [(b"a".to_vec(), (1, text))].into();
+    let query = || Query::regex("[xy]{1000}", Case::Ignore).unwrap();
+    let pages = pages(query, Order::Coordinate, 1, &texts, &|| false);
+    assert!(pages.len() >= 4, "{} pages", pages.len());
+    let offsets: Vec<_> = pages.iter().flat_map(|page| &page.hits).map(|hit| hit.offset).collect();
+    assert_eq!(offsets, [40_900]);
+}
+
+#[test]
+fn texts_without_words_have_a_score() {
+    let texts: Texts = [(b"a".to_vec(), (1, "=>".to_owned()))].into();
+    let search = Search::new(Query::words("=>", Case::Ignore).unwrap(), Order::Rank, 9);
+    assert!(page(&search, &texts, &|| true).hits[0].score > 0.0);
+}
+
+#[test]
 fn the_largest_text_is_searched_in_steps() {
     let mut text = "lorem ipsum dolor ".repeat((64 << 20) / 18);
     text.push_str("needle café");

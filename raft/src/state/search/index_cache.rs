@@ -91,7 +91,7 @@ impl IndexCache {
 
     /// Drops an index after an error.
     pub(super) fn fail(&self, key: &IndexKey, error: &IndexingError) {
-        if self.is_enabled() {
+        if !matches!(error, IndexingError::Cancelled) {
             tracing::warn!(tenant = key.1, "searching without an index: {error}");
         }
         self.set(key, None);
@@ -117,7 +117,15 @@ impl IndexCache {
         }
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
+    /// Whether to go on indexing a tenant. Keeps its entry from expiring during a long build.
+    pub(super) fn is_wanted(&self, key: &IndexKey) -> bool {
+        let mut entries = self.entries.lock();
+        let Some(entry) = entries.get_mut(key) else { return false };
+        entry.idle_s = 0;
+        self.is_enabled()
+    }
+
+    fn is_enabled(&self) -> bool {
         !self.is_closed.load(Relaxed) && !self.is_disk_scarce.load(Relaxed)
     }
 
@@ -159,5 +167,22 @@ impl IndexCache {
             MetricFamily::gauge("ranch_search_indexes", "Tenants with a search index.");
         family.push(&[], self.count() as f64);
         family
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_continues_until_its_shard_leaves() {
+        let (cache, key) = (IndexCache::new(PathBuf::new(), 1), (GroupId(1), "will".to_owned()));
+        let _permit = cache.begin_build(&key).unwrap();
+        for _ in 0..2 * RETRY_AFTER_S {
+            cache.tick(false, |_, _| true);
+            assert!(cache.is_wanted(&key));
+        }
+        cache.remove_group(key.0);
+        assert!(!cache.is_wanted(&key));
     }
 }

@@ -25,7 +25,9 @@ const TENANT_BYTES_MIN: u64 = 1 << 20;
 /// Memory at which the builder of a segment is full, in bytes.
 const BUILDER_BYTES: usize = 16 << 20;
 /// Maximum work of an update during a search, in bytes of texts.
-const SEARCH_UPDATE_BYTES_MAX: u64 = 8 << 20;
+const SEARCH_UPDATE_BYTES_MAX: u64 = 2 << 20;
+/// A scan reads about this many times as many bytes as are indexed in the same time.
+const SCAN_SPEEDUP: u64 = 24;
 /// Maximum work of any update, in bytes of texts. It limits the memory for the changed keys.
 const UPDATE_BYTES_MAX: u64 = 128 << 20;
 /// The work of reading a change, in bytes of texts that could be indexed in that time.
@@ -38,7 +40,7 @@ pub(super) enum IndexingError {
     NoSpace,
     #[error("cannot write the search index: {0}")]
     Write(io::Error),
-    #[error("the node stops or its disk is nearly full")]
+    #[error("the index is not needed any more, or the disk is nearly full")]
     Cancelled,
     #[error("the search index does not match the scrolls")]
     Mismatch,
@@ -118,7 +120,8 @@ impl Indexer<'_> {
         if known.usage == self.usage {
             return Ok(Some(known));
         }
-        let Some(index) = self.update(&known, SEARCH_UPDATE_BYTES_MAX)? else { return Ok(None) };
+        let bytes_max = SEARCH_UPDATE_BYTES_MAX.min(self.usage.storage_bytes / SCAN_SPEEDUP);
+        let Some(index) = self.update(&known, bytes_max)? else { return Ok(None) };
         let updated = Arc::new(TenantIndex { index, usage: self.usage });
         self.cache.advance(self.key, &known, &updated);
         Ok(Some(updated))
@@ -200,7 +203,7 @@ impl Indexer<'_> {
         key: &[u8],
         row: &[u8],
     ) -> Result<(), IndexingError> {
-        if !self.cache.is_enabled() {
+        if !self.cache.is_wanted(self.key) {
             return Err(IndexingError::Cancelled);
         }
         if builder.is_full() {
