@@ -102,6 +102,23 @@ impl ChangeFeeds {
         feed
     }
 
+    /// Lets the watchers of a tenant run before the response to its write is sent. This waits for no
+    /// client and no node, and for a few dozen tasks at most.
+    pub async fn yield_to_watchers(&self, tenant: &str, generation: u64) {
+        if self.is_watched(tenant, generation) {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn is_watched(&self, tenant: &str, generation: u64) -> bool {
+        let feeds = self.feeds.lock();
+        let has_feed = |texts| {
+            let key = FeedKey { tenant: tenant.to_owned(), generation, texts };
+            feeds.get(&key).is_some_and(|feed| feed.strong_count() > 0)
+        };
+        !feeds.is_empty() && (has_feed(false) || has_feed(true))
+    }
+
     /// Permits a reader to wait at a shard; `None` if too many do.
     pub fn permit_to_wait(&self) -> Option<SemaphorePermit<'_>> {
         self.waiting.try_acquire().ok()
@@ -289,5 +306,8 @@ mod tests {
         assert!(!second.wait(4).await);
         let third = feeds.join(key(), 4, |publisher| async move { drop(publisher) });
         assert!(!Arc::ptr_eq(&first, &third));
+        assert!(feeds.is_watched("will", 1) && !feeds.is_watched("will", 2));
+        drop(third);
+        assert!(!feeds.is_watched("will", 1));
     }
 }
