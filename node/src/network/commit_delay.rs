@@ -13,9 +13,9 @@ use ranch_raft::types::TypeConfig;
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum delay of an append without entries.
-const DELAY_MAX: Duration = Duration::from_millis(5);
+const DELAY_MAX: Duration = Duration::from_millis(20);
 /// Minimum time between two new commit indexes in appends with entries.
-const COMMIT_INTERVAL: Duration = Duration::from_millis(20);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 
 type Append = AppendEntriesRequest<TypeConfig>;
 

@@ -48,6 +48,11 @@ const BLOB_MIN_BYTES: u64 = 8 << 10;
 /// one to three bytes; with 0.3, it wrote two to six, because shards that leave a node leave
 /// garbage in all files.
 const GARBAGE_SHARE_MIN: f64 = 0.5;
+/// Maximum size of the level into which flushed files are merged. Every few flushes rewrite all of
+/// it, which took a fifth of the processor time under load with `RocksDB`'s default of 256 MiB.
+const BASE_LEVEL_BYTES: u64 = 48 << 20;
+/// Size of a file of that level. It doubles with each further level.
+const BASE_FILE_BYTES: u64 = 16 << 20;
 const BLOOM_BITS: f64 = 10.0;
 const BLOCK_BYTES: usize = 16 << 10;
 /// Minimum size of a shard of the cache. The cache does not keep a block that is larger than its
@@ -62,6 +67,9 @@ impl StateOptions {
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_max_write_buffer_number(3);
         options.set_db_write_buffer_size(self.write_buffer_bytes * 3);
+        options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
+        options.set_target_file_size_base(BASE_FILE_BYTES);
+        options.set_target_file_size_multiplier(2);
         options.set_memtable_prefix_bloom_ratio(0.05);
         options.set_memtable_whole_key_filtering(true);
         options.set_max_open_files(self.open_files_max);

@@ -297,21 +297,23 @@ impl BatchScrolls {
         keeps_parts: bool,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        for (key, slot) in self.slot_of.drain() {
-            let Slot { scroll, stored, dirty: true, .. } = &self.slots[slot] else { continue };
+        self.slot_of.clear();
+        // In the order of the operations: neighbouring keys are inserted faster.
+        for slot in &self.slots {
+            let Slot { key, scroll, stored, dirty: true } = slot else { continue };
             let old_length = stored.map(|meta| if keeps_parts { 0 } else { meta.length });
             match scroll {
-                None => self.writer.delete(&key, old_length, batch),
+                None => self.writer.delete(key, old_length, batch),
                 Some((meta, Text::Whole(text))) => {
-                    self.writer.put(&key, meta, text, old_length, batch);
+                    self.writer.put(key, meta, text, old_length, batch);
                 }
                 Some((meta, Text::Growing(text))) => {
-                    self.writer.put(&key, meta, text, old_length, batch);
+                    self.writer.put(key, meta, text, old_length, batch);
                 }
                 Some((meta, Text::Tail { offset, tail })) => {
                     let stored = stored.ok_or(StateError::IncompleteScroll)?;
                     let grown = GrownText { stored, offset: *offset, tail };
-                    self.writer.put_grown(&key, meta, &grown, store, batch)?;
+                    self.writer.put_grown(key, meta, &grown, store, batch)?;
                 }
                 // Every change of a scroll comes with its text.
                 Some((_, Text::NotLoaded)) => return Err(StateError::IncompleteScroll),
