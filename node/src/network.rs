@@ -115,7 +115,13 @@ impl Peer {
         self.network.followers.announce_commit(rpc.leader_commit.as_ref());
         let use_disk_reserve = !rpc.entries.is_empty()
             && self.network.admission.needs_full_replicas(self.network.group);
-        request::Body::Append(wire::AppendRequest { use_disk_reserve, ..append_to_wire(rpc) })
+        let sleep_ms =
+            self.network.followers.heartbeats.sleep().unwrap_or_default().as_millis() as u32;
+        request::Body::Append(wire::AppendRequest {
+            use_disk_reserve,
+            sleep_ms,
+            ..append_to_wire(rpc)
+        })
     }
 
     fn link(&self, lane: Lane) -> Result<Arc<Link>, RPCError<TypeConfig>> {
@@ -196,6 +202,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
+            if self.appends == Lane::Control && self.network.followers.heartbeats.is_muted() {
+                return Err(unreachable(&"the leader has lost its majority"));
+            }
             let link = self.connected_link().await?;
             let peer = &*self;
             // Every node needs changes of the directory at once.
@@ -300,13 +309,16 @@ impl Peer {
         let sent = link.send(self.request(self.append(rpc)));
         let (carries_entries, refuses) = (!rpc.entries.is_empty(), Arc::clone(&self.refuses));
         let retention = Arc::clone(&self.network.retention);
+        let (followers, target) = (Arc::clone(&self.network.followers), self.target);
         async move {
             let sent = sent.map_err(|error| rpc_error(&error))?;
             let reply = tokio::time::timeout(APPEND_MAX, sent)
                 .await
                 .map_err(|_| network("an append was not answered in time"))?;
             refuses.store(matches!(reply, Err(ShardError::DiskFull { .. })), Relaxed);
-            let result = stream_result(&reply.map_err(|error| rpc_error(&error))?, prev, last)?;
+            let reply = reply.map_err(|error| rpc_error(&error))?;
+            followers.record_reply(target, &reply);
+            let result = stream_result(&reply, prev, last)?;
             let matched = result.as_ref().map(|id| id.map_or(0, |id| id.index));
             if carries_entries && matched.is_ok_and(|matched| retention.needs_snapshot(matched)) {
                 // openraft purges nothing while this stream runs, and sends a snapshot after it.
@@ -323,7 +335,7 @@ fn append_to_wire(rpc: &AppendEntriesRequest<TypeConfig>) -> wire::AppendRequest
         prev: rpc.prev_log_id.as_ref().map(log_id_to_wire),
         entries: rpc.entries.iter().map(entry_to_wire).collect(),
         commit: rpc.leader_commit.as_ref().map(log_id_to_wire),
-        use_disk_reserve: false,
+        ..wire::AppendRequest::default()
     }
 }
 

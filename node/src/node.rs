@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use ranch_proto::config::Config;
 use ranch_proto::directory::SharedDirectory;
@@ -68,7 +69,13 @@ impl Node {
     ///
     /// # Errors
     /// When the address is taken, or the data directory is in use, damaged or another node's.
-    pub async fn start(options: NodeOptions) -> Result<Self, NodeError> {
+    #[inline(never)]
+    pub fn start(options: NodeOptions) -> BoxFuture<'static, Result<Self, NodeError>> {
+        // A plain future would be compiled again with each caller, including all of openraft.
+        Box::pin(Self::open(options))
+    }
+
+    async fn open(options: NodeOptions) -> Result<Self, NodeError> {
         let addr = &options.node.addr;
         let listener = TcpListener::bind(addr).await;
         let listener =
@@ -312,7 +319,7 @@ impl BackgroundTasks {
         let keep = LogKeepOptions::new(&config.storage);
         let verify_interval = Duration::from_secs(config.storage.verify_interval_s);
         let mut tasks = JoinSet::new();
-        tasks.spawn(periodic_tasks::send_heartbeats(replicas(), heartbeat, lease));
+        tasks.spawn(periodic_tasks::send_heartbeats(replicas(), heartbeat));
         tasks.spawn(failure_detector::run(replicas(), lease));
         tasks.spawn(periodic_tasks::flush_state(replicas(), flush));
         tasks.spawn(periodic_tasks::purge_logs(replicas(), keep));

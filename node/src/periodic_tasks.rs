@@ -6,11 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::GroupId;
 use ranch_proto::config::StorageConfig;
+use ranch_proto::link::Lane;
+use ranch_proto::versions::SLEEPING_GROUPS_SINCE;
+use ranch_proto::{GroupId, NodeId, ticker};
 use ranch_raft::GroupCore;
-use ranch_raft::group::{LogProgress, RetentionLimits};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
+use ranch_raft::group::{HeartbeatTick, RetentionLimits};
+use tokio::time::Instant;
 
 use crate::backup_reader;
 use crate::calls::flush;
@@ -19,35 +21,22 @@ use crate::options::mib;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
 
-/// Ticks at this interval. After a delay the next tick is a whole interval later.
-fn ticker(every: Duration) -> Interval {
-    let mut ticker = interval(every);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticker
-}
-
 /// Sends the heartbeats of all groups that this node leads at one moment, so that they share
 /// messages on the links.
-///
-/// A heartbeat tells the followers which entries are committed, and renews the leader's lease. A
-/// group without new entries only needs the latter, three times within each `lease`.
-pub(crate) async fn send_heartbeats(replicas: Arc<Replicas>, every: Duration, lease: Duration) {
-    let idle_ticks = (lease.as_millis() / 3 / every.as_millis().max(1)).max(1);
-    let mut ticker = ticker(every);
-    // The contents of each group's last heartbeat.
-    let mut told: HashMap<GroupId, LogProgress> = HashMap::new();
-    for tick in (0..idle_ticks).cycle() {
+pub(crate) async fn send_heartbeats(replicas: Arc<Replicas>, interval: Duration) {
+    let links = &replicas.context.links;
+    let can_sleep = |node: &NodeId| {
+        let link = links.get(*node, Lane::Control).filter(|link| link.is_connected());
+        link.is_some_and(|link| link.protocol() >= Some(SLEEPING_GROUPS_SINCE))
+    };
+    let mut ticker = ticker(interval);
+    for number in 0.. {
         ticker.tick().await;
-        for core in replicas.cores() {
-            if !core.is_leader() {
-                told.remove(&core.group());
-                continue;
-            }
-            let progress = core.log_progress();
-            if told.insert(core.group(), progress) != Some(progress) || tick == 0 {
-                // Fails only if the replica has stopped, which ends the node elsewhere.
-                let _ = core.raft().trigger().heartbeat().await;
-            }
+        let peers = links.peers().into_iter().map(|(node, _)| node);
+        let ready: Vec<_> = peers.filter(can_sleep).chain([replicas.context.node]).collect();
+        let tick = HeartbeatTick { number, interval, now: Instant::now().into_std() };
+        for core in replicas.led_cores() {
+            core.send_heartbeat(tick, &ready).await;
         }
     }
 }
@@ -183,6 +172,8 @@ impl LogKeepOptions {
 /// all members have.
 pub(crate) async fn purge_logs(replicas: Arc<Replicas>, keep: LogKeepOptions) {
     const INTERVAL: Duration = Duration::from_millis(500);
+    /// Ticks between two purges of a sleeping group.
+    const ASLEEP_TICKS: u32 = 4;
     /// Bytes by which a follower may always lag: a disk that stalls for some seconds is no reason
     /// to send a snapshot.
     const LAG_BYTES: u64 = 32 << 20;
@@ -191,9 +182,12 @@ pub(crate) async fn purge_logs(replicas: Arc<Replicas>, keep: LogKeepOptions) {
     const SCARCE_KEEP_ENTRIES: u64 = 64;
 
     let mut ticker = ticker(INTERVAL);
-    loop {
+    for tick in (0..ASLEEP_TICKS).cycle() {
         ticker.tick().await;
-        let cores = replicas.cores();
+        let mut cores = replicas.cores();
+        if tick != 0 {
+            cores.retain(|core| !core.is_asleep());
+        }
         let retention = |core: &GroupCore| replicas.context.snapshots.retention(core.group());
         let holding =
             cores.iter().filter(|core| retention(core).retained_for_members() > 0).count();

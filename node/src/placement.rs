@@ -23,7 +23,7 @@ use futures_util::future::join_all;
 use ranch_proto::api_key::Secret;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ShardRecord, meta_command::Action};
-use ranch_proto::{GroupId, NodeId, ReplicaId};
+use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
 
 use self::leader_balance::LeaderBalance;
 use self::raise_version::VersionRaiser;
@@ -73,10 +73,13 @@ impl Placement {
     /// Runs until it is dropped.
     pub(crate) async fn run(mut self) {
         let mut epochs = self.replicas().context.feed.epochs();
+        let mut ticker = ticker(INTERVAL);
         loop {
             self.turn().await;
-            // The feed lives as long as the node, so this ends after a change or the interval.
-            let _ = tokio::time::timeout(INTERVAL, epochs.changed()).await;
+            tokio::select! {
+                _ = ticker.tick() => {}
+                Ok(()) = epochs.changed() => {}
+            }
         }
     }
 

@@ -127,6 +127,12 @@ impl Replicas {
         meta.into_iter().chain(shards.values().map(|shard| shard.core().clone())).collect()
     }
 
+    /// The replicas of the groups that this node leads.
+    pub(crate) fn led_cores(&self) -> Vec<GroupCore> {
+        let led = self.context.leaders.led_by(self.context.node).into_iter();
+        led.filter_map(|led| self.core(GroupId(led.group))).collect()
+    }
+
     /// The replica that a message is addressed to.
     pub(crate) fn find(&self, group: GroupId, replica: ReplicaId) -> Result<GroupCore, ShardError> {
         let core = self.core(group).filter(|core| core.replica() == replica);

@@ -37,6 +37,8 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 1, max: 3 };
 pub const STILL_FOLLOWS_SINCE: u32 = 2;
 /// First protocol with links that do not use HTTP/2.
 pub const FRAMED_LINKS_SINCE: u32 = 3;
+/// First protocol in which heartbeats can say that a group is asleep.
+pub const SLEEPING_GROUPS_SINCE: u32 = 3;
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

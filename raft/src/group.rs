@@ -5,21 +5,29 @@
 //! [`proposer`] packs waiting commands into one log entry, and the [`barrier`] confirms leadership
 //! once for all waiting reads.
 
+mod apply_lag;
 mod barrier;
+mod command_queue;
 mod core;
 mod election_timer;
+mod heartbeats;
+mod members;
 mod meta;
 mod options;
 mod pending_proposals;
 mod proposal_pause;
 mod proposer;
+mod queue_capacity;
 mod retention;
+mod retries;
 mod search;
 mod shard;
 mod transfer_leadership;
 
 pub use self::barrier::Followers;
-pub use self::core::{GroupCore, GroupError, LogProgress};
+pub use self::core::{GroupCore, GroupError};
+pub use self::members::Members;
+pub use heartbeats::{HeartbeatTick, Heartbeats};
 pub use meta::MetaGroup;
 pub use options::{GroupOptions, Timers, config};
 pub use retention::{Retention, RetentionLimits, SnapshotTransfer};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_proto::link::Lane;
 use ranch_proto::schema::{Gossip, Request, reply, request};
-use ranch_proto::{GroupId, NodeId, ReplicaId};
+use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
 
 use crate::error::NodeError;
 use crate::gossip::shortages;
@@ -104,7 +104,7 @@ pub(crate) async fn check_for_rollback(replicas: &Replicas) -> Result<(), NodeEr
 
 /// Exchanges gossip with all peers. Returns only when this node has lost a part of its log.
 pub(crate) async fn run(replicas: Arc<Replicas>) -> NodeError {
-    let mut round = 0;
+    let (mut round, mut ticker) = (0, ticker(INTERVAL));
     while !run_round(&replicas).await.is_rolled_back {
         round += 1;
         if round % SAVE_ROUNDS == 0 {
@@ -117,7 +117,10 @@ pub(crate) async fn run(replicas: Arc<Replicas>) -> NodeError {
                 tracing::debug!(%error, "cannot save the log positions of the other nodes");
             }
         }
-        let _ = tokio::time::timeout(INTERVAL, replicas.admission.disk().changed()).await;
+        tokio::select! {
+            _ = ticker.tick() => {}
+            () = replicas.admission.disk().changed() => {}
+        }
     }
     rolled_back(&replicas)
 }

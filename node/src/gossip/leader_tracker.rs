@@ -65,6 +65,9 @@ impl LeaderTracker {
     /// Merges the groups that another node says it leads.
     pub(crate) fn merge(&self, node: NodeId, leading: &[GroupLeader]) {
         let mut reported = self.reported.lock();
+        if reported.values().filter(|leader| leader.leader == node.0).eq(leading) {
+            return;
+        }
         let before = reported.clone();
         // The node no longer leads groups that it does not name.
         reported.retain(|group, leader| {

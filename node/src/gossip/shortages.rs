@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_proto::{NodeId, ReplicaId};
+use ranch_proto::{NodeId, ReplicaId, ticker};
 use ranch_raft::GroupCore;
 
 use crate::gossip::disk_admission::TRANSFER_MAX;
@@ -18,13 +18,17 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Runs until it is dropped.
 pub(crate) async fn run(replicas: Arc<Replicas>) {
     let admission = &replicas.admission;
+    let mut ticker = ticker(INTERVAL);
     loop {
         admission.update_own_disk();
         update(&replicas);
         if admission.disk().is_full() {
             transfer_leaderships(&replicas).await;
         }
-        let _ = tokio::time::timeout(INTERVAL, admission.disk().changed()).await;
+        tokio::select! {
+            _ = ticker.tick() => {}
+            () = admission.disk().changed() => {}
+        }
     }
 }
 

@@ -1,6 +1,6 @@
-//! Asks the followers of a group, before reads, whether they still follow this leader.
+//! What a leader knows about its followers, and asks them before reads.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,7 +10,7 @@ use ranch_proto::link::{Lane, PendingReply};
 use ranch_proto::schema::{Reply, reply, request};
 use ranch_proto::versions::STILL_FOLLOWS_SINCE;
 use ranch_raft::convert::vote_to_wire;
-use ranch_raft::group::Followers;
+use ranch_raft::group::{Followers, Heartbeats, Members};
 use ranch_raft::types::{LogId, Vote};
 
 use super::Network;
@@ -26,12 +26,24 @@ pub(super) struct FollowerState {
     /// Allows one request at a time to each follower. Otherwise thousands might queue up at a slow
     /// one, in front of heartbeats.
     requests: Mutex<HashMap<ReplicaId, RequestSlot>>,
+    /// The followers that apply entries late.
+    apply_lagging: Mutex<BTreeSet<ReplicaId>>,
+    pub(super) heartbeats: Heartbeats,
 }
 
 impl FollowerState {
     /// Records a commit index before it is sent.
     pub(super) fn announce_commit(&self, committed: Option<&LogId>) {
         self.announced_commit.fetch_max(committed.map_or(0, |id| id.index), Ordering::AcqRel);
+    }
+
+    /// Records what a follower's reply to an append says about it.
+    pub(super) fn record_reply(&self, from: ReplicaId, reply: &Reply) {
+        if matches!(&reply.body, Some(reply::Body::Append(append)) if append.apply_lagging) {
+            self.apply_lagging.lock().insert(from);
+        } else {
+            self.apply_lagging.lock().remove(&from);
+        }
     }
 
     fn request_slot(&self, at: ReplicaId) -> RequestSlot {
@@ -60,6 +72,16 @@ impl Followers for Network {
 
     fn announced_commit(&self) -> u64 {
         self.followers.announced_commit.load(Ordering::Acquire)
+    }
+}
+
+impl Members for Network {
+    fn is_apply_lagging(&self, replica: ReplicaId) -> bool {
+        self.followers.apply_lagging.lock().contains(&replica)
+    }
+
+    fn heartbeats(&self) -> &Heartbeats {
+        &self.followers.heartbeats
     }
 
     fn is_connected(&self, replica: ReplicaId) -> bool {

@@ -2,7 +2,7 @@
 //! of preference, and these lists are balanced over the nodes. A leader transfers its leadership to
 //! the first replica in the list that is connected and has all entries.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use ranch_proto::{GroupId, ReplicaId};
@@ -23,11 +23,9 @@ pub(super) struct LeaderBalance {
 impl LeaderBalance {
     /// Transfers at most one leadership.
     pub(super) async fn turn(&mut self, replicas: &Replicas) {
-        let cores = replicas.shards().into_iter().map(|shard| shard.core().clone());
-        let (led, not_led): (Vec<_>, Vec<_>) = cores.partition(GroupCore::is_leader);
-        for core in not_led {
-            self.leading_since.remove(&core.group());
-        }
+        let led = replicas.led_cores();
+        let groups: HashSet<_> = led.iter().map(GroupCore::group).collect();
+        self.leading_since.retain(|group, _| groups.contains(group));
         for core in led {
             let group = core.group();
             let since = *self.leading_since.entry(group).or_insert_with(Instant::now);

@@ -7,10 +7,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::GroupId;
 use ranch_proto::versions::Feature;
+use ranch_proto::{GroupId, ticker};
 use ranch_raft::GroupCore;
-use tokio::time::{MissedTickBehavior, interval};
 
 use crate::replicas::Replicas;
 
@@ -20,14 +19,13 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
     const INTERVAL: Duration = Duration::from_secs(1);
 
     let mut prepared: HashSet<GroupId> = HashSet::new();
-    let mut tick = interval(INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = ticker(INTERVAL);
     loop {
         tick.tick().await;
         if !replicas.context.feed.version().allows(Feature::Changes) {
             continue;
         }
-        let led = replicas.cores().into_iter().filter(GroupCore::is_leader);
+        let led = replicas.led_cores().into_iter().filter(GroupCore::is_leader);
         for group in led.map(|core| core.group()).collect::<Vec<_>>() {
             if group != GroupId::META
                 && !prepared.contains(&group)

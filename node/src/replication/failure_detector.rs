@@ -18,19 +18,23 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_proto::link::Lane;
-use ranch_proto::{GroupId, ReplicaId};
+use ranch_proto::{GroupId, ReplicaId, ticker};
 use ranch_raft::GroupCore;
-use tokio::time::{MissedTickBehavior, interval};
 
 use crate::replicas::Replicas;
 
-/// Time between two checks of all groups.
+/// Time between two checks while a group needs an election, or may need one soon.
 const INTERVAL: Duration = Duration::from_millis(40);
 /// Time between the starts of two voters.
 const STAGGER: Duration = Duration::from_millis(80);
+/// Additional wait of a voter that applies entries late, so that another one is elected.
+const LAGGING_DELAY: Duration = Duration::from_millis(400);
 /// Added to the lease: a follower counts it from when it processed the leader's last message, which
 /// is slightly later than when the link received it.
 const LEASE_MARGIN: Duration = Duration::from_millis(20);
+/// Minimum silence of a sleeping leader that has failed, however short the lease is. Only gossip and
+/// pings show that it is alive.
+const ASLEEP_SILENCE_MIN: Duration = Duration::from_millis(600);
 /// Time from when this node notices that a process has ended to its first Pre-Vote. By then the
 /// other voters have noticed, too, and ended the lease.
 const EXIT_MARGIN: Duration = Duration::from_millis(20);
@@ -45,28 +49,33 @@ const ELECTION_MAX: Duration = Duration::from_millis(150);
 
 /// Runs until it is dropped. `lease` is openraft's maximum election timeout.
 pub(crate) async fn run(replicas: Arc<Replicas>, lease: Duration) {
-    let lease = lease + LEASE_MARGIN;
     let mut detectors: HashMap<GroupId, FailureDetector> = HashMap::new();
-    let mut tick = interval(INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut tick = ticker((lease / 3).max(INTERVAL));
+    let mut leaders = replicas.context.leaders.changes();
+    let mut next_check = None;
     loop {
-        tokio::select! {
-            _ = tick.tick() => {}
-            () = replicas.context.links.peer_refused() => tick.reset_after(EXIT_MARGIN),
-        }
+        let pause = tokio::select! {
+            _ = tick.tick() => INTERVAL,
+            () = tokio::time::sleep(next_check.unwrap_or(lease)) => INTERVAL,
+            Ok(()) = leaders.changed(), if next_check.is_none() => INTERVAL,
+            () = replicas.context.links.peer_refused() => EXIT_MARGIN,
+        };
+        next_check = has_silent_peer(&replicas, lease * 2 / 3).then_some(pause);
         let now = Instant::now();
         for core in replicas.cores() {
-            core.update_election_timer(now);
-            let Some(failure) = detect_failure(&replicas, &core, lease) else {
+            core.update_timers(now);
+            let Some(failure) = detect_failure(&replicas, &core) else {
                 detectors.remove(&core.group());
                 continue;
             };
+            next_check = Some(pause);
             if let Failure::LeaderExited(leader, _) = failure {
                 core.end_lease(leader).await;
             }
             let detector = detectors.entry(core.group()).or_default();
             let overdue = detector.election_overdue(&failure);
-            let wait = stagger_position(&core).map(|position| STAGGER * position);
+            let delay = if core.is_apply_lagging() { LAGGING_DELAY } else { Duration::ZERO };
+            let wait = stagger_position(&core).map(|position| delay + STAGGER * position);
             if detector.may_retry() && wait.is_some_and(|wait| overdue >= Some(wait)) {
                 detector.record_attempt();
                 // Fails only if the replica has stopped, which ends the node elsewhere.
@@ -74,6 +83,19 @@ pub(crate) async fn run(replicas: Arc<Replicas>, lease: Duration) {
             }
         }
     }
+}
+
+/// Whether this node leads a group or hears from the process that does.
+pub(crate) fn is_leader_alive(replicas: &Replicas, core: &GroupCore) -> bool {
+    detect_failure(replicas, core).is_none()
+}
+
+/// Whether another node has sent nothing for longer than `limit`.
+fn has_silent_peer(replicas: &Replicas, limit: Duration) -> bool {
+    let links = &replicas.context.links;
+    let mut peers =
+        links.peers().into_iter().filter_map(|(node, _)| links.get(node, Lane::Control));
+    peers.any(|link| link.silence() > limit)
 }
 
 /// Why a group needs an election.
@@ -125,7 +147,7 @@ impl FailureDetector {
 }
 
 /// Whether a group needs an election, as far as this node can tell.
-fn detect_failure(replicas: &Replicas, core: &GroupCore, lease: Duration) -> Option<Failure> {
+fn detect_failure(replicas: &Replicas, core: &GroupCore) -> Option<Failure> {
     let context = &replicas.context;
     let Some(leader) = core.leading_replica() else { return Some(Failure::NoLeader) };
     if leader.node() == context.node {
@@ -137,10 +159,12 @@ fn detect_failure(replicas: &Replicas, core: &GroupCore, lease: Duration) -> Opt
     let ends = [link.refused_since(), link.peer_died_at()].into_iter().flatten();
     // Failures from before its election do not count against this leader.
     let exited = ends.filter(|ended| led_since.is_some_and(|since| *ended >= since)).min();
-    match exited {
-        Some(exited) => Some(Failure::LeaderExited(leader, exited.elapsed())),
-        None => link.silence().checked_sub(lease).map(Failure::LeaderSilent),
+    if let Some(exited) = exited {
+        return Some(Failure::LeaderExited(leader, exited.elapsed()));
     }
+    let silence = link.silence();
+    let overdue = silence.checked_sub(core.lease() + LEASE_MARGIN)?;
+    (silence >= ASLEEP_SILENCE_MIN || !core.is_asleep()).then_some(Failure::LeaderSilent(overdue))
 }
 
 /// The position of this replica among the remaining voters, from 0. `None` if it does not vote.

@@ -3,7 +3,7 @@
 //! A message for a replica that is not here is refused: an earlier replica of the same group on
 //! this node has another history.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
@@ -16,6 +16,7 @@ use ranch_raft::convert::{
 use ranch_raft::types::{TypeConfig, Vote};
 
 use crate::replicas::Replicas;
+use crate::replication::failure_detector::is_leader_alive;
 
 /// Whether a replica has voted for no other leader since this one. A node that has just started
 /// does not answer: it may find out that it has lost votes.
@@ -42,6 +43,7 @@ pub(crate) async fn append(
         replicas.admission.admit_entries(append.use_disk_reserve)?;
     }
     let arrived = Instant::now();
+    let sleep = (append.sleep_ms > 0).then(|| Duration::from_millis(append.sleep_ms.into()));
     let response = core.raft().append_entries(append_from_wire(append)?).await;
     let outcome = match response.map_err(ShardError::stopped)? {
         AppendEntriesResponse::Success => append_reply::Outcome::Success(true),
@@ -57,9 +59,9 @@ pub(crate) async fn append(
         }
     };
     if !matches!(outcome, append_reply::Outcome::HigherVote(_)) {
-        core.record_append(arrived);
+        core.record_append(arrived, sleep);
     }
-    Ok(AppendReply { outcome: Some(outcome) })
+    Ok(AppendReply { outcome: Some(outcome), apply_lagging: core.is_apply_lagging() })
 }
 
 /// Answers a vote or pre-vote.
@@ -73,6 +75,10 @@ pub(crate) async fn vote(
     // In a leadership transfer the old leader has agreed to the election.
     if !vote.leadership_transfer && !replicas.may_vote() {
         return Err(ShardError::unavailable("this node has just started and does not vote yet"));
+    }
+    // openraft would agree, because the lease of a sleeping leader has expired.
+    if vote.pre_vote && core.is_asleep() && is_leader_alive(replicas, &core) {
+        return Err(ShardError::unavailable("the group is asleep and has a leader"));
     }
     let request = VoteRequest::<TypeConfig> {
         vote: required_vote(vote.vote.as_ref())?,

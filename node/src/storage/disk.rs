@@ -25,6 +25,9 @@ use crate::error::NodeError;
 
 /// Time between two measurements.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// The same while more than [`AMPLE_BYTES`] are free above the reserve, which no disk writes so soon.
+const AMPLE_INTERVAL: Duration = Duration::from_millis(250);
+const AMPLE_BYTES: u64 = 32 << 30;
 /// Below this multiple of the reserve, databases give back free space without waiting for further
 /// writes.
 const SCARCE: u64 = 3;
@@ -178,9 +181,10 @@ impl Watcher {
                 tracing::warn!(%error, "cannot measure the free disk space");
             }
             failing = updated.is_err();
+            let is_ample = disk.free_bytes() > disk.reserve_bytes() + AMPLE_BYTES;
             drop(disk);
             // Nothing unparks this thread: this is a sleep outside of the runtime.
-            thread::park_timeout(INTERVAL);
+            thread::park_timeout(if is_ample { AMPLE_INTERVAL } else { INTERVAL });
         }
     }
 

@@ -56,6 +56,8 @@ async fn one_snapshot_is_enough_during_writes() {
     wait_until(CONVERGED * 2, purged, || "the log was never purged".into()).await;
     let (snapshots, begun) = (log_capture::snapshots(), status(leader).await.last_index);
     ranch.network.heal();
+    let holds = async || ranch.metric(leader, "ranch_raft_log_held_entries").await > 0.0;
+    wait_until(CONVERGED, holds, || "no metric shows the entries that are kept".into()).await;
     let caught_up = async || {
         let written = status(leader).await.last_index;
         status(follower).await.applied + PURGED_AFTER / 2 > written

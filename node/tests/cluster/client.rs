@@ -166,6 +166,19 @@ impl Client {
         Ok(())
     }
 
+    /// As [`Client::append_at`], for a client that gives up after `expires`.
+    pub async fn append_expiring(
+        &self,
+        node: NodeId,
+        tenant: &Tenant,
+        text: &str,
+        expires: Duration,
+    ) -> CallResult {
+        let body = Some(append(tenant, RequestId::random(), text));
+        let (group, expires_ms) = (tenant.group.0, expires.as_millis() as u32);
+        self.send(node, Request { group, body, expires_ms, ..Request::default() }, expires).await
+    }
+
     /// Asks a replica once whether it has voted for no other leader since this one.
     pub async fn still_follows(
         &self,

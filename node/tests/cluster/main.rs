@@ -19,4 +19,6 @@ mod ranch;
 mod reads;
 mod restarts;
 mod silent_peer;
+mod sleep;
 mod slow_network;
+mod stalled;

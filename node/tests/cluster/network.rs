@@ -24,6 +24,8 @@ struct State {
     lost: HashSet<(NodeId, NodeId)>,
     delay: Duration,
     lost_percent: u8,
+    /// Appends with entries arrive this much later.
+    entries_delay: Duration,
     /// This node can only ask the others whether they follow it, and they can only ping it.
     allow_only_vote_checks: Option<NodeId>,
 }
@@ -62,6 +64,11 @@ impl TestNetwork {
         self.state.write().delay = by;
     }
 
+    /// Delays entries but no heartbeats.
+    pub fn delay_entries(&self, by: Duration) {
+        self.state.write().entries_delay = by;
+    }
+
     /// Loses this percentage of all requests except pings.
     pub fn set_loss_percent(&self, percent: u8) {
         self.state.write().lost_percent = percent;
@@ -97,6 +104,10 @@ impl Filter for NodeFilter {
         let is_asked = state.allow_only_vote_checks == Some(to);
         if (asks && !ping && !vote_check) || (is_asked && !ping) {
             return Verdict::Drop;
+        }
+        let has_entries = matches!(&request.body, Some(request::Body::Append(append)) if !append.entries.is_empty());
+        if has_entries && !state.entries_delay.is_zero() {
+            return Verdict::Delay(state.entries_delay);
         }
         if !ping && fastrand::u8(..100) < state.lost_percent {
             Verdict::Drop

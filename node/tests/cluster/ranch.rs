@@ -193,6 +193,15 @@ impl Ranch {
         groups.into_iter().find(|status| status.group == group.0)
     }
 
+    /// The sum of all values of one of a node's metrics.
+    pub async fn metric(&self, node: NodeId, name: &str) -> f64 {
+        let shards = &self.machines[&node].shards;
+        let status = shards.node_status(node, std::time::Instant::now() + SOON).await;
+        let families = status.expect("a node knows its own state").metrics;
+        let family = families.iter().find(|family| family.name == name).expect("it exists");
+        family.metrics.iter().map(|metric| metric.value).sum()
+    }
+
     /// Whether a node reports that it is starting.
     pub async fn is_starting(&self, node: NodeId) -> bool {
         let shards = &self.machines[&node].shards;

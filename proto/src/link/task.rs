@@ -22,8 +22,10 @@ use crate::versions::{FRAMED_LINKS_SINCE, NoCommonProtocol};
 
 /// Maximum frames waiting to be sent. Further requests are refused as overload.
 const QUEUE_FRAMES_MAX: usize = 16_384;
+/// Time between two checks of the silence.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Silence of the peer after which the link sends a ping.
-const PING_AFTER: Duration = Duration::from_millis(150);
+const PING_AFTER: Duration = Duration::from_millis(210);
 /// Silence of the peer after which the link disconnects.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
@@ -196,8 +198,7 @@ impl LinkTask {
     /// Delivers replies until the stream ends or the peer is silent for too long.
     async fn deliver_replies(&self, active: &ActiveConnection, mut inbound: Inbound) -> LinkError {
         let opened = Instant::now();
-        let mut tick = tokio::time::interval(PING_AFTER);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut tick = crate::ticker(CHECK_INTERVAL);
         loop {
             tokio::select! {
                 biased;

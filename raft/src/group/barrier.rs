@@ -41,6 +41,8 @@ const ROUND_MAX: usize = 4096;
 /// Maximum time for a confirmation by heartbeats. After that, the reads fail and try other
 /// replicas.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time in which a confirmed leader applies the committed entries.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time that a read waits for overdue proposals. It is less than the timeout of a router's
 /// first attempt.
 const PENDING_TIMEOUT: Duration = Duration::from_millis(500);
@@ -65,9 +67,6 @@ pub trait Followers: Clone + Send + Sync + 'static {
 
     /// The highest index that has been announced to any other replica as committed.
     fn announced_commit(&self) -> u64;
-
-    /// Whether there is a connection to a replica.
-    fn is_connected(&self, replica: ReplicaId) -> bool;
 }
 
 /// Handle to the task that runs the rounds. The task ends with the last handle.
@@ -255,9 +254,12 @@ fn is_majority(sets: &[BTreeSet<u64>], replicas: &BTreeSet<u64>) -> bool {
 
 /// Confirms leadership with a majority and waits until the read index is applied here.
 pub(super) async fn confirm_by_heartbeats(raft: &RaftHandle) -> Result<(), ShardError> {
-    let confirmed = timeout(HEARTBEAT_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex));
+    let confirmed = timeout(HEARTBEAT_TIMEOUT, raft.get_read_linearizer(ReadPolicy::ReadIndex));
     match confirmed.await {
-        Ok(Ok(_)) => Ok(()),
+        Ok(Ok(linearizer)) => match timeout(APPLY_TIMEOUT, linearizer.await_ready(raft)).await {
+            Ok(applied) => applied.map(drop).map_err(|_| stopping()),
+            Err(_) => Err(ShardError::unavailable("the leader has not applied its log yet")),
+        },
         Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
             let term = raft.metrics().borrow_watched().current_term;
             Err(not_leader(&forward, term))
@@ -293,10 +295,6 @@ mod tests {
 
         fn announced_commit(&self) -> u64 {
             0
-        }
-
-        fn is_connected(&self, replica: ReplicaId) -> bool {
-            self.0.contains(&replica.0)
         }
     }
 

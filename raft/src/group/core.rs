@@ -1,19 +1,24 @@
 //! The part of a replica that shards and the meta group share: the openraft handle, the read
 //! barrier, membership changes and status.
 
+mod liveness;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, InitializeError, RaftError};
-use openraft::raft::TransferLeaderRequest;
 use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ServerState};
+use parking_lot::Mutex;
 use ranch_proto::schema::{GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 
+use super::apply_lag::ApplyLag;
 use super::barrier::{Barrier, Followers, Leadership, confirm_by_heartbeats};
 use super::election_timer::ElectionTimer;
+use super::heartbeats::SLEEP_LEASES;
+use super::members::Members;
 use super::options::GroupOptions;
 use super::pending_proposals::PendingProposals;
 use super::retention::{Retention, RetentionLimits, first_index, replicated_to_all};
@@ -49,15 +54,6 @@ pub enum GroupError {
     },
 }
 
-/// The progress of a replica's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogProgress {
-    /// Index of the last entry.
-    pub last: Option<u64>,
-    /// Index of the last applied entry.
-    pub applied: Option<u64>,
-}
-
 /// A running replica. Cheap to clone.
 #[derive(Clone)]
 pub struct GroupCore {
@@ -68,8 +64,8 @@ pub struct GroupCore {
     barrier: Barrier,
     pending: Arc<PendingProposals>,
     election_timer: Arc<ElectionTimer>,
-    /// [`Followers::is_connected`] of the group's network.
-    is_connected: Arc<dyn Fn(ReplicaId) -> bool + Send + Sync>,
+    apply_lag: Arc<Mutex<ApplyLag>>,
+    members: Arc<dyn Members>,
 }
 
 impl GroupCore {
@@ -84,7 +80,7 @@ impl GroupCore {
         network: N,
     ) -> Result<Self, GroupError>
     where
-        N: RaftNetworkFactory<TypeConfig> + Followers,
+        N: RaftNetworkFactory<TypeConfig> + Followers + Members,
         N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
     {
         let GroupOptions { group, replica, .. } = *options;
@@ -104,8 +100,6 @@ impl GroupCore {
             followers: followers.clone(),
         };
         let barrier = Barrier::start(group, leadership);
-        let is_connected = Arc::new(move |replica| followers.is_connected(replica));
-        let election_timer = Arc::default();
         Ok(Self {
             group,
             replica,
@@ -113,8 +107,9 @@ impl GroupCore {
             latest_vote,
             barrier,
             pending,
-            election_timer,
-            is_connected,
+            election_timer: Arc::default(),
+            apply_lag: Arc::default(),
+            members: Arc::new(followers),
         })
     }
 
@@ -153,15 +148,6 @@ impl GroupCore {
         self.raft.metrics().borrow_watched().state == ServerState::Leader
     }
 
-    /// The progress of this replica's log.
-    #[must_use]
-    pub fn log_progress(&self) -> LogProgress {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let applied = metrics.last_applied.as_ref().map(|id| id.index);
-        LogProgress { last: metrics.last_log_index, applied }
-    }
-
     /// Whether this replica leads without a majority that follows it. openraft's leader stays in
     /// this role when it loses its majority.
     fn has_lost_majority(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
@@ -169,8 +155,10 @@ impl GroupCore {
         /// as lost. Heartbeats of a busy machine may be late by fewer.
         const ELECTION_TIMEOUTS: u32 = 4;
 
-        let election = Duration::from_millis(self.raft.config().election_timeout_max);
-        let limit = election * ELECTION_TIMEOUTS;
+        let mut limit = self.lease() * ELECTION_TIMEOUTS;
+        if self.members.heartbeats().has_slept_within(limit) {
+            limit += self.lease() * SLEEP_LEASES;
+        }
         let mut voters = metrics.membership_config.membership().voter_ids();
         metrics.state == ServerState::Leader
             && voters.any(|voter| voter != self.replica.0)
@@ -202,9 +190,14 @@ impl GroupCore {
         let voters = metrics.membership_config.membership().get_joint_config();
         voters.iter().all(|voters| {
             let is_connected =
-                |id: &&u64| **id == self.replica.0 || (self.is_connected)(ReplicaId(**id));
+                |id: &&u64| **id == self.replica.0 || self.members.is_connected(ReplicaId(**id));
             voters.iter().filter(is_connected).count() * 2 > voters.len()
         })
+    }
+
+    /// The other replicas of the group.
+    pub(super) fn members(&self) -> &dyn Members {
+        &*self.members
     }
 
     /// Entries that were proposed here and are neither applied nor rejected yet.
@@ -216,33 +209,6 @@ impl GroupCore {
     #[must_use]
     pub fn latest_vote(&self) -> &LatestVote {
         &self.latest_vote
-    }
-
-    /// Records when an append of the current leader arrived.
-    pub fn record_append(&self, arrived: Instant) {
-        self.election_timer.record_append(arrived);
-    }
-
-    /// Stops the election timer while the group has a leader, and starts it otherwise. After the
-    /// first call, this must be called several times within each election timeout.
-    pub fn update_election_timer(&self, now: Instant) {
-        self.election_timer.update(&self.raft, self.is_leader(), now);
-    }
-
-    /// Ends the lease of the group's leader, whose process has ended, so that this replica votes
-    /// for another one at once. Does nothing if another replica leads.
-    pub async fn end_lease(&self, leader: ReplicaId) {
-        let vote = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.current_leader == Some(leader.0)).then_some(metrics.vote)
-        };
-        if let Some(vote) = vote {
-            // openraft ends the lease of a leader that transfers its leadership. Since the target
-            // is not this replica, nothing else happens. It fails only if the replica has stopped.
-            let transfer = TransferLeaderRequest::new(vote, leader.0, None);
-            let _ = self.raft.handle_transfer_leader(transfer).await;
-        }
     }
 
     /// Waits until this replica's state includes every write acknowledged before the call.
@@ -261,6 +227,7 @@ impl GroupCore {
     /// # Errors
     /// As [`GroupCore::read_barrier`].
     pub async fn disk_barrier(&self) -> Result<(), ShardError> {
+        self.wake().await;
         confirm_by_heartbeats(&self.raft).await
     }
 
@@ -290,6 +257,7 @@ impl GroupCore {
             // If this fails, the learner receives the log.
             let _ = self.raft.trigger().purge_log(upto).await;
         }
+        self.wake().await;
         let added = self.raft.add_learner(replica.0, EmptyNode {}, false).await;
         added.map(drop).map_err(|error| self.members_error(&error))
     }
@@ -314,6 +282,7 @@ impl GroupCore {
     /// # Errors
     /// When another membership change is in progress, or this replica does not lead.
     pub async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), GroupError> {
+        self.wake().await;
         let changed = self.raft.change_membership(voters, false).await;
         changed.map(drop).map_err(|error| self.members_error(&error))
     }
@@ -323,6 +292,7 @@ impl GroupCore {
     /// # Errors
     /// When another membership change is in progress, or this replica does not lead.
     pub async fn remove_learners(&self, learners: BTreeSet<u64>) -> Result<(), GroupError> {
+        self.wake().await;
         let change = openraft::ChangeMembers::RemoveNodes(learners);
         let changed = self.raft.change_membership(change, false).await;
         changed.map(drop).map_err(|error| self.members_error(&error))

@@ -11,6 +11,7 @@ use ranch_proto::{ReplicaId, ShardError};
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
+use super::members::Members;
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
 use super::transfer_leadership::{TransferError, transfer_leadership};
@@ -28,6 +29,18 @@ impl EntryCodec for MetaCodec {
 
     fn size(command: &MetaCommand) -> usize {
         command.encoded_len()
+    }
+
+    fn operations(_command: &MetaCommand) -> usize {
+        1
+    }
+
+    fn retry_id(_command: &MetaCommand) -> Option<u128> {
+        None
+    }
+
+    fn tenant_hash(_command: &MetaCommand) -> u64 {
+        0
     }
 
     fn encode(version: u32, stamp_ms: u64, commands: Vec<MetaCommand>) -> Bytes {
@@ -70,7 +83,7 @@ impl MetaGroup {
         network: N,
     ) -> Result<Self, GroupError>
     where
-        N: RaftNetworkFactory<TypeConfig> + Followers,
+        N: RaftNetworkFactory<TypeConfig> + Followers + Members,
         N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
     {
         let core = GroupCore::build(options, log, machine, network).await?;

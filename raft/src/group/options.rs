@@ -56,10 +56,8 @@ pub fn config(timers: Timers, log_keep_entries: u64) -> Result<Arc<Config>, Conf
         enable_leader_restore: Some(false),
         // Reads rely on it: see `linearizable_reads_can_rely_on_openraft`.
         broadcast_submitted_on_append: Some(false),
-        // After losing its majority, a leader stops its heartbeats periodically for this long. In a
-        // bridge partition, its remaining followers could not elect another leader otherwise. It
-        // must be at least twice the maximum election timeout.
-        quorum_loss_probe_interval: Some(timers.election_max_ms * 2),
+        // `Heartbeats` mutes a leader without a majority instead.
+        quorum_loss_probe_interval: None,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: log_keep_entries,

@@ -1,15 +1,13 @@
 //! Packs the commands that wait for a group into as few log entries as possible.
 //!
 //! Under load, few entries are in flight and each has many commands. They share the cost of an
-//! entry: encoding, hashing, openraft's bookkeeping, and one row for the request ids. Commands keep
-//! the order in which they arrived.
+//! entry: encoding, hashing, openraft's bookkeeping, and one row for the request ids.
 //!
 //! A command is proposed only while its client still waits and a majority is connected. Later, the
 //! client has been told that its write failed or has an unknown outcome, and must not be surprised
 //! by a write that takes effect after minutes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -23,21 +21,20 @@ use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ShardError};
 use tokio::sync::{mpsc, oneshot};
 
+use super::command_queue::CommandQueue;
 use super::core::{GroupCore, RaftHandle, not_leader};
 use super::options::GroupOptions;
 use super::pending_proposals::OVERDUE_AFTER;
 use super::proposal_pause::ProposalPause;
+use super::queue_capacity::{QueueCapacity, QueuePlace};
+use super::retries::{Caller, Retries};
 use crate::types::{ApplyResult, Proposal, TypeConfig};
 
 /// Maximum number of entries in flight. While there are as many, commands wait for the next entry.
 const IN_FLIGHT_MAX: usize = 4;
-/// Maximum number of commands in one entry.
-const COMMANDS_MAX: usize = 256;
-/// An entry of at least this size gets no further command. A shard's commands are not larger than
-/// this either, so its entries do not exceed 1 MiB.
-const ENTRY_BYTES_TARGET: usize = 512 << 10;
-/// Maximum bytes of waiting commands. Above it, commands fail with `Overloaded`.
-const QUEUE_BYTES_MAX: usize = 64 << 20;
+/// Bytes that an operation counts in an entry beside its size. Thousands of small ones take long to
+/// apply, and reads wait for the entries in flight.
+const OPERATION_BYTES: usize = 128;
 /// Maximum time that a command without a deadline waits.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
@@ -50,13 +47,19 @@ pub(super) trait EntryCodec: Send + 'static {
     /// A command of the state machine.
     type Command: Send + 'static;
     /// Result of applying a command.
-    type Outcome: Send + 'static;
+    type Outcome: Clone + Send + 'static;
 
     /// Maximum size of a command in bytes.
     const COMMAND_BYTES_MAX: usize;
 
     /// Approximate size of a command within an entry, in bytes.
     fn size(command: &Self::Command) -> usize;
+    /// Number of operations of a command.
+    fn operations(command: &Self::Command) -> usize;
+    /// A value that only retries of this command share.
+    fn retry_id(command: &Self::Command) -> Option<u128>;
+    /// Commands with the same value keep their order.
+    fn tenant_hash(command: &Self::Command) -> u64;
     /// Encodes an entry with these commands for the given cluster version.
     fn encode(version: u32, stamp_ms: u64, commands: Vec<Self::Command>) -> Bytes;
     /// The results of an entry's commands, or `None` if they come from another state machine.
@@ -68,15 +71,14 @@ struct QueuedCommand<C: EntryCodec> {
     size: usize,
     /// The command must be proposed before this time, or not at all.
     propose_before: Instant,
-    reply: oneshot::Sender<Result<C::Outcome, ShardError>>,
+    _place: QueuePlace,
 }
 
 /// Handle to the task that proposes a group's commands. The task ends with the last handle.
 pub(super) struct Proposer<C: EntryCodec> {
     group: GroupId,
-    queue: mpsc::Sender<QueuedCommand<C>>,
-    /// Bytes of the commands in the queue.
-    queued_bytes: Arc<AtomicUsize>,
+    queue: mpsc::Sender<Submission<C>>,
+    capacity: Arc<QueueCapacity>,
     pause: Arc<ProposalPause>,
 }
 
@@ -85,7 +87,7 @@ impl<C: EntryCodec> Clone for Proposer<C> {
         Self {
             group: self.group,
             queue: self.queue.clone(),
-            queued_bytes: Arc::clone(&self.queued_bytes),
+            capacity: Arc::clone(&self.capacity),
             pause: Arc::clone(&self.pause),
         }
     }
@@ -95,18 +97,19 @@ impl<C: EntryCodec> Proposer<C> {
     /// Starts the proposer of a group.
     pub(super) fn start(options: &GroupOptions, core: &GroupCore) -> Self {
         let (queue, commands) = mpsc::channel(options.queue);
-        let queued_bytes = Arc::<AtomicUsize>::default();
+        let capacity = QueueCapacity::new(options.queue);
         let pause = ProposalPause::new();
         let batcher = Batcher::<C> {
             core: core.clone(),
             version: options.version.clone(),
             stamp_ms: 0,
+            waiting: CommandQueue::new(),
+            retries: Retries::new(),
             in_flight: FuturesUnordered::new(),
-            queued_bytes: Arc::clone(&queued_bytes),
             pause: Arc::clone(&pause),
         };
         tokio::spawn(batcher.run(commands));
-        Self { group: options.group, queue, queued_bytes, pause }
+        Self { group: options.group, queue, capacity, pause }
     }
 
     /// Pauses the proposals of this group.
@@ -121,26 +124,16 @@ impl<C: EntryCodec> Proposer<C> {
         command: C::Command,
         deadline: Option<Instant>,
     ) -> Result<C::Outcome, ShardError> {
-        let overloaded = || ShardError::Overloaded {
-            detail: format!("the queue of group {} is full", self.group),
-        };
         let size = C::size(&command);
-        if self.queued_bytes.fetch_add(size, Ordering::Relaxed) > QUEUE_BYTES_MAX {
-            self.queued_bytes.fetch_sub(size, Ordering::Relaxed);
-            return Err(overloaded());
-        }
+        let place = self.capacity.reserve(size).ok_or_else(|| ShardError::Overloaded {
+            detail: format!("the queue of group {} is full", self.group),
+        })?;
         let now = Instant::now();
         let left = deadline.map_or(WAIT_MAX, |deadline| deadline.saturating_duration_since(now));
         let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
         let (reply, outcome) = oneshot::channel();
-        let queued = self.queue.try_send(QueuedCommand { command, size, propose_before, reply });
-        queued.map_err(|error| {
-            self.queued_bytes.fetch_sub(size, Ordering::Relaxed);
-            match error {
-                mpsc::error::TrySendError::Full(_) => overloaded(),
-                mpsc::error::TrySendError::Closed(_) => unavailable("the replica is stopping"),
-            }
-        })?;
+        let queued = QueuedCommand { command, size, propose_before, _place: place };
+        self.queue.try_send((queued, reply)).map_err(|_| unavailable("the replica is stopping"))?;
         outcome.await.unwrap_or_else(|_| Err(unknown("the replica stopped")))
     }
 }
@@ -153,7 +146,9 @@ fn unknown(detail: &str) -> ShardError {
     ShardError::Unknown { detail: detail.to_owned() }
 }
 
-type Replies<C> = Vec<oneshot::Sender<Result<<C as EntryCodec>::Outcome, ShardError>>>;
+type Reply<C> = Result<<C as EntryCodec>::Outcome, ShardError>;
+type Submission<C> = (QueuedCommand<C>, oneshot::Sender<Reply<C>>);
+type Replies<C> = Vec<Caller<Reply<C>>>;
 type WriteResult = ClientWriteResult<TypeConfig>;
 /// The result of an entry, which is `None` if the replica stopped, with the senders that wait for
 /// it.
@@ -166,67 +161,75 @@ struct Batcher<C: EntryCodec> {
     version: ClusterVersion,
     /// Time of the last entry, in milliseconds.
     stamp_ms: u64,
+    waiting: CommandQueue<(QueuedCommand<C>, Caller<Reply<C>>)>,
+    retries: Retries<Reply<C>>,
     in_flight: FuturesUnordered<InFlightEntry<C>>,
-    queued_bytes: Arc<AtomicUsize>,
     pause: Arc<ProposalPause>,
 }
 
 impl<C: EntryCodec> Batcher<C> {
-    async fn run(mut self, mut commands: mpsc::Receiver<QueuedCommand<C>>) {
-        let mut received = Vec::with_capacity(COMMANDS_MAX);
+    async fn run(mut self, mut commands: mpsc::Receiver<Submission<C>>) {
         loop {
             let is_paused = self.pause.is_paused();
             if is_paused && self.in_flight.is_empty() {
                 self.pause.set_drained();
             }
+            let has_room = !is_paused && self.in_flight.len() < IN_FLIGHT_MAX;
             tokio::select! {
                 biased;
                 Some((result, replies)) = self.in_flight.next() => {
                     self.acknowledge_writes(result, replies);
                 }
                 () = self.pause.changed() => {}
-                count = commands.recv_many(&mut received, COMMANDS_MAX),
-                    if !is_paused && self.in_flight.len() < IN_FLIGHT_MAX =>
-                {
-                    if count == 0 {
-                        return;
+                () = std::future::ready(()), if has_room && !self.waiting.is_empty() => {
+                    self.core.wake().await;
+                    while let Ok(received) = commands.try_recv() {
+                        self.enqueue(received);
                     }
-                    self.propose_all(&mut received).await;
+                    self.propose_next().await;
+                }
+                received = commands.recv() => {
+                    let Some(received) = received else { return };
+                    self.enqueue(received);
                 }
             }
         }
     }
 
-    /// Proposes the received commands, in as few entries as their size allows.
-    async fn propose_all(&mut self, received: &mut Vec<QueuedCommand<C>>) {
-        let bytes = received.iter().map(|queued| queued.size).sum();
-        self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    fn enqueue(&mut self, (queued, reply): Submission<C>) {
+        // A leader without a majority rejects the retry, which can then find the next leader.
+        let core = &self.core;
+        let may_wait = || {
+            core.is_leader()
+                && core.is_connected_to_majority()
+                && !core.members().heartbeats().is_muted()
+        };
+        if let Some(caller) = self.retries.add(C::retry_id(&queued.command), reply, may_wait) {
+            let cost = queued.size + C::operations(&queued.command) * OPERATION_BYTES;
+            self.waiting.push(C::tenant_hash(&queued.command), cost, (queued, caller));
+        }
+    }
+
+    /// Proposes the commands of the next entry, except those that must be rejected.
+    async fn propose_next(&mut self) {
+        let entry = self.waiting.take_entry();
         if !self.core.is_connected_to_majority() {
-            let replies = received.drain(..).map(|queued| queued.reply).collect();
-            fail(replies, &unavailable("the leader reaches no majority of the replicas"));
+            let replies = entry.into_iter().map(|(_, reply)| reply).collect();
+            self.fail(replies, &unavailable("the leader reaches no majority of the replicas"));
             return;
         }
         let now = Instant::now();
-        let mut commands = Vec::with_capacity(received.len());
-        let mut replies = Vec::with_capacity(received.len());
-        let mut bytes = 0;
-        for queued in received.drain(..) {
-            let size = queued.size;
-            if queued.propose_before < now {
-                fail(vec![queued.reply], &unavailable("the command waited for too long"));
-                continue;
-            }
-            if size > C::COMMAND_BYTES_MAX {
+        let mut commands = Vec::with_capacity(entry.len());
+        let mut replies = Vec::with_capacity(entry.len());
+        for (QueuedCommand { command, size, propose_before, .. }, reply) in entry {
+            if propose_before < now {
+                self.fail(vec![reply], &unavailable("the command waited for too long"));
+            } else if size > C::COMMAND_BYTES_MAX {
                 let detail = format!("a command of {size} bytes is too large for a log entry");
-                fail(vec![queued.reply], &ShardError::Invalid { detail });
-                continue;
-            }
-            bytes += size;
-            commands.push(queued.command);
-            replies.push(queued.reply);
-            if bytes >= ENTRY_BYTES_TARGET {
-                bytes = 0;
-                self.propose(std::mem::take(&mut commands), std::mem::take(&mut replies)).await;
+                self.fail(vec![reply], &ShardError::Invalid { detail });
+            } else {
+                commands.push(command);
+                replies.push(reply);
             }
         }
         if !commands.is_empty() {
@@ -241,7 +244,7 @@ impl<C: EntryCodec> Batcher<C> {
         let pending = self.core.pending_proposals().add();
         let submitted = self.raft().client_write_ff(Proposal(entry), Some(responder)).await;
         if let Err(fatal) = submitted {
-            fail(replies, &unknown(&format!("the replica has stopped: {fatal}")));
+            self.fail(replies, &unknown(&format!("the replica has stopped: {fatal}")));
             return;
         }
         self.in_flight.push(Box::pin(async move {
@@ -263,13 +266,12 @@ impl<C: EntryCodec> Batcher<C> {
     }
 
     /// Sends the results of an entry to the callers.
-    fn acknowledge_writes(&self, result: Option<WriteResult>, replies: Replies<C>) {
+    fn acknowledge_writes(&mut self, result: Option<WriteResult>, replies: Replies<C>) {
         let error = match result {
             Some(Ok(response)) => match C::outcomes(response.data) {
                 Some(outcomes) if outcomes.len() == replies.len() => {
                     for (reply, outcome) in replies.into_iter().zip(outcomes) {
-                        // The caller may have been cancelled.
-                        let _ = reply.send(Ok(outcome));
+                        self.retries.reply(reply, Ok(outcome));
                     }
                     return;
                 }
@@ -281,13 +283,12 @@ impl<C: EntryCodec> Batcher<C> {
             Some(Err(error)) => unknown(&error.to_string()),
             None => unknown("the replica stopped before it answered"),
         };
-        fail(replies, &error);
+        self.fail(replies, &error);
     }
-}
 
-fn fail<T>(replies: Vec<oneshot::Sender<Result<T, ShardError>>>, error: &ShardError) {
-    for reply in replies {
-        // The caller may have been cancelled.
-        let _ = reply.send(Err(error.clone()));
+    fn fail(&mut self, replies: Replies<C>, error: &ShardError) {
+        for reply in replies {
+            self.retries.reply(reply, Err(error.clone()));
+        }
     }
 }

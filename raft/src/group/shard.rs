@@ -11,10 +11,12 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
-use ranch_proto::{ReplicaId, ShardError};
+use ranch_proto::{ReplicaId, RequestId, ShardError};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
+use super::members::Members;
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
 use super::search::search;
@@ -33,6 +35,21 @@ impl EntryCodec for ShardCodec {
 
     fn size(command: &Command) -> usize {
         command.encoded_len()
+    }
+
+    fn operations(command: &Command) -> usize {
+        command.ops.len()
+    }
+
+    fn retry_id(command: &Command) -> Option<u128> {
+        // Parts of a large command and internal commands have no operations.
+        let RequestId(id) =
+            RequestId::from_slice(&command.request_id).filter(|_| !command.ops.is_empty())?;
+        Some(u128::from_be_bytes(id) ^ xxh3_128(command.tenant.as_bytes()))
+    }
+
+    fn tenant_hash(command: &Command) -> u64 {
+        xxh3_64(command.tenant.as_bytes())
     }
 
     fn encode(version: u32, stamp_ms: u64, mut commands: Vec<Command>) -> Bytes {
@@ -73,7 +90,7 @@ impl ShardGroup {
         network: N,
     ) -> Result<Self, GroupError>
     where
-        N: RaftNetworkFactory<TypeConfig> + Followers,
+        N: RaftNetworkFactory<TypeConfig> + Followers + Members,
         N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
     {
         let core = GroupCore::build(options, log, machine, network).await?;

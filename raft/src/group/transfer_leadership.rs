@@ -81,6 +81,10 @@ pub(super) async fn transfer_leadership(
     if entries > LAG_MAX {
         return Err(TransferError::Lagging { group, to, entries });
     }
+    if core.members().is_apply_lagging(to) && !core.is_apply_lagging() {
+        return Err(TransferError::Lagging { group, to, entries: entries.max(1) });
+    }
+    core.wake().await;
     let pause = proposals.begin().ok_or(TransferError::Busy { group })?;
     let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, async {
         pause.drained().await;

@@ -1,0 +1,53 @@
+//! Notices that a replica applies entries long after they were committed, as after a restart under
+//! full load. Its log is complete, so it could win an election, but it would answer nothing until
+//! it has caught up.
+
+use std::time::{Duration, Instant};
+
+/// Maximum time from commit to apply for a replica that is ready to lead.
+const LAG_MAX: Duration = Duration::from_secs(1);
+
+/// Measures the time until one committed entry after the other is applied.
+#[derive(Debug, Default)]
+pub(super) struct ApplyLag {
+    /// An index that is not applied yet, and since when it is known to be committed.
+    awaited: Option<(u64, Instant)>,
+    is_lagging: bool,
+}
+
+impl ApplyLag {
+    /// Records the progress of the replica.
+    pub(super) fn update(&mut self, committed: u64, applied: u64, now: Instant) {
+        match self.awaited {
+            _ if applied >= committed => *self = Self::default(),
+            Some((index, since)) if applied < index => self.is_lagging |= now - since > LAG_MAX,
+            reached => {
+                self.is_lagging &= reached.is_some_and(|(_, since)| now - since > LAG_MAX);
+                self.awaited = Some((committed, now));
+            }
+        }
+    }
+
+    pub(super) fn is_lagging(&self) -> bool {
+        self.is_lagging
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_lags_until_it_applies_an_entry_in_time() {
+        let (mut lag, start) = (ApplyLag::default(), Instant::now());
+        let mut lags = |ms, committed, applied| {
+            lag.update(committed, applied, start + Duration::from_millis(ms));
+            lag.is_lagging()
+        };
+        assert!(!lags(0, 100, 10) && !lags(900, 110, 20));
+        assert!(lags(1_100, 112, 22));
+        assert!(lags(9_000, 190, 100) && lags(9_200, 192, 102), "it is as far behind as before");
+        assert!(!lags(9_900, 200, 190));
+        assert!(lags(11_000, 210, 191) && !lags(12_000, 210, 210));
+    }
+}

@@ -1,0 +1,119 @@
+//! Heartbeats and election timers of a replica, which the node drives for all groups together.
+
+use std::time::{Duration, Instant};
+
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::TransferLeaderRequest;
+use openraft::{ReadPolicy, ServerState};
+use ranch_proto::{GroupId, NodeId, ReplicaId};
+
+use super::{GroupCore, acked_ago};
+use crate::group::heartbeats::{HeartbeatTick, LeaderState};
+use crate::types::LogId;
+
+impl GroupCore {
+    /// Time after a message of its leader in which a follower refuses to vote for another one.
+    #[must_use]
+    pub fn lease(&self) -> Duration {
+        Duration::from_millis(self.raft.config().election_timeout_max)
+    }
+
+    /// Sends a heartbeat if one is due. A shard sleeps only while all its members are on `ready`
+    /// nodes.
+    pub async fn send_heartbeat(&self, tick: HeartbeatTick, ready: &[NodeId]) {
+        let Some(leader) = self.leader_state(ready) else { return };
+        if self.members.heartbeats().tick(leader, tick, self.lease()) {
+            // Fails only if the replica has stopped, which `stopped` reports.
+            let _ = self.raft.trigger().heartbeat().await;
+        }
+    }
+
+    fn leader_state(&self, ready: &[NodeId]) -> Option<LeaderState> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.state != ServerState::Leader {
+            return None;
+        }
+        let (last, applied) = (metrics.last_log_index, metrics.last_applied.map(|id| id.index));
+        let is_current = |(member, matched): (&u64, &Option<LogId>)| {
+            matched.map(|id| id.index) == last && ready.contains(&ReplicaId(*member).node())
+        };
+        let may_sleep = self.group != GroupId::META
+            && applied == last
+            && metrics.replication.iter().flatten().all(is_current);
+        let mut voters = metrics.membership_config.membership().voter_ids();
+        let acked = if voters.all(|voter| voter == self.replica.0) {
+            Some(Instant::now())
+        } else {
+            acked_ago(&metrics).and_then(|ago| Instant::now().checked_sub(ago))
+        };
+        let (term, progress) = (metrics.current_term, (last, applied));
+        Some(LeaderState { term, progress, acked, may_sleep })
+    }
+
+    /// Wakes a sleeping group and renews its leader's lease, without which openraft accepts no
+    /// entry.
+    pub(in crate::group) async fn wake(&self) {
+        let (heartbeats, lease) = (self.members.heartbeats(), self.lease());
+        // Another task may have woken the group, and still wait for the followers.
+        let is_waking = || {
+            heartbeats.has_slept_within(lease)
+                && acked_ago(&self.raft.metrics().borrow_watched()) > Some(lease / 2)
+        };
+        if heartbeats.wake(Instant::now()) || is_waking() {
+            // Takes at most a lease. If it fails, openraft rejects what the caller does next.
+            let _ = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+        }
+    }
+
+    /// Whether the group is asleep or just waking up, as far as this replica knows.
+    #[must_use]
+    pub fn is_asleep(&self) -> bool {
+        self.members.heartbeats().has_slept_within(self.lease())
+            || self.election_timer.is_asleep(self.lease())
+    }
+
+    /// Records when an append of the current leader arrived, and for how long the group sleeps.
+    pub fn record_append(&self, arrived: Instant, sleep: Option<Duration>) {
+        self.election_timer.record_append(arrived, sleep);
+    }
+
+    /// Stops the election timer while the group has a leader, and starts it otherwise. After the
+    /// first call, this must be called several times within each lease.
+    pub fn update_timers(&self, now: Instant) {
+        let (is_leader, committed, applied) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
+            let is_leader = metrics.state == ServerState::Leader;
+            (is_leader, index(metrics.local_committed), index(metrics.last_applied))
+        };
+        if !is_leader {
+            self.members.heartbeats().stop();
+        }
+        self.apply_lag.lock().update(committed, applied, now);
+        self.election_timer.update(&self.raft, is_leader, now);
+    }
+
+    /// Whether this replica applies entries so late that another one should lead.
+    #[must_use]
+    pub fn is_apply_lagging(&self) -> bool {
+        self.apply_lag.lock().is_lagging()
+    }
+
+    /// Ends the lease of the group's leader, whose process has ended, so that this replica votes
+    /// for another one at once. Does nothing if another replica leads.
+    pub async fn end_lease(&self, leader: ReplicaId) {
+        let vote = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.current_leader == Some(leader.0)).then_some(metrics.vote)
+        };
+        if let Some(vote) = vote {
+            // openraft ends the lease of a leader that transfers its leadership. Since the target
+            // is not this replica, nothing else happens. It fails only if the replica has stopped.
+            let transfer = TransferLeaderRequest::new(vote, leader.0, None);
+            let _ = self.raft.handle_transfer_leader(transfer).await;
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! What a replica's network knows about the other members of its group.
+
+use ranch_proto::ReplicaId;
+
+use super::heartbeats::Heartbeats;
+
+/// The other replicas of a group, as the network sees them.
+pub trait Members: Send + Sync + 'static {
+    /// Whether there is a connection to a replica.
+    fn is_connected(&self, replica: ReplicaId) -> bool;
+
+    /// Whether the last response of a replica said that it applies entries late.
+    fn is_apply_lagging(&self, replica: ReplicaId) -> bool;
+
+    /// The heartbeats that the network sends to them.
+    fn heartbeats(&self) -> &Heartbeats;
+}
