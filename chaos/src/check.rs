@@ -46,6 +46,7 @@ use std::fmt;
 
 use crate::history::{Action, Operation, Outcome};
 pub use quota::QUOTA_EXCEEDED;
+pub(crate) use quota::SCROLL_COST;
 pub use swaps::CONDITION_FAILED;
 pub use violation::Violation;
 

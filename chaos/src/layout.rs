@@ -64,6 +64,8 @@ pub struct Layout {
     pub snapshot_rate_mb_s: Option<u32>,
     /// Number of failure zones, assigned to the nodes in turn; 0 for none.
     pub zones: u32,
+    /// Whether only an operator raises the cluster version.
+    pub hold_version: bool,
 }
 
 impl Default for Layout {
@@ -87,6 +89,7 @@ impl Default for Layout {
             replace_dead_after_s: 0,
             snapshot_rate_mb_s: None,
             zones: 0,
+            hold_version: false,
         }
     }
 }
@@ -104,6 +107,8 @@ pub struct NodeConfig {
     pub listen: Option<SocketAddr>,
     /// Its data directory, which may not exist yet.
     pub data_dir: PathBuf,
+    /// Its failure zone, if any.
+    pub zone: Option<String>,
 }
 
 /// A layout with its directory, ports and configuration file.
@@ -141,6 +146,7 @@ impl Layout {
                 name: node_name(id),
                 addr: next(),
                 listen: self.embedded.then(&mut next),
+                zone: (self.zones > 0).then(|| format!("zone{}", (id - 1) % self.zones + 1)),
                 data_dir: disks
                     .iter()
                     .find(|disk| disk.node == id)
@@ -214,12 +220,13 @@ impl Layout {
         let sending = self.snapshot_rate_mb_s.map(|rate| format!("snapshot_rate_mb_s = {rate}\n"));
         let mut text = format!(
             "[cluster]\nname = \"test\"\nshards = {shards}\n\
-             replicas = {replicas}\n\n\
+             replicas = {replicas}\n{}\n\
              [storage]\nflush_interval_ms = {flush_interval_ms}\n\
              log_keep_entries = {log_keep_entries}\nverify_interval_s = {verify_interval_s}\n{}\n\
              [placement]\nreplace_dead_after_s = {}\n\n\
              [router]\nlisten = \"{router}\"\n\n[limits]\n{limits}\n\n\
              [tls]\nallow_plaintext = {}\n",
+            if self.hold_version { "hold_version = true\n" } else { "" },
             sending.unwrap_or_default(),
             self.replace_dead_after_s,
             self.world.is_some()
@@ -230,15 +237,15 @@ impl Layout {
             let _ = writeln!(text, "dir = {certs}");
         }
         for node in nodes {
-            let NodeConfig { id, name, addr, listen, data_dir } = node;
+            let NodeConfig { id, name, addr, listen, data_dir, zone } = node;
             let data_dir = toml::Value::from(data_dir.to_string_lossy().as_ref());
             let _ = write!(
                 text,
                 "\n[[node]]\nid = {id}\nname = \"{name}\"\naddr = \"{addr}\"\n\
                  data_dir = {data_dir}\n"
             );
-            if self.zones > 0 {
-                let _ = writeln!(text, "zone = \"zone{}\"", (id - 1) % self.zones + 1);
+            if let Some(zone) = zone {
+                let _ = writeln!(text, "zone = \"{zone}\"");
             }
             if let Some(listen) = listen {
                 let _ = writeln!(text, "listen = \"{listen}\"");

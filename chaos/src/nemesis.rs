@@ -97,7 +97,14 @@ impl Nemesis {
         let changes = plan.scenario.faults.iter().any(|fault| fault.kind.changes_members());
         self.replicas = changes.then_some(plan.scenario.ranch.replicas as usize);
         let end = Instant::now() + plan.duration;
-        while Instant::now() < end {
+        let halfway = Instant::now() + plan.duration / 2;
+        let mut must_migrate = plan.scenario.ranch.released_data;
+        while Instant::now() < end || must_migrate {
+            if must_migrate && Instant::now() >= halfway {
+                self.ranch.finish_upgrade().await?;
+                say("the cluster version is raised, and the shards migrate their data".to_owned());
+                must_migrate = false;
+            }
             let Some((faults, pause_ms)) = self.episode(plan).await? else { break };
             for fault in &faults {
                 say(describe(fault));
@@ -349,7 +356,7 @@ fn pick(spec: &FaultSpec, all: &[u32], leader: Option<u32>, down: &BTreeSet<u32>
 
 /// Whether every node is up, every replica votes, and none is further behind than is normal under
 /// load.
-fn is_healthy(cluster: &Cluster) -> bool {
+pub(crate) fn is_healthy(cluster: &Cluster) -> bool {
     let full = cluster.shards.iter().all(|shard| {
         shard.voters.len() == shard.replicas.len() && shard.lag.is_some_and(|lag| lag <= LAG_MAX)
     });

@@ -1,6 +1,7 @@
 //! A running ranch: its node processes and its router, started from the real binary.
 
 mod members;
+mod migration;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::check::check;
 use crate::check::search::{Sample, Sampling, search};
+use crate::check::{SCROLL_COST, check};
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, Need};
 use crate::footprint::Footprint;
@@ -22,6 +22,8 @@ use crate::world::World;
 
 /// Number of writes that must succeed before the first fault.
 const FIRST_WRITES: u64 = 50;
+/// MiB with which a tenant is large enough for a search index.
+const INDEXED_MIB: u32 = 1;
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
@@ -81,7 +83,11 @@ impl Outcome {
 /// When the harness itself fails: the ranch cannot be started, or does not serve at the end.
 pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessError> {
     let Scenario { workload: load, .. } = &plan.scenario;
-    let mut ranch = Ranch::launch(&plan.binary, &layout(plan)).await?;
+    let mut ranch = if plan.scenario.ranch.released_data {
+        Ranch::launch_released(&plan.binary, &layout(plan)).await?
+    } else {
+        Ranch::launch(&plan.binary, &layout(plan)).await?
+    };
     if plan.scenario.faults.iter().any(|fault| fault.kind == FaultKind::Upgrade) {
         ranch.provide_other_binary(plan.other_binary.as_deref())?;
     }
@@ -93,7 +99,12 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         let key = ranch.add_tenant_with(&id, quota_mb, rate_per_s).await?;
         tenants.push((id, key));
     }
-    store_ballast(&ranch, plan.scenario.ranch.ballast_mib).await?;
+    if plan.scenario.ranch.ballast_mib > 0 {
+        let key = ranch.add_tenant("ballast").await?;
+        store_ballast(&ranch, &key, plan.scenario.ranch.ballast_mib).await?;
+    }
+    let indexed_mib = if load.quota_kb.is_none() { INDEXED_MIB } else { 0 };
+    let ballast_bytes = store_ballast(&ranch, &tenants[0].1, indexed_mib).await?;
     let workload = Workload {
         routers: vec![ranch.addr()],
         tenants,
@@ -108,6 +119,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         rate_per_s: load.rate_per_s.map(f64::from),
         flood: load.flood,
         watchers: load.watchers,
+        ballast_bytes,
         canary: false,
     };
     let first_tenant = workload.tenants[0].0.clone();
@@ -138,13 +150,9 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     Ok(outcome)
 }
 
-/// Stores this many MiB in a shard before the load begins.
-async fn store_ballast(ranch: &Ranch, mib: u32) -> Result<(), HarnessError> {
-    if mib == 0 {
-        return Ok(());
-    }
-    let key = ranch.add_tenant("ballast").await?;
-    let mut client = ranch.client(Some(&key));
+/// Stores this many MiB for a tenant before the load begins. Returns the usage that they add.
+async fn store_ballast(ranch: &Ranch, key: &str, mib: u32) -> Result<u64, HarnessError> {
+    let mut client = ranch.client(Some(key));
     let text = bytes::Bytes::from("stone ".repeat((512 << 10) / 6));
     for number in 1..=2 * mib {
         let at = format!("1.1.1/1.1.1/1.{}.{}", number / 90 + 1, number % 90 + 1);
@@ -155,7 +163,7 @@ async fn store_ballast(ranch: &Ranch, mib: u32) -> Result<(), HarnessError> {
             return Err(HarnessError::Scenario { name: "ballast_mib".to_owned(), reason });
         }
     }
-    Ok(())
+    Ok(u64::from(2 * mib) * (text.len() as u64 + SCROLL_COST))
 }
 
 fn layout(plan: &Plan) -> Layout {

@@ -157,6 +157,9 @@ pub struct RanchShape {
     pub disk_mib: u64,
     /// Whether its processes use TLS.
     pub tls: bool,
+    /// Whether it begins with the data of the last release, which has three nodes and four shards,
+    /// and migrates it after half of the time.
+    pub released_data: bool,
 }
 
 /// Where the processes of a ranch run.
@@ -223,6 +226,7 @@ impl Default for RanchShape {
             ballast_mib: 0,
             disk_mib: 0,
             tls: false,
+            released_data: false,
         }
     }
 }

@@ -72,6 +72,8 @@ pub struct Workload {
     /// Makes one client delete scrolls without recording it, as if the ranch had lost them. The
     /// checker must always notice this canary.
     pub canary: bool,
+    /// Usage of the first tenant outside the phext of this workload, in bytes.
+    pub ballast_bytes: u64,
 }
 
 impl Workload {
@@ -93,6 +95,7 @@ impl Workload {
             flood: 0,
             watchers: 1,
             canary: false,
+            ballast_bytes: 0,
         }
     }
 

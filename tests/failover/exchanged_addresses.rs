@@ -17,10 +17,10 @@ async fn wait_for_configured_addresses(ranch: &Ranch) {
     waited.expect("the names and addresses are accepted");
 }
 
-/// R1, R2, R3, R10: all nodes stop and restart in random order, each with the name and address of
-/// another one. The router keeps the old addresses.
+/// R1, R2, R3, R10: all nodes stop and restart in random order, each with the name, address and
+/// zone of another one. The router keeps the old addresses.
 async fn all_at_once(layout: &Layout, seed: u64) {
-    let (mut ranch, key) = launch(layout, TENANT).await;
+    let (mut ranch, key) = launch(&Layout { zones: 3, ..layout.clone() }, TENANT).await;
     wait_for_configured_addresses(&ranch).await;
     let running = load(&ranch, &key, seed).await;
     for order in [[3, 1, 2], [2, 3, 1]] {
@@ -28,6 +28,7 @@ async fn all_at_once(layout: &Layout, seed: u64) {
             ranch.node(id).unwrap().stop(LIMIT).await.expect("SIGTERM stops a node");
         }
         ranch.exchange_names(&order).unwrap();
+        ranch.exchange_zones(&order).unwrap();
         ranch.exchange_addresses(&order).unwrap();
         for id in order {
             ranch.node(id).unwrap().start().unwrap();
@@ -54,9 +55,8 @@ async fn nodes_exchange_names_and_addresses_all_at_once_with_tls() {
 
 /// R1, R2, R3, R6: two nodes exchange addresses while the third one runs with the old `ranch.toml`.
 /// The first of them to restart forms a majority with the third.
-#[tokio::test]
-async fn two_nodes_exchange_addresses_one_by_one() {
-    let (mut ranch, key) = launch(&Layout { tls: true, ..Layout::default() }, TENANT).await;
+async fn one_by_one(tls: bool) {
+    let (mut ranch, key) = launch(&Layout { tls, ..Layout::default() }, TENANT).await;
     let running = load(&ranch, &key, 63).await;
     for id in [1, 2] {
         ranch.node(id).unwrap().stop(LIMIT).await.expect("SIGTERM stops a node");
@@ -68,6 +68,16 @@ async fn two_nodes_exchange_addresses_one_by_one() {
     wait_for_configured_addresses(&ranch).await;
     running.progress(50, LIMIT).await.expect("requests succeed");
     judge(&ranch, running).await;
+}
+
+#[tokio::test]
+async fn two_nodes_exchange_addresses_one_by_one() {
+    one_by_one(false).await;
+}
+
+#[tokio::test]
+async fn two_nodes_exchange_addresses_one_by_one_with_tls() {
+    one_by_one(true).await;
 }
 
 /// A node waits for a name that another node still uses, and logs that, until the other one has a

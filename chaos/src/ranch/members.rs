@@ -130,6 +130,14 @@ impl Ranch {
         self.exchange(ids, |place| &mut place.addr)
     }
 
+    /// As [`Self::exchange_names`], for zones.
+    ///
+    /// # Errors
+    /// As [`Self::exchange_names`].
+    pub fn exchange_zones(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
+        self.exchange(ids, |place| &mut place.zone)
+    }
+
     fn exchange<T: Clone>(
         &mut self,
         ids: &[u32],

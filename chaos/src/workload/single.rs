@@ -59,10 +59,12 @@ impl Worker {
         let invoked_us = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX);
         let answer = admin.get(&target).await;
         let returned_us = answer.is_ok().then(|| self.elapsed_us());
+        let is_first = self.tenant == self.workload.tenants[0].0;
+        let ballast = if is_first { self.workload.ballast_bytes } else { 0 };
         let outcome = match answer {
             Ok(answer) => match serde_json::from_slice::<Stats>(&answer.body) {
                 Ok(stats) if answer.status == 200 => Outcome::Measured {
-                    used_bytes: stats.storage_used_bytes,
+                    used_bytes: stats.storage_used_bytes.saturating_sub(ballast),
                     quota_bytes: stats.quota_mb.map(bytes_of_mb),
                 },
                 _ => Outcome::Refused { status: answer.status },

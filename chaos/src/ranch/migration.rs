@@ -1,0 +1,64 @@
+//! A ranch that begins with the data of the last release, and migrates it under load.
+
+use std::path::PathBuf;
+
+use http::Method;
+use serde_json::Value;
+
+use super::{ADMIN_KEY, Ranch, START_LIMIT};
+use crate::error::HarnessError;
+use crate::layout::Layout;
+use crate::nemesis::is_healthy;
+use crate::tool;
+use crate::wait::until;
+
+/// The directories of three nodes with four shards, at cluster version 2.
+const RELEASED_NODES: &[u8] =
+    include_bytes!("../../../tests/lifecycle/released/0.1.0/nodes.tar.gz");
+
+impl Ranch {
+    /// As [`Ranch::launch`], with the data of the last release. The ranch keeps the cluster version
+    /// of that data until [`Ranch::finish_upgrade`].
+    ///
+    /// # Errors
+    /// As [`Ranch::launch`].
+    pub async fn launch_released(
+        binary: impl Into<PathBuf>,
+        layout: &Layout,
+    ) -> Result<Self, HarnessError> {
+        let mut ranch = Self::prepare(binary, &Layout { hold_version: true, ..layout.clone() })?;
+        let archive = ranch.dir().join("released.tar.gz");
+        std::fs::write(&archive, RELEASED_NODES).map_err(HarnessError::io("writing an archive"))?;
+        let (archive, dir) = (archive.to_string_lossy(), ranch.dir().to_string_lossy());
+        tool::run("tar", &["xzf", &archive, "-C", &dir])?;
+        ranch.start_all()?;
+        ranch.wait_ready().await?;
+        Ok(ranch)
+    }
+
+    /// Restarts nodes until all run the binary under test, and raises the cluster version, which
+    /// starts the migration. From then on, the other binary is a copy of that one.
+    ///
+    /// # Errors
+    /// When a node does not return, or the version is not raised.
+    pub async fn finish_upgrade(&mut self) -> Result<(), HarnessError> {
+        let binary = self.binary.clone();
+        for id in self.node_ids() {
+            let node = self.node(id)?;
+            if node.program() != binary {
+                node.stop(START_LIMIT).await?;
+                node.set_program(&binary);
+                node.start()?;
+                self.wait_cluster("the upgraded node", START_LIMIT, is_healthy).await?;
+            }
+        }
+        self.provide_other_binary(None)?;
+        let mut admin = self.client(Some(ADMIN_KEY));
+        until("a higher cluster version", START_LIMIT, async || {
+            let response = admin.call(Method::POST, "/api/v2/admin/cluster/upgrade/finish").await;
+            let versions: Value = serde_json::from_slice(&response.ok()?.body).ok()?;
+            (versions["cluster_version"].as_u64()? > versions["before"].as_u64()?).then_some(())
+        })
+        .await
+    }
+}
