@@ -103,11 +103,11 @@ class Ranch:
 
 
 @contextmanager
-def start_ranch(nodes: int = 3, binary: str = BINARY) -> Iterator[Ranch]:
-    """Run a new ranch with the default settings, but without the log of requests."""
+def start_ranch(nodes: int = 3, binary: str = BINARY, sections: str = "") -> Iterator[Ranch]:
+    """Run a new ranch without the log of requests, and with further sections in its ranch.toml."""
     port, *peers = free_ports(1 + nodes)
     config = f"[cluster]\nreplicas = {nodes}\n[log]\nlevel = 'warn'\n"
-    config += f"[router]\nlisten = '127.0.0.1:{port}'\n"
+    config += f"[router]\nlisten = '127.0.0.1:{port}'\n{sections}"
     for number, peer in enumerate(peers, 1):
         config += f"[[node]]\nid = {number}\nname = 'node{number}'\n"
         config += f"addr = '127.0.0.1:{peer}'\ndata_dir = 'node{number}'\n"

@@ -15,6 +15,8 @@ from cluster import BINARY, Client, request, row, start_ranch
 
 TENANTS = 100_000
 CONNECTIONS = 200
+# Larger caches would be filled to different degrees.
+SMALL_CACHES = "[storage]\nblock_cache_mb = 8\nwrite_buffer_mb = 8\n"
 
 
 def exchange(clients: list[Client], requests: list[bytes]) -> list[bytes]:
@@ -26,7 +28,7 @@ def exchange(clients: list[Client], requests: list[bytes]) -> list[bytes]:
 
 def memory_mib(binary: str, paths: list[str]) -> float:
     """Return the memory after each tenant has written a scroll and requested these paths."""
-    with start_ranch(1, binary) as ranch:
+    with start_ranch(1, binary, SMALL_CACHES) as ranch:
         clients = [Client(ranch.port) for _ in range(CONNECTIONS)]
         for start in range(0, TENANTS, CONNECTIONS):
             tenants = [{"tenant_id": f"t{start + number}"} for number in range(CONNECTIONS)]

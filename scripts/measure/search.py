@@ -165,7 +165,7 @@ def measure(ranch: Ranch, directory: Path, name: str) -> Tenant:
 
 
 def time_slow_expressions(ranch: Ranch) -> None:
-    """Search texts of the largest size that a search cannot interrupt."""
+    """Search texts that fill the largest window of a search."""
     text = "é" + "".join(random.Random(1).choices("aaaaaaab", k=(136 << 10) - 2))
     tenant = Tenant(ranch, "slow", [text] * 64)
     row("slow expression", "ms")
