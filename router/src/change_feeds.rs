@@ -102,8 +102,8 @@ impl ChangeFeeds {
         feed
     }
 
-    /// Lets the watchers of a tenant run before the response to its write is sent. This waits for no
-    /// client and no node, and for a few dozen tasks at most.
+    /// Lets the watchers of a tenant run before the response to its write is sent. This waits for
+    /// no client and no node, and for a few dozen tasks at most.
     pub async fn yield_to_watchers(&self, tenant: &str, generation: u64) {
         if self.is_watched(tenant, generation) {
             tokio::task::yield_now().await;

@@ -78,8 +78,8 @@ impl Search {
         self.cursor.last.is_some()
     }
 
-    /// Whether several threads may share the texts. A thread that looks for the newest matches drops
-    /// older ones, which would be missing if another thread ran out of time at an earlier key.
+    /// Whether several threads may share the texts. A thread that looks for the newest matches
+    /// drops older ones, which would be missing if another one ran out of time at an earlier key.
     pub fn allows_threads(&self) -> bool {
         self.order != Order::Newest || self.is_repeated()
     }

@@ -32,8 +32,8 @@ const LAGGING_DELAY: Duration = Duration::from_millis(400);
 /// Added to the lease: a follower counts it from when it processed the leader's last message, which
 /// is slightly later than when the link received it.
 const LEASE_MARGIN: Duration = Duration::from_millis(20);
-/// Minimum silence of a sleeping leader that has failed, however short the lease is. Only gossip and
-/// pings show that it is alive.
+/// Minimum silence of a sleeping leader that has failed, however short the lease is. Only gossip
+/// and pings show that it is alive.
 const ASLEEP_SILENCE_MIN: Duration = Duration::from_millis(600);
 /// Time from when this node notices that a process has ended to its first Pre-Vote. By then the
 /// other voters have noticed, too, and ended the lease.

@@ -25,7 +25,7 @@ use crate::error::NodeError;
 
 /// Time between two measurements.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The same while more than [`AMPLE_BYTES`] are free above the reserve, which no disk writes so soon.
+/// The same while more than [`AMPLE_BYTES`] are free above the reserve.
 const AMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const AMPLE_BYTES: u64 = 32 << 30;
 /// Below this multiple of the reserve, databases give back free space without waiting for further

@@ -105,8 +105,10 @@ impl Filter for NodeFilter {
         if (asks && !ping && !vote_check) || (is_asked && !ping) {
             return Verdict::Drop;
         }
-        let has_entries = matches!(&request.body, Some(request::Body::Append(append)) if !append.entries.is_empty());
-        if has_entries && !state.entries_delay.is_zero() {
+        if let Some(request::Body::Append(append)) = &request.body
+            && !append.entries.is_empty()
+            && !state.entries_delay.is_zero()
+        {
             return Verdict::Delay(state.entries_delay);
         }
         if !ping && fastrand::u8(..100) < state.lost_percent {
