@@ -73,7 +73,8 @@ impl NewMachine {
 /// know. After the suggested correction, the node joins with the same directory.
 #[tokio::test]
 async fn bad_joins_are_refused_and_change_nothing() {
-    let layout = Layout { nodes: 4, ..Layout::default() };
+    // With TLS, the machine would already fail because its certificate does not match.
+    let layout = Layout { nodes: 4, plain: true, ..Layout::default() };
     let (mut growing, key) = GrowingRanch::launch(&layout, 3).await;
     growing.wait_until_settled(&[1, 2, 3], 3).await;
     let before = cluster_state(&growing).await;

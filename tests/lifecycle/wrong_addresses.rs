@@ -9,7 +9,8 @@ use crate::growing_ranch::GrowingRanch;
 
 #[tokio::test]
 async fn a_machine_with_wrong_addresses_exits_and_names_them() {
-    let layout = Layout { nodes: 4, ..Layout::default() };
+    // With TLS, the machine would already fail because its certificate does not match.
+    let layout = Layout { nodes: 4, plain: true, ..Layout::default() };
     let (mut growing, _key) = GrowingRanch::launch(&layout, 3).await;
     growing.list(4);
     let right = fs::read_to_string(growing.ranch.config()).unwrap();
