@@ -51,6 +51,9 @@ const UNREACHABLE_RETRY: Duration = Duration::from_millis(50);
 /// Time between attempts after a replica has refused entries because its disk is full, or refused a
 /// snapshot. Each attempt costs as much as the first.
 const REFUSED_RETRY: Duration = Duration::from_secs(1);
+/// The same after the first refusal. By then gossip has shown whether the entries in flight may use
+/// the reserve of the disk, and their clients still wait.
+const FIRST_REFUSED_RETRY: Duration = Duration::from_millis(200);
 
 /// The network of one replica.
 #[derive(Clone)]
@@ -291,7 +294,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
 /// The endless sequence of waits between attempts.
 fn backoff(refuses: Arc<AtomicBool>) -> Backoff {
-    let wait = move || if refuses.load(Relaxed) { REFUSED_RETRY } else { UNREACHABLE_RETRY };
+    let mut refused = FIRST_REFUSED_RETRY;
+    let wait = move || {
+        if refuses.load(Relaxed) {
+            std::mem::replace(&mut refused, REFUSED_RETRY)
+        } else {
+            UNREACHABLE_RETRY
+        }
+    };
     Backoff::new(std::iter::repeat_with(wait))
 }
 
@@ -401,6 +411,7 @@ mod tests {
         let mut waits = backoff(Arc::clone(&refuses));
         assert!(waits.by_ref().take(1_000).all(|wait| wait == UNREACHABLE_RETRY));
         refuses.store(true, Relaxed);
+        assert_eq!(waits.next(), Some(FIRST_REFUSED_RETRY));
         assert_eq!(waits.next(), Some(REFUSED_RETRY), "a refusal is expensive");
         refuses.store(false, Relaxed);
         assert_eq!(waits.next(), Some(UNREACHABLE_RETRY));
