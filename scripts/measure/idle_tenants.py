@@ -3,8 +3,9 @@
 
 usage: scripts/measure/idle_tenants.py [BASELINE]
 
-In one ranch, each tenant has searched, watched and listed a history. In the other, it has made as
-many plain reads. BASELINE is the binary for the latter, such as a release without these features.
+In one ranch, each tenant has searched, watched and listed a history. In the second, a few tenants
+have made as many such requests. In the third, each has made plain reads instead.
+BASELINE is the binary for the third, such as a release without these features.
 """
 
 import json
@@ -26,17 +27,19 @@ def exchange(clients: list[Client], requests: list[bytes]) -> list[bytes]:
     return [client.receive() for client in clients]
 
 
-def memory_mib(binary: str, paths: list[str]) -> float:
+def memory_mib(binary: str, paths: list[str], *, by_all: bool = True) -> float:
     """Return the memory after each tenant has written a scroll and requested these paths."""
     with start_ranch(1, binary, SMALL_CACHES) as ranch:
         clients = [Client(ranch.port) for _ in range(CONNECTIONS)]
+        asking: list[str] = []
         for start in range(0, TENANTS, CONNECTIONS):
             tenants = [{"tenant_id": f"t{start + number}"} for number in range(CONNECTIONS)]
             adds = [request(ranch.admin_key, "admin/tenants/add", tenant) for tenant in tenants]
             keys = [json.loads(added)["api_key"] for added in exchange(clients, adds)]
             exchange(clients, [request(key, "write/notes/todo", "buy hay") for key in keys])
+            asking = keys if by_all or not asking else asking
             for path in paths:
-                exchange(clients, [request(key, path) for key in keys])
+                exchange(clients, [request(key, path) for key in asking])
         clients.clear()
         # The state is flushed, and idle threads end.
         time.sleep(15)
@@ -44,7 +47,10 @@ def memory_mib(binary: str, paths: list[str]) -> float:
 
 
 if __name__ == "__main__":
-    used = memory_mib(BINARY, ["search?q=hay", "watch?from=0&wait=0", "history/notes/todo"])
+    features = ["search?q=hay", "watch?from=0&wait=0", "history/notes/todo"]
+    used = memory_mib(BINARY, features)
     row("with search, watch and history, MiB", used)
+    few = memory_mib(BINARY, features, by_all=False)
+    row("the same requests by 200 of the tenants", few, "ratio", used / few)
     unused = memory_mib(sys.argv[1] if sys.argv[1:] else BINARY, ["read/notes/todo"] * 3)
     row("without", unused, "ratio", used / unused)
