@@ -42,6 +42,7 @@ mod usage_page;
 mod versions;
 mod view;
 mod waiters;
+mod writer;
 
 pub use error::StateError;
 pub use export::{ExportPiece, ShardExport};

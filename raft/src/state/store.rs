@@ -14,9 +14,7 @@ use parking_lot::Mutex;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::MetricFamily;
-use rocksdb::{
-    DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch, WriteOptions,
-};
+use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
 
 use crate::blob_gc::BlobGc;
 use crate::damage::DamageMarker;
@@ -31,6 +29,7 @@ use crate::state::reclaim::RemovedRanges;
 use crate::state::search::IndexCache;
 use crate::state::search_permit::SearchLimiter;
 use crate::state::view::for_each_row;
+use crate::state::writer::Writer;
 use crate::types::LogId;
 
 /// Format of the whole directory.
@@ -44,7 +43,7 @@ const STAGING_DIR: &str = "staging";
 pub struct StateStore {
     db: DB,
     staging: PathBuf,
-    unlogged: WriteOptions,
+    writer: Writer,
     plain: ReadOptions,
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
@@ -79,12 +78,10 @@ impl StateStore {
         let db = rocks::open(&options.database(), &database).map_err(|e| classify(root, e))?;
         let staging = root.join(STAGING_DIR);
         clear_staging(&staging)?;
-        let mut unlogged = WriteOptions::default();
-        unlogged.disable_wal(true);
         Ok(Arc::new(Self {
             db,
             staging,
-            unlogged,
+            writer: Writer::new(),
             plain: ReadOptions::default(),
             machines: Mutex::default(),
             large_commands: Arc::default(),
@@ -227,7 +224,7 @@ impl StateStore {
     }
 
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), StateError> {
-        self.db.write_opt(batch, &self.unlogged).map_err(StateError::engine("write"))
+        self.writer.write(&self.db, batch).map_err(StateError::engine("write"))
     }
 
     /// Options to iterate over the keys in `bounds`.
