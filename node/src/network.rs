@@ -294,10 +294,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
 /// The endless sequence of waits between attempts.
 fn backoff(refuses: Arc<AtomicBool>) -> Backoff {
-    let mut refused = FIRST_REFUSED_RETRY;
+    let mut next = FIRST_REFUSED_RETRY;
     let wait = move || {
         if refuses.load(Relaxed) {
-            std::mem::replace(&mut refused, REFUSED_RETRY)
+            std::mem::replace(&mut next, REFUSED_RETRY)
         } else {
             UNREACHABLE_RETRY
         }
