@@ -132,7 +132,11 @@ async fn damaged_data_is_replaced_by_that_of_other_nodes() {
     ];
     for (incarnation, (damage, message)) in (2..).zip(damages) {
         // Before that, there is no state on disk that could be damaged.
-        let flushed = async || is_flushed(&place.data_dir).then_some(());
+        let flushed = async || {
+            // Causes further flushes: the files of a single one may all have the same time.
+            client.write("p", "3.1.1/1.1.1/1.1.1", "more").await.ok()?;
+            is_flushed(&place.data_dir).then_some(())
+        };
         until("node 3 to flush its state", LIMIT, flushed).await.unwrap();
         ranch.node(3).unwrap().kill().unwrap();
         damage(&place.data_dir);
