@@ -1,4 +1,4 @@
-//! Writes to the state database without ever waiting on a worker thread of the runtime.
+//! Writes to the state database and leaves the worker thread of the runtime before a long wait.
 //!
 //! A write waits behind large ones, and for seconds while `RocksDB` stalls writes because flushes
 //! or compactions are behind. If the other tasks of its thread waited too, the node would send no
