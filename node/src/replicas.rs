@@ -130,7 +130,7 @@ impl Replicas {
     /// The replicas of the groups that this node leads.
     pub(crate) fn led_cores(&self) -> Vec<GroupCore> {
         let led = self.context.leaders.led_by(self.context.node).into_iter();
-        led.filter_map(|led| self.core(GroupId(led.group))).collect()
+        led.filter_map(|led| self.core(GroupId(led.group))).filter(GroupCore::is_leader).collect()
     }
 
     /// The replica that a message is addressed to.

@@ -52,6 +52,7 @@ pub use meta::MetaFeed;
 pub use options::StateOptions;
 pub use progress::Progress;
 pub use reader::{ReadError, ShardReader};
+pub(crate) use shard::dedup_id;
 pub use shard::{
     DEDUP_OPS_MAX, DEDUP_WINDOW_MS, HISTORY_BYTES_MIN, HISTORY_MS, HISTORY_QUOTA_DIVISOR,
     IDEMPOTENCY_MS, PREPARED_SCROLLS_MAX, READ_BYTES_MAX, STAGED_MS, STAGED_TENANT_MAX,

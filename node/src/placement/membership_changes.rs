@@ -22,7 +22,7 @@ const META_VOTERS_MAX: usize = 5;
 impl Placement {
     /// Makes the next change in every group that this node leads.
     pub(super) async fn change_memberships(&self) {
-        let led = self.replicas().led_cores().into_iter().filter(GroupCore::is_leader);
+        let led = self.replicas().led_cores().into_iter();
         join_all(led.map(|core| self.change_membership(core))).await;
     }
 

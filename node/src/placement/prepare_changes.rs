@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, ticker};
-use ranch_raft::GroupCore;
 
 use crate::replicas::Replicas;
 
@@ -25,7 +24,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
         if !replicas.context.feed.version().allows(Feature::Changes) {
             continue;
         }
-        let led = replicas.led_cores().into_iter().filter(GroupCore::is_leader);
+        let led = replicas.led_cores().into_iter();
         for group in led.map(|core| core.group()).collect::<Vec<_>>() {
             if group != GroupId::META
                 && !prepared.contains(&group)

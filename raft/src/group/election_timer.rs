@@ -43,8 +43,7 @@ impl ElectionTimer {
     }
 
     /// Starts or stops openraft's timer.
-    pub(super) fn update(&self, raft: &RaftHandle, is_leader: bool, now: Instant) {
-        let lease = Duration::from_millis(raft.config().election_timeout_max);
+    pub(super) fn update(&self, raft: &RaftHandle, is_leader: bool, lease: Duration, now: Instant) {
         let mut last = self.last_append.lock();
         if is_leader && let Some(last) = &mut *last {
             last.sleep = None;

@@ -11,8 +11,8 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
-use ranch_proto::{ReplicaId, RequestId, ShardError};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use ranch_proto::{ReplicaId, ShardError};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
@@ -22,7 +22,7 @@ use super::proposer::{EntryCodec, Proposer};
 use super::search::search;
 use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::log::GroupLog;
-use crate::state::{ReadError, ShardReader, SnapshotHandle, StateMachine};
+use crate::state::{ReadError, ShardReader, SnapshotHandle, StateMachine, dedup_id};
 use crate::types::{ApplyResult, TypeConfig};
 
 struct ShardCodec;
@@ -43,9 +43,7 @@ impl EntryCodec for ShardCodec {
 
     fn retry_id(command: &Command) -> Option<u128> {
         // Parts of a large command and internal commands have no operations.
-        let RequestId(id) =
-            RequestId::from_slice(&command.request_id).filter(|_| !command.ops.is_empty())?;
-        Some(u128::from_be_bytes(id) ^ xxh3_128(command.tenant.as_bytes()))
+        dedup_id(command).filter(|_| !command.ops.is_empty()).map(|id| u128::from_be_bytes(id.0))
     }
 
     fn tenant_hash(command: &Command) -> u64 {

@@ -409,7 +409,7 @@ pub(crate) fn is_storable_phext(name: &str) -> bool {
 
 /// The id under which a command is remembered: its request id mixed with its tenant, so that no
 /// tenant gets an answer of another. `None` if the request id or tenant is malformed.
-fn dedup_id(command: &Command) -> Option<RequestId> {
+pub(crate) fn dedup_id(command: &Command) -> Option<RequestId> {
     let RequestId(id) = RequestId::from_slice(&command.request_id)?;
     if !is_tenant_id(&command.tenant) {
         return None;

@@ -92,7 +92,7 @@ impl GroupCore {
             self.members.heartbeats().stop();
         }
         self.apply_lag.lock().update(committed, applied, now);
-        self.election_timer.update(&self.raft, is_leader, now);
+        self.election_timer.update(&self.raft, is_leader, self.lease(), now);
     }
 
     /// Whether this replica applies entries so late that another one should lead.
