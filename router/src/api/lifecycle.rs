@@ -7,16 +7,16 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_proto::admin::{NodeResponse, TransferResponse};
 use ranch_proto::schema::{
-    DrainNode, MetaCommand, MetaStatus, NodeRecord, Record, meta_command::Action, record,
+    DrainNode, MetaStatus, NodeRecord, Record, meta_command::Action, record,
 };
-use ranch_proto::{GroupId, NodeId, RequestId, Shards};
+use ranch_proto::{GroupId, NodeId, Shards};
 use serde::Deserialize;
 
 use crate::api::describe::{
     HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json_body, operation, query,
     reply,
 };
-use crate::api::tenants::{audit, input};
+use crate::api::tenants::{audit, change_directory, input};
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -203,10 +203,9 @@ async fn propose<S: Shards>(
     audit_name: &'static str,
     about: &str,
 ) -> Result<record::Entity, ApiError> {
-    let request_id = Bytes::copy_from_slice(&RequestId::random().0);
-    let result = call.app.forward.meta(MetaCommand { request_id, action: Some(action) }).await?;
+    let result = change_directory(call, action, audit_name, about).await?;
     match result.status() {
-        MetaStatus::MetaOk => audit(call, audit_name, about),
+        MetaStatus::MetaOk => {}
         MetaStatus::MetaExists => return Err(ApiError::NotNow { reason: result.reason }),
         MetaStatus::MetaNotFound => return Err(ApiError::NotFound),
         MetaStatus::MetaInvalid => return Err(ApiError::Refused { reason: result.reason }),

@@ -14,9 +14,9 @@ pub(crate) mod show;
 
 use bytes::Bytes;
 use ranch_proto::schema::{
-    MetaCommand, MetaStatus, Record, TenantRecord, meta_command::Action, record,
+    MetaCommand, MetaResult, MetaStatus, Record, TenantRecord, meta_command::Action, record,
 };
-use ranch_proto::{RequestId, Shards};
+use ranch_proto::{Directory, RequestId, Shards};
 
 use crate::api::Call;
 use crate::auth;
@@ -25,30 +25,36 @@ use crate::forward::ForwardError;
 use crate::wait_for_directory::{DIRECTORY_WAIT_MAX, wait_for_directory};
 
 /// Proposes a change to the meta group, logs who requested it, and waits until this router's
-/// directory contains it, so that the client can rely on it at once. Returns the record concerned.
+/// directory contains it, so that the client can rely on it at once.
+pub(crate) async fn change_directory<S: Shards>(
+    call: &Call<'_, S>,
+    action: Action,
+    audit_name: &'static str,
+    about: &str,
+) -> Result<MetaResult, ApiError> {
+    let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+    let result = call.app.forward.meta(MetaCommand { request_id, action: Some(action) }).await?;
+    if result.status() == MetaStatus::MetaOk {
+        audit(call, audit_name, about);
+        let has_change = |directory: &Directory| directory.epoch >= result.epoch;
+        if !wait_for_directory(&*call.app.shards, DIRECTORY_WAIT_MAX, has_change).await {
+            // The change has taken effect anyway.
+            tracing::warn!("this router's directory lacks a change that was made");
+        }
+    }
+    Ok(result)
+}
+
+/// Changes a tenant or its keys. Returns the record concerned.
 pub(crate) async fn propose<S: Shards>(
     call: &Call<'_, S>,
     action: Action,
     audit_name: &'static str,
     id: &str,
 ) -> Result<Record, ApiError> {
-    let request_id = Bytes::copy_from_slice(&RequestId::random().0);
-    let command = MetaCommand { request_id, action: Some(action) };
-    let result = call.app.forward.meta(command).await?;
+    let result = change_directory(call, action, audit_name, id).await?;
     match result.status() {
-        MetaStatus::MetaOk => {
-            audit(call, audit_name, id);
-            let epoch = result.epoch;
-            if !wait_for_directory(&*call.app.shards, DIRECTORY_WAIT_MAX, |directory| {
-                directory.epoch >= epoch
-            })
-            .await
-            {
-                // The change has taken effect anyway.
-                tracing::warn!("this router's directory lacks a change that was made");
-            }
-            result.record.ok_or(ApiError::InvalidReply)
-        }
+        MetaStatus::MetaOk => result.record.ok_or(ApiError::InvalidReply),
         MetaStatus::MetaExists => Err(ApiError::Exists { reason: result.reason }),
         MetaStatus::MetaNotFound => Err(ApiError::NoTenant { tenant: id.to_owned() }),
         MetaStatus::MetaInvalid => Err(ApiError::Refused { reason: result.reason }),

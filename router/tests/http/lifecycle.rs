@@ -63,3 +63,14 @@ async fn a_node_is_removed_unless_too_few_remain() {
     let nodes = admin.get("/api/v2/admin/cluster").await.json()["nodes"].clone();
     assert_eq!((&nodes[0]["duty"], &nodes[1]["duty"]), (&"serving".into(), &"leaving".into()));
 }
+
+#[tokio::test]
+async fn the_status_shows_a_change_as_soon_as_it_is_answered() {
+    let router = Router::start().await;
+    *router.shards.directory_lags.lock() = true;
+    let admin = router.client(ADMIN);
+    for (action, duty) in [("drain", "draining"), ("undrain", "serving"), ("remove", "leaving")] {
+        admin.post(&format!("/api/v2/admin/cluster/nodes/2/{action}"), "").await;
+        assert_eq!(admin.get("/api/v2/admin/cluster").await.json()["nodes"][1]["duty"], duty);
+    }
+}

@@ -70,6 +70,8 @@ pub struct MemoryShards {
     pub down: Mutex<HashSet<u32>>,
     /// Number of pages of scrolls that are still served; `None` for all.
     pub pages_until_silence: Mutex<Option<u32>>,
+    /// Commands of the meta group reach the directory only after their replies.
+    pub directory_lags: Mutex<bool>,
     pub uploads: Mutex<Uploads>,
 }
 
@@ -99,6 +101,7 @@ impl MemoryShards {
             leader: Mutex::new(Some(1)),
             down: Mutex::default(),
             pages_until_silence: Mutex::default(),
+            directory_lags: Mutex::default(),
             uploads: Mutex::default(),
         })
     }
@@ -241,6 +244,17 @@ impl MemoryShards {
                 reply::Body::Command(result)
             }
             request::Body::Read(read) => reply::Body::Read(self.state.lock().read(&read)),
+            request::Body::Meta(command) if *self.directory_lags.lock() => {
+                let mut changed = self.directory.read().clone();
+                let result = meta::apply_command(&mut changed, command);
+                let (directory, epoch) = (Arc::clone(&self.directory), self.epoch.clone());
+                tokio::spawn(async move {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                    *directory.write() = changed;
+                    epoch.send_replace(result.epoch);
+                });
+                reply::Body::Meta(result)
+            }
             request::Body::Meta(command) => {
                 let mut directory = self.directory.write();
                 if let Some(meta_command::Action::PurgeTenant(id)) = &command.action {
