@@ -323,6 +323,7 @@ impl BackgroundTasks {
         tasks.spawn(failure_detector::run(replicas(), lease));
         tasks.spawn(periodic_tasks::flush_state(replicas(), flush));
         tasks.spawn(periodic_tasks::purge_logs(replicas(), keep));
+        tasks.spawn(periodic_tasks::convert_log(replicas()));
         tasks.spawn(periodic_tasks::collect_garbage(replicas()));
         tasks.spawn(periodic_tasks::flush_calls(handler()));
         tasks.spawn(periodic_tasks::close_idle_exports(handler()));

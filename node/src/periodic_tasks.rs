@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ranch_proto::config::StorageConfig;
 use ranch_proto::link::Lane;
-use ranch_proto::versions::SLEEPING_GROUPS_SINCE;
+use ranch_proto::versions::{Feature, SLEEPING_GROUPS_SINCE};
 use ranch_proto::{GroupId, NodeId, ticker};
 use ranch_raft::GroupCore;
 use ranch_raft::group::{HeartbeatTick, RetentionLimits};
@@ -220,7 +220,21 @@ fn held_bytes_max(free: u64, reserve: u64, groups: u64) -> u64 {
     free.saturating_sub(reserve) / 4 / groups.max(1)
 }
 
-/// Has both databases collect garbage while there is enough of it, and free the space of deleted
+/// Has the log converted to segment files as soon as the cluster version and the disk allow it.
+pub(crate) async fn convert_log(replicas: Arc<Replicas>) {
+    let mut ticker = ticker(Duration::from_millis(100));
+    let version = replicas.context.feed.version();
+    while !version.allows(Feature::LogSegments) || replicas.admission.disk().space().scarce {
+        ticker.tick().await;
+    }
+    let log = replicas.context.log.clone();
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || log.allow_segments()).await {
+        tracing::warn!("{error}");
+    }
+    std::future::pending::<()>().await;
+}
+
+/// Has log and state collect garbage while there is enough of it, and free the space of deleted
 /// rows on a scarce disk. Checks often, because values relocated beyond that are written in vain.
 pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) {
     const INTERVAL: Duration = Duration::from_secs(1);
@@ -233,7 +247,7 @@ pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) {
         let collecting = tokio::task::spawn_blocking(move || {
             store.expire_search_indexes(disk.scarce);
             // The log first: its space is free at once, and compactions of the state need some.
-            if let Err(error) = log.adjust_blob_gc(disk) {
+            if let Err(error) = log.collect_garbage(disk) {
                 tracing::warn!("{error}");
             }
             let regulated = store.adjust_blob_gc(disk);

@@ -67,6 +67,8 @@ pub enum Feature {
     ScrollCounts,
     /// Keys that read metrics and nothing else.
     MetricsKeys,
+    /// Nodes store their logs in segment files.
+    LogSegments,
 }
 
 impl Feature {
@@ -83,7 +85,8 @@ impl Feature {
             | Self::Changes
             | Self::Search
             | Self::ScrollCounts
-            | Self::MetricsKeys => 3,
+            | Self::MetricsKeys
+            | Self::LogSegments => 3,
         }
     }
 }

@@ -20,7 +20,9 @@
 //!
 //! Deliberately absent: repair. The other replicas refill a replica whose log is damaged.
 
+mod conversion;
 mod crash_point;
+mod directory;
 mod engine;
 mod error;
 mod group_log;
@@ -32,6 +34,7 @@ mod reader;
 mod record;
 mod recovery;
 mod rocks;
+mod segments;
 mod size_index;
 mod stats;
 mod store;

@@ -7,6 +7,8 @@ use rocksdb::DB;
 /// reopened.
 pub(crate) const BACKGROUND_ERRORS: &str = "rocksdb.background-errors";
 
+pub(crate) const KEYS: &str = "rocksdb.estimate-num-keys";
+pub(crate) const BLOB_BYTES: &str = "rocksdb.total-blob-file-size";
 /// Bytes in blob files that no key refers to.
 pub(crate) const BLOB_GARBAGE: &str = "rocksdb.live-blob-file-garbage-size";
 
@@ -28,13 +30,13 @@ const PROPERTIES: [(&str, &str, &str); 13] = [
         "Memory of open files outside the block cache.",
     ),
     ("rocksdb.total-sst-files-size", "ranch_rocksdb_sst_bytes", "Size of all table files."),
-    ("rocksdb.total-blob-file-size", "ranch_rocksdb_blob_bytes", "Size of all blob files."),
+    (BLOB_BYTES, "ranch_rocksdb_blob_bytes", "Size of all blob files."),
     (
         BLOB_GARBAGE,
         "ranch_rocksdb_blob_garbage_bytes",
         "Bytes in blob files that nothing refers to any more.",
     ),
-    ("rocksdb.estimate-num-keys", "ranch_rocksdb_keys", "Rows, as estimated."),
+    (KEYS, "ranch_rocksdb_keys", "Rows, as estimated."),
     (
         "rocksdb.estimate-pending-compaction-bytes",
         "ranch_rocksdb_pending_compaction_bytes",
@@ -61,9 +63,14 @@ const PROPERTIES: [(&str, &str, &str); 13] = [
 
 /// Gauges of a database, with `label` as the value of their label `db`.
 pub(crate) fn families(label: &str, db: &DB) -> Vec<MetricFamily> {
+    families_of(label, |property| db.property_int_value(property).ok().flatten())
+}
+
+/// The same gauges with any values, by the names of their properties.
+pub(crate) fn families_of(label: &str, value: impl Fn(&str) -> Option<u64>) -> Vec<MetricFamily> {
     let family = |(property, name, help): &(&str, &str, &str)| {
         let mut family = MetricFamily::gauge(name, help);
-        if let Ok(Some(value)) = db.property_int_value(*property) {
+        if let Some(value) = value(property) {
             family.push(&[("db", label)], value as f64);
         }
         family

@@ -216,14 +216,15 @@ fn lose_log(dir: &Path) {
 }
 
 fn cut_log(dir: &Path) {
-    cut_files(&dir.join("log/db"), &["log", "sst", "blob"]);
+    let engine = if dir.join("log/segments").exists() { "log/segments" } else { "log/db" };
+    cut_files(&dir.join(engine), &["log", "sst", "blob"]);
 }
 
 fn cut_state(dir: &Path) {
     cut_files(&dir.join("state/db"), &["sst"]);
 }
 
-/// Truncates all files of these kinds to half their length.
+/// Truncates all files of these kinds to half of their data, without zeros at the end.
 fn cut_files(dir: &Path, kinds: &[&str]) {
     let files = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let is_selected = |path: &PathBuf| {
@@ -233,7 +234,7 @@ fn cut_files(dir: &Path, kinds: &[&str]) {
     assert!(!selected.is_empty(), "no file to cut in {}", dir.display());
     for path in selected {
         let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
-        let length = file.metadata().unwrap().len();
-        file.set_len(length / 2).unwrap();
+        let length = fs::read(&path).unwrap().iter().rposition(|byte| *byte != 0).unwrap_or(0);
+        file.set_len(length as u64 / 2).unwrap();
     }
 }

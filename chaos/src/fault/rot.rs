@@ -84,16 +84,16 @@ fn copy(from: &Path, to: &Path) -> Result<(), HarnessError> {
     tool::run("cp", &["-a", "--sparse=always", &paths[0], &paths[1]]).map(drop)
 }
 
-/// When a file of the log was last written.
+/// When the log was last written.
 fn newest(dir: &Path) -> Option<std::time::SystemTime> {
-    let entries = fs::read_dir(dir.join("log/db")).ok()?.flatten();
-    entries.filter_map(|entry| entry.metadata().ok()?.modified().ok()).max()
+    fs::metadata(dir.join("log/watermark")).ok()?.modified().ok()
 }
 
 /// Changes a few bytes of one file of a node. Returns their number.
 fn damage(dir: &Path, rng: &mut Rng) -> std::io::Result<u64> {
     let mut files = Vec::new();
-    for part in ["log", "log/db", "state/db"] {
+    let log = if dir.join("log/segments").exists() { "log/segments" } else { "log/db" };
+    for part in ["log", log, "state/db"] {
         for entry in fs::read_dir(dir.join(part))?.flatten() {
             let path = entry.path();
             // Nothing reads RocksDB's text log.
@@ -116,7 +116,9 @@ fn damage(dir: &Path, rng: &mut Rng) -> std::io::Result<u64> {
 
 fn damage_file(path: &Path, rng: &mut Rng) -> std::io::Result<u64> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let length = file.metadata()?.len();
+    // Segments of the log end with zeros that nobody reads.
+    let Some(last) = fs::read(path)?.iter().rposition(|byte| *byte != 0) else { return Ok(0) };
+    let length = last as u64 + 1;
     let blocks = length.div_ceil(BLOCK);
     let at = rng.u64(..blocks) * BLOCK;
     let mut block = vec![0; BLOCK.min(length - at) as usize];

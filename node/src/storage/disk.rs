@@ -33,8 +33,8 @@ const AMPLE_BYTES: u64 = 32 << 30;
 const SCARCE: u64 = 3;
 /// The file that occupies part of the reserve.
 const FILE: &str = "reserve";
-/// Minimum size of the file. Even a small database needs this on a full disk: the log keeps two
-/// write-ahead files for reuse, and allocates 4 MiB for each.
+/// Minimum size of the file. Even a small database needs this on a full disk: the log keeps
+/// files for reuse, and allocates 4 MiB for each.
 const FILE_MIN: u64 = 24 << 20;
 /// The file occupies at most the reserve divided by this.
 const FILE_PART: u64 = 2;

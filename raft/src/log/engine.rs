@@ -1,11 +1,14 @@
-//! The interface between the log and its database, so that another write-ahead log can replace
-//! `RocksDB`.
+//! The interface between the log and its engines: segment files, and `RocksDB` below cluster
+//! version 3.
 //!
 //! An engine is an ordered map from keys to values. It has a sequence number that grows with every
 //! change and is as durable as the change. Any thread can read. Only the log writer, which owns the
-//! single [`EngineWriter`], can write.
+//! single [`EngineWriter`], can change it.
 
+use std::fs::File;
 use std::io;
+use std::path::Path;
+use std::sync::Arc;
 
 use ranch_proto::schema::MetricFamily;
 
@@ -34,6 +37,18 @@ pub enum EngineError {
     },
 }
 
+impl EngineError {
+    pub(super) fn corrupt(detail: impl Into<String>) -> Self {
+        Self::Corrupt { detail: detail.into() }
+    }
+}
+
+/// Both sides of an open engine.
+pub(super) struct Engine {
+    pub(super) reader: Arc<dyn LogEngine>,
+    pub(super) writer: Box<dyn EngineWriter>,
+}
+
 /// A key and its value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
@@ -48,7 +63,7 @@ pub trait LogEngine: Send + Sync + 'static {
     /// When the database cannot be read.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
 
-    /// Visits the keys in `from..to` in order, in a consistent view of the database.
+    /// Visits the keys in `from..to` in order. It may see batches that are committed meanwhile.
     ///
     /// # Errors
     /// When the database cannot be read.
@@ -63,14 +78,13 @@ pub trait LogEngine: Send + Sync + 'static {
     /// Sequence number of the newest change.
     fn sequence(&self) -> u64;
 
-    /// Enables or disables garbage collection in blob files, depending on the amount of garbage and
-    /// the free disk space. While space is scarce, it also compacts purged entries.
+    /// Frees the space of deleted rows, depending on their amount and the free disk space.
     ///
     /// # Errors
-    /// When the database rejects the settings.
-    fn adjust_blob_gc(&self, disk: DiskSpace) -> Result<(), EngineError>;
+    /// When files cannot be read or changed.
+    fn collect_garbage(&self, disk: DiskSpace) -> Result<(), EngineError>;
 
-    /// Number of failed flushes and compactions since the database was opened.
+    /// Number of failed writes in the background since the database was opened.
     fn background_errors(&self) -> u64;
 
     /// Metrics of the database.
@@ -97,6 +111,17 @@ pub trait EngineWriter: Send + 'static {
     /// # Errors
     /// When the batch may not be durable. The caller must not retry.
     fn commit(&mut self) -> Result<u64, EngineError>;
+}
+
+/// Makes the names of the files in a directory durable.
+pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+impl From<io::Error> for EngineError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed { detail: error.to_string() }
+    }
 }
 
 impl From<EngineError> for io::Error {

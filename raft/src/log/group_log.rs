@@ -101,7 +101,7 @@ impl GroupLog {
     fn load_last_hash(&self, tail: &mut Tail) {
         let Some(index) = tail.last_index_without_hash() else { return };
         let key = keys::log_entry(self.state.id, index);
-        if let Ok(Some(record)) = self.store.shared().engine.get(&key) {
+        if let Ok(Some(record)) = self.store.shared().engine.read().get(&key) {
             tail.set_last_hash(RecordHash::of(&record));
         }
     }

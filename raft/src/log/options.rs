@@ -24,10 +24,12 @@ pub struct LogOptions {
     pub cache_bytes_max: usize,
     /// Maximum bytes of entries in one read for replication, which returns at least one entry.
     pub read_bytes_max: usize,
-    /// Size of one of the database's write buffers, and roughly that of one write-ahead file. Up to
+    /// Size from which a segment file is full.
+    pub segment_bytes: u64,
+    /// Size of one of `RocksDB`'s write buffers, and roughly that of one write-ahead file. Up to
     /// eight buffers are in memory while the disk is slow.
     pub write_buffer_bytes: usize,
-    /// Maximum bytes per second that flushes and compactions write.
+    /// Maximum bytes per second that flushes, compactions or the cleaner of segments write.
     pub compaction_bytes_per_s: u64,
 }
 
@@ -49,6 +51,7 @@ impl Default for LogOptions {
             queue_bytes_max: 32 << 20,
             cache_bytes_max: 16 << 20,
             read_bytes_max: 1 << 20,
+            segment_bytes: 4 << 20,
             write_buffer_bytes: 8 << 20,
             compaction_bytes_per_s: rocks::WRITE_BYTES_PER_S,
         }

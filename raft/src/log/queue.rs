@@ -1,21 +1,22 @@
 //! The queue through which the writes of all groups reach the log writer, in order.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, oneshot};
 
+use super::engine::{Engine, EngineError};
 use super::group_state::GroupState;
 use crate::types::{LogId, TypeConfig, Vote};
 
 /// Size of a write without its records, for the limits of queue and batch.
 const WRITE_BYTES: usize = 64;
 
-/// One write of one group.
+/// A task of the log writer.
 pub(super) enum Write {
     /// Appends entries. `records` contains their records, each preceded by its length as a
     /// little-endian u32.
@@ -44,6 +45,10 @@ pub(super) enum Write {
     Remove {
         group: Arc<GroupState>,
         done: oneshot::Sender<()>,
+    },
+    /// Converts the whole log to segments, and returns the engine that they replace.
+    Convert {
+        done: mpsc::SyncSender<Result<Engine, EngineError>>,
     },
 }
 

@@ -15,6 +15,7 @@ use super::group_state::GroupState;
 use super::record::ChainDecoder;
 use super::recovery::engine_error;
 use super::store::Shared;
+use super::tail::ReadPlan;
 use crate::types::{Entry, TypeConfig, Vote};
 
 /// Reads a group's log. Cheap to clone.
@@ -38,7 +39,7 @@ impl GroupLogReader {
                 self.shared.counters.record_read(plan.cached.len(), 0);
                 return Ok(plan.cached);
             }
-            let read = self.read_disk(plan.disk.clone(), bytes_max).await;
+            let read = self.read_disk(&plan, bytes_max).await;
             if !self.state.tail.lock().is_current(&plan) {
                 // After a truncation or purge, the entries may be a mixture of two logs.
                 continue;
@@ -51,28 +52,20 @@ impl GroupLogReader {
     }
 
     /// Reads from the database on a blocking thread. Only replicas that lag need this.
-    async fn read_disk(
-        &self,
-        indexes: Range<u64>,
-        bytes_max: Option<usize>,
-    ) -> io::Result<Vec<Entry>> {
+    async fn read_disk(&self, plan: &ReadPlan, bytes_max: Option<usize>) -> io::Result<Vec<Entry>> {
         let reader = self.clone();
+        let plan = ReadPlan { disk: plan.disk.clone(), cached: Vec::new(), ..*plan };
         let read = tokio::task::spawn_blocking(move || {
-            let scanned = reader.scan(indexes.clone(), bytes_max);
+            let scanned = reader.scan(plan.disk.clone(), bytes_max);
             // The entries are not damaged if they were purged or truncated in the meantime.
             if let Err(error) = &scanned
-                && reader.has_on_disk(&indexes)
+                && reader.state.tail.lock().is_current(&plan)
             {
                 reader.shared.record_damage(error);
             }
             scanned
         });
         Ok(read.await.map_err(io::Error::other)??)
-    }
-
-    /// Whether the log still has all these entries, and none of them is cached.
-    fn has_on_disk(&self, indexes: &Range<u64>) -> bool {
-        self.state.tail.lock().plan_read(indexes.clone(), None).disk == *indexes
     }
 
     fn scan(&self, indexes: Range<u64>, bytes_max: Option<usize>) -> Result<Vec<Entry>, LogError> {
@@ -85,7 +78,7 @@ impl GroupLogReader {
         let mut is_full = false;
         let mut fault = None;
         let mut chain = ChainDecoder::default();
-        let scanned = self.shared.engine.scan(&from, &to, &mut |key, value| {
+        let scanned = self.shared.engine.read().scan(&from, &to, &mut |key, value| {
             bytes += value.len();
             is_full = !entries.is_empty() && bytes_max.is_some_and(|max| bytes > max);
             if is_full || key != keys::log_entry(group, expected) {

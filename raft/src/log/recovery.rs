@@ -16,7 +16,7 @@ use super::watermark::{Watermark, WatermarkFault};
 use crate::convert::{log_id_from_wire, vote_from_wire};
 use crate::types::{Entry, LogId};
 
-/// Format of keys and rows that this version reads and writes.
+/// Format of keys and rows that this version reads and writes. It is the same in both engines.
 pub(super) const FORMAT: u32 = 1;
 /// Key of the format. It sorts after the keys of all groups, which begin with four zero bytes.
 pub(super) const FORMAT_KEY: &[u8] = b"format";
@@ -33,8 +33,11 @@ pub(super) struct Recovery<'a> {
 impl Recovery<'_> {
     /// Checks the format and the watermark. Returns `None` if the creation of the store was never
     /// completed. Such a store has acknowledged nothing.
-    pub(super) fn check(&self, watermark_path: &Path) -> Result<Option<Watermark>, LogError> {
-        let watermark = Watermark::open(watermark_path)?;
+    pub(super) fn check(
+        &self,
+        watermark_path: &Path,
+        watermark: Option<(Watermark, u64)>,
+    ) -> Result<Option<Watermark>, LogError> {
         let found = self.engine.sequence();
         let expected = watermark.as_ref().map_or(0, |(_, sequence)| *sequence);
         if found < expected {

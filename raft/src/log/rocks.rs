@@ -1,4 +1,4 @@
-//! `RocksDB` as the engine of the log.
+//! `RocksDB` as the engine of the log, below cluster version 3.
 //!
 //! Write-ahead files are recycled, because overwriting existing blocks saves fdatasync a change of
 //! the inode. This requires point-in-time recovery, which stops at the first record that is not
@@ -174,7 +174,7 @@ impl LogEngine for RocksEngine {
         self.db.latest_sequence_number()
     }
 
-    fn adjust_blob_gc(&self, disk: DiskSpace) -> Result<(), EngineError> {
+    fn collect_garbage(&self, disk: DiskSpace) -> Result<(), EngineError> {
         if disk.scarce {
             self.compact_deleted();
         }

@@ -2,23 +2,24 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use ranch_proto::GroupId;
 use ranch_proto::schema::MetricFamily;
 use tokio::sync::oneshot;
 
-use super::engine::{EngineWriter, LogEngine};
+use super::conversion;
+use super::directory::{Format, LogDirectory};
+use super::engine::{Engine, EngineError, EngineWriter, LogEngine, sync_dir};
 use super::error::LogError;
 use super::group_log::GroupLog;
 use super::group_state::GroupState;
 use super::options::LogOptions;
 use super::queue::{QueueClosed, Write, WriteQueue};
 use super::recovery::{FORMAT, FORMAT_KEY, Recovery, engine_error};
-use super::rocks::RocksEngine;
 use super::stats::{Counters, LogStats};
 use super::tail::RecoveredLog;
 use super::watermark::Watermark;
@@ -27,8 +28,6 @@ use crate::blob_gc::DiskSpace;
 use crate::damage::DamageMarker;
 use crate::types::LogId;
 
-/// Name of the database in the log directory.
-const DATABASE: &str = "db";
 /// Name of the watermark file in the log directory.
 const WATERMARK: &str = "watermark";
 
@@ -53,7 +52,12 @@ struct RunningWriter {
 pub(super) struct Shared {
     pub(super) path: PathBuf,
     pub(super) options: LogOptions,
-    pub(super) engine: Arc<dyn LogEngine>,
+    /// Replaced when the log is converted.
+    pub(super) engine: RwLock<Arc<dyn LogEngine>>,
+    /// After the engine, so that it stays locked until that is closed.
+    pub(super) directory: LogDirectory,
+    /// The log has format 1, and this process has not tried to convert it.
+    pub(super) awaits_conversion: AtomicBool,
     pub(super) queue: WriteQueue,
     pub(super) groups: Mutex<HashMap<GroupId, Arc<GroupState>>>,
     pub(super) cache: CacheSize,
@@ -88,6 +92,13 @@ impl Shared {
             tracing::error!(%error, "the log is damaged");
             marker.record(loss);
         }
+    }
+
+    /// Converts an error of the engine, and records the damage that it shows.
+    fn failure(&self, action: &'static str, source: EngineError) -> LogError {
+        let error = engine_error(&self.path, action, source);
+        self.record_damage(&error);
+        error
     }
 
     /// Evicts cached entries if there are more than the limit, from the largest groups first. It
@@ -129,34 +140,44 @@ impl LogStore {
             action: "creating",
             source,
         })?;
-        let (engine, writer) = RocksEngine::open(&path.join(DATABASE), &options)
-            .map_err(|source| engine_error(path, "opening", source))?;
-        Self::start(path, options, Arc::new(engine), Box::new(writer))
+        let store = Self::start(path, options)?;
+        if let Err(error) = conversion::resume(store.shared()) {
+            let error = engine_error(path, "converting", error);
+            if error.loss().is_some() {
+                return Err(error);
+            }
+            tracing::warn!("{error}; the next start tries again");
+        }
+        Ok(store)
     }
 
-    /// Checks the contents of an opened engine and starts the log writer.
-    fn start(
-        path: &Path,
-        options: LogOptions,
-        engine: Arc<dyn LogEngine>,
-        mut writer: Box<dyn EngineWriter>,
-    ) -> Result<Self, LogError> {
-        let recovery = Recovery { path, engine: &*engine };
+    /// Opens the engine, checks its contents and starts the log writer.
+    fn start(path: &Path, options: LogOptions) -> Result<Self, LogError> {
+        let failed = |source| engine_error(path, "opening", source);
+        let directory = LogDirectory::lock(path, &options).map_err(failed)?;
+        // Before the engine, which would take an unknown format for damage.
         let watermark_path = path.join(WATERMARK);
-        let watermark = if let Some(watermark) = recovery.check(&watermark_path)? {
+        let stored = Watermark::open(&watermark_path)?;
+        let (Engine { reader: engine, mut writer }, format) =
+            directory.open_engine().map_err(failed)?;
+        let recovery = Recovery { path, engine: &*engine };
+        let watermark = if let Some(watermark) = recovery.check(&watermark_path, stored)? {
             watermark
         } else {
             sync_parent(path)?;
             Watermark::create(&watermark_path)?
         };
         let groups = recovery.groups()?;
-        let (watermark, sequence) = acknowledge_recovered(path, writer.as_mut(), watermark)?;
+        let (watermark, sequence) =
+            acknowledge_recovered(path, writer.as_mut(), format, watermark)?;
         let state = |(id, log): (GroupId, RecoveredLog)| (id, Arc::new(GroupState::new(id, &log)));
         let shared = Arc::new(Shared {
             path: path.to_owned(),
             queue: WriteQueue::new(options.queue_bytes_max),
             options,
-            engine,
+            engine: RwLock::new(engine),
+            directory,
+            awaits_conversion: AtomicBool::new(format == Format::Database),
             groups: Mutex::new(groups.into_iter().map(state).collect()),
             cache: CacheSize::default(),
             counters: Counters::default(),
@@ -247,7 +268,8 @@ impl LogStore {
         let Some(state) = shared.groups.lock().get(&group).cloned() else { return Ok(false) };
         let mut tail = state.tail.lock();
         let is_purged = tail.last_purged().is_some_and(|purged| purged.index >= applied.index);
-        let recovery = Recovery { path: &shared.path, engine: &*shared.engine };
+        let engine = shared.engine.read();
+        let recovery = Recovery { path: &shared.path, engine: &**engine };
         if is_purged || recovery.log_id_at(group, applied.index)? == Some(applied) {
             return Ok(false);
         }
@@ -274,29 +296,36 @@ impl LogStore {
         let _ = self.shared().damage.set(marker);
     }
 
-    /// Enables or disables garbage collection of purged entries, depending on their amount and the
-    /// free disk space. Call this every few seconds. It blocks on the disk if the settings change,
-    /// and compacts purged entries while disk space is scarce.
+    /// Allows log format 2, which versions without cluster version 3 cannot open. A small log is
+    /// converted now, a large one when it is opened again. Blocks on the disk at the first call.
     ///
     /// # Errors
-    /// When the database rejects the settings.
-    pub fn adjust_blob_gc(&self, disk: DiskSpace) -> Result<(), LogError> {
-        let adjusted = self.shared().engine.adjust_blob_gc(disk);
-        adjusted.map_err(|source| {
-            engine_error(&self.shared().path, "changing garbage collection of", source)
-        })
+    /// When files cannot be read or changed. The log remains usable.
+    pub fn allow_segments(&self) -> Result<(), LogError> {
+        let shared = self.shared();
+        conversion::allow(shared).map_err(|source| shared.failure("converting", source))
     }
 
-    /// Number of failed flushes and compactions since the database was opened.
+    /// Frees the space of purged entries, depending on their amount and the free disk space. Call
+    /// this every second. Blocks on the disk.
+    ///
+    /// # Errors
+    /// When files cannot be read or changed.
+    pub fn collect_garbage(&self, disk: DiskSpace) -> Result<(), LogError> {
+        let collected = self.shared().engine.read().collect_garbage(disk);
+        collected.map_err(|source| self.shared().failure("freeing space in", source))
+    }
+
+    /// Number of failed writes in the background since the database was opened.
     #[must_use]
     pub fn background_errors(&self) -> u64 {
-        self.shared().engine.background_errors()
+        self.shared().engine.read().background_errors()
     }
 
     /// Metrics of the database.
     #[must_use]
     pub fn metrics(&self) -> Vec<MetricFamily> {
-        self.shared().engine.metrics()
+        self.shared().engine.read().metrics()
     }
 
     /// Writes everything that is queued and the committed log ids, then stops the log writer. Later
@@ -330,12 +359,12 @@ impl Drop for Inner {
 fn acknowledge_recovered(
     path: &Path,
     writer: &mut dyn EngineWriter,
+    format: Format,
     mut watermark: Watermark,
 ) -> Result<(Watermark, u64), LogError> {
     writer.put(FORMAT_KEY, &FORMAT.to_be_bytes());
     let sequence = writer.commit().map_err(|source| engine_error(path, "writing", source))?;
-    let published = watermark.publish(sequence).and_then(|()| watermark.sync());
-    published.map_err(|source| LogError::Io {
+    watermark.publish_durably(format, sequence).map_err(|source| LogError::Io {
         path: watermark.path().to_owned(),
         action: "writing",
         source,
@@ -347,8 +376,11 @@ fn acknowledge_recovered(
 fn sync_parent(path: &Path) -> Result<(), LogError> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let parent = parent.unwrap_or(Path::new("."));
-    let synced = std::fs::File::open(parent).and_then(|directory| directory.sync_all());
-    synced.map_err(|source| LogError::Io { path: parent.to_owned(), action: "syncing", source })
+    sync_dir(parent).map_err(|source| LogError::Io {
+        path: parent.to_owned(),
+        action: "syncing",
+        source,
+    })
 }
 
 fn spawn_writer(writer: Writer, path: &Path) -> Result<RunningWriter, LogError> {

@@ -60,7 +60,7 @@ pub(super) struct Tail {
 #[derive(Debug)]
 pub(super) struct ReadPlan {
     /// Version of the tail that the plan was made for.
-    version: u64,
+    pub(super) version: u64,
     /// Indexes to read from the database. They precede those of `cached`.
     pub(super) disk: Range<u64>,
     /// Entries from memory.

@@ -1,22 +1,23 @@
 //! The watermark file, which records how much of the log has been acknowledged.
 //!
-//! `RocksDB`'s recovery silently stops at the first write that it cannot read. With the watermark,
+//! An engine's recovery silently stops at the first write that it cannot read. With the watermark,
 //! a start can tell whether the missing writes had been acknowledged, or whether the process
 //! crashed while writing them. After each fsync of the log, the writer stores the log's sequence
 //! number here, before it acknowledges anything. The file itself is not synced: a power failure can
 //! only leave an older watermark, which makes the check less strict, and the log was synced before.
 //!
 //! The file has two slots, one page apart, which are written alternately, so that a torn write
-//! leaves the other slot intact: `version u8 | sequence u64 BE | crc32 u32 BE of both`.
+//! leaves the other slot intact: `format u8 | sequence u64 BE | crc32 u32 BE of both`.
 
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use super::directory::Format;
+use super::engine::sync_dir;
 use super::error::LogError;
 
-const VERSION: u8 = 1;
 const SLOT_BYTES: usize = 13;
 /// Bytes of a slot before its checksum.
 const CHECKED_BYTES: usize = 9;
@@ -44,6 +45,7 @@ pub enum WatermarkFault {
 pub(super) struct Watermark {
     file: File,
     path: PathBuf,
+    format: Format,
     /// Slot of the next write, which has the older number.
     next_slot: usize,
 }
@@ -57,15 +59,15 @@ impl Watermark {
             options.read(true).write(true).create(true).truncate(true);
             let file = options.open(&temporary)?;
             for offset in SLOT_OFFSETS {
-                file.write_all_at(&encode_slot(0), offset)?;
+                file.write_all_at(&encode_slot(Format::Database, 0), offset)?;
             }
             file.sync_all()?;
             std::fs::rename(&temporary, path)?;
-            File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()?;
+            sync_dir(path.parent().unwrap_or(Path::new(".")))?;
             Ok(file)
         })();
         let file = created.map_err(|source| io_error(path, "creating", source))?;
-        Ok(Self { file, path: path.to_owned(), next_slot: 0 })
+        Ok(Self { file, path: path.to_owned(), format: Format::Database, next_slot: 0 })
     }
 
     /// Opens the file and reads the highest published number. Returns `None` if there is no file.
@@ -87,14 +89,22 @@ impl Watermark {
                 return Err(LogError::Watermark { path: path.to_owned(), fault });
             }
         };
-        Ok(Some((Self { file, path: path.to_owned(), next_slot: 1 - newest }, sequence)))
+        let format = Format::Database;
+        Ok(Some((Self { file, path: path.to_owned(), format, next_slot: 1 - newest }, sequence)))
     }
 
     /// Publishes the sequence number up to which the log is durable.
     pub(super) fn publish(&mut self, sequence: u64) -> io::Result<()> {
-        self.file.write_all_at(&encode_slot(sequence), SLOT_OFFSETS[self.next_slot])?;
+        self.file
+            .write_all_at(&encode_slot(self.format, sequence), SLOT_OFFSETS[self.next_slot])?;
         self.next_slot = 1 - self.next_slot;
         Ok(())
+    }
+
+    /// Publishes and syncs both slots, and keeps the format for later writes.
+    pub(super) fn publish_durably(&mut self, format: Format, sequence: u64) -> io::Result<()> {
+        self.format = format;
+        SLOT_OFFSETS.iter().try_for_each(|_| self.publish(sequence).and_then(|()| self.sync()))
     }
 
     /// Syncs the file.
@@ -112,9 +122,9 @@ fn io_error(path: &Path, action: &'static str, source: io::Error) -> LogError {
     LogError::Io { path: path.to_owned(), action, source }
 }
 
-fn encode_slot(sequence: u64) -> [u8; SLOT_BYTES] {
+fn encode_slot(format: Format, sequence: u64) -> [u8; SLOT_BYTES] {
     let mut slot = [0; SLOT_BYTES];
-    slot[0] = VERSION;
+    slot[0] = format as u8;
     slot[1..CHECKED_BYTES].copy_from_slice(&sequence.to_be_bytes());
     let sum = crc32fast::hash(&slot[..CHECKED_BYTES]);
     slot[CHECKED_BYTES..].copy_from_slice(&sum.to_be_bytes());
@@ -139,7 +149,7 @@ fn decode_slot(slot: [u8; SLOT_BYTES]) -> Result<u64, WatermarkFault> {
     if u32::from_be_bytes(sum) != crc32fast::hash(&slot[..CHECKED_BYTES]) {
         return Err(WatermarkFault::Damaged);
     }
-    if slot[0] != VERSION {
+    if !(Format::Database as u8..=Format::Segments as u8).contains(&slot[0]) {
         return Err(WatermarkFault::UnknownVersion { found: slot[0] });
     }
     Ok(u64::from_be_bytes(sequence))
@@ -192,7 +202,7 @@ mod tests {
         };
         assert_eq!(fault(b""), WatermarkFault::Damaged);
         assert_eq!(fault(&[0; 5000]), WatermarkFault::Damaged);
-        let mut newer = encode_slot(5);
+        let mut newer = encode_slot(Format::Segments, 5);
         newer[0] = 9;
         let sum = crc32fast::hash(&newer[..CHECKED_BYTES]);
         newer[CHECKED_BYTES..].copy_from_slice(&sum.to_be_bytes());

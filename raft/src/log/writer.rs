@@ -1,4 +1,4 @@
-//! The log writer: the only thread that writes the logs of all groups of a node.
+//! The log writer: the only thread that changes the logs of all groups of a node.
 //!
 //! It writes everything that is queued as one batch, with one fsync, then publishes the watermark,
 //! and only then completes the writes. The longer an fsync takes, the more writes share the next
@@ -17,7 +17,8 @@ use ranch_proto::keys;
 use tokio::sync::oneshot;
 
 use super::crash_point::crash_point;
-use super::engine::EngineWriter;
+use super::directory::Format;
+use super::engine::{Engine, EngineError, EngineWriter};
 use super::group_state::GroupState;
 use super::queue::Write;
 use super::record;
@@ -27,7 +28,7 @@ use crate::convert::{log_id_to_wire, vote_to_wire};
 use crate::types::{TypeConfig, Vote};
 
 /// Maximum number of entries to delete with one tombstone each. A range tombstone is a single row,
-/// but it slows down every read near it until a compaction removes it.
+/// but in `RocksDB` it slows down every read near it until a compaction removes it.
 const POINT_DELETES_MAX: u64 = 128;
 
 /// A batch that takes this long is limited by the latency of the disk, not by the number of bytes.
@@ -153,8 +154,26 @@ impl Writer {
                 self.engine.delete_range(&from, &to);
                 Completion::Removed { done }
             }
+            Write::Convert { done } => {
+                // The receiver waits until it has the result.
+                let _ = done.send(self.convert());
+                return;
+            }
         };
         self.completions.push(completion);
+    }
+
+    /// Continues with a copy of the log in segments. Returns the old engine for closing.
+    fn convert(&mut self) -> Result<Engine, EngineError> {
+        self.commit();
+        let Shared { directory, engine, path, .. } = &*self.shared;
+        directory.copy_to_segments(&**engine.read())?;
+        // First, so that no older version opens the obsolete database after a crash.
+        let marked = self.watermark.publish_durably(Format::Segments, engine.read().sequence());
+        let switched = marked.map_err(Into::into).and_then(|()| directory.switch_to_segments());
+        let new = switched.unwrap_or_else(|error| abort("converting", path, &error));
+        let reader = std::mem::replace(&mut *engine.write(), new.reader);
+        Ok(Engine { reader, writer: std::mem::replace(&mut self.engine, new.writer) })
     }
 
     fn stage_entries(&mut self, group: &GroupState, first: u64, mut records: Bytes) {

@@ -3,7 +3,7 @@
 use futures_util::TryStreamExt;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
-use ranch_raft::log::{LogOptions, LogStore};
+use ranch_raft::log::LogOptions;
 
 use super::support::*;
 
@@ -14,7 +14,7 @@ fn small_cache() -> LogOptions {
 #[tokio::test]
 async fn the_cache_is_limited_and_all_entries_are_readable() {
     let dir = scratch();
-    let store = LogStore::open(dir.path(), small_cache()).unwrap();
+    let store = open_with(dir.path(), small_cache());
     let mut logs: Vec<_> = (1..=3).map(|id| group(&store, id)).collect();
     for round in 0..50 {
         for log in &mut logs {
@@ -34,7 +34,7 @@ async fn the_cache_is_limited_and_all_entries_are_readable() {
 #[tokio::test]
 async fn limited_reads_begin_at_the_first_index_or_are_empty() {
     let dir = scratch();
-    let store = LogStore::open(dir.path(), small_cache()).unwrap();
+    let store = open_with(dir.path(), small_cache());
     let mut log = group(&store, 1);
     append(&mut log, 1, 0..300).await;
     append(&mut log, 1, 300..310).await;
@@ -55,7 +55,7 @@ async fn limited_reads_begin_at_the_first_index_or_are_empty() {
 #[tokio::test]
 async fn streams_read_in_parts() {
     let dir = scratch();
-    let store = LogStore::open(dir.path(), small_cache()).unwrap();
+    let store = open_with(dir.path(), small_cache());
     let mut log = group(&store, 1);
     append(&mut log, 1, 0..300).await;
     append(&mut log, 1, 300..310).await;
@@ -71,7 +71,7 @@ async fn streams_read_in_parts() {
 async fn a_full_queue_delays_appends() {
     let dir = scratch();
     let options = LogOptions { queue_bytes_max: 500, batch_bytes_max: 300, ..options() };
-    let store = LogStore::open(dir.path(), options).unwrap();
+    let store = open_with(dir.path(), options);
     let mut tasks = Vec::new();
     for id in 0..4 {
         let mut log = group(&store, id);
@@ -98,7 +98,7 @@ async fn a_full_queue_delays_appends() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_are_consistent_during_truncations() {
     let dir = scratch();
-    let store = LogStore::open(dir.path(), small_cache()).unwrap();
+    let store = open_with(dir.path(), small_cache());
     let mut log = group(&store, 1);
     append(&mut log, 1, 0..100).await;
     let mut reader = log.get_log_reader().await;

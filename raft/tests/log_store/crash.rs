@@ -13,6 +13,7 @@ use std::process::{Child, Command, Stdio};
 use futures_util::future::join_all;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
+use ranch_raft::DiskSpace;
 use ranch_raft::log::{GroupLog, LogError, LogOptions, LogStore};
 
 use super::support::*;
@@ -38,6 +39,9 @@ const CRASH_POINTS: [&str; 12] = [
     "log_truncate_queued",
     "log_purge_queued",
 ];
+/// Failpoints that only logs with segments pass.
+const SEGMENT_CRASH_POINTS: [&str; 3] =
+    ["log_after_new_segment", "log_after_moving_rows", "log_after_retiring"];
 /// How often the child process passes a failpoint before it crashes there.
 const PASSES: [u32; 3] = [0, 2, 11];
 
@@ -168,8 +172,13 @@ impl GroupWriter {
 }
 
 fn crash_options() -> LogOptions {
-    // Small buffers, so that write-ahead files are recycled and entries evicted from the cache.
-    LogOptions { write_buffer_bytes: 64 << 10, cache_bytes_max: 2000, ..LogOptions::default() }
+    // Small buffers, so that files are recycled and entries evicted from the cache.
+    LogOptions {
+        write_buffer_bytes: 64 << 10,
+        segment_bytes: 16 << 10,
+        cache_bytes_max: 2000,
+        ..LogOptions::default()
+    }
 }
 
 #[tokio::test]
@@ -177,13 +186,14 @@ fn crash_options() -> LogOptions {
 async fn child() {
     let Ok(directory) = std::env::var(DIRECTORY) else { return };
     let _scenario = fail::FailScenario::setup();
-    let store = LogStore::open(Path::new(&directory), crash_options()).unwrap();
+    let store = open_with(Path::new(&directory), crash_options());
     let mut groups = Vec::new();
     for id in 0..GROUPS {
         groups.push(GroupWriter::new(&store, id).await);
     }
     for round in 0..ROUNDS {
         join_all(groups.iter_mut().map(|group| group.round(round))).await;
+        store.collect_garbage(DiskSpace::default()).unwrap();
     }
     store.close().await;
 }
@@ -258,7 +268,8 @@ impl ExpectedState {
 
 #[tokio::test]
 async fn no_acknowledged_write_is_lost_at_any_crash_point() {
-    for crash_point in CRASH_POINTS {
+    let of_segments = SEGMENT_CRASH_POINTS.iter().filter(|_| uses_segments());
+    for crash_point in CRASH_POINTS.iter().chain(of_segments) {
         let dir = scratch();
         let mut expected = ExpectedState::default();
         for passes in PASSES {
@@ -268,6 +279,43 @@ async fn no_acknowledged_write_is_lost_at_any_crash_point() {
             expected.check(dir.path(), &failpoints).await;
         }
     }
+}
+
+#[tokio::test]
+async fn a_crash_during_the_conversion_loses_nothing() {
+    let points = [
+        "log_after_new_segment",
+        "log_before_switch",
+        "log_after_switch",
+        "log_before_removing_database",
+    ];
+    for point in points.iter().filter(|_| uses_segments()) {
+        let dir = scratch();
+        append(&mut group(&open_unconverted(dir.path()), 0), 1, 0..15_000).await;
+        let mut expected = ExpectedState::default();
+        expected.groups[0].apply(Event::Appended { first: 0, end: 15_000, term: 1 });
+        let child = spawn("crash::child", dir.path(), &format!("{point}=return"));
+        assert_eq!(expected.watch(child, None), Some(SIGABRT), "{point}");
+        expected.check(dir.path(), point).await;
+        assert!(!dir.path().join("db").exists(), "{point}: the next start completes it");
+    }
+}
+
+/// Direct writes survive the power cuts of `ranch-chaos` without a sync, but not real ones.
+#[test]
+fn each_write_to_a_segment_is_synced() {
+    let dir = scratch();
+    let trace = dir.path().join("trace");
+    let mut strace = Command::new("strace");
+    strace.args(["-fy", "--trace=pwrite64,fdatasync", "-o"]).arg(&trace);
+    strace.arg(std::env::current_exe().unwrap()).args(["crash::child", "--exact", "--ignored"]);
+    strace.env(DIRECTORY, dir.path()).env_remove(FORMAT_1_VARIABLE);
+    assert!(strace.output().expect("`make test` installs strace").status.success());
+    let trace = std::fs::read_to_string(trace).unwrap();
+    let calls = trace.lines().filter(|call| call.contains("/segments/"));
+    let calls: String =
+        calls.map(|call| if call.contains("pwrite64") { 'w' } else { 's' }).collect();
+    assert!(calls.ends_with("ws") && !calls.contains("ww"), "{calls}");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! A write-ahead file that is truncated at each of its last bytes, or has a flipped bit in one of
+//! The newest file of a log is truncated at each of its last bytes, or has a flipped bit in one of
 //! them. The store must either recover everything that was acknowledged, or refuse to open.
 
 use std::fs::OpenOptions;
@@ -13,7 +13,21 @@ use tempfile::TempDir;
 use super::support::*;
 
 /// Number of bytes at the end of the file that the tests truncate or change.
-const TAIL_BYTES: u64 = 240;
+const TAIL_BYTES: usize = 240;
+
+fn engine_dir() -> &'static str {
+    if uses_segments() { "segments" } else { "db" }
+}
+
+/// Offsets of the last bytes of a file, backwards. It skips the zeros that fill blocks.
+fn tail(file: &Path) -> Vec<u64> {
+    let bytes = std::fs::read(file).unwrap();
+    let offsets = bytes.chunks(4096).enumerate().rev().flat_map(|(number, block)| {
+        let used = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        (number * 4096..number * 4096 + used).rev()
+    });
+    offsets.take(TAIL_BYTES).map(|at| at as u64).collect()
+}
 
 /// A log that ends after its watermark. Entries 0 to 29 and the vote of two groups are
 /// acknowledged, but entry 30 of group 1 is not.
@@ -35,17 +49,18 @@ impl UnacknowledgedTail {
         std::fs::copy(live.join("watermark"), dir.path().join("watermark")).unwrap();
         append(&mut group(&store, 1), 1, 30..31).await;
         // Copied while the store is open, because closing it would add a write.
-        copy(&live.join("db"), &dir.path().join("db"));
+        copy(&live.join(engine_dir()), &dir.path().join(engine_dir()));
         drop(store);
         Self { dir }
     }
 
-    /// Copies the log. Returns the copy and its newest write-ahead file.
+    /// Copies the log. Returns the copy and its newest file.
     fn copy(&self, name: &str) -> (PathBuf, PathBuf) {
         let path = self.dir.path().join(name);
-        copy(&self.dir.path().join("db"), &path.join("db"));
+        copy(&self.dir.path().join(engine_dir()), &path.join(engine_dir()));
         std::fs::copy(self.dir.path().join("watermark"), path.join("watermark")).unwrap();
-        let files = std::fs::read_dir(path.join("db")).unwrap().map(|item| item.unwrap().path());
+        let files =
+            std::fs::read_dir(path.join(engine_dir())).unwrap().map(|item| item.unwrap().path());
         let newest = files.filter(|file| file.extension().is_some_and(|e| e == "log")).max();
         (path, newest.unwrap())
     }
@@ -85,14 +100,13 @@ async fn recovers(path: &Path, what: &str) -> bool {
 async fn a_truncated_file_is_recovered_or_refused() {
     let log = UnacknowledgedTail::new().await;
     let (mut recovered, mut refused) = (0, 0);
-    for cut in 0..=TAIL_BYTES {
+    for cut in tail(&log.copy("whole").1) {
         let (path, wal) = log.copy("cut");
         let file = OpenOptions::new().write(true).open(&wal).unwrap();
-        let length = file.metadata().unwrap().len();
-        file.set_len(length - cut).unwrap();
+        file.set_len(cut).unwrap();
         drop(file);
-        if recovers(&path, &format!("{cut} bytes cut")).await {
-            assert_eq!(refused, 0, "recovered without {cut} bytes, but not without fewer");
+        if recovers(&path, &format!("cut at {cut}")).await {
+            assert_eq!(refused, 0, "recovered with {cut} bytes, but not with more");
             recovered += 1;
         } else {
             refused += 1;
@@ -107,16 +121,15 @@ async fn a_truncated_file_is_recovered_or_refused() {
 async fn a_file_with_a_flipped_bit_is_recovered_or_refused() {
     let log = UnacknowledgedTail::new().await;
     let (mut recovered, mut refused) = (0, 0);
-    for at in 1..=TAIL_BYTES {
+    for at in tail(&log.copy("whole").1) {
         let (path, wal) = log.copy("flipped");
         let file = OpenOptions::new().read(true).write(true).open(&wal).unwrap();
-        let at_byte = file.metadata().unwrap().len() - at;
         let mut byte = [0];
-        file.read_exact_at(&mut byte, at_byte).unwrap();
+        file.read_exact_at(&mut byte, at).unwrap();
         byte[0] ^= 1 << (at % 8);
-        file.write_all_at(&byte, at_byte).unwrap();
+        file.write_all_at(&byte, at).unwrap();
         drop(file);
-        if recovers(&path, &format!("a bit flipped {at} bytes before the end")).await {
+        if recovers(&path, &format!("a bit flipped in byte {at}")).await {
             recovered += 1;
         } else {
             refused += 1;
@@ -134,7 +147,7 @@ async fn recovered_entries_are_covered_by_the_watermark() {
     drop(open(&recovered));
     let (cut, wal) = log.copy("cut");
     let file = OpenOptions::new().write(true).open(&wal).unwrap();
-    file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+    file.set_len(tail(&wal)[0]).unwrap();
     std::fs::copy(recovered.join("watermark"), cut.join("watermark")).unwrap();
     assert!(!recovers(&cut, "a recovered entry was lost").await);
 }

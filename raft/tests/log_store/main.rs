@@ -6,6 +6,7 @@
 
 mod behaviour;
 mod cache;
+mod conversion;
 mod crash;
 mod damage;
 mod latest_vote;

@@ -1,4 +1,5 @@
-//! Logs that a store refuses to open or read, and the error messages.
+//! Logs that a store refuses to open or read, and the error messages. The checks are the same for
+//! both formats; the tests use format 1, whose rows they can change.
 
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
@@ -6,7 +7,7 @@ use ranch_proto::{GroupId, keys};
 use ranch_raft::log::{LogError, LogStore};
 use rocksdb::DB;
 
-use super::support::*;
+use super::support::{open_unconverted as open, *};
 
 /// Tries to open a store, and returns the error.
 fn refused(path: &std::path::Path) -> LogError {

@@ -1,4 +1,4 @@
-//! Disk space: compactions do not rewrite entries, and the space of purged entries is reclaimed.
+//! Disk space of format 1: compactions do not rewrite entries, and purges free space.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -78,7 +78,7 @@ async fn compactions_do_not_rewrite_entries() {
             early = names(dir.path(), "blob");
             assert!(early.len() >= 8, "{early:?}");
         }
-        store.adjust_blob_gc(DiskSpace::default()).unwrap();
+        store.collect_garbage(DiskSpace::default()).unwrap();
     }
     let late = names(dir.path(), "blob");
     assert!(late.is_superset(&early), "{early:?} became {late:?}");
@@ -108,7 +108,7 @@ async fn reclaims_purged_entries_from_files_shared_with_another_group() {
         }
         append_large(&mut busy, round * 64..(round + 1) * 64).await;
         busy.purge(log_id(1, (round + 1) * 64 - KEPT - 1)).await.unwrap();
-        store.adjust_blob_gc(DiskSpace::default()).unwrap();
+        store.collect_garbage(DiskSpace::default()).unwrap();
         round += 1;
         round
     };
@@ -190,13 +190,13 @@ async fn reclaims_purged_entries_without_further_writes() {
         append_large(&mut log, first..first + 64).await;
     }
     log.purge(log_id(1, ENTRIES - 9)).await.unwrap();
-    store.adjust_blob_gc(DiskSpace::default()).unwrap();
+    store.collect_garbage(DiskSpace::default()).unwrap();
     let all = ENTRIES * BYTES as u64;
     assert!(bytes(dir.path(), "blob") > all / 2, "they are still there");
     let scarce = DiskSpace { free_bytes: all, scarce: true };
     let began = Instant::now();
     while bytes(dir.path(), "blob") > all / 16 {
-        store.adjust_blob_gc(scarce).unwrap();
+        store.collect_garbage(scarce).unwrap();
         assert!(began.elapsed() < LIMIT, "{} bytes are left", bytes(dir.path(), "blob"));
         tokio::task::yield_now().await;
     }

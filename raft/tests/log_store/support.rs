@@ -25,12 +25,32 @@ pub fn scratch() -> TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
-/// Options with a small write buffer, which saves memory.
+/// Options with small files.
 pub fn options() -> LogOptions {
-    LogOptions { write_buffer_bytes: 4 << 20, ..LogOptions::default() }
+    LogOptions { write_buffer_bytes: 4 << 20, segment_bytes: 64 << 10, ..LogOptions::default() }
+}
+
+/// If it is set, tests do not convert their logs to segments.
+pub const FORMAT_1_VARIABLE: &str = "RANCH_TEST_LOG_FORMAT_1";
+
+pub fn uses_segments() -> bool {
+    std::env::var_os(FORMAT_1_VARIABLE).is_none()
 }
 
 pub fn open(path: &Path) -> LogStore {
+    open_with(path, options())
+}
+
+pub fn open_with(path: &Path, options: LogOptions) -> LogStore {
+    let store = LogStore::open(path, options).unwrap();
+    if uses_segments() {
+        store.allow_segments().unwrap();
+    }
+    store
+}
+
+/// Opens a log as below cluster version 3.
+pub fn open_unconverted(path: &Path) -> LogStore {
     LogStore::open(path, options()).unwrap()
 }
 
