@@ -24,6 +24,9 @@ use status::{ClusterStatus, Node};
 /// Interval at which a restarted node is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
+/// Maximum wait for a problem to pass. A shard has no leader for a moment during each transfer.
+const PROBLEM_WAIT_MAX: Duration = Duration::from_secs(3);
+
 const EXAMPLES: &str = "\
 Examples:
   ranch upgrade --binary /opt/ranch-2/ranch
@@ -87,18 +90,30 @@ pub enum UpgradeError {
     NotRestarted { name: String, reason: String },
 }
 
+/// The status of the ranch, if it allows an upgrade to this binary.
+async fn healthy_status(http: &Http, binary: &Binary) -> Result<ClusterStatus, CliError> {
+    let began = Instant::now();
+    loop {
+        let status = ClusterStatus::ask(http).await?;
+        binary.check(&status)?;
+        let down = status.nodes.iter().filter(|node| node.state == "down").count();
+        // A node that did not come back is where an upgrade continues, or is undone.
+        let Some(trouble) = status.blocking_reason().filter(|_| down != 1) else {
+            return Ok(status);
+        };
+        if began.elapsed() >= PROBLEM_WAIT_MAX {
+            return Err(UpgradeError::UnhealthyRanch { trouble }.into());
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
 /// Upgrades the nodes, or raises the cluster version.
 pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     let (http, local) = args.admin.http()?;
     let Some(path) = &args.binary else { return finish(&http).await };
     let binary = Binary::inspect(path).await?;
-    let status = ClusterStatus::ask(&http).await?;
-    binary.check(&status)?;
-    let down = status.nodes.iter().filter(|node| node.state == "down").count();
-    // A node that did not come back is where an upgrade continues, or is undone.
-    if let Some(trouble) = status.blocking_reason().filter(|_| down != 1) {
-        return Err(UpgradeError::UnhealthyRanch { trouble }.into());
-    }
+    let status = healthy_status(&http, &binary).await?;
     let mut restarter = match args.restart {
         Some(command) => Restarter::Command(command),
         None => match ControlClient::find(&local.root).await {
