@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Ranch};
 
-use crate::support::{assert_answer, ranch_with};
+use crate::support::{assert_answer, ranch_with, wait_until_applied};
 
 const SELECT: &str = "/api/v2/select?p=a&c=1.1.1/1.1.1/1.1.1";
 
@@ -25,7 +24,8 @@ async fn access_needs_a_valid_key() {
 #[tokio::test]
 async fn a_new_router_refuses_no_valid_key() {
     let (mut ranch, key) = ranch_with("will").await;
-    wait_for_equal_directories(&ranch).await;
+    // A new router takes the directory of any node.
+    wait_until_applied(&ranch, 0).await;
     start_router_without_nodes(&mut ranch).await;
     let ask = |key: &str, path: &'static str| {
         let mut client = ranch.client(Some(key));
@@ -46,19 +46,6 @@ async fn a_new_router_refuses_no_valid_key() {
     start_router_without_nodes(&mut ranch).await;
     let mut client = ranch.client(Some(&key)).with_limit(Duration::from_secs(10));
     assert_eq!(client.get(SELECT).await.unwrap().status, 503);
-}
-
-/// A new router takes the directory of any node, and followers apply changes after their leader.
-async fn wait_for_equal_directories(ranch: &Ranch) {
-    let mut admin = ranch.client(Some(ADMIN_KEY));
-    let equal = until("equal directories", Duration::from_secs(20), async || {
-        let metrics = admin.get("/api/v2/metrics").await.ok()?.text();
-        let lines = metrics.lines().filter(|line| line.starts_with("ranch_raft_applied_index{"));
-        let lines = lines.filter(|line| line.contains("group=\"0\""));
-        let applied: Vec<_> = lines.filter_map(|line| line.rsplit(' ').next()).collect();
-        (applied == [*applied.first()?; 3]).then_some(())
-    });
-    equal.await.unwrap();
 }
 
 /// Pauses all nodes, so that a new router cannot load anything from them, and starts one.

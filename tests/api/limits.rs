@@ -12,7 +12,7 @@ use ranch_chaos::{Client, Layout, Ranch};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::support::{launch, ranch_with};
+use crate::support::{launch, ranch_with, wait_until_applied};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 
@@ -89,6 +89,7 @@ async fn without_elections(
         let id = format!("limited-{nth}");
         described["tenant_id"] = json!(id);
         let key = tenant(ranch, &described).await;
+        wait_until_applied(ranch, 0).await;
         let before = terms(ranch).await;
         let measured = measure(&key).await;
         if terms(ranch).await == before {

@@ -185,6 +185,8 @@ impl RouterWithFile {
         let ready =
             async || client.get("/health/ready").await.is_ok_and(|a| a.status == 200).then_some(());
         until("the second router", LIMIT, ready).await.unwrap();
+        // A reload waits for the first synchronization of the file.
+        Client::new(addr, Some(ADMIN_KEY)).call(Method::POST, "/api/v2/reload").await.unwrap();
         Self { process, addr, dir }
     }
 

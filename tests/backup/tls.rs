@@ -3,11 +3,12 @@
 
 use http::Method;
 use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Layout};
 use serde_json::{Value, json};
 
 use crate::support::{BINARY, launch, stdout};
-use crate::{backups, fill, path, tenant_data};
+use crate::{LIMIT, backups, fill, path, tenant_data};
 
 /// Backup, verification and restore work through every router, and every router shows the result.
 #[tokio::test]
@@ -48,6 +49,12 @@ async fn backups_work_through_every_router_with_tls() {
         assert!(cli(&["verify", path(&dir)]).await.contains("is intact"));
         let name = format!("copy{number}");
         cli(&["restore", path(&dir), "--tenant", "will", "--as", &name]).await;
+        let is_active = async || {
+            let below = format!("tenants/{name}");
+            let (_, shown) = crate::admin(&ranch, Method::GET, &below, Value::Null).await;
+            (shown["status"] == "active").then_some(())
+        };
+        until("the separate router to know the copy", LIMIT, is_active).await.unwrap();
         assert_eq!(tenant_data(&ranch, &name, &["barn"]).await, before, "by {router}");
         let status = cli(&["status"]).await;
         assert!(status.contains("\nlast backup: ") && !status.contains("never"), "{status}");

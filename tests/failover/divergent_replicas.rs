@@ -11,7 +11,9 @@ use ranch_proto::GroupId;
 use ranch_proto::keys::Kind;
 use ranch_raft::state::{StateOptions, StateStore};
 
-use crate::support::{cli, launch, ranch_with, refusal, stdout};
+use crate::support::{
+    cli, launch, ranch_with, refusal, stdout, wait_until_applied, wait_until_balanced,
+};
 use crate::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
@@ -24,6 +26,7 @@ async fn corrupt_row(ranch: &mut Ranch, key: &str, node: u32) {
     assert_eq!(written.status, 200);
     wait_until_healthy(ranch).await;
     let shard = ranch.cluster().await.unwrap().shard_of(TENANT).unwrap().id;
+    wait_until_applied(ranch, shard).await;
     ranch.node(node).unwrap().stop(LIMIT).await.unwrap();
     let dir = ranch.node_config(node).unwrap().data_dir.join("state");
     let store = StateStore::open(dir, StateOptions::default()).unwrap();
@@ -124,7 +127,7 @@ async fn a_divergent_leader_is_found_periodically() {
     let named =
         |line: &str| line.contains("differ at entry") && line.contains(&format!("{leader}.1"));
     assert!(logs.iter().any(|(_, log)| log.lines().any(named)), "an error names the replica");
-    wait_until_healthy(&ranch).await;
+    wait_until_balanced(&ranch).await;
     let cluster: Cluster = ranch.cluster().await.unwrap();
     assert!(cluster.problems.is_empty(), "{:?}", cluster.problems);
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use ranch_chaos::{Cluster, Layout, Ranch};
 
-use crate::support::{cli, launch, text};
+use crate::support::{cli, launch, text, wait_until_balanced};
 use crate::{LIMIT, TENANT, judge, load, wait_until_healthy};
 
 /// Waits until the ranch is healthy and has the names and addresses of the current `ranch.toml`.
@@ -108,8 +108,8 @@ async fn a_node_waits_for_a_name_in_use() {
     ranch.node(1).unwrap().stop(LIMIT).await.expect("SIGTERM stops a node");
     ranch.node(1).unwrap().start().unwrap();
     wait_for_configured_addresses(&ranch).await;
+    wait_until_balanced(&ranch).await;
     assert_eq!(cli(&ranch, &key, ["status"]).await.status.code(), Some(0));
-    wait_until_healthy(&ranch).await;
     judge(&ranch, running).await;
 }
 

@@ -68,5 +68,7 @@ async fn a_leader_without_a_majority_is_not_ready() {
     ranch.start_all().unwrap();
     ranch.wait_ready().await.expect("it is ready again by itself");
     wait_until_healthy(&ranch).await;
-    assert_eq!(metrics(&ranch).await.0, "ranch_ready 1");
+    // The drained nodes transfer any leadership that they win.
+    let is_ready = async || (metrics(&ranch).await.0 == "ranch_ready 1").then_some(());
+    until("the metric to show readiness", Duration::from_secs(10), is_ready).await.unwrap();
 }

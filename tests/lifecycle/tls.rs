@@ -52,6 +52,7 @@ async fn certificates_and_the_ca_are_changed_under_load() {
         let id = 1 + done as u32 % 3;
         growing.ranch.node(id).unwrap().stop(LIMIT).await.unwrap();
         growing.ranch.node(id).unwrap().start().unwrap();
+        growing.wait("its start", |status| status["nodes"][id as usize - 1]["state"] == "up").await;
         growing.wait_until_settled(&[1, 2, 3], 3).await;
         running.progress(50, LIMIT).await.expect("requests succeed");
     }

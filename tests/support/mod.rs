@@ -8,10 +8,11 @@ use std::process::Output;
 use std::time::Duration;
 
 use ranch_chaos::history::{self, Operation};
-use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
 use ranch_chaos::verdict::latency;
+use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
-use ranch_chaos::{Layout, Ranch, Response, Workload, check};
+use ranch_chaos::{Cluster, Layout, Ranch, Response, Workload, check};
 
 /// Path of the tested binary.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_ranch");
@@ -25,7 +26,36 @@ pub async fn ranch_with(tenant: &str) -> (Ranch, String) {
 pub async fn launch(layout: &Layout, tenant: &str) -> (Ranch, String) {
     let ranch = Ranch::launch(BINARY, layout).await.expect("a ranch starts");
     let key = ranch.add_tenant(tenant).await.expect("a tenant can be added");
+    if layout.embedded {
+        wait_until_applied(&ranch, 0).await;
+    }
     (ranch, key)
+}
+
+/// Waits until all nodes have applied the whole log of a group of which each has a replica.
+pub async fn wait_until_applied(ranch: &Ranch, group: u32) {
+    let mut admin = ranch.client(Some(ADMIN_KEY));
+    let label = format!("group=\"{group}\"");
+    let names = ["ranch_raft_applied_index{", "ranch_raft_last_index{"];
+    let applied = until("all replicas to apply their log", START_LIMIT, async || {
+        let metrics = admin.get("/api/v2/metrics").await.ok()?.text();
+        let lines = metrics.lines().filter(|line| line.contains(&label));
+        let lines = lines.filter(|line| names.iter().any(|name| line.starts_with(name)));
+        let indexes: Vec<_> = lines.filter_map(|line| line.rsplit(' ').next()).collect();
+        (indexes == vec![*indexes.first()?; names.len() * ranch.node_ids().len()]).then_some(())
+    });
+    applied.await.expect("the replicas catch up");
+}
+
+/// Waits until there is no problem and no leadership is left to transfer.
+pub async fn wait_until_balanced(ranch: &Ranch) {
+    let is_balanced = |cluster: &Cluster| {
+        cluster.is_healthy()
+            && cluster.problems.is_empty()
+            && cluster.shards.iter().all(|shard| shard.leader == shard.replicas.first().copied())
+    };
+    let waited = ranch.wait_cluster("the preferred leaders", START_LIMIT, is_balanced).await;
+    waited.expect("leaders are balanced");
 }
 
 /// Starts load on a tenant and waits, for at most `limit`, until requests succeed.

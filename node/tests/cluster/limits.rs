@@ -61,6 +61,7 @@ async fn daily_limits_hold_after_a_change_of_leaders() {
     let mut ranch = Ranch::start("limits", |_| {}).await;
     let nodes = ranch.running();
     let tenant = ranch.client(nodes[0]).add_limited_tenant("busy", PER_DAY, SOON).await;
+    ranch.wait_until_converged().await;
     let leader = ranch.wait_for_leader(&nodes, tenant.group).await;
     let client = ranch.client(leader);
     for _ in 0..10 {
