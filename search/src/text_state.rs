@@ -120,3 +120,20 @@ impl TextState {
         found.count_ones()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Case, Order, Search};
+
+    #[test]
+    fn a_forged_cursor_may_point_beyond_the_text() {
+        let mut search = Search::new(Query::words("hay", Case::Ignore).unwrap(), Order::Rank, 1);
+        let (first, best, frequencies) = (Some(u64::MAX), u64::MAX, vec![1]);
+        search.cursor.start.text =
+            Some(TextState { first, best, frequencies, best_terms: 1, ..TextState::default() });
+        let mut scan = search.scan(&|| true);
+        assert!(scan.text(b"", 0, b"hay").is_continue());
+        assert_eq!(scan.finish(|_, _| Ok::<_, ()>("")).unwrap().hits.len(), 1);
+    }
+}
