@@ -250,7 +250,7 @@ pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) {
             if let Err(error) = log.collect_garbage(disk) {
                 tracing::warn!("{error}");
             }
-            let regulated = store.adjust_blob_gc(disk);
+            let regulated = store.adjust_blob_gc(disk).and(store.adjust_compactions(disk));
             if let Err(error) = regulated.and_then(|()| store.reclaim_removed_rows(disk.scarce)) {
                 tracing::warn!("{error}");
             }

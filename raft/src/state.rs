@@ -17,6 +17,7 @@
 mod apply_barrier;
 mod batch;
 mod changes;
+mod compaction_trigger;
 #[cfg(feature = "failpoints")]
 mod corrupt_row;
 mod error;

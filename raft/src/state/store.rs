@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 
@@ -51,6 +52,7 @@ pub struct StateStore {
     pub(super) search_indexes: IndexCache,
     damage: OnceLock<DamageMarker>,
     pub(super) collector: BlobGc,
+    pub(super) compacts_rarely: AtomicBool,
     /// Threads that compact ranges of removed rows.
     pub(super) compactions: Mutex<Vec<JoinHandle<()>>>,
     /// Ranges of removed rows that are to be compacted.
@@ -89,6 +91,7 @@ impl StateStore {
             search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
             damage: OnceLock::new(),
             collector: BlobGc::new(options.blobs()),
+            compacts_rarely: AtomicBool::new(false),
             compactions: Mutex::default(),
             removed: Mutex::default(),
         }))

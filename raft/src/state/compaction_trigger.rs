@@ -1,0 +1,59 @@
+//! Decides after how many flushes a compaction begins.
+//!
+//! Each one rewrites the whole base level, including the history, which never changes. Fewer
+//! compactions save processor time, but replaced and deleted rows keep their space for longer.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::blob_gc::DiskSpace;
+use crate::state::error::StateError;
+use crate::state::store::StateStore;
+
+/// `RocksDB`'s default, with which a database is opened.
+const FLUSHES: &str = "4";
+/// The same while more than [`AMPLE_BYTES`] are free. Large files begin a compaction earlier.
+const AMPLE_FLUSHES: &str = "12";
+const AMPLE_BYTES: u64 = 2 << 30;
+
+impl StateStore {
+    /// Compacts less often while disk space is ample. Blocks on the disk when that changes.
+    ///
+    /// # Errors
+    /// When the database refuses.
+    pub fn adjust_compactions(&self, disk: DiskSpace) -> Result<(), StateError> {
+        let is_ample = !disk.scarce && disk.free_bytes > AMPLE_BYTES;
+        if self.compacts_rarely.load(Relaxed) != is_ample {
+            let flushes = if is_ample { AMPLE_FLUSHES } else { FLUSHES };
+            let set = self.db().set_options(&[("level0_file_num_compaction_trigger", flushes)]);
+            set.map_err(StateError::engine("change its compactions"))?;
+            self.compacts_rarely.store(is_ample, Relaxed);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::WaitForCompactOptions;
+
+    use super::*;
+    use crate::state::StateOptions;
+
+    #[test]
+    fn postponed_compactions_run_when_space_gets_scarce() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StateStore::open(dir.path(), StateOptions::default()).unwrap();
+        let files = || {
+            store.db().wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+            store.db().live_files().unwrap().len()
+        };
+        store.adjust_compactions(DiskSpace::default()).unwrap();
+        for _ in 0..8 {
+            store.db().put(b"key", b"text").unwrap();
+            store.flush().unwrap();
+        }
+        assert_eq!(files(), 8);
+        store.adjust_compactions(DiskSpace { scarce: true, ..DiskSpace::default() }).unwrap();
+        assert_eq!(files(), 1);
+    }
+}
