@@ -9,10 +9,12 @@ mod change;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 pub use change::SharedChange;
 
@@ -25,6 +27,10 @@ const TAKE_BYTES_MAX: usize = 64 << 10;
 /// Maximum readers that wait at a shard for the next change. A link to a node has room for four
 /// times as many requests.
 const WAITING_MAX: usize = 2_048;
+/// Time after which the response to a write no longer yields to watchers.
+const YIELD_MAX: Duration = Duration::from_millis(3);
+/// Maximum number of watchers to which a response yields only once.
+const FEW_WATCHERS: usize = 64;
 
 /// The feeds of all watched tenants.
 #[derive(Debug)]
@@ -102,21 +108,30 @@ impl ChangeFeeds {
         feed
     }
 
-    /// Lets the watchers of a tenant run before the response to its write is sent. This waits for
-    /// no client and no node, and for a few dozen tasks at most.
-    pub async fn yield_to_watchers(&self, tenant: &str, generation: u64) {
-        if self.is_watched(tenant, generation) {
+    /// Lets the watchers of a tenant run before the response to its write is sent, so that they
+    /// learn of a change about when its writer does. This waits for no client.
+    pub async fn yield_to_watchers(&self, tenant: &str, generation: u64, revision: u64) {
+        let feeds = self.feeds_of(tenant, generation);
+        if feeds.is_empty() {
+            return;
+        }
+        let began = Instant::now();
+        loop {
             tokio::task::yield_now().await;
+            let left: usize = feeds.iter().map(|feed| feed.watchers_before(revision)).sum();
+            if left <= FEW_WATCHERS || began.elapsed() >= YIELD_MAX {
+                return;
+            }
         }
     }
 
-    fn is_watched(&self, tenant: &str, generation: u64) -> bool {
+    fn feeds_of(&self, tenant: &str, generation: u64) -> Vec<Arc<Feed>> {
         let feeds = self.feeds.lock();
-        let has_feed = |texts| {
-            let key = FeedKey { tenant: tenant.to_owned(), generation, texts };
-            feeds.get(&key).is_some_and(|feed| feed.strong_count() > 0)
-        };
-        !feeds.is_empty() && (has_feed(false) || has_feed(true))
+        if feeds.is_empty() {
+            return Vec::new();
+        }
+        let key = |texts| FeedKey { tenant: tenant.to_owned(), generation, texts };
+        [false, true].into_iter().filter_map(|texts| feeds.get(&key(texts))?.upgrade()).collect()
     }
 
     /// Permits a reader to wait at a shard; `None` if too many do.
@@ -150,8 +165,17 @@ impl Feed {
 
     /// Waits for changes after a revision. Returns false if the reader has stopped.
     pub async fn wait(&self, revision: u64) -> bool {
+        let _waiting = Arc::clone(&self.window.lock().waiting);
         let mut end = self.end.clone();
         end.wait_for(|end| *end > revision).await.is_ok()
+    }
+
+    /// Number of waiting watchers that have yet to run for a revision.
+    fn watchers_before(&self, revision: u64) -> usize {
+        let window = self.window.lock();
+        let waiting =
+            if window.end < revision { Arc::strong_count(&window.waiting) - 1 } else { 0 };
+        waiting + window.woken.strong_count()
     }
 
     fn has_ended(&self) -> bool {
@@ -181,18 +205,22 @@ impl Publisher {
 }
 
 /// The newest changes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Window {
     /// All changes after this revision are in the window, up to `end`.
     start: u64,
     end: u64,
     changes: VecDeque<Arc<SharedChange>>,
     bytes: usize,
+    /// Held by the watchers that wait for the next changes.
+    waiting: Arc<()>,
+    /// Held by the watchers that waited for the last changes, and have not run since.
+    woken: Weak<()>,
 }
 
 impl Window {
     fn starting_after(revision: u64) -> Self {
-        Self { start: revision, end: revision, changes: VecDeque::new(), bytes: 0 }
+        Self { start: revision, end: revision, ..Self::default() }
     }
 
     fn add(&mut self, changes: Vec<SharedChange>, complete_to: u64) {
@@ -201,6 +229,7 @@ impl Window {
             self.changes.push_back(Arc::new(change));
         }
         self.end = complete_to;
+        self.woken = Arc::downgrade(&std::mem::take(&mut self.waiting));
         while self.changes.len() > 1
             && (self.changes.len() > CHANGES_MAX || self.bytes > BYTES_MAX)
             && let Some(oldest) = self.changes.pop_front()
@@ -233,6 +262,7 @@ impl Window {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use ranch_proto::Coordinate;
     use ranch_proto::schema::{Change, ChangeKind};
 
@@ -306,8 +336,28 @@ mod tests {
         assert!(!second.wait(4).await);
         let third = feeds.join(key(), 4, |publisher| async move { drop(publisher) });
         assert!(!Arc::ptr_eq(&first, &third));
-        assert!(feeds.is_watched("will", 1) && !feeds.is_watched("will", 2));
+        assert_eq!([1, 2].map(|generation| feeds.feeds_of("will", generation).len()), [1, 0]);
         drop(third);
-        assert!(!feeds.is_watched("will", 1));
+        assert!(feeds.feeds_of("will", 1).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_yields_to_many_watchers_for_a_limited_time() {
+        let feeds = ChangeFeeds::default();
+        let key = FeedKey { tenant: "will".to_owned(), generation: 1, texts: true };
+        let feed = feeds.join(key, 3, |publisher| async move { publisher.publish(Vec::new(), 4) });
+        let mut watchers: Vec<_> = (0..=FEW_WATCHERS).map(|_| Box::pin(feed.wait(3))).collect();
+        assert!(watchers.iter_mut().all(|watcher| watcher.now_or_never().is_none()));
+        let write = || Box::pin(feeds.yield_to_watchers("will", 1, 4));
+        let mut first = write();
+        assert!((0..9).all(|_| first.as_mut().now_or_never().is_none()));
+        assert!(feed.wait(3).await);
+        assert!(first.as_mut().now_or_never().is_none());
+        tokio::time::advance(YIELD_MAX).await;
+        assert!(first.now_or_never().is_some());
+        let mut second = write();
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(watchers.remove(0).await);
+        assert!(second.now_or_never().is_some());
     }
 }

@@ -221,7 +221,12 @@ impl Plan {
             router.extend(["--open-tenant".to_owned(), tenant.to_owned()]);
         }
         let nodes = self.nodes.iter().map(node);
-        let router = ChildSpec { listener: Some(listener), ..spec(ROUTER, router, None) };
+        // Sending a change to many watchers can use all processors.
+        let router = ChildSpec {
+            threads: processors,
+            listener: Some(listener),
+            ..spec(ROUTER, router, None)
+        };
         Ok(nodes.chain(std::iter::once(router)).collect())
     }
 
