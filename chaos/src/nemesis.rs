@@ -360,7 +360,8 @@ pub(crate) fn is_healthy(cluster: &Cluster) -> bool {
     let full = cluster.shards.iter().all(|shard| {
         shard.voters.len() == shard.replicas.len() && shard.lag.is_some_and(|lag| lag <= LAG_MAX)
     });
-    full && cluster.nodes.iter().all(|node| node.state != "down")
+    let is_refilling = cluster.problems.iter().any(|problem| problem.ends_with("is catching up"));
+    full && !is_refilling && cluster.nodes.iter().all(|node| node.state != "down")
 }
 
 fn describe(fault: &FaultRecord) -> String {

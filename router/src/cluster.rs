@@ -145,8 +145,11 @@ fn shard(
     cluster.problems.extend(verified::problem(&name, &members, all));
     // A replica that a move adds is not a problem.
     for replica in record.iter().flat_map(|shard| &shard.replicas).copied().map(ReplicaId) {
-        if leader.is_some() && !voters.contains(&replica) {
-            let node = replica.node();
+        let node = replica.node();
+        // A node that has lost its data answers before the leader knows of the loss.
+        let is_missing = matches!(replies.get(&node), Some(Some(_)))
+            && !statuses().any(|(_, status)| status.replica == replica.0);
+        if leader.is_some() && (is_missing || !voters.contains(&replica)) {
             cluster.problems.push(format!("node {node}'s replica of {name} is catching up"));
         }
     }

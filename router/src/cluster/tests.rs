@@ -55,6 +55,10 @@ fn status_reply(node: u32, groups: Vec<GroupStatus>) -> (NodeId, Option<NodeStat
     (NodeId(node), Some(NodeStatusReply { node, pid: 40 + node, groups, ..Default::default() }))
 }
 
+fn follower_reply(node: u32) -> (NodeId, Option<NodeStatusReply>) {
+    status_reply(node, vec![group(1, node, "follower", 4)])
+}
+
 #[test]
 fn a_healthy_ranch_is_ok() {
     let follower = |node| vec![group(0, node, "follower", 4), group(1, node, "follower", 4)];
@@ -81,12 +85,20 @@ fn a_replica_that_does_not_vote_yet_is_a_problem() {
     let shard = ShardRecord { id: 1, replicas, initialized: true, ..Default::default() };
     directory.apply(Record { entity: Some(Entity::Shard(shard)), removed: false });
     let leader = vec![leading(0, 2, 4, 100), leading(1, 2, 4, 100)];
+    let replies =
+        StatusReplies::from([follower_reply(1), status_reply(2, leader), status_reply(3, vec![])]);
+    let cluster = summarize(&directory, &replies);
+    assert_eq!(cluster.problems, ["node 3's replica of shard 1 is catching up"]);
+}
+
+#[test]
+fn a_voter_that_its_node_has_lost_is_a_problem() {
     let replies = StatusReplies::from([
-        status_reply(1, vec![]),
-        status_reply(2, leader),
+        follower_reply(1),
+        status_reply(2, vec![leading(0, 2, 4, 100), leading(1, 2, 4, 100)]),
         status_reply(3, vec![]),
     ]);
-    let cluster = summarize(&directory, &replies);
+    let cluster = summarize(&directory(), &replies);
     assert_eq!(cluster.problems, ["node 3's replica of shard 1 is catching up"]);
 }
 
@@ -150,8 +162,7 @@ fn a_node_that_waits_is_a_problem_but_serves_requests() {
     let (id, waits) = status_reply(2, leader);
     let waiting_for = vec!["its name a: node 1 (a) uses the same".to_owned()];
     let waits = waits.map(|reply| NodeStatusReply { waiting_for, ..reply });
-    let replies =
-        StatusReplies::from([status_reply(1, vec![]), (id, waits), status_reply(3, vec![])]);
+    let replies = StatusReplies::from([follower_reply(1), (id, waits), follower_reply(3)]);
     let cluster = summarize(&directory(), &replies);
     assert_eq!(cluster.status(), "degraded");
     let words = "node 2 (node2) serves, but waits for its name a: node 1 (a) uses the same";
@@ -206,12 +217,11 @@ fn moves_are_reported_and_are_no_problem() {
     let sending = vec![SnapshotTransfer { to: four, sent: 300, elapsed_ms: 1_000 }];
     let mut leader = GroupStatus { bytes: 900, sending, ..leading(1, 1, 4, 100) };
     leader.learners.push(four);
-    let all = |node| status_reply(node, vec![]);
     let replies = StatusReplies::from([
         status_reply(1, vec![leading(0, 1, 4, 100), leader]),
-        all(2),
-        all(3),
-        all(4),
+        follower_reply(2),
+        follower_reply(3),
+        status_reply(4, vec![]),
     ]);
     let cluster = summarize(&directory, &replies);
     assert!(cluster.problems.is_empty(), "{:?}", cluster.problems);
@@ -278,7 +288,7 @@ fn differing_replicas_are_a_problem_until_they_are_replaced_or_equal() {
         let replies = StatusReplies::from([
             status_reply(1, vec![other]),
             status_reply(2, vec![meta, leader]),
-            status_reply(3, vec![group(1, 3, "follower", 4)]),
+            follower_reply(3),
         ]);
         summarize(&directory(), &replies).problems
     };
