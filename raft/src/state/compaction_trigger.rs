@@ -49,7 +49,9 @@ mod tests {
         };
         store.adjust_compactions(DiskSpace::default()).unwrap();
         for _ in 0..8 {
-            store.db().put(b"key", b"text").unwrap();
+            // Files of a single row never overlap, so `RocksDB` would move them without merging.
+            store.db().put(b"first", b"text").unwrap();
+            store.db().put(b"last", b"text").unwrap();
             store.flush().unwrap();
         }
         assert_eq!(files(), 8);
