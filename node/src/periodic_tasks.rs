@@ -174,9 +174,6 @@ pub(crate) async fn purge_logs(replicas: Arc<Replicas>, keep: LogKeepOptions) {
     const INTERVAL: Duration = Duration::from_millis(500);
     /// Ticks between two purges of a sleeping group.
     const ASLEEP_TICKS: u32 = 4;
-    /// Bytes by which a follower may always lag: a disk that stalls for some seconds is no reason
-    /// to send a snapshot.
-    const LAG_BYTES: u64 = 32 << 20;
     /// On a scarce disk, entries kept of a log without writes since the start, for members that are
     /// slightly behind.
     const SCARCE_KEEP_ENTRIES: u64 = 64;
@@ -206,7 +203,7 @@ pub(crate) async fn purge_logs(replicas: Arc<Replicas>, keep: LogKeepOptions) {
             let limits = RetentionLimits {
                 entries: keep.entries,
                 purge_replicated: unneeded,
-                purge_lagging: purge_index(LAG_BYTES.max(retention(&core).snapshot_bytes())),
+                purge_lagging: purge_index(retention(&core).lag_bytes_max()),
                 purge_always: purge_index(held_max),
             };
             core.purge(&retention(&core), &limits, |node| replicas.is_connected(node)).await;

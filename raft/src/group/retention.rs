@@ -25,6 +25,9 @@ use crate::types::TypeConfig;
 
 /// Minimum number of entries to purge at once, because each purge is a write to the log.
 const PURGE_ENTRIES_MIN: u64 = 256;
+/// Bytes by which a follower may always lag: a disk that stalls for some seconds is no reason to
+/// send a snapshot.
+const LAG_BYTES: u64 = 32 << 20;
 /// A connected member without progress for this long counts as away.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The same for a member that has just installed a snapshot, connected or not. Keeping the log
@@ -38,7 +41,7 @@ pub struct RetentionLimits {
     pub entries: u64,
     /// Purge these entries when all members have them.
     pub purge_replicated: Option<u64>,
-    /// Purge these entries even if a connected member lacks them, because a snapshot is smaller. A
+    /// Purge these entries even if a connected member lacks them, because a snapshot is cheaper. A
     /// member that has just installed a snapshot may lag further.
     pub purge_lagging: Option<u64>,
     /// Purge these entries in any case, because there is no disk space for them.
@@ -138,10 +141,11 @@ impl Retention {
         self.retained_for_members.load(Relaxed)
     }
 
-    /// Size of the last snapshot that was sent; 0 before the first.
+    /// Bytes of log by which a connected member may lag before a snapshot is cheaper. The member
+    /// writes entries twice, to its log and to its state, and a snapshot only once.
     #[must_use]
-    pub fn snapshot_bytes(&self) -> u64 {
-        self.snapshot_bytes.load(Relaxed)
+    pub fn lag_bytes_max(&self) -> u64 {
+        LAG_BYTES.max(self.snapshot_bytes.load(Relaxed) / 2)
     }
 
     /// Sets the size of the last snapshot that was sent.

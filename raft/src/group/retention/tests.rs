@@ -195,3 +195,13 @@ fn a_new_leader_waits_for_the_positions_of_its_followers() {
     log.now += SILENCE_MAX;
     assert_eq!(log.purge(&metrics, LIMITS), Some(8_000));
 }
+
+#[test]
+fn a_member_may_lag_by_half_a_snapshot() {
+    let retention = Retention::default();
+    let allowed_mib = |snapshot_mib: u64| {
+        retention.set_snapshot_bytes(snapshot_mib << 20);
+        retention.lag_bytes_max() >> 20
+    };
+    assert_eq!([0, 40, 84, 1_024].map(allowed_mib), [32, 32, 42, 512]);
+}
