@@ -84,7 +84,9 @@ impl DiskFault {
             Self::Full(mounts) => {
                 let full = mounts.iter().filter(|mount| is_nearly_full(mount)).count();
                 for mount in mounts {
-                    let emptied = std::fs::remove_file(mount.join(FILLER));
+                    // Without the sync, a power cut right afterwards would bring the file back.
+                    let emptied = std::fs::remove_file(mount.join(FILLER))
+                        .and_then(|()| std::fs::File::open(&mount)?.sync_all());
                     emptied.map_err(HarnessError::io("emptying a full disk"))?;
                 }
                 Ok(full as u64)
