@@ -143,3 +143,18 @@ fn rows_of_an_index_are_hashed_while_later_entries_arrive() {
     }
     assert!(hashed > 0, "at least the last index is reached while its thread waits");
 }
+
+/// R9: an emptied phext has no row, so the time of its last change must not stay in memory.
+#[test]
+fn a_restart_changes_no_row_of_an_emptied_phext_after_the_clock_went_back() {
+    const AT: &str = "1.1.1/1.1.1/1.1.1";
+    let [first, emptied, again] =
+        [(9_000, write(AT, "hay")), (1_000, delete(AT)), (2_000, write(AT, "oats"))]
+            .map(|(stamp_ms, op)| entry(stamp_ms, vec![command(vec![op])]));
+    let (mut running, mut restarted) = (Replica::new(), Replica::new());
+    running.apply(&[first.clone(), emptied.clone(), again.clone()]);
+    restarted.apply(&[first, emptied]);
+    restarted.reopen();
+    restarted.apply(&[again]);
+    assert_eq!(current_hash(&running), current_hash(&restarted));
+}

@@ -288,19 +288,19 @@ type Step = (ShardEntry, Vec<SentCommand>, bool, Event);
 
 fn any_history() -> impl Strategy<Value = Vec<Step>> {
     let sent = (any_command(), prop::bool::weighted(0.3));
-    let one = (prop::collection::vec(sent, 0..4), 0..2_000_u64, any::<bool>(), any_event());
-    prop::collection::vec(one, 1..40).prop_map(|history| {
-        let mut stamp_ms = 0;
-        let stamped =
-            history.into_iter().map(|(sent, passed, ends, event)| {
-                stamp_ms += passed;
-                let commands = sent.iter().flat_map(|(command, cut)| {
+    // In any order, because the clocks of leaders differ and jump.
+    let stamp_ms = 0..2_000_u64;
+    let one = (prop::collection::vec(sent, 0..4), stamp_ms, any::<bool>(), any_event());
+    let step = one.prop_map(|(sent, stamp_ms, ends, event)| {
+        let commands =
+            sent.iter().flat_map(
+                |(command, cut)| {
                     if *cut { in_parts(command) } else { vec![command.clone()] }
-                });
-                (entry(stamp_ms, commands.collect()), sent, ends, event)
-            });
-        stamped.collect()
-    })
+                },
+            );
+        (entry(stamp_ms, commands.collect()), sent, ends, event)
+    });
+    prop::collection::vec(step, 1..40)
 }
 
 /// The expected answers to the entry `index`: all parts are accepted, and a commit gets the answer

@@ -89,9 +89,11 @@ impl<T: TotalsRow> TotalsTable<T> {
         self.slots[slot].row
     }
 
+    /// Sets a row. Nothing remains of an empty one, as on a replica that reads it from the
+    /// database.
     pub(super) fn set(&mut self, slot: usize, row: T) {
         let current = &mut self.slots[slot];
-        current.row = row;
+        current.row = if row.is_empty() { T::default() } else { row };
         if !current.dirty {
             current.dirty = true;
             self.dirty.push(slot);
