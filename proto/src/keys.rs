@@ -46,12 +46,14 @@ pub enum Kind {
     /// A part of a large text. Rest as for [`Kind::Header`], then `part u32`; or `since u64 part
     /// u32`, where `since` is the revision since which the text is in these parts.
     BodyPart = 0x22,
-    /// A change of a scroll. Rest: `tenant 0x00 revision u64`.
+    /// A change of a scroll from before the journal. Rest: `tenant 0x00 revision u64`.
     Change = 0x23,
     /// One of a tenant's latest deletions. Rest: `tenant 0x00 number u64`.
     Deletion = 0x24,
     /// An earlier version of a scroll. Rest: that of its header, then `revision u64`.
     Version = 0x25,
+    /// A page of a tenant's latest changes. Rest: `tenant 0x00 page u64`.
+    Journal = 0x26,
     /// Request ids of one log entry. Rest: `index u64`.
     Dedup = 0x30,
     /// The result of a command with an idempotency key. Rest: `tenant 0x00 key[16]`.
@@ -130,7 +132,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -140,6 +142,7 @@ impl Kind {
         Self::Change,
         Self::Deletion,
         Self::Version,
+        Self::Journal,
         Self::Dedup,
         Self::Idempotent,
         Self::IdempotentExpiry,
@@ -172,6 +175,7 @@ impl Kind {
             | Self::Change
             | Self::Deletion
             | Self::Version
+            | Self::Journal
             | Self::Idempotent
             | Self::Upload
             | Self::Staged => Owner::Tenant,
@@ -310,6 +314,19 @@ pub fn change_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, revision: u6
 #[must_use]
 pub fn change(group: GroupId, tenant: &str, revision: u64) -> Vec<u8> {
     built(|key| change_into(key, group, tenant, revision))
+}
+
+/// Key of a page of the tenant's journal.
+pub fn journal_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, page: u64) {
+    start(key, group, Kind::Journal);
+    ended_text(key, tenant);
+    key.extend_from_slice(&page.to_be_bytes());
+}
+
+/// See [`journal_into`].
+#[must_use]
+pub fn journal(group: GroupId, tenant: &str, page: u64) -> Vec<u8> {
+    built(|key| journal_into(key, group, tenant, page))
 }
 
 /// Key of a deletion, by its number within the tenant.

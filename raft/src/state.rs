@@ -16,6 +16,7 @@
 
 mod apply_barrier;
 mod batch;
+mod change_log;
 mod changes;
 mod compaction_trigger;
 #[cfg(feature = "failpoints")]

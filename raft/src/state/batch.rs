@@ -89,6 +89,11 @@ impl ApplyBatch {
         self.rows.put(key, value);
     }
 
+    /// Appends to a row, or creates it, without reading it.
+    pub(crate) fn append(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.rows.merge(key, value);
+    }
+
     pub(crate) fn delete(&mut self, key: impl AsRef<[u8]>) {
         self.rows.delete(key);
     }

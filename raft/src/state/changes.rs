@@ -1,6 +1,6 @@
 //! Pages of changes: the latest of each scroll after a revision, in order.
 //!
-//! The rows of changes are read in order. A row counts if its scroll still has that revision.
+//! The changes are read in order. A change counts if its scroll still has that revision.
 //! Deletions have rows of their own, which are merged in. See [`super::shard`] for how all of these
 //! are written.
 
@@ -14,6 +14,7 @@ use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{self, Change, ChangesReply, ListChanges};
 use ranch_proto::value::{BodyRow, ScrollHeader, WHOLE_MAX};
 
+use crate::state::change_log::ChangeLog;
 use crate::state::error::StateError;
 use crate::state::reader::{ReadError, usage_row};
 use crate::state::shard::{
@@ -28,6 +29,8 @@ const PAGE_CHANGES: usize = 10_000;
 const PAGE_BYTES: usize = 1 << 20;
 /// Maximum rows that a page reads, also if few of them match.
 const PAGE_ROWS: usize = 20_000;
+/// Bytes of replaced texts in the journal that take as long to read as a row.
+const ROW_TEXT_BYTES: usize = 1 << 10;
 /// Overhead of a change in an answer, in bytes.
 const CHANGE_BYTES: usize = 32;
 
@@ -163,19 +166,16 @@ impl Page<'_> {
     fn fill(mut self, deletions: Vec<Deletion>) -> Result<ChangesReply, StateError> {
         let deletions = self.latest(deletions)?;
         let mut deletions = deletions.into_iter().peekable();
-        let mut ended = false;
-        let bounds = keys::changes_after(self.group, self.tenant, self.list.after);
-        self.view.for_each(bounds, |key, row| {
-            let revision = keys::last_number(key)
-                .map_err(|source| StateError::Key { what: "change", source })?;
-            while let Some(deletion) = deletions.next_if(|next| next.revision <= revision) {
-                ended = !self.add_deletion(&deletion)?;
-                if ended {
+        let log = ChangeLog::new(self.view, self.group, self.tenant);
+        let (start, last) = (self.usage.change_totals().journal_start(), self.usage.revision);
+        let mut ended = !log.for_each(self.list.after, start, last, |record, _| {
+            while let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision) {
+                if !self.add_deletion(&deletion)? {
                     return Ok(false);
                 }
             }
-            ended = !self.add(revision, &ChangeRow::decode(row)?)?;
-            Ok(!ended)
+            self.rows += record.text.len() / ROW_TEXT_BYTES;
+            self.add(record.revision, &ChangeRow::decode(record.change)?)
         })?;
         while !ended && let Some(deletion) = deletions.next() {
             ended = !self.add_deletion(&deletion)?;
@@ -297,7 +297,7 @@ impl Page<'_> {
     }
 
     fn is_full(&self) -> bool {
-        self.rows == PAGE_ROWS || self.reply.changes.len() == self.limit
+        self.rows >= PAGE_ROWS || self.reply.changes.len() == self.limit
     }
 
     /// Counts a row that is not on the page.

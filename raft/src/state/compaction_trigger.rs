@@ -1,6 +1,6 @@
 //! Decides after how many flushes a compaction begins.
 //!
-//! Each one rewrites the whole base level, including the history, which never changes. Fewer
+//! Each one rewrites the whole base level, including the rows that have not changed. Fewer
 //! compactions save processor time, but replaced and deleted rows keep their space for longer.
 
 use std::sync::atomic::Ordering::Relaxed;

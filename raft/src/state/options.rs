@@ -1,7 +1,8 @@
 //! Settings of the state database: bounded memory first, then few bytes written, then speed.
 
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions, Options,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions,
+    MergeOperands, Options,
 };
 
 use crate::blob_gc::BlobOptions;
@@ -76,6 +77,7 @@ impl StateOptions {
         options.set_disable_auto_compactions(!self.auto_compaction);
         self.blobs().set(&mut options);
         options.set_blob_compression_type(DBCompressionType::Lz4);
+        options.set_merge_operator_associative("append", |_, row, added| Some(append(row, added)));
         options.set_max_log_file_size(4 << 20);
         options
     }
@@ -94,6 +96,11 @@ impl StateOptions {
     pub(crate) fn staging() -> Options {
         tables(&Cache::new_lru_cache(1 << 20), rocks::WRITE_BYTES_PER_S)
     }
+}
+
+/// The result of merge operations, which append to a row.
+fn append(row: Option<&[u8]>, added: &MergeOperands) -> Vec<u8> {
+    row.into_iter().chain(added).collect::<Vec<_>>().concat()
 }
 
 fn cache(bytes: usize) -> Cache {

@@ -12,10 +12,11 @@ use ranch_proto::schema::{
 };
 use ranch_proto::value::{BodyRow, PART_BYTES, ScrollHeader, parts_of};
 
+use crate::state::change_log::ChangeLog;
 use crate::state::changes::wire_kind;
 use crate::state::error::StateError;
 use crate::state::reader::usage_row;
-use crate::state::shard::{ChangeRow, ChangeTotals, VersionRow, VersionText};
+use crate::state::shard::{ChangeTotals, VersionRow, VersionText};
 use crate::state::view::{View, body_key, decode_body};
 
 /// Maximum versions on a page.
@@ -170,7 +171,7 @@ impl<'a> Versions<'a> {
         let mut found = None;
         self.for_each_earlier(newer, |version| {
             let was_deleted = version.until < newer
-                && self.change_row(version.until)?.is_some_and(|(_, at_ms)| at_ms <= time_ms);
+                && self.changes().get(version.until)?.is_some_and(|(_, at_ms)| at_ms <= time_ms);
             newer = version.revision;
             if was_deleted {
                 found = Some(VersionLookup::Nothing);
@@ -213,22 +214,19 @@ impl<'a> Versions<'a> {
         })
     }
 
-    /// Kind and time of a change.
-    fn change_row(&self, revision: u64) -> Result<Option<(schema::ChangeKind, u64)>, StateError> {
-        let row = self.view.get(&keys::change(self.group, self.tenant, revision))?;
-        let row = row.map(|row| ChangeRow::decode(&row).map(|row| (row.kind, row.stamp_ms)));
-        Ok(row.transpose()?.map(|(kind, stamp_ms)| (wire_kind(kind), stamp_ms)))
+    fn changes(&self) -> ChangeLog<'a> {
+        ChangeLog::new(self.view, self.group, self.tenant)
     }
 
     fn change(&self, revision: u64, modified_ms: u64, length: u32) -> Result<Change, StateError> {
         // Scrolls from before changes were recorded may have none yet.
-        let kind = self.change_row(revision)?.map(|(kind, _)| kind);
+        let kind = self.changes().get(revision)?.map(|(kind, _)| wire_kind(kind));
         let kind = kind.unwrap_or(schema::ChangeKind::ChangeWrite).into();
         Ok(Change { revision, kind, modified_ms, length: length.into(), ..Change::default() })
     }
 
     fn deletion(&self, revision: u64) -> Result<Change, StateError> {
-        let modified_ms = self.change_row(revision)?.map_or(0, |(_, stamp_ms)| stamp_ms);
+        let modified_ms = self.changes().get(revision)?.map_or(0, |(_, stamp_ms)| stamp_ms);
         let kind = schema::ChangeKind::ChangeDelete.into();
         Ok(Change { revision, kind, modified_ms, ..Change::default() })
     }
@@ -245,6 +243,9 @@ impl<'a> Versions<'a> {
                 source = match row.text {
                     VersionText::Whole(text) => Some(Source::Whole(Bytes::copy_from_slice(text))),
                     VersionText::InParts(since) => Some(Source::InParts(since)),
+                    VersionText::InJournal => {
+                        Some(Source::Whole(self.changes().replaced_text(row.until)?))
+                    }
                     VersionText::Beginning => None,
                 };
                 Ok(source.is_none())

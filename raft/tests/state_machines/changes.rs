@@ -16,27 +16,27 @@ use ranch_raft::state::{HISTORY_MS, PREPARED_SCROLLS_MAX, ReadError, VERSION_COS
 
 use crate::support::*;
 
-const PLACES: [&str; 4] = ["1.1.1/1.1.1/1.1.1", "2.1.1/1.1.1/1.1.1", "notes/todo", "README.md"];
+pub const PLACES: [&str; 4] = ["1.1.1/1.1.1/1.1.1", "2.1.1/1.1.1/1.1.1", "notes/todo", "README.md"];
 
 /// A change as the model knows it.
 #[derive(Clone, Debug)]
-struct Event {
-    revision: u64,
+pub struct Event {
+    pub revision: u64,
     kind: ChangeKind,
     stamp_ms: u64,
-    place: Bytes,
+    pub place: Bytes,
     /// The text after the change; `None` if the scroll was deleted.
-    text: Option<String>,
+    pub text: Option<String>,
 }
 
 /// All changes of one tenant and phext.
 #[derive(Default)]
-struct Log {
-    events: Vec<Event>,
+pub struct Log {
+    pub events: Vec<Event>,
 }
 
 impl Log {
-    fn last(&self) -> u64 {
+    pub fn last(&self) -> u64 {
         self.events.last().map_or(0, |event| event.revision)
     }
 
@@ -46,7 +46,7 @@ impl Log {
     }
 
     /// Records what a command has changed, according to its answers.
-    fn record(&mut self, stamp_ms: u64, command: &Command, answer: &CommandResult) {
+    pub fn record(&mut self, stamp_ms: u64, command: &Command, answer: &CommandResult) {
         for (op, result) in command.ops.iter().zip(&answer.results) {
             if result.status() != OpStatus::OpOk || result.revision <= self.last() {
                 continue;
@@ -83,7 +83,7 @@ impl Log {
     }
 
     /// The latest change of each scroll after a revision.
-    fn latest(&self, after: u64) -> Vec<Event> {
+    pub fn latest(&self, after: u64) -> Vec<Event> {
         let state = self.state(|_| true).into_values();
         let mut latest: Vec<_> = state
             .filter(|event| event.revision > after && (after > 0 || event.text.is_some()))
@@ -98,7 +98,7 @@ fn page(replica: &Replica, list: &ListChanges) -> ChangesReply {
 }
 
 /// All pages of a list, with `limit` changes each.
-fn all_changes(replica: &Replica, list: ListChanges) -> Vec<Change> {
+pub fn all_changes(replica: &Replica, list: ListChanges) -> Vec<Change> {
     let mut list = list;
     let mut changes = Vec::new();
     let first = page(replica, &list);
@@ -118,7 +118,7 @@ fn all_changes(replica: &Replica, list: ListChanges) -> Vec<Change> {
     }
 }
 
-fn assert_changes(found: &[Change], expected: &[Event], with_phext: bool) {
+pub fn assert_changes(found: &[Change], expected: &[Event], with_phext: bool) {
     let found: Vec<_> = found
         .iter()
         .map(|change| {
@@ -136,14 +136,14 @@ fn assert_changes(found: &[Change], expected: &[Event], with_phext: bool) {
     assert_eq!(found, expected);
 }
 
-fn version(replica: &Replica, place: &Bytes, at: At, part: u32) -> VersionReply {
+pub fn version(replica: &Replica, place: &Bytes, at: At, part: u32) -> VersionReply {
     let (phext, coordinate) = (PHEXT.to_owned(), place.clone());
     let get = GetVersion { phext, coordinate, at: Some(at), part };
     replica.reader().version(TENANT, &get).unwrap()
 }
 
 /// The whole text at a revision or time.
-fn text_at(replica: &Replica, place: &Bytes, at: At) -> Option<String> {
+pub fn text_at(replica: &Replica, place: &Bytes, at: At) -> Option<String> {
     let first = version(replica, place, at, 0);
     assert!(!first.dropped);
     let found = first.version?;
@@ -155,7 +155,7 @@ fn text_at(replica: &Replica, place: &Bytes, at: At) -> Option<String> {
     Some(String::from_utf8(text).unwrap())
 }
 
-fn versions(replica: &Replica, place: &Bytes, limit: u32) -> Vec<Change> {
+pub fn versions(replica: &Replica, place: &Bytes, limit: u32) -> Vec<Change> {
     let (phext, coordinate) = (PHEXT.to_owned(), place.clone());
     let mut list = ListVersions { phext, coordinate, before: 0, limit };
     let mut versions = Vec::new();
@@ -170,7 +170,7 @@ fn versions(replica: &Replica, place: &Bytes, limit: u32) -> Vec<Change> {
 }
 
 /// Compares everything that a replica says about changes with the log.
-fn check(replica: &Replica, log: &Log) {
+pub fn check(replica: &Replica, log: &Log) {
     let newest = log.last();
     for after in 0..=newest {
         let list = ListChanges { after, limit: 3, ..ListChanges::default() };
@@ -266,7 +266,7 @@ proptest! {
 }
 
 /// Writes with a quota, which also limits the history.
-fn within(quota_bytes: u64, ops: Vec<Op>) -> Command {
+pub fn within(quota_bytes: u64, ops: Vec<Op>) -> Command {
     Command { quota_bytes: Some(quota_bytes), scroll_max_bytes: Some(64 << 20), ..command(ops) }
 }
 

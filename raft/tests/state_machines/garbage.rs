@@ -59,7 +59,7 @@ fn tick(replica: &mut Replica) {
     replica.store().adjust_blob_gc(DiskSpace::default()).unwrap();
 }
 
-fn metric(store: &Arc<StateStore>, name: &str) -> f64 {
+pub fn metric(store: &Arc<StateStore>, name: &str) -> f64 {
     let family = store.metrics().into_iter().find(|family| family.name == name).unwrap();
     family.metrics[0].value
 }

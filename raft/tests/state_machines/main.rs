@@ -11,6 +11,7 @@ mod feed;
 mod garbage;
 mod hash;
 mod isolation;
+mod journal;
 mod large;
 mod meta;
 mod meta_support;

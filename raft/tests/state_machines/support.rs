@@ -124,6 +124,17 @@ impl Replica {
         assert_eq!(self.applied_next(), self.next);
     }
 
+    /// Closes the store, changes its rows directly, and opens it again.
+    pub fn edit_database(&mut self, edit: impl FnOnce(&rocksdb::DB)) {
+        self.open = None;
+        let mut options = rocksdb::Options::default();
+        options.set_merge_operator_associative("append", |_, row, added| {
+            Some(row.into_iter().chain(added).flatten().copied().collect())
+        });
+        edit(&rocksdb::DB::open(&options, self.path().join("db")).unwrap());
+        self.reopen();
+    }
+
     /// Continues from what is on disk, as after a crash. Returns the index of the next entry.
     pub fn crash(&mut self) -> u64 {
         let image = self.image();

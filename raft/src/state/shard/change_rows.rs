@@ -6,6 +6,7 @@
 //! version  = 0x01 modified_ms u64 length u32 until u64 text        a whole text
 //!          | 0x02 modified_ms u64 length u32 until u64 since u64   a text in parts
 //!          | 0x03 modified_ms u64 length u32 until u64             the next text begins with it
+//!          | 0x04 modified_ms u64 length u32 until u64             in the journal, at `until`
 //! scroll   = phext 0x00 coordinate                                 as in keys
 //! ```
 //! Numbers are big-endian. A change has `since` if the text that it replaced is in parts.
@@ -18,6 +19,7 @@ const VERSION: u8 = 1;
 const WHOLE: u8 = 1;
 const IN_PARTS: u8 = 2;
 const BEGINNING: u8 = 3;
+const IN_JOURNAL: u8 = 4;
 
 /// How a scroll changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +76,8 @@ pub(crate) enum VersionText<'a> {
     InParts(u64),
     /// The text of the next version begins with it.
     Beginning,
+    /// In the journal, with the change that ended the version.
+    InJournal,
 }
 
 impl ChangeRow<'_> {
@@ -142,6 +146,7 @@ impl VersionRow<'_> {
             VersionText::Whole(_) => WHOLE,
             VersionText::InParts(_) => IN_PARTS,
             VersionText::Beginning => BEGINNING,
+            VersionText::InJournal => IN_JOURNAL,
         });
         out.extend_from_slice(&self.modified_ms.to_be_bytes());
         out.extend_from_slice(&self.length.to_be_bytes());
@@ -149,7 +154,7 @@ impl VersionRow<'_> {
         match self.text {
             VersionText::Whole(text) => out.extend_from_slice(text),
             VersionText::InParts(since) => out.extend_from_slice(&since.to_be_bytes()),
-            VersionText::Beginning => {}
+            VersionText::Beginning | VersionText::InJournal => {}
         }
     }
 
@@ -164,6 +169,7 @@ impl VersionRow<'_> {
                 WHOLE if rest.len() == length as usize => VersionText::Whole(rest),
                 IN_PARTS => VersionText::InParts(u64::from_be_bytes(rest.try_into().ok()?)),
                 BEGINNING if rest.is_empty() => VersionText::Beginning,
+                IN_JOURNAL if rest.is_empty() => VersionText::InJournal,
                 _ => return None,
             };
             Some(VersionRow { modified_ms, length, until, text })
@@ -209,6 +215,7 @@ mod tests {
             (VersionText::Whole(b"hay"), 1, &b"hay"[..]),
             (VersionText::InParts(4), 2, &eight(4)),
             (VersionText::Beginning, 3, b""),
+            (VersionText::InJournal, 4, b""),
         ] {
             let version = VersionRow { modified_ms: 1, length: 3, until: 2, text };
             version.encode(&mut row);
@@ -224,7 +231,7 @@ mod tests {
         assert!(ChangeRow::decode(&[4; 30]).is_err());
         assert!(DeletionRow::decode(&[1; 24]).is_err());
         assert!(DeletionRow::decode(&[2; 30]).is_err());
-        for bad in [&[1; 20][..], &[1; 30], &[3; 22], &[4; 21], &[2; 28]] {
+        for bad in [&[1; 20][..], &[1; 30], &[3; 22], &[4; 22], &[5; 21], &[2; 28]] {
             assert!(VersionRow::decode(bad).is_err(), "{bad:?}");
         }
     }

@@ -1,8 +1,10 @@
 //! Records the changes of scrolls, and keeps their earlier versions within a budget.
 //!
-//! Each change has a row under its tenant and revision, and leaves a row with the version that it
-//! replaced. So a scroll always has the row of its latest change, and clients that read the rows in
-//! order miss no scroll. The row of an earlier change stays until the history drops the version.
+//! Each change is appended to its tenant's journal, and leaves a row for the version that it
+//! replaced. A small replaced text is in the journal too. When the history drops a change from the
+//! journal, the change gets a row of its own, which stays as long as the version that it made. So
+//! the latest change of a scroll is always stored, and clients that read the changes in order miss
+//! no scroll.
 //!
 //! The history drops the versions that were replaced first. Revisions of a tenant have no gaps, so
 //! the next version to drop is that of the change after [`ChangeTotals::history_start`]. A large
@@ -11,7 +13,7 @@
 //! All rows follow from each operation alone, however entries are batched. Those of a command are
 //! held back until it succeeds.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,14 +23,18 @@ use ranch_proto::schema::Command;
 use ranch_proto::value::{PART_BYTES, parts_of};
 
 use crate::state::batch::ApplyBatch;
+use crate::state::change_log::{ChangeLog, Stored};
 use crate::state::error::StateError;
 use crate::state::shard::change_rows::{
     ChangeKind, ChangeRow, DeletionRow, VersionRow, VersionText,
 };
+use crate::state::shard::component::Component;
+use crate::state::shard::journal_rows::{Record, TEXT_BYTES_MAX};
+use crate::state::shard::journal_writer::JournalWriter;
 use crate::state::shard::scrolls::ScrollMeta;
 use crate::state::shard::totals_rows::ChangeTotals;
 use crate::state::store::StateStore;
-use crate::state::view::part_at;
+use crate::state::view::{View, part_at};
 
 /// Number of deletions that a tenant's feed remembers.
 pub(crate) const DELETIONS_KEPT: u64 = 4_096;
@@ -44,8 +50,8 @@ pub const HISTORY_BYTES_MIN: u64 = 64 << 20;
 pub const VERSION_COST: u64 = 128;
 /// Changes whose versions one command may drop, beside two for each of its operations. It bounds
 /// the time that a command takes after the budget has shrunk.
-const DROPPED_MAX: usize = 256;
-/// The same for a command that frees disk space. It takes up to about a tenth of a second.
+const DROPPED_MAX: usize = 1_024;
+/// The same for a command that frees disk space. It takes up to a few tenths of a second.
 const DROPPED_TO_FREE_SPACE_MAX: usize = 32_768;
 
 /// The text of a version that is replaced.
@@ -70,8 +76,6 @@ pub(super) struct Change {
     pub(super) discarded: Option<ScrollMeta>,
     /// Number of the deletion.
     pub(super) deletion: Option<u64>,
-    /// The scroll comes from a backup.
-    pub(super) is_restored: bool,
 }
 
 impl Change {
@@ -81,6 +85,14 @@ impl Change {
             // At most SCROLL_MAX.
             Some((old, OldText::Whole(_) | OldText::InParts(_))) => old.length as u32,
             Some((_, OldText::Beginning)) | None => 0,
+        }
+    }
+
+    /// The replaced text, if the journal keeps it.
+    fn journal_text(&self) -> Option<&[u8]> {
+        match &self.old {
+            Some((_, OldText::Whole(text))) if text.len() <= TEXT_BYTES_MAX => Some(text),
+            _ => None,
         }
     }
 
@@ -101,6 +113,9 @@ pub(super) struct Budget {
 }
 
 impl Budget {
+    /// Drops all versions and the whole journal, however long that takes.
+    pub(super) const NONE: Self = Self { bytes: 0, age_ms: u64::MAX, dropped_max: usize::MAX };
+
     /// The budget after a command, for a tenant that stores this many bytes.
     pub(super) fn new(command: &Command, storage_bytes: u64, age_ms: u64) -> Self {
         if command.drop_history {
@@ -131,17 +146,13 @@ fn version_cost(kept_bytes: u32) -> u64 {
     VERSION_COST + u64::from(kept_bytes)
 }
 
-/// Revisions and change rows, in order.
-type PendingRows = VecDeque<(u64, Box<[u8]>)>;
-
 /// Writes the rows of changes and earlier versions.
 pub(super) struct History {
     store: Arc<StateStore>,
     group: GroupId,
     /// Changes of the current command.
     changes: Vec<Change>,
-    /// Change rows of the current batch, by the slot of their tenant.
-    pending: HashMap<usize, PendingRows>,
+    journal: JournalWriter,
     key: Vec<u8>,
     row: Vec<u8>,
 }
@@ -152,7 +163,7 @@ impl History {
             store: Arc::clone(store),
             group,
             changes: Vec::new(),
-            pending: HashMap::new(),
+            journal: JournalWriter::new(group),
             key: Vec::with_capacity(128),
             row: Vec::new(),
         }
@@ -173,8 +184,9 @@ impl History {
         self.changes.clear();
     }
 
-    /// Writes the rows of the current command's changes. `tenant` is the slot of its totals.
-    pub(super) fn write(&mut self, tenant: usize, name: &str, batch: &mut ApplyBatch) {
+    /// Writes the rows of the current command's changes. Those up to `history_start` come from a
+    /// backup.
+    pub(super) fn write(&mut self, name: &str, history_start: u64, batch: &mut ApplyBatch) {
         for change in std::mem::take(&mut self.changes) {
             if let Some(before) = change.discarded {
                 self.discard(name, &change, before, batch);
@@ -190,11 +202,12 @@ impl History {
             let (revision, stamp_ms) = (change.revision, change.stamp_ms);
             let (kind, kept_bytes) = (change.kind, change.kept_bytes());
             ChangeRow { kind, stamp_ms, replaced, kept_bytes, since, scroll }.encode(&mut self.row);
-            keys::change_into(&mut self.key, self.group, name, revision);
-            batch.put(&self.key, &self.row);
-            if !change.is_restored {
-                let rows = self.pending.entry(tenant).or_default();
-                rows.push_back((revision, self.row.as_slice().into()));
+            if revision > history_start {
+                let text = change.journal_text().unwrap_or_default();
+                self.journal.append(name, Record { revision, change: &self.row, text });
+            } else {
+                keys::change_into(&mut self.key, self.group, name, revision);
+                batch.put(&self.key, &self.row);
             }
             if let Some(number) = change.deletion {
                 DeletionRow { revision, stamp_ms, replaced, scroll }.encode(&mut self.row);
@@ -220,6 +233,7 @@ impl History {
             }
         }
         let text = match text {
+            OldText::Whole(_) if change.journal_text().is_some() => VersionText::InJournal,
             OldText::Whole(text) => VersionText::Whole(text),
             OldText::InParts(_) => VersionText::InParts(meta.since),
             OldText::Beginning => VersionText::Beginning,
@@ -243,16 +257,17 @@ impl History {
         batch.delete(&self.key);
     }
 
-    /// Drops the oldest versions of a tenant, given by the slot of its totals and its name, until
-    /// it is within its budget, or the budget allows no more for the current command.
+    /// Drops the oldest versions of a tenant that is at this revision, until it is within its
+    /// budget, or the budget allows no more for the current command.
     pub(super) fn trim(
         &mut self,
-        tenant: usize,
         name: &str,
+        revision: u64,
         totals: &mut ChangeTotals,
         budget: Budget,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
+        let start = totals.journal_start();
         let mut trimming = Trimming {
             group: self.group,
             name,
@@ -260,35 +275,32 @@ impl History {
             exceeded: totals.history_bytes > budget.bytes,
             left: budget.dropped_max,
             totals,
-            key: &mut self.key,
-            ended: false,
+            deleted_rows: Vec::new(),
+            still_needed: BTreeMap::new(),
         };
-        let rows = self.pending.entry(tenant).or_default();
-        let start = trimming.totals.history_start;
-        if rows.front().is_none_or(|(first, _)| *first > start + 1) {
-            let bounds = keys::changes_after(self.group, name, start);
-            self.store.for_each(bounds, |key, row| {
-                let revision = keys::last_number(key)
-                    .map_err(|source| StateError::Key { what: "change", source })?;
-                trimming.visit(revision, row, batch)
-            })?;
+        let view = View::Latest(&self.store);
+        let log = ChangeLog::new(&view, self.group, name);
+        let visit = |record: Record<'_>, stored| trimming.visit(record, stored);
+        let mut continues = log.for_each(start, start, revision, visit)?;
+        let mut pending = self.journal.pending(name);
+        while continues && let Some(record) = Record::take(&mut pending)? {
+            continues = trimming.visit(record, Stored::InJournal)?;
         }
-        while !trimming.ended
-            && let Some((revision, row)) = rows.front()
-        {
-            if trimming.visit(*revision, row, batch)? {
-                rows.pop_front();
-            }
+        trimming.finish(batch);
+        if continues {
+            totals.history_since_ms = 0;
         }
-        if !trimming.ended {
-            trimming.totals.history_since_ms = 0;
-        }
-        Ok(())
+        self.journal.remove(name, start, totals.history_start, &self.store, batch)
+    }
+}
+
+impl Component for History {
+    fn forget_tenant(&mut self, tenant: &str) {
+        self.journal.forget_tenant(tenant);
     }
 
-    /// Forgets the rows of the batch, which is written next.
-    pub(super) fn finish_batch(&mut self) {
-        self.pending.clear();
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.journal.finish_batch(batch)
     }
 }
 
@@ -302,44 +314,60 @@ struct Trimming<'a> {
     /// Changes that may still be visited.
     left: usize,
     totals: &'a mut ChangeTotals,
-    key: &'a mut Vec<u8>,
-    /// A change was reached that stays for now.
-    ended: bool,
+    /// Keys of the rows to delete.
+    deleted_rows: Vec<Vec<u8>>,
+    /// By revision: the changes that leave the journal although their versions stay.
+    still_needed: BTreeMap<u64, Vec<u8>>,
 }
 
 impl Trimming<'_> {
     /// Drops the version that a change replaced. Returns false if it stays.
-    fn visit(
-        &mut self,
-        revision: u64,
-        row: &[u8],
-        batch: &mut ApplyBatch,
-    ) -> Result<bool, StateError> {
-        let row = ChangeRow::decode(row)?;
+    fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
+        let row = ChangeRow::decode(record.change)?;
         if self.left == 0 || !self.budget.drops(row.stamp_ms, self.totals, self.exceeded) {
             self.totals.history_since_ms = row.stamp_ms;
-            self.ended = true;
             return Ok(false);
         }
         self.left -= 1;
-        self.totals.history_start = revision;
+        self.totals.history_start = record.revision;
         if row.replaced > 0 {
-            let mut scroll = Vec::with_capacity(64);
-            keys::header_of_part_into(&mut scroll, self.group, self.name, row.scroll);
-            keys::version_into(self.key, &scroll, row.replaced);
-            batch.delete(&*self.key);
-            for part in 0..parts_of(row.kept_bytes.into()) {
-                keys::body_part_into(self.key, &scroll, row.since, part);
-                batch.delete(&*self.key);
-            }
-            keys::change_into(self.key, self.group, self.name, row.replaced);
-            batch.delete(&*self.key);
-            self.totals.history_bytes -= version_cost(row.kept_bytes);
+            self.drop_version(&row);
         }
-        if row.kind == ChangeKind::Delete {
-            keys::change_into(self.key, self.group, self.name, revision);
-            batch.delete(&*self.key);
+        match (row.kind, stored) {
+            (ChangeKind::Delete, Stored::InOwnRow) => self.delete_change(record.revision),
+            (ChangeKind::Write | ChangeKind::Append, Stored::InJournal) => {
+                self.still_needed.insert(record.revision, record.change.to_vec());
+            }
+            _ => {}
         }
         Ok(true)
+    }
+
+    /// Deletes the version that a change replaced, and the change that had made it.
+    fn drop_version(&mut self, row: &ChangeRow<'_>) {
+        let mut scroll = Vec::with_capacity(64);
+        keys::header_of_part_into(&mut scroll, self.group, self.name, row.scroll);
+        self.deleted_rows.push(keys::version(&scroll, row.replaced));
+        let parts = 0..parts_of(row.kept_bytes.into());
+        self.deleted_rows.extend(parts.map(|part| keys::body_part(&scroll, row.since, part)));
+        if self.still_needed.remove(&row.replaced).is_none() {
+            self.delete_change(row.replaced);
+        }
+        self.totals.history_bytes -= version_cost(row.kept_bytes);
+    }
+
+    fn delete_change(&mut self, revision: u64) {
+        self.deleted_rows.push(keys::change(self.group, self.name, revision));
+    }
+
+    /// Adds the changes of rows to the batch, in the order of their keys, which is faster.
+    fn finish(mut self, batch: &mut ApplyBatch) {
+        self.deleted_rows.sort_unstable();
+        for key in self.deleted_rows {
+            batch.delete(key);
+        }
+        for (revision, change) in self.still_needed {
+            batch.put(keys::change(self.group, self.name, revision), change);
+        }
     }
 }

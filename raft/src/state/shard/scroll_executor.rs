@@ -188,11 +188,31 @@ impl ScrollExecutor {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<Vec<OpResult>, StateError> {
+        if command.restoring && self.records_changes {
+            self.drop_history_before_restore(command, batch)?;
+        }
         let results = self.run_ops(command, time.stamp_ms)?;
         if self.records_changes {
             self.write_changes(command, time, batch)?;
         }
         Ok(results)
+    }
+
+    /// A restore begins the history anew. Only one that arrives late, after the tenant's first
+    /// writes, finds anything to drop.
+    fn drop_history_before_restore(
+        &mut self,
+        command: &Command,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let restores =
+            command.totals.is_some() || command.ops.iter().any(|op| op.restored.is_some());
+        let tenant = self.tenant(&command.tenant)?;
+        let usage = self.tenants.get(tenant);
+        if restores && usage.change_totals().history_start < usage.revision {
+            self.trim_history(tenant, &command.tenant, Budget::NONE, batch)?;
+        }
+        Ok(())
     }
 
     /// Writes what is recorded of a command's changes, and drops the versions that exceed the
@@ -207,13 +227,27 @@ impl ScrollExecutor {
             return Ok(());
         }
         let tenant = self.tenant(&command.tenant)?;
-        self.history.write(tenant, &command.tenant, batch);
-        let mut usage = self.tenants.get(tenant);
+        let usage = self.tenants.get(tenant);
+        let changes = usage.change_totals();
+        self.history.write(&command.tenant, changes.history_start, batch);
         let budget = Budget::new(command, usage.storage_bytes, time.age_ms);
-        if let Some(changes) = &mut usage.changes
-            && budget.is_exceeded(changes)
-        {
-            self.history.trim(tenant, &command.tenant, changes, budget, batch)?;
+        if budget.is_exceeded(&changes) {
+            self.trim_history(tenant, &command.tenant, budget, batch)?;
+        }
+        Ok(())
+    }
+
+    /// Drops old versions of a tenant, given by the slot of its totals and its name.
+    fn trim_history(
+        &mut self,
+        tenant: usize,
+        name: &str,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let mut usage = self.tenants.get(tenant);
+        if let Some(changes) = &mut usage.changes {
+            self.history.trim(name, usage.revision, changes, budget, batch)?;
             self.tenants.set(tenant, usage);
         }
         Ok(())
@@ -496,9 +530,8 @@ impl ScrollExecutor {
             old: None,
             discarded: None,
             deletion: None,
-            is_restored: op.restored.is_some(),
         };
-        if change.is_restored {
+        if op.restored.is_some() {
             // The changes before the backup are unknown. Revisions come in any order.
             *totals = ChangeTotals::starting_after(revision.max(after.revision));
             change.discarded = before;
@@ -585,11 +618,12 @@ impl Component for ScrollExecutor {
         self.scrolls.forget_range(&scrolls);
         let phexts = keys::tenant_bounds(RowKind::Phext, self.group, tenant);
         self.phexts.forget_range(&phexts);
+        self.history.forget_tenant(tenant);
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
         self.purged.clear();
-        self.history.finish_batch();
+        self.history.finish_batch(batch)?;
         self.scrolls.finish_batch(&self.store, self.records_changes, batch)?;
         self.phexts.finish_batch(batch, |_, _| ());
         let shard_totals = &self.shard_totals;

@@ -61,6 +61,12 @@ impl ChangeTotals {
     pub(crate) fn starting_after(revision: u64) -> Self {
         Self { since: revision, history_start: revision, ..Self::default() }
     }
+
+    /// The journal has all changes after this revision. For the successor of a purged tenant, that
+    /// is later than the start of its history.
+    pub(crate) fn journal_start(&self) -> u64 {
+        self.history_start.max(self.since)
+    }
 }
 
 /// The totals of a phext, stored while it has scrolls.

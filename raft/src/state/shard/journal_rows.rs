@@ -1,0 +1,125 @@
+//! Rows of the journal, which has the changes that a tenant's history covers.
+//!
+//! ```text
+//! page   = record…    the changes with revisions from 16 × its number on, in order
+//! record = 0x01 revision u64 change_bytes u32 text_bytes u32 change text
+//! ```
+//! Numbers are big-endian. `change` is a change row, and `text` the small text that it replaced.
+//!
+//! A page grows by merge operands, which `RocksDB` concatenates. The result is the same row however
+//! the records were divided among operands. See docs/decisions/029.
+
+use crate::state::error::StateError;
+
+/// Number of revisions that share a page.
+const PAGE_REVISIONS: u64 = 16;
+/// Maximum size of a text in a record, in bytes. A larger text is in a blob file by itself.
+pub(super) const TEXT_BYTES_MAX: usize = 8 << 10;
+
+const VERSION: u8 = 1;
+
+/// A change in the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Record<'a> {
+    pub(crate) revision: u64,
+    /// The encoded change row.
+    pub(crate) change: &'a [u8],
+    /// The text that the change replaced; empty if there is none, or if it is stored elsewhere.
+    pub(crate) text: &'a [u8],
+}
+
+/// The number of the page for a revision.
+pub(crate) fn page_of(revision: u64) -> u64 {
+    revision / PAGE_REVISIONS
+}
+
+/// Whether no earlier revision is on the same page.
+pub(super) fn begins_page(revision: u64) -> bool {
+    revision.is_multiple_of(PAGE_REVISIONS)
+}
+
+impl<'a> Record<'a> {
+    /// Appends the record to `out`.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.push(VERSION);
+        out.extend_from_slice(&self.revision.to_be_bytes());
+        // Both are at most a few KiB.
+        out.extend_from_slice(&(self.change.len() as u32).to_be_bytes());
+        out.extend_from_slice(&(self.text.len() as u32).to_be_bytes());
+        out.extend_from_slice(self.change);
+        out.extend_from_slice(self.text);
+    }
+
+    /// Removes the first record from `records`; `None` if there is none.
+    pub(crate) fn take(records: &mut &'a [u8]) -> Result<Option<Self>, StateError> {
+        if records.is_empty() {
+            return Ok(None);
+        }
+        let (record, rest) = Self::decode(records).ok_or(StateError::Row { what: "journal" })?;
+        *records = rest;
+        Ok(Some(record))
+    }
+
+    fn decode(records: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (&VERSION, rest) = records.split_first()? else { return None };
+        let (revision, rest) = rest.split_first_chunk()?;
+        let (change_bytes, rest) = rest.split_first_chunk()?;
+        let (text_bytes, rest) = rest.split_first_chunk()?;
+        let (change, rest) = rest.split_at_checked(u32::from_be_bytes(*change_bytes) as usize)?;
+        let (text, rest) = rest.split_at_checked(u32::from_be_bytes(*text_bytes) as usize)?;
+        Some((Self { revision: u64::from_be_bytes(*revision), change, text }, rest))
+    }
+}
+
+/// Splits encoded records into those up to a revision and those after it.
+pub(crate) fn split_after(records: &[u8], revision: u64) -> Result<(&[u8], &[u8]), StateError> {
+    let (mut after, mut rest) = (records, records);
+    while Record::take(&mut rest)?.is_some_and(|record| record.revision <= revision) {
+        after = rest;
+    }
+    Ok(records.split_at(records.len() - after.len()))
+}
+
+/// The last revision on the page of this one.
+pub(super) fn page_end(revision: u64) -> u64 {
+    page_of(revision) * PAGE_REVISIONS + (PAGE_REVISIONS - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOLDEN: &[u8] = b"\x01\0\0\0\0\0\0\x01\x02\0\0\0\x03\0\0\0\x04rowtext\
+                            \x01\0\0\0\0\0\0\x01\x03\0\0\0\x01\0\0\0\0r";
+    const FIRST_BYTES: usize = 24;
+
+    #[test]
+    fn a_page_matches_the_golden_bytes() {
+        let first = Record { revision: 258, change: b"row", text: b"text" };
+        let second = Record { revision: 259, change: b"r", text: b"" };
+        let mut page = Vec::new();
+        first.encode(&mut page);
+        second.encode(&mut page);
+        assert_eq!(page, GOLDEN);
+        let mut rest = GOLDEN;
+        for expected in [Some(first), Some(second), None] {
+            assert_eq!(Record::take(&mut rest).unwrap(), expected);
+        }
+        assert_eq!([15, 16, 31, 258].map(page_of), [0, 1, 1, 16]);
+    }
+
+    #[test]
+    fn records_are_split_after_a_revision() {
+        for (revision, at) in [(257, 0), (258, FIRST_BYTES), (259, GOLDEN.len())] {
+            assert_eq!(split_after(GOLDEN, revision).unwrap(), GOLDEN.split_at(at));
+        }
+    }
+
+    #[test]
+    fn malformed_records_are_refused() {
+        for bytes in 1..FIRST_BYTES {
+            assert!(Record::take(&mut &GOLDEN[..bytes]).is_err(), "{bytes}");
+        }
+        assert!(Record::take(&mut &[&[2], &GOLDEN[1..]].concat()[..]).is_err());
+    }
+}

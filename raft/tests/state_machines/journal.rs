@@ -1,0 +1,229 @@
+//! The journal: changes leave it without affecting the feed, and leave no rows behind.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::schema::{
+    Command, ListChanges, Op, RestoredTotals, ShardEntry, TenantGeneration, get_version::At,
+};
+use ranch_raft::state::{HashAt, StateOptions, hash_at};
+use rocksdb::DB;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::changes::{
+    Log, PLACES, all_changes, assert_changes, check, text_at, version, versions, within,
+};
+use crate::garbage::metric;
+use crate::snapshot::{install, send};
+use crate::support::*;
+
+/// Numbers of change rows, pages of the journal, and earlier versions.
+fn history_rows(replica: &Replica) -> [u64; 3] {
+    let hash = hash_at(replica.store(), GROUP, replica.next - 1, Duration::ZERO, |_| true);
+    let Ok(HashAt::Hash(hash)) = hash else { panic!("{hash:?}") };
+    [Kind::Change, Kind::Journal, Kind::Version].map(|kind| {
+        hash.kinds.iter().find(|found| found.kind == kind as u8).map_or(0, |found| found.rows)
+    })
+}
+
+/// Runs a command, and records its changes.
+fn run(replica: &mut Replica, log: &mut Log, command: Command) {
+    let entry = entry(1_000 + 10 * replica.next, vec![command]);
+    let answers = replica.apply(std::slice::from_ref(&entry));
+    log.record(entry.stamp_ms, &entry.commands[0], &answers[0][0]);
+}
+
+/// Compares a replica that has dropped old versions with the log.
+fn check_trimmed(replica: &Replica, log: &Log) {
+    for after in 0..=log.last() {
+        let list = ListChanges { after, limit: 3, ..ListChanges::default() };
+        assert_changes(&all_changes(replica, list), &log.latest(after), true);
+    }
+    for place in PLACES.map(|place| Bytes::from(key(place))) {
+        let kept = versions(replica, &place, 0);
+        let own = log.events.iter().rev().filter(|event| event.place == place);
+        let (newest, older): (Vec<_>, Vec<_>) =
+            (own.clone().take(kept.len()).cloned().collect(), own.skip(kept.len()).collect());
+        assert_changes(&kept, &newest, false);
+        for event in newest {
+            assert!(text_at(replica, &place, At::Revision(event.revision)) == event.text);
+        }
+        for event in older.iter().filter(|event| event.text.is_some()) {
+            assert!(version(replica, &place, At::Revision(event.revision), 0).dropped);
+        }
+    }
+}
+
+/// Deletes all scrolls and the history. No row of a change or version may remain.
+fn check_nothing_remains(replica: &mut Replica) {
+    replica.op(write(PLACES[0], "last"));
+    let ops = PLACES.map(delete).to_vec();
+    replica.run(99_000, Command { drop_history: true, ..command(ops) });
+    assert_eq!(history_rows(replica), [0, 0, 0]);
+}
+
+fn any_op() -> impl Strategy<Value = Op> {
+    let text = prop_oneof![
+        6 => "[a-c]{0,6}",
+        3 => "[a-c]{700}",
+        // Around the size up to which a text is in the journal.
+        1 => (8_191..8_194_usize).prop_map(|length| "x".repeat(length)),
+    ];
+    (0..8, 0..PLACES.len(), text).prop_map(|(kind, place, text)| match kind {
+        0 => delete(PLACES[place]),
+        1 | 2 => append(PLACES[place], &text),
+        _ => write(PLACES[place], &text),
+    })
+}
+
+/// Entries whose quotas leave room for a few versions, or for several pages of them.
+fn any_entries() -> impl Strategy<Value = Vec<ShardEntry>> {
+    let quota = prop_oneof![1 => Just(60_000), 20 => Just(500_000)];
+    let commands = prop::collection::vec((quota, prop::collection::vec(any_op(), 1..4)), 20..90);
+    commands.prop_map(|commands| {
+        let entries = (1_000..).step_by(10).zip(commands);
+        entries.map(|(stamp_ms, (quota, ops))| entry(stamp_ms, vec![within(quota, ops)])).collect()
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 6,
+        max_shrink_iters: 200,
+        rng_seed: RngSeed::Fixed(1),
+        ..Default::default()
+    })]
+
+    #[test]
+    fn a_full_history_equals_the_end_of_a_replay(entries in any_entries(), size in 2..40_usize) {
+        let mut one_by_one = Replica::new();
+        let mut log = Log::default();
+        for entry in &entries {
+            let answer = one_by_one.run(entry.stamp_ms, entry.commands[0].clone());
+            log.record(entry.stamp_ms, &entry.commands[0], &answer);
+        }
+        // Pages are continued after flushes, compactions and snapshots.
+        let options = StateOptions { auto_compaction: true, ..options() };
+        let mut together = Replica::with(options);
+        for (number, some) in entries.chunks(size).enumerate() {
+            together.apply(some);
+            if number % 7 == 1 {
+                let sent = send(together.store());
+                together = Replica::with(options);
+                install(&mut together, &sent);
+            } else {
+                together.store().flush().unwrap();
+            }
+        }
+        prop_assert_eq!(one_by_one.rows(), together.rows());
+        check_trimmed(&together, &log);
+        check_nothing_remains(&mut together);
+    }
+}
+
+#[test]
+fn small_versions_are_in_blob_files_which_compactions_do_not_rewrite() {
+    const WRITES: u64 = 640;
+    let mut replica = Replica::with(StateOptions { write_buffer_bytes: 16 << 20, ..options() });
+    for n in 0..WRITES {
+        let random = |part: u64| format!("{:032x}", xxh3_128(&(n << 8 | part).to_be_bytes()));
+        replica.op(write(PLACES[0], &(0..32).map(random).collect::<String>()));
+    }
+    replica.store().flush().unwrap();
+    assert_eq!(history_rows(&replica), [0, WRITES / 16 + 1, WRITES - 1]);
+    let bytes = (WRITES << 10) as f64;
+    assert!(metric(replica.store(), "ranch_rocksdb_blob_bytes") > 0.8 * bytes);
+    assert!(metric(replica.store(), "ranch_rocksdb_sst_bytes") < 0.2 * bytes);
+}
+
+/// Sets the revision of a tenant, as the last command of a restore does.
+fn restored_at(revision: u64) -> Command {
+    let totals = Some(RestoredTotals { revision, last_write_ms: 1 });
+    Command { restoring: true, totals, ..command(Vec::new()) }
+}
+
+#[test]
+fn a_restore_that_arrives_after_writes_leaves_them_in_the_feed() {
+    let (mut replica, mut log) = (Replica::new(), Log::default());
+    for n in 0..40 {
+        run(&mut replica, &mut log, command(vec![write(PLACES[n % 3], &n.to_string())]));
+    }
+    replica.run(9_000, restored_at(5));
+    assert_eq!(history_rows(&replica), [3, 0, 0]);
+    run(&mut replica, &mut log, command(vec![write(PLACES[0], "later")]));
+    assert_changes(&all_changes(&replica, ListChanges::default()), &log.latest(0), true);
+    check_nothing_remains(&mut replica);
+}
+
+/// Its history starts at revision 0. Visiting the pages from there on would not end.
+#[test]
+fn the_journal_of_a_successor_begins_after_the_revisions_of_the_purged_tenant() {
+    let of = |number, purge, command| Command {
+        generation: Some(TenantGeneration { number, purge }),
+        ..command
+    };
+    let (mut replica, mut log) = (Replica::new(), Log::default());
+    replica.run(1, restored_at(1 << 50));
+    let late = command(vec![write(PLACES[1], "late")]);
+    replica.apply(&[entry(2, vec![late, of(0, true, command(Vec::new()))])]);
+    assert_eq!(history_rows(&replica), [0, 0, 0]);
+    for n in 0..20 {
+        let command = within(10_000, vec![write(PLACES[0], &n.to_string())]);
+        run(&mut replica, &mut log, of(1, false, command));
+        assert_changes(&all_changes(&replica, ListChanges::default()), &log.latest(0), true);
+    }
+    assert!(versions(&replica, &Bytes::from(key(PLACES[0])), 0).len() < 10);
+}
+
+/// Converts the journal to the rows that the first builds with cluster version 3 wrote instead: one
+/// for each change, and each text in the row of its version.
+fn remove_journal(db: &DB) {
+    let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
+    for page in 0.. {
+        let page_key = keys::journal(GROUP, TENANT, page);
+        let Some(page) = db.get(&page_key).unwrap() else { break };
+        db.delete(page_key).unwrap();
+        let mut records = page.as_slice();
+        while let Some((head, rest)) = records.split_at_checked(17) {
+            let (change, rest) = rest.split_at(number(&head[9..13]) as usize);
+            let (text, rest) = rest.split_at(number(&head[13..]) as usize);
+            records = rest;
+            db.put(keys::change(GROUP, TENANT, number(&head[1..9])), change).unwrap();
+            if !text.is_empty() {
+                let mut scroll = Vec::new();
+                keys::header_of_part_into(&mut scroll, GROUP, TENANT, &change[22..]);
+                let key = keys::version(&scroll, number(&change[10..18]));
+                let row = db.get(&key).unwrap().unwrap();
+                db.put(key, [&[1], &row[1..], text].concat()).unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn a_history_without_a_journal_is_continued() {
+    let (mut replica, mut log) = (Replica::new(), Log::default());
+    let op = |n: usize| match n % 7 {
+        3 => delete(PLACES[n % 4]),
+        5 => append(PLACES[n % 4], "more"),
+        _ => write(PLACES[n % 4], &format!("text {n}")),
+    };
+    for n in 0..40 {
+        run(&mut replica, &mut log, command(vec![op(n)]));
+    }
+    replica.edit_database(remove_journal);
+    assert_eq!(history_rows(&replica)[..2], [log.last(), 0]);
+    for n in 40..60 {
+        run(&mut replica, &mut log, command(vec![op(n)]));
+    }
+    check(&replica, &log);
+    for (n, quota) in (60..).zip([50_000, 30_000, 10_000]) {
+        run(&mut replica, &mut log, within(quota, vec![op(n)]));
+        assert!(replica.reader().history_bytes() <= quota / 10);
+        check_trimmed(&replica, &log);
+    }
+    check_nothing_remains(&mut replica);
+}
