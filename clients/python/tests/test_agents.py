@@ -86,6 +86,15 @@ def is_ready(url: str) -> bool:
         return False
 
 
+def read_key(file: Path) -> str:
+    """Wait for a key. `ranch up` creates the tenant `demo` after its router is ready."""
+    deadline = time.monotonic() + START_MAX_S
+    while not (file.exists() and (key := file.read_text().strip())):
+        assert time.monotonic() < deadline, f"{file.name} is missing"
+        time.sleep(0.1)
+    return key
+
+
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(5)]
@@ -105,9 +114,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         running([binary, "up", *options], urls[0], tmp_path / "up.log"),
         running(other, urls[1], tmp_path / "router.log"),
     ):
-        key, admin_key = (
-            (tmp_path / name).read_text().strip() for name in ("demo.key", "admin.key")
-        )
+        key, admin_key = (read_key(tmp_path / name) for name in ("demo.key", "admin.key"))
         yield Cluster(urls, key, admin_key)
 
 
