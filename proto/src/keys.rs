@@ -46,7 +46,7 @@ pub enum Kind {
     /// A part of a large text. Rest as for [`Kind::Header`], then `part u32`; or `since u64 part
     /// u32`, where `since` is the revision since which the text is in these parts.
     BodyPart = 0x22,
-    /// A change of a scroll from before the journal. Rest: `tenant 0x00 revision u64`.
+    /// A change that is older than the journal. Rest: `tenant 0x00 revision u64`.
     Change = 0x23,
     /// One of a tenant's latest deletions. Rest: `tenant 0x00 number u64`.
     Deletion = 0x24,
@@ -207,6 +207,12 @@ fn ended_text(key: &mut Vec<u8>, ended: &str) {
     key.push(TEXT_END);
 }
 
+fn numbered(key: &mut Vec<u8>, group: GroupId, kind: Kind, tenant: &str, number: u64) {
+    start(key, group, kind);
+    ended_text(key, tenant);
+    key.extend_from_slice(&number.to_be_bytes());
+}
+
 fn built(build: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut key = Vec::with_capacity(64);
     build(&mut key);
@@ -305,9 +311,7 @@ pub fn body_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
 
 /// Key of the change that gave a scroll of the tenant this revision.
 pub fn change_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, revision: u64) {
-    start(key, group, Kind::Change);
-    ended_text(key, tenant);
-    key.extend_from_slice(&revision.to_be_bytes());
+    numbered(key, group, Kind::Change, tenant, revision);
 }
 
 /// See [`change_into`].
@@ -318,9 +322,7 @@ pub fn change(group: GroupId, tenant: &str, revision: u64) -> Vec<u8> {
 
 /// Key of a page of the tenant's journal.
 pub fn journal_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, page: u64) {
-    start(key, group, Kind::Journal);
-    ended_text(key, tenant);
-    key.extend_from_slice(&page.to_be_bytes());
+    numbered(key, group, Kind::Journal, tenant, page);
 }
 
 /// See [`journal_into`].
@@ -332,11 +334,7 @@ pub fn journal(group: GroupId, tenant: &str, page: u64) -> Vec<u8> {
 /// Key of a deletion, by its number within the tenant.
 #[must_use]
 pub fn deletion(group: GroupId, tenant: &str, number: u64) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::Deletion);
-        ended_text(key, tenant);
-        key.extend_from_slice(&number.to_be_bytes());
-    })
+    built(|key| numbered(key, group, Kind::Deletion, tenant, number))
 }
 
 /// Key of an earlier version of a scroll. `scroll` is the key of its header or body.

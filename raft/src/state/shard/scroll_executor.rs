@@ -198,8 +198,8 @@ impl ScrollExecutor {
         Ok(results)
     }
 
-    /// A restore begins the history anew. Only one that arrives late, after the tenant's first
-    /// writes, finds anything to drop.
+    /// Drops the tenant's history, because a restore resets its totals. The history is empty unless
+    /// the command was delayed until after the tenant's first writes.
     fn drop_history_before_restore(
         &mut self,
         command: &Command,
