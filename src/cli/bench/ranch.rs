@@ -25,6 +25,8 @@ use super::{BenchArgs, BenchError};
 const PHEXT: &str = "bench";
 /// Maximum time for a response.
 const ANSWER_MAX: Duration = Duration::from_mins(1);
+/// Maximum addresses that are built in advance for each endpoint. Each takes about 200 bytes.
+const PREPARED_URIS_MAX: u32 = 100_000;
 
 /// What all clients share.
 struct Shared {
@@ -32,9 +34,36 @@ struct Shared {
     /// For https://, with the name the certificate must be for.
     tls: Option<(TlsConnector, ServerName<'static>)>,
     host: HeaderValue,
-    reads: Vec<Uri>,
-    writes: Vec<Uri>,
+    reads: Uris,
+    writes: Uris,
     size: usize,
+}
+
+/// The addresses of the scrolls at one endpoint.
+struct Uris {
+    /// The path of the ranch's address.
+    base: String,
+    verb: &'static str,
+    /// Those of the first scrolls, so that most loads spend no time on them.
+    prepared: Vec<Uri>,
+}
+
+impl Uris {
+    fn new(base: &Uri, verb: &'static str, keys: u32) -> Result<Self, String> {
+        let base = base.path().trim_end_matches('/').to_owned();
+        let uris = Self { base, verb, prepared: Vec::new() };
+        let prepared = (0..keys.min(PREPARED_URIS_MAX)).map(|key| uris.get(key));
+        Ok(Self { prepared: prepared.collect::<Result<_, _>>()?, ..uris })
+    }
+
+    fn get(&self, key: u32) -> Result<Uri, String> {
+        if let Some(uri) = self.prepared.get(key as usize) {
+            return Ok(uri.clone());
+        }
+        let endpoint = format!("{}/{}", self.verb, coordinate(key));
+        let path = api::endpoint_path(&endpoint, Some(PHEXT), &[]);
+        format!("{}{path}", self.base).parse::<Uri>().map_err(|error| error.to_string())
+    }
 }
 
 /// One client.
@@ -84,20 +113,12 @@ impl Shared {
         let port = base.port_u16().unwrap_or(if secure { 443 } else { 80 });
         let authority = format!("{host}:{port}");
         let tls = secure.then(|| tls(args, host)).transpose()?;
-        let uris = |verb: &str| {
-            let uri = |key| {
-                let path =
-                    api::endpoint_path(&format!("{verb}/{}", coordinate(key)), Some(PHEXT), &[]);
-                format!("{}{path}", base.path().trim_end_matches('/')).parse::<Uri>()
-            };
-            (0..args.keys).map(uri).collect::<Result<Vec<_>, _>>().map_err(|e| e.to_string())
-        };
         Ok(Arc::new(Self {
             host: HeaderValue::try_from(&authority).map_err(|error| error.to_string())?,
             authority,
             tls,
-            reads: uris("read")?,
-            writes: uris("write")?,
+            reads: Uris::new(&base, "read", args.keys)?,
+            writes: Uris::new(&base, "write", args.keys)?,
             size: args.size as usize,
         }))
     }
@@ -176,14 +197,14 @@ impl Target for RanchClient {
     }
 
     async fn read(&mut self, key: u32) -> Result<(), String> {
-        let uri = self.shared.reads[key as usize].clone();
+        let uri = self.shared.reads.get(key)?;
         let length = self.request(Method::GET, uri, Bytes::new()).await?;
         let expected = self.shared.size;
         if length == expected { Ok(()) } else { Err(format!("{length} bytes, not {expected}")) }
     }
 
     async fn write(&mut self, key: u32, text: Bytes) -> Result<(), String> {
-        let uri = self.shared.writes[key as usize].clone();
+        let uri = self.shared.writes.get(key)?;
         self.request(Method::PUT, uri, text).await.map(drop)
     }
 }
@@ -199,5 +220,16 @@ mod tests {
         let all: std::collections::BTreeSet<_> =
             (0..1_000).map(|key| Coordinate::parse(&coordinate(key)).unwrap()).collect();
         assert_eq!(all.len(), 1_000);
+    }
+
+    #[test]
+    fn the_largest_number_of_scrolls_needs_little_memory() {
+        let base = Uri::from_static("http://localhost/ranch/");
+        let uris = Uris::new(&base, "read", u32::MAX).unwrap();
+        assert_eq!(uris.prepared.len(), 100_000);
+        for (key, place) in [(101, "1.2.2"), (u32::MAX - 1, "1.42949673.95")] {
+            let expected = format!("/ranch/api/v2/read/1.1.1/1.1.1/{place}?p=bench");
+            assert_eq!(uris.get(key).unwrap().to_string(), expected);
+        }
     }
 }
