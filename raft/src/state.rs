@@ -21,6 +21,7 @@ mod changes;
 mod compaction_trigger;
 #[cfg(feature = "failpoints")]
 mod corrupt_row;
+mod earlier_versions;
 mod error;
 mod export;
 mod hash;

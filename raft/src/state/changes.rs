@@ -18,7 +18,7 @@ use crate::state::change_log::ChangeLog;
 use crate::state::error::StateError;
 use crate::state::reader::{ReadError, usage_row};
 use crate::state::shard::{
-    self, ChangeKind, ChangeRow, ChangeTotals, DELETIONS_KEPT, DeletionRow, UsageRow,
+    self, ChangeKind, ChangeRow, ChangeTotals, DELETIONS_KEPT, DeletionRow, Record, UsageRow,
 };
 use crate::state::versions::Versions;
 use crate::state::view::{View, decode_body};
@@ -29,7 +29,7 @@ const PAGE_CHANGES: usize = 10_000;
 const PAGE_BYTES: usize = 1 << 20;
 /// Maximum rows that a page reads, also if few of them match.
 const PAGE_ROWS: usize = 20_000;
-/// Bytes of replaced texts in the journal that take as long to read as a row.
+/// Bytes of the journal that take as long to read as a row.
 const ROW_TEXT_BYTES: usize = 1 << 10;
 /// Overhead of a change in an answer, in bytes.
 const CHANGE_BYTES: usize = 32;
@@ -56,6 +56,7 @@ struct Page<'a> {
     view: &'a View<'a>,
     group: GroupId,
     tenant: &'a str,
+    changes: &'a ChangeLog<'a>,
     list: &'a ListChanges,
     pattern: Option<Pattern>,
     usage: UsageRow,
@@ -110,6 +111,7 @@ pub(crate) fn page(
         view,
         group,
         tenant,
+        changes: &ChangeLog::new(view, group, tenant),
         list,
         pattern: (pattern != Pattern::ALL).then_some(pattern),
         usage,
@@ -166,7 +168,7 @@ impl Page<'_> {
     fn fill(mut self, deletions: Vec<Deletion>) -> Result<ChangesReply, StateError> {
         let deletions = self.latest(deletions)?;
         let mut deletions = deletions.into_iter().peekable();
-        let log = ChangeLog::new(self.view, self.group, self.tenant);
+        let log = self.changes;
         let (start, last) = (self.usage.change_totals().journal_start(), self.usage.revision);
         let mut ended = !log.for_each(self.list.after, start, last, |record, _| {
             while let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision) {
@@ -174,8 +176,8 @@ impl Page<'_> {
                     return Ok(false);
                 }
             }
-            self.rows += record.text.len() / ROW_TEXT_BYTES;
-            self.add(record.revision, &ChangeRow::decode(record.change)?)
+            self.rows += (record.text.len() + log.take_loaded_bytes()) / ROW_TEXT_BYTES;
+            self.add(record)
         })?;
         while !ended && let Some(deletion) = deletions.next() {
             ended = !self.add_deletion(&deletion)?;
@@ -216,10 +218,11 @@ impl Page<'_> {
     }
 
     /// Adds a change if it is asked for. Returns false if the page ends before it.
-    fn add(&mut self, revision: u64, row: &ChangeRow<'_>) -> Result<bool, StateError> {
+    fn add(&mut self, record: Record<'_>) -> Result<bool, StateError> {
         if self.is_full() {
             return Ok(false);
         }
+        let (revision, row) = (record.revision, ChangeRow::decode(record.change)?);
         let in_history = self.list.every && revision > self.history_start;
         let shared = if row.kind == ChangeKind::Delete { row.replaced } else { revision };
         let Some(mut change) = self.matching(row.scroll, shared)? else {
@@ -242,10 +245,12 @@ impl Page<'_> {
         if !in_history {
             return Ok(self.pass(revision));
         }
-        let scroll = self.scroll_key(row.scroll);
-        let versions = Versions::new(self.view, self.group, self.tenant, &scroll);
-        let (length, text) = versions.text_at(revision, self.list.texts)?;
-        (change.length, change.text) = (length, text);
+        let (length, text) = match record.length {
+            Some(length) if !self.list.texts => (length, None),
+            _ => Versions::new(self.changes, &self.scroll_key(row.scroll))
+                .text_at(revision, self.list.texts)?,
+        };
+        (change.length, change.text) = (length.into(), text);
         Ok(self.push(change))
     }
 

@@ -21,7 +21,9 @@ use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
 use ranch_search::{CursorError, QueryError};
 use tokio::sync::watch;
 
+use crate::state::change_log::ChangeLog;
 use crate::state::changes;
+use crate::state::earlier_versions::EarlierVersions;
 use crate::state::error::StateError;
 use crate::state::progress::Progress;
 use crate::state::scan;
@@ -32,7 +34,7 @@ use crate::state::shard::{CallsRow, PhextRow, UsageRow, is_storable_phext};
 use crate::state::shard_totals::ShardTotals;
 use crate::state::store::StateStore;
 use crate::state::usage_page;
-use crate::state::versions::{self, Versions};
+use crate::state::versions::Versions;
 use crate::state::view::{View, decode_body};
 use crate::state::waiters::{Waiter, Waiters};
 
@@ -333,7 +335,8 @@ impl ShardReader {
     pub fn versions(&self, tenant: &str, list: &ListVersions) -> Result<VersionsReply, ReadError> {
         let view = View::snapshot(&self.store);
         let scroll = self.history_key(&view, tenant, &list.phext, &list.coordinate)?;
-        Ok(Versions::new(&view, self.group(), tenant, &scroll).list(list)?)
+        let changes = ChangeLog::new(&view, self.group(), tenant);
+        Ok(Versions::new(&changes, &scroll).list(list)?)
     }
 
     /// A scroll as it was.
@@ -343,7 +346,9 @@ impl ShardReader {
     pub fn version(&self, tenant: &str, get: &GetVersion) -> Result<VersionReply, ReadError> {
         let view = View::snapshot(&self.store);
         let scroll = self.history_key(&view, tenant, &get.phext, &get.coordinate)?;
-        Ok(Versions::new(&view, self.group(), tenant, &scroll).get(get)?)
+        let changes = ChangeLog::new(&view, self.group(), tenant);
+        let totals = usage_row(&view, self.group(), tenant)?.change_totals();
+        Ok(Versions::new(&changes, &scroll).get(get, &totals)?)
     }
 
     /// The key of the scroll whose history a path has: its own, or if there is none, that of a
@@ -357,13 +362,15 @@ impl ShardReader {
     ) -> Result<Vec<u8>, ReadError> {
         let visible = self.body_key(view, tenant, phext, coordinate)?;
         let Some(old) = Coordinate::legacy_key(coordinate) else { return Ok(visible) };
-        if view.get(&visible)?.is_some() || versions::newest(view, &visible)?.is_some() {
+        let changes = ChangeLog::new(view, self.group(), tenant);
+        let newest = |scroll: &[u8]| EarlierVersions::new(&changes, scroll).last_before(u64::MAX);
+        if view.get(&visible)?.is_some() || newest(&visible)?.is_some() {
             return Ok(visible);
         }
         let shared = keys::body(self.group(), tenant, phext, &old);
         let usage = usage_row(view, self.group(), tenant)?;
-        let newest = versions::newest(view, &shared)?;
-        Ok(if newest.is_some_and(|revision| usage.is_shared(revision)) { shared } else { visible })
+        let is_shared = newest(&shared)?.is_some_and(|version| usage.is_shared(version.revision));
+        Ok(if is_shared { shared } else { visible })
     }
 
     /// Searches the texts of a tenant as long as `may_continue` returns true, with up to `helpers`

@@ -133,10 +133,54 @@ fn small_versions_are_in_blob_files_which_compactions_do_not_rewrite() {
         replica.op(write(PLACES[0], &(0..32).map(random).collect::<String>()));
     }
     replica.store().flush().unwrap();
-    assert_eq!(history_rows(&replica), [0, WRITES / 16 + 1, WRITES - 1]);
+    let [changes, pages, versions] = history_rows(&replica);
+    assert_eq!([changes, pages], [0, WRITES / 16 + 1]);
+    assert!((WRITES / 16..WRITES / 4).contains(&versions), "{versions}");
     let bytes = (WRITES << 10) as f64;
     assert!(metric(replica.store(), "ranch_rocksdb_blob_bytes") > 0.8 * bytes);
     assert!(metric(replica.store(), "ranch_rocksdb_sst_bytes") < 0.2 * bytes);
+}
+
+/// Chains of versions without rows end at deletions, appends, large texts and sampled versions.
+#[test]
+fn versions_without_rows_are_found_from_every_revision() {
+    let (mut replica, mut log) = (Replica::new(), Log::default());
+    for n in 0..120_usize {
+        let place = PLACES[n % 2];
+        let op = match n % 41 {
+            17 => delete(place),
+            26 | 28 => append(place, "more"),
+            35 => write(place, &"x".repeat(9_000)),
+            _ => write(place, &format!("{n} text")),
+        };
+        run(&mut replica, &mut log, command(vec![op]));
+    }
+    assert!(history_rows(&replica)[2] < 40);
+    check(&replica, &log);
+}
+
+/// Each change of the feed needs lookups in the journal, which count towards the limit of a page.
+#[test]
+fn a_page_of_the_feed_loads_a_limited_part_of_the_journal() {
+    let mut replica = Replica::new();
+    for round in 0..12 {
+        // Texts of the other scrolls fill the pages between the versions of the small ones.
+        for scroll in 0..100 {
+            let small = write(&format!("small/{scroll}"), &format!("{round} text"));
+            let large = (0..3).map(|n| Op {
+                phext: "other".to_owned(),
+                ..write(PLACES[n], &format!("{round} {scroll} {}", "x".repeat(2_000)))
+            });
+            replica.run(1_000 + round, command(large.chain([small]).collect()));
+        }
+    }
+    let phext = PHEXT.to_owned();
+    let list = ListChanges { phext, every: true, texts: true, ..ListChanges::default() };
+    let first = replica.reader().changes(TENANT, &list, false).unwrap();
+    assert!((1..600).contains(&first.changes.len()), "{}", first.changes.len());
+    let changes = all_changes(&replica, list);
+    let texts = changes.iter().map(|change| change.text.clone().unwrap());
+    assert!(texts.eq((0..1_200).map(|n| format!("{} text", n / 100))));
 }
 
 /// Sets the revision of a tenant, as the last command of a restore does.
@@ -178,33 +222,50 @@ fn the_journal_of_a_successor_begins_after_the_revisions_of_the_purged_tenant() 
     assert!(versions(&replica, &Bytes::from(key(PLACES[0])), 0).len() < 10);
 }
 
-/// Converts the journal to the rows that the first builds with cluster version 3 wrote instead: one
-/// for each change, and each text in the row of its version.
-fn remove_journal(db: &DB) {
+/// Converts the journal to what the first builds with cluster version 3 wrote: a row for each
+/// version, and either records without optional fields, or no journal but a row for each change.
+fn to_earlier_form(db: &DB, keeps_journal: bool) {
     let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
     for page in 0.. {
         let page_key = keys::journal(GROUP, TENANT, page);
         let Some(page) = db.get(&page_key).unwrap() else { break };
-        db.delete(page_key).unwrap();
-        let mut records = page.as_slice();
-        while let Some((head, rest)) = records.split_at_checked(17) {
+        let (mut records, mut converted) = (page.as_slice(), Vec::new());
+        while let Some((head, rest)) = records.split_at_checked(21) {
+            let (replaced_ms, rest) = rest.split_at(if head[0] == 7 { 8 } else { 0 });
             let (change, rest) = rest.split_at(number(&head[9..13]) as usize);
-            let (text, rest) = rest.split_at(number(&head[13..]) as usize);
+            let (text, rest) = rest.split_at(number(&head[13..17]) as usize);
             records = rest;
+            let mut scroll = Vec::new();
+            keys::header_of_part_into(&mut scroll, GROUP, TENANT, &change[22..]);
+            let version = keys::version(&scroll, number(&change[10..18]));
+            if !replaced_ms.is_empty() {
+                db.put(&version, [&[4], replaced_ms, &head[13..17], &head[1..9]].concat()).unwrap();
+            }
+            if keeps_journal {
+                converted.extend([&[1], &head[1..17], change, text].concat());
+                continue;
+            }
             db.put(keys::change(GROUP, TENANT, number(&head[1..9])), change).unwrap();
             if !text.is_empty() {
-                let mut scroll = Vec::new();
-                keys::header_of_part_into(&mut scroll, GROUP, TENANT, &change[22..]);
-                let key = keys::version(&scroll, number(&change[10..18]));
-                let row = db.get(&key).unwrap().unwrap();
-                db.put(key, [&[1], &row[1..], text].concat()).unwrap();
+                let row = db.get(&version).unwrap().unwrap();
+                db.put(version, [&[1], &row[1..], text].concat()).unwrap();
             }
         }
+        if keeps_journal { db.put(page_key, converted) } else { db.delete(page_key) }.unwrap();
     }
 }
 
 #[test]
 fn a_history_without_a_journal_is_continued() {
+    check_earlier_form_is_continued(false);
+}
+
+#[test]
+fn a_history_with_a_row_for_each_version_is_continued() {
+    check_earlier_form_is_continued(true);
+}
+
+fn check_earlier_form_is_continued(keeps_journal: bool) {
     let (mut replica, mut log) = (Replica::new(), Log::default());
     let op = |n: usize| match n % 7 {
         3 => delete(PLACES[n % 4]),
@@ -214,8 +275,8 @@ fn a_history_without_a_journal_is_continued() {
     for n in 0..40 {
         run(&mut replica, &mut log, command(vec![op(n)]));
     }
-    replica.edit_database(remove_journal);
-    assert_eq!(history_rows(&replica)[..2], [log.last(), 0]);
+    replica.edit_database(|db| to_earlier_form(db, keeps_journal));
+    assert_eq!(history_rows(&replica)[..2], if keeps_journal { [0, 3] } else { [log.last(), 0] });
     for n in 40..60 {
         run(&mut replica, &mut log, command(vec![op(n)]));
     }

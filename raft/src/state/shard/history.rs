@@ -1,10 +1,10 @@
 //! Records the changes of scrolls, and keeps their earlier versions within a budget.
 //!
-//! Each change is appended to its tenant's journal, and leaves a row for the version that it
-//! replaced. A small replaced text is in the journal too. When the history drops a change from the
-//! journal, the change gets a row of its own, which stays as long as the version that it made. So
-//! the latest change of a scroll is always stored, and clients that read the changes in order miss
-//! no scroll.
+//! Each change is appended to its tenant's journal, with the replaced text if that is small. The
+//! replaced version gets a row, unless readers can find it through the journal; see
+//! [`Change::replaced_ms`]. When the history drops a change from the journal, the change gets a row
+//! of its own, which stays as long as the version that it made. So the latest change of a scroll is
+//! always stored, and clients that read the changes in order miss no scroll.
 //!
 //! The history drops the versions that were replaced first. Revisions of a tenant have no gaps, so
 //! the next version to drop is that of the change after [`ChangeTotals::history_start`]. A large
@@ -21,6 +21,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::Command;
 use ranch_proto::value::{PART_BYTES, parts_of};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::state::batch::ApplyBatch;
 use crate::state::change_log::{ChangeLog, Stored};
@@ -53,6 +54,9 @@ pub const VERSION_COST: u64 = 128;
 const DROPPED_MAX: usize = 1_024;
 /// The same for a command that frees disk space. It takes up to a few tenths of a second.
 const DROPPED_TO_FREE_SPACE_MAX: usize = 32_768;
+/// On average, one in so many small versions that are overwritten gets a row. To find a version,
+/// a reader looks up about as many records of the journal.
+const VERSIONS_PER_ROW: u64 = 8;
 
 /// The text of a version that is replaced.
 pub(super) enum OldText {
@@ -70,6 +74,8 @@ pub(super) struct Change {
     pub(super) kind: ChangeKind,
     pub(super) revision: u64,
     pub(super) stamp_ms: u64,
+    /// Bytes of the scroll after the change.
+    pub(super) length: u32,
     /// The version that the history is to keep.
     pub(super) old: Option<(ScrollMeta, OldText)>,
     /// A version that a restored scroll replaces. It is not kept.
@@ -94,6 +100,18 @@ impl Change {
             Some((_, OldText::Whole(text))) if text.len() <= TEXT_BYTES_MAX => Some(text),
             _ => None,
         }
+    }
+
+    /// When the replaced version was written, if it needs no row: the journal has its text, and the
+    /// next version leads to it. Some get a row anyway, so that chains are short. The choice
+    /// depends on the time too, so no pattern of writes avoids it.
+    fn replaced_ms(&self) -> Option<u64> {
+        let (old, _) = self.old.as_ref()?;
+        let hash = xxh3_64_with_seed(&self.revision.to_be_bytes(), self.stamp_ms);
+        let needs_row = self.kind == ChangeKind::Delete
+            || self.journal_text().is_none()
+            || hash.is_multiple_of(VERSIONS_PER_ROW);
+        (!needs_row).then_some(old.modified_ms)
     }
 
     /// Bytes that the replaced version counts in the history.
@@ -193,8 +211,11 @@ impl History {
             }
             let mut since = 0;
             let mut replaced = 0;
+            let replaced_ms = change.replaced_ms();
             if let Some((old, text)) = &change.old {
-                self.write_version(&change, old, text, batch);
+                if replaced_ms.is_none() {
+                    self.write_version(&change, old, text, batch);
+                }
                 (replaced, since) = (old.revision, old.since);
             }
             // After the group and kind, the tenant and the byte that ends it.
@@ -204,7 +225,9 @@ impl History {
             ChangeRow { kind, stamp_ms, replaced, kept_bytes, since, scroll }.encode(&mut self.row);
             if revision > history_start {
                 let text = change.journal_text().unwrap_or_default();
-                self.journal.append(name, Record { revision, change: &self.row, text });
+                let length = Some(change.length);
+                let record = Record { revision, change: &self.row, text, length, replaced_ms };
+                self.journal.append(name, record);
             } else {
                 keys::change_into(&mut self.key, self.group, name, revision);
                 batch.put(&self.key, &self.row);
@@ -321,7 +344,8 @@ struct Trimming<'a> {
 }
 
 impl Trimming<'_> {
-    /// Drops the version that a change replaced. Returns false if it stays.
+    /// Drops the version that a change replaced, and the change that had made it. Returns false if
+    /// they stay.
     fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
         let row = ChangeRow::decode(record.change)?;
         if self.left == 0 || !self.budget.drops(row.stamp_ms, self.totals, self.exceeded) {
@@ -331,7 +355,13 @@ impl Trimming<'_> {
         self.left -= 1;
         self.totals.history_start = record.revision;
         if row.replaced > 0 {
-            self.drop_version(&row);
+            if record.replaced_ms.is_none() {
+                self.delete_version(&row);
+            }
+            if self.still_needed.remove(&row.replaced).is_none() {
+                self.delete_change(row.replaced);
+            }
+            self.totals.history_bytes -= version_cost(row.kept_bytes);
         }
         match (row.kind, stored) {
             (ChangeKind::Delete, Stored::InOwnRow) => self.delete_change(record.revision),
@@ -343,17 +373,13 @@ impl Trimming<'_> {
         Ok(true)
     }
 
-    /// Deletes the version that a change replaced, and the change that had made it.
-    fn drop_version(&mut self, row: &ChangeRow<'_>) {
+    /// Deletes the rows of the version that a change replaced.
+    fn delete_version(&mut self, row: &ChangeRow<'_>) {
         let mut scroll = Vec::with_capacity(64);
         keys::header_of_part_into(&mut scroll, self.group, self.name, row.scroll);
         self.deleted_rows.push(keys::version(&scroll, row.replaced));
         let parts = 0..parts_of(row.kept_bytes.into());
         self.deleted_rows.extend(parts.map(|part| keys::body_part(&scroll, row.since, part)));
-        if self.still_needed.remove(&row.replaced).is_none() {
-            self.delete_change(row.replaced);
-        }
-        self.totals.history_bytes -= version_cost(row.kept_bytes);
     }
 
     fn delete_change(&mut self, revision: u64) {

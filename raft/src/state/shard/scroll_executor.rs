@@ -527,6 +527,8 @@ impl ScrollExecutor {
             kind,
             revision: after.revision,
             stamp_ms: after.modified_ms,
+            // At most SCROLL_MAX.
+            length: after.length as u32,
             old: None,
             discarded: None,
             deletion: None,
