@@ -21,6 +21,8 @@ use crate::types::SnapshotMeta;
 const ENTRIES_MAX: usize = 256;
 /// Bytes of memory that entries hold after which a batch is written.
 const BYTES_MAX: usize = 4 << 20;
+/// Bytes that a new batch has room for, so that the rows of most batches are not moved as it grows.
+const RESERVED_BYTES: usize = 16 << 10;
 /// Size of an entry or a batch that can have thousands of operations, in bytes.
 pub(crate) const SLOW_BYTES: usize = 128 << 10;
 
@@ -28,7 +30,6 @@ pub(crate) const SLOW_BYTES: usize = 128 << 10;
 const APPLIED_VERSION: u8 = 1;
 
 /// Collects the rows of a run of entries.
-#[derive(Default)]
 pub(crate) struct ApplyBatch {
     rows: WriteBatch,
     entries: usize,
@@ -37,6 +38,19 @@ pub(crate) struct ApplyBatch {
     removed: RemovedRanges,
     /// Present while the batch contains a large command.
     permit: Option<LargeCommandPermit>,
+}
+
+impl Default for ApplyBatch {
+    fn default() -> Self {
+        Self {
+            rows: WriteBatch::with_capacity_bytes(RESERVED_BYTES),
+            entries: 0,
+            held_bytes: 0,
+            closed: false,
+            removed: RemovedRanges::default(),
+            permit: None,
+        }
+    }
 }
 
 impl ApplyBatch {
