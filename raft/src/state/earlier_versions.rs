@@ -115,6 +115,22 @@ impl<'a> EarlierVersions<'a> {
         })
     }
 
+    /// The revision from which on all versions with rows were written after a time; `None` if the
+    /// newest was not. It lets a reader skip their chains.
+    pub(crate) fn first_row_after(self, time_ms: u64) -> Result<Option<u64>, StateError> {
+        let mut first = None;
+        let bounds = keys::version_bounds(self.scroll, 0, u64::MAX);
+        self.view.for_each_reverse(bounds, |key, row| {
+            let version = EarlierVersion::from_row(key, row)?;
+            let is_later = version.modified_ms > time_ms;
+            if is_later {
+                first = Some(version.revision);
+            }
+            Ok(is_later)
+        })?;
+        Ok(first)
+    }
+
     /// The first version from this one on that has a text of its own; `None` if that is the
     /// current version. Those in between all have rows.
     pub(crate) fn with_own_text(

@@ -136,7 +136,8 @@ impl<'a> Versions<'a> {
         if let Some(header) = current.filter(|header| header.modified_ms <= time_ms) {
             return Ok(VersionLookup::Current(header));
         }
-        let mut newer = current.map_or(u64::MAX, |header| header.revision);
+        let newest = current.map_or(u64::MAX, |header| header.revision);
+        let mut newer = self.earlier.first_row_after(time_ms)?.unwrap_or(newest);
         let mut found = None;
         self.earlier.for_each_before(newer, |version| {
             let was_deleted = version.until < newer

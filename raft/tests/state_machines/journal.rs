@@ -11,6 +11,7 @@ use ranch_proto::schema::{
 };
 use ranch_raft::state::{HashAt, StateOptions, hash_at};
 use rocksdb::DB;
+use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::changes::{
@@ -157,6 +158,25 @@ fn versions_without_rows_are_found_from_every_revision() {
     }
     assert!(history_rows(&replica)[2] < 40);
     check(&replica, &log);
+}
+
+#[test]
+fn a_read_of_an_old_version_loads_little_of_the_journal() {
+    const WRITES: u64 = 2_000;
+    let mut replica = Replica::new();
+    let text = |n: u64| format!("{n:<1000}");
+    for n in 1..=WRITES {
+        replica.run(1_000 + n, command(vec![write(PLACES[0], &text(n))]));
+    }
+    let place = Bytes::from(key(PLACES[0]));
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut context = PerfContext::default();
+    for at in [At::Revision(5), At::TimeMs(1_005)] {
+        context.reset();
+        assert_eq!(text_at(&replica, &place, at), Some(text(5)));
+        let bytes = context.metric(PerfMetric::GetReadBytes);
+        assert!((1_000..WRITES * 100).contains(&bytes), "{at:?}: {bytes} bytes");
+    }
 }
 
 /// Each change of the feed needs lookups in the journal, which count towards the limit of a page.
