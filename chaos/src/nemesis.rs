@@ -140,7 +140,8 @@ impl Nemesis {
                 coming -= 1;
                 held.extend(self.begin_another(plan, &held).await?);
             }
-            let Some(first) = (0..held.len()).min_by_key(|at| held[*at].until) else { break };
+            let faults = held.iter().map(|one| (one.fault.kind, one.fault.nodes.len(), one.until));
+            let Some(first) = next_to_heal(&faults.collect::<Vec<_>>()) else { break };
             let left = held[first].until.saturating_duration_since(Instant::now());
             if coming > 0 {
                 // The next fault begins during this one.
@@ -336,6 +337,18 @@ fn may_change(kind: FaultKind, ranch: &Ranch, first: u32) -> bool {
     }
 }
 
+/// The position of the fault to heal next. Each is given by its kind, its number of nodes and its
+/// end. Healing a change of members waits until it is complete, so it comes last while several
+/// nodes are down: they may be the majority of a shard that has to move.
+fn next_to_heal(faults: &[(FaultKind, usize, Instant)]) -> Option<usize> {
+    let down: usize =
+        faults.iter().filter(|(kind, ..)| kind.takes_down()).map(|(_, nodes, _)| nodes).sum();
+    (0..faults.len()).min_by_key(|&at| {
+        let (kind, _, until) = faults[at];
+        (kind.changes_members() && down > 1, until)
+    })
+}
+
 /// Chooses the nodes that a fault affects. `all` is in random order. A fault that takes nodes down
 /// spares those that are down already, and at most a minority is down in total.
 fn pick(spec: &FaultSpec, all: &[u32], leader: Option<u32>, down: &BTreeSet<u32>) -> Vec<u32> {
@@ -385,6 +398,15 @@ mod tests {
     fn spec(kind: FaultKind, target: Target) -> FaultSpec {
         let mut faults = Scenario::find("kill-leader").unwrap().faults;
         FaultSpec { kind, target, ..faults.remove(0) }
+    }
+
+    #[test]
+    fn a_join_is_awaited_only_while_at_most_one_node_is_down() {
+        let now = Instant::now();
+        let faults = [(FaultKind::Join, 1), (FaultKind::Kill, 3), (FaultKind::Kill, 2)]
+            .map(|(kind, seconds)| (kind, 1, now + Duration::from_secs(seconds)));
+        assert_eq!(next_to_heal(&faults), Some(2));
+        assert_eq!(next_to_heal(&faults[..2]), Some(0));
     }
 
     #[test]
