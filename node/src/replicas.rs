@@ -107,9 +107,10 @@ impl Replicas {
         self.shards.read().values().cloned().collect()
     }
 
-    /// Whether this node has no replicas of shards, nor data of any.
+    /// Whether this node has no replicas of shards, nor data of any. The open replicas do not show
+    /// this, because a replica is closed before it gets its tombstone.
     pub(crate) fn is_cleared(&self) -> bool {
-        self.shards.read().is_empty() && self.context.manifest.tombstoned().is_empty()
+        self.context.manifest.is_empty()
     }
 
     /// The Raft core of a group's replica, for shards and the meta group.

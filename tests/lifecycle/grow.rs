@@ -4,9 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use ranch_chaos::Layout;
+use ranch_proto::{NodeId, ReplicaId};
+use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::growing_ranch::{GrowingRanch, leads, loads};
+use crate::growing_ranch::{GrowingRanch, leads, loads, shards};
 use crate::support::{cli, stdout};
 use crate::{LIMIT, judge, load, load_of_a_hundred};
 
@@ -101,6 +103,27 @@ async fn a_dead_machine_is_replaced_until_it_returns() {
     let status = growing.wait_until_settled(&[1, 2, 3, 4], 3).await;
     assert_eq!(status["nodes"][1]["duty"], "serving", "{status:#}");
     judge(&growing.ranch, running).await;
+}
+
+/// R10: a machine stopped before a new replica had data, and the move was cancelled meanwhile. That
+/// replica does not keep the shard from moving there later.
+#[tokio::test]
+async fn a_replica_that_never_got_data_does_not_block_a_later_move() {
+    let layout = Layout { nodes: 4, ..Layout::default() };
+    let (mut growing, _) = GrowingRanch::launch(&layout, 4).await;
+    let status = growing.wait_until_settled(&[1, 2, 3, 4], 3).await;
+    let is_elsewhere = |shard: &&Value| !shard["replicas"].as_array().unwrap().contains(&4.into());
+    let shard = &shards(&status).iter().find(is_elsewhere).expect("a node has three of four")["id"];
+    growing.ranch.node(4).unwrap().kill().unwrap();
+    let place = growing.ranch.node_config(4).unwrap().data_dir.join("replicas.toml");
+    let manifest = fs::read_to_string(&place).unwrap();
+    let replica = ReplicaId::new(NodeId(4), 1).0;
+    let listed = format!("{manifest}\n[[shard]]\nid = {shard}\nreplica = {replica}\nepoch = 1\n");
+    fs::write(&place, listed).unwrap();
+    growing.ranch.node(4).unwrap().start().unwrap();
+    growing.wait("node 4 to be up", |status| status["nodes"][3]["state"] == "up").await;
+    assert_eq!(growing.post("nodes/node1/remove").await.status, 202);
+    growing.wait_until_settled(&[2, 3, 4], 3).await;
 }
 
 /// R1, R6: a failed machine can be removed by command.

@@ -14,18 +14,18 @@ use ranch_proto::{GroupId, ReplicaId, ShardError};
 use crate::error::NodeError;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
+use crate::storage::replica_manifest::LocalReplica;
 
 /// Maximum wait for the leader's answer. The next turn asks again.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// Deletes all unassigned replicas of shards.
+/// Deletes all unassigned replicas of shards. That includes those that are not open, such as one
+/// that had no data yet when the node stopped. It would block the next replica of its shard.
 pub(super) async fn delete_unassigned(handler: &Arc<RequestHandler>) {
     let replicas = &handler.replicas;
-    for shard in replicas.shards() {
-        let (group, replica) = (shard.core().group(), shard.core().replica());
-        // The replica cannot be deleted while this handle uses it.
-        drop(shard);
-        let Some(epoch) = unassigned_since(replicas, group, replica) else { continue };
+    for (group, local) in replicas.context.manifest.live_replicas() {
+        let Some(epoch) = unassigned_since(replicas, group, local) else { continue };
+        let replica = local.replica;
         match delete(handler, group, replica, epoch).await {
             Ok(true) => tracing::info!(%group, %replica, "deleted a replica that has moved away"),
             Ok(false) => {}
@@ -43,12 +43,11 @@ pub(super) async fn delete_unassigned(handler: &Arc<RequestHandler>) {
 
 /// Returns the epoch of the directory if that does not assign the replica to this node. `None` also
 /// if the directory does not know the shard, or is older than the one that assigned the replica.
-fn unassigned_since(replicas: &Replicas, group: GroupId, replica: ReplicaId) -> Option<u64> {
+fn unassigned_since(replicas: &Replicas, group: GroupId, local: LocalReplica) -> Option<u64> {
     let directory = replicas.context.feed.directory().read();
-    let assigned_at = replicas.context.manifest.local_replica(group).map_or(0, |l| l.epoch);
-    let is_current = directory.shards.contains_key(&group) && directory.epoch >= assigned_at;
+    let is_current = directory.shards.contains_key(&group) && directory.epoch >= local.epoch;
     let assigned = directory.replica_of(group, replicas.context.node);
-    (is_current && assigned != Some(replica)).then_some(directory.epoch)
+    (is_current && assigned != Some(local.replica)).then_some(directory.epoch)
 }
 
 /// Stops and deletes a replica. Returns whether it has been deleted.

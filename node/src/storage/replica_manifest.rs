@@ -82,6 +82,21 @@ impl ReplicaManifest {
         self.entries.lock().get(&group)?.local
     }
 
+    /// The replicas without a tombstone, whether or not they are open.
+    pub(crate) fn live_replicas(&self) -> Vec<(GroupId, LocalReplica)> {
+        let entries = self.entries.lock();
+        let live = entries.iter().filter_map(|(group, entry)| {
+            let local = entry.local.filter(|local| Some(local.replica) > entry.tombstone)?;
+            Some((*group, local))
+        });
+        live.collect()
+    }
+
+    /// Whether all replicas have been deleted completely.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.lock().values().all(|entry| entry.local.is_none())
+    }
+
     /// Groups whose replica has a tombstone and may not be deleted completely.
     pub(crate) fn tombstoned(&self) -> Vec<GroupId> {
         let entries = self.entries.lock();
@@ -180,12 +195,15 @@ mod tests {
         let manifest = ReplicaManifest::open(dir.path()).unwrap();
         assert_eq!(manifest.local_replica(GROUP), Some(local));
         assert!(manifest.tombstoned().is_empty() && !manifest.has_tombstone(GROUP, replica(5)));
+        assert!(manifest.live_replicas() == [(GROUP, local)] && !manifest.is_empty());
         manifest.mark_tombstone(GROUP, replica(5)).unwrap();
         let manifest = ReplicaManifest::open(dir.path()).unwrap();
         assert_eq!(manifest.tombstoned(), [GROUP]);
+        assert!(manifest.live_replicas().is_empty() && !manifest.is_empty());
         manifest.remove(GROUP).unwrap();
         let manifest = ReplicaManifest::open(dir.path()).unwrap();
         assert!(manifest.tombstoned().is_empty() && manifest.local_replica(GROUP).is_none());
+        assert!(manifest.is_empty());
         assert!(manifest.has_tombstone(GROUP, replica(4)));
         assert!(manifest.has_tombstone(GROUP, replica(5)));
         assert!(!manifest.has_tombstone(GROUP, replica(6)));
