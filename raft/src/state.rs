@@ -15,6 +15,7 @@
 //! the answer must be.
 
 mod apply_barrier;
+mod base_level;
 mod batch;
 mod change_log;
 mod changes;

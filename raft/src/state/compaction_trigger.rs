@@ -16,7 +16,8 @@ const AMPLE_FLUSHES: &str = "12";
 const AMPLE_BYTES: u64 = 2 << 30;
 
 impl StateStore {
-    /// Compacts less often while disk space is ample. Blocks on the disk when that changes.
+    /// Compacts less often while disk space is ample, and adapts the size of the base level. The
+    /// caller repeats this every second. Blocks on the disk when something changes.
     ///
     /// # Errors
     /// When the database refuses.
@@ -28,7 +29,7 @@ impl StateStore {
             set.map_err(StateError::engine("change its compactions"))?;
             self.compacts_rarely.store(is_ample, Relaxed);
         }
-        Ok(())
+        self.adjust_base_level(is_ample)
     }
 }
 

@@ -53,6 +53,7 @@ pub struct StateStore {
     damage: OnceLock<DamageMarker>,
     pub(super) collector: BlobGc,
     pub(super) compacts_rarely: AtomicBool,
+    pub(super) has_small_base_level: AtomicBool,
     /// Threads that compact ranges of removed rows.
     pub(super) compactions: Mutex<Vec<JoinHandle<()>>>,
     /// Ranges of removed rows that are to be compacted.
@@ -92,6 +93,7 @@ impl StateStore {
             damage: OnceLock::new(),
             collector: BlobGc::new(options.blobs()),
             compacts_rarely: AtomicBool::new(false),
+            has_small_base_level: AtomicBool::new(false),
             compactions: Mutex::default(),
             removed: Mutex::default(),
         }))
