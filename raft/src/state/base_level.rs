@@ -14,6 +14,11 @@ use crate::state::store::StateStore;
 pub(super) const BASE_LEVEL_BYTES: u64 = 48 << 20;
 /// The same while flushed files are small.
 const SMALL_BASE_LEVEL_BYTES: u64 = 16 << 20;
+/// Size of a file of the base level. It doubles with further levels.
+pub(super) const BASE_FILE_BYTES: u64 = 16 << 20;
+/// The same while flushed files are small. Their rows are in a few narrow ranges of keys, and a
+/// compaction rewrites each file that overlaps one.
+const SMALL_BASE_FILE_BYTES: u64 = 4 << 20;
 /// Number of small files in a row after which the level shrinks. That costs a compaction.
 const SMALL_FILES_MIN: u64 = 8;
 /// Average size of flushed files up to which they are small, in MiB.
@@ -28,8 +33,15 @@ impl StateStore {
         let was_small = self.has_small_base_level.load(Relaxed);
         let is_small = is_ample && has_small_flushes(files, mib).unwrap_or(was_small);
         if is_small != was_small {
-            let bytes = if is_small { SMALL_BASE_LEVEL_BYTES } else { BASE_LEVEL_BYTES };
-            let set = self.db().set_options(&[("max_bytes_for_level_base", &bytes.to_string())]);
+            let (level_bytes, file_bytes) = if is_small {
+                (SMALL_BASE_LEVEL_BYTES, SMALL_BASE_FILE_BYTES)
+            } else {
+                (BASE_LEVEL_BYTES, BASE_FILE_BYTES)
+            };
+            let set = self.db().set_options(&[
+                ("max_bytes_for_level_base", &level_bytes.to_string()),
+                ("target_file_size_base", &file_bytes.to_string()),
+            ]);
             set.map_err(StateError::engine("change its base level"))?;
             self.has_small_base_level.store(is_small, Relaxed);
         }

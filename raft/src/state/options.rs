@@ -7,7 +7,7 @@ use rocksdb::{
 
 use crate::blob_gc::BlobOptions;
 use crate::rocks;
-use crate::state::base_level::BASE_LEVEL_BYTES;
+use crate::state::base_level::{BASE_FILE_BYTES, BASE_LEVEL_BYTES};
 
 /// Settings of a node's state database.
 #[derive(Clone, Copy, Debug)]
@@ -50,8 +50,6 @@ const BLOB_MIN_BYTES: u64 = 8 << 10;
 /// one to three bytes; with 0.3, it wrote two to six, because shards that leave a node leave
 /// garbage in all files.
 const GARBAGE_SHARE_MIN: f64 = 0.5;
-/// Size of a file of the base level. It doubles with each further level.
-const BASE_FILE_BYTES: u64 = 16 << 20;
 const BLOOM_BITS: f64 = 10.0;
 const BLOCK_BYTES: usize = 16 << 10;
 /// Minimum size of a shard of the cache. The cache does not keep a block that is larger than its
