@@ -9,7 +9,7 @@ use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     Command, ListChanges, Op, RestoredTotals, ShardEntry, TenantGeneration, get_version::At,
 };
-use ranch_raft::state::{HashAt, StateOptions, hash_at};
+use ranch_raft::state::{HashAt, StateOptions, VERSION_COST, hash_at};
 use rocksdb::DB;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use xxhash_rust::xxh3::xxh3_128;
@@ -140,6 +140,26 @@ fn small_versions_are_in_blob_files_which_compactions_do_not_rewrite() {
     let bytes = (WRITES << 10) as f64;
     assert!(metric(replica.store(), "ranch_rocksdb_blob_bytes") > 0.8 * bytes);
     assert!(metric(replica.store(), "ranch_rocksdb_sst_bytes") < 0.2 * bytes);
+}
+
+/// After the budget has shrunk, one write drops 4 MiB, but from 1,026 to 4,096 changes.
+#[test]
+fn a_write_drops_a_limited_number_of_versions() {
+    for (bytes, writes, dropped) in
+        [(10, 5_000, 4_096), (2_000, 2_500, 1_973), (8_000, 1_500, 1_026)]
+    {
+        let mut replica = Replica::new();
+        let op = |n: usize| write(PLACES[0], &format!("{n:0bytes$}"));
+        for first in (0..writes).step_by(100) {
+            replica.run(1_000, command((first..first + 100).map(op).collect()));
+        }
+        let before = replica.reader().history_bytes();
+        replica.run(2_000, within(100_000, vec![op(writes)]));
+        let each = VERSION_COST + bytes as u64;
+        let freed = before + each - replica.reader().history_bytes();
+        // The first change replaced nothing.
+        assert_eq!(freed / each + 1, dropped, "versions of {bytes} bytes");
+    }
 }
 
 /// Chains of versions without rows end at deletions, appends, large texts and sampled versions.

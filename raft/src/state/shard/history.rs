@@ -54,6 +54,10 @@ pub const VERSION_COST: u64 = 128;
 const DROPPED_MAX: usize = 1_024;
 /// The same for a command that frees disk space. It takes up to a few tenths of a second.
 const DROPPED_TO_FREE_SPACE_MAX: usize = 32_768;
+/// A command may exceed its limit up to this many changes, until it has freed [`EXTRA_BYTES_MAX`].
+/// Each trim writes a row for each scroll that it meets, so small versions are cheaper in bulk.
+const EXTRA_DROPPED_MAX: usize = 4_096;
+const EXTRA_BYTES_MAX: u64 = 4 << 20;
 /// On average, one in so many small versions that are overwritten gets a row. To find a version,
 /// a reader looks up about as many records of the journal.
 const VERSIONS_PER_ROW: u64 = 8;
@@ -149,6 +153,11 @@ impl Budget {
     pub(super) fn is_exceeded(self, totals: &ChangeTotals) -> bool {
         let oldest = totals.history_since_ms.saturating_add(HISTORY_MS + HISTORY_SLACK_MS);
         totals.history_bytes > self.bytes || (totals.history_since_ms > 0 && oldest < self.age_ms)
+    }
+
+    /// Whether a command that has dropped so many changes and bytes may drop another one.
+    fn allows_more(self, changes: usize, bytes: u64) -> bool {
+        changes < self.dropped_max || (changes < EXTRA_DROPPED_MAX && bytes < EXTRA_BYTES_MAX)
     }
 
     /// Whether to drop a version that was replaced at `stamp_ms`. Once the budget is exceeded, a
@@ -295,8 +304,8 @@ impl History {
             group: self.group,
             name,
             budget,
-            exceeded: totals.history_bytes > budget.bytes,
-            left: budget.dropped_max,
+            bytes_before: totals.history_bytes,
+            dropped: 0,
             totals,
             deleted_rows: Vec::new(),
             still_needed: BTreeMap::new(),
@@ -332,10 +341,10 @@ struct Trimming<'a> {
     group: GroupId,
     name: &'a str,
     budget: Budget,
-    /// Whether there were too many bytes at the beginning.
-    exceeded: bool,
-    /// Changes that may still be visited.
-    left: usize,
+    /// Bytes of the history at the beginning.
+    bytes_before: u64,
+    /// Changes dropped so far.
+    dropped: usize,
     totals: &'a mut ChangeTotals,
     /// Keys of the rows to delete.
     deleted_rows: Vec<Vec<u8>>,
@@ -348,11 +357,15 @@ impl Trimming<'_> {
     /// they stay.
     fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
         let row = ChangeRow::decode(record.change)?;
-        if self.left == 0 || !self.budget.drops(row.stamp_ms, self.totals, self.exceeded) {
+        let exceeded = self.bytes_before > self.budget.bytes;
+        let freed = self.bytes_before - self.totals.history_bytes;
+        if !self.budget.allows_more(self.dropped, freed)
+            || !self.budget.drops(row.stamp_ms, self.totals, exceeded)
+        {
             self.totals.history_since_ms = row.stamp_ms;
             return Ok(false);
         }
-        self.left -= 1;
+        self.dropped += 1;
         self.totals.history_start = record.revision;
         if row.replaced > 0 {
             if record.replaced_ms.is_none() {
