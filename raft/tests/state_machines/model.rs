@@ -109,7 +109,10 @@ impl Model {
             let read = op.kind() == Kind::Read && result.status() == OpStatus::OpOk;
             if read && result.revision != 0 {
                 match self.scrolls.get(&place(command, op)) {
-                    Some(scroll) if scroll.revision == result.revision => {
+                    Some(scroll)
+                        if scroll.revision == result.revision
+                            && scroll.text.len() as u64 <= WHOLE_MAX =>
+                    {
                         result.text = Some(scroll.text.clone());
                     }
                     _ => result.status = OpStatus::OpAborted.into(),

@@ -573,7 +573,7 @@ impl ScrollExecutor {
         self.phexts.end_batch();
     }
 
-    /// The text of the scroll that `op` names, if it still has this revision.
+    /// The text of the scroll that `op` names, if it still has this revision and is stored whole.
     pub(super) fn text_at(
         &mut self,
         tenant: &str,
@@ -584,7 +584,10 @@ impl ScrollExecutor {
             return Ok(None);
         }
         let slot = self.locate(tenant, op, true)?.visible();
-        let same = self.scrolls.meta(slot).is_some_and(|scroll| scroll.revision == revision);
+        let same = self
+            .scrolls
+            .meta(slot)
+            .is_some_and(|scroll| scroll.revision == revision && scroll.length <= WHOLE_MAX);
         Ok(if same { self.scrolls.text(slot) } else { None })
     }
 
