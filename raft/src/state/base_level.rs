@@ -1,4 +1,4 @@
-//! Adapts the size of the base level, into which flushed files are merged, to the size of these.
+//! Adapts the size of the base level to the size of the flushed files that are merged into it.
 //!
 //! Flushed files are small if the same scrolls are overwritten, or if the texts are in blob files.
 //! Rewriting a large base level would then be most of the work of compactions. But with a small
@@ -19,7 +19,7 @@ pub(super) const BASE_FILE_BYTES: u64 = 16 << 20;
 /// The same while flushed files are small. Their rows are in a few narrow ranges of keys, and a
 /// compaction rewrites each file that overlaps one.
 const SMALL_BASE_FILE_BYTES: u64 = 4 << 20;
-/// Number of small files in a row after which the level shrinks. That costs a compaction.
+/// Number of small files in level 0 from which the base level shrinks. That costs a compaction.
 const SMALL_FILES_MIN: u64 = 8;
 /// Average size of flushed files up to which they are small, in MiB.
 const SMALL_FILE_MIB: u64 = 2;
