@@ -17,8 +17,9 @@ use ranch_raft::types::{ApplyResult, Entry, Proposal};
 use crate::support::{log_id, options, real_disk};
 
 pub struct Meta {
-    dir: tempfile::TempDir,
+    // Dropped before its directory, as in `support::Replica`.
     open: Option<(Arc<StateStore>, StateMachine)>,
+    dir: tempfile::TempDir,
     pub feed: Arc<MetaFeed>,
     pub next: u64,
 }
@@ -27,7 +28,7 @@ impl Meta {
     pub fn new() -> Self {
         let dir = real_disk();
         let feed = MetaFeed::new(SharedDirectory::default());
-        let mut meta = Self { dir, open: None, feed, next: 0 };
+        let mut meta = Self { open: None, dir, feed, next: 0 };
         meta.reopen();
         meta
     }

@@ -48,9 +48,10 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 /// The state machine of a shard with its store. Its first entry has the index 0.
 pub struct Replica {
+    // Dropped before its directory. Otherwise its last flush fails, and RocksDB waits a second.
+    open: Option<OpenReplica>,
     dir: tempfile::TempDir,
     options: StateOptions,
-    open: Option<OpenReplica>,
     pub next: u64,
 }
 
@@ -68,7 +69,7 @@ impl Replica {
     pub fn with(options: StateOptions) -> Self {
         let dir = real_disk();
         let open = Some(open(dir.path(), options));
-        Self { dir, options, open, next: 0 }
+        Self { open, dir, options, next: 0 }
     }
 
     pub fn path(&self) -> &Path {
