@@ -117,13 +117,25 @@ impl Nemesis {
             }
             self.sleep(pause_ms).await;
         }
-        // Tenants that write rarely need the time that the verdict gives them.
-        if let Some(last) = self.faults.last() {
-            let since = self.running.elapsed_us().saturating_sub(last.calm_us);
-            let allowed = SERVES_MAX.mul_f64(plan.slack);
-            self.wait(allowed.saturating_sub(Duration::from_micros(since))).await?;
+        match self.faults.last() {
+            Some(last) => self.wait_for_all_tenants(last.calm_us, plan.slack).await,
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Lets the load run after the last fault, because tenants that write rarely need the time that
+    /// the verdict gives them. The slack is used only until each tenant has been served.
+    async fn wait_for_all_tenants(&mut self, calm_us: u64, slack: f64) -> Result<(), HarnessError> {
+        let allowed = SERVES_MAX.mul_f64(slack);
+        loop {
+            let since = Duration::from_micros(self.running.elapsed_us().saturating_sub(calm_us));
+            let is_served = since >= SERVES_MAX && self.running.has_served_all_since(calm_us);
+            if is_served || since >= allowed {
+                return Ok(());
+            }
+            let until = if since < SERVES_MAX { SERVES_MAX } else { since + SERVES_MAX };
+            self.wait(until.min(allowed).saturating_sub(since)).await?;
+        }
     }
 
     /// Runs overlapping faults until the ranch has recovered. Returns them with the pause that must

@@ -20,8 +20,8 @@ mod worker;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -140,6 +140,21 @@ struct Shared {
     stop: AtomicBool,
     acked: AtomicU64,
     failed: AtomicU64,
+    /// The time of the last acknowledged write of each tenant, in microseconds.
+    last_acked_us: Mutex<BTreeMap<String, u64>>,
+}
+
+impl Shared {
+    /// Counts the acknowledged writes among these operations of a tenant.
+    fn count_acked(&self, tenant: &str, operations: &[Operation]) {
+        let acked = operations.iter().filter(|one| matches!(one.outcome, Outcome::Acked { .. }));
+        self.acked.fetch_add(acked.clone().count() as u64, Relaxed);
+        if let Some(at_us) = acked.filter_map(|one| one.returned_us).max() {
+            let mut last = self.last_acked_us.lock().unwrap_or_else(PoisonError::into_inner);
+            let last = last.entry(tenant.to_owned()).or_default();
+            *last = at_us.max(*last);
+        }
+    }
 }
 
 /// A running load.
@@ -159,6 +174,14 @@ impl RunningWorkload {
     #[must_use]
     pub fn acked(&self) -> u64 {
         self.shared.acked.load(Relaxed)
+    }
+
+    /// Whether a write of each tenant has been acknowledged since a time of the history's clock.
+    #[must_use]
+    pub fn has_served_all_since(&self, since_us: u64) -> bool {
+        let last = self.shared.last_acked_us.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.workload.tenants.iter();
+        tenants.all(|(tenant, _)| last.get(tenant).is_some_and(|&at_us| at_us >= since_us))
     }
 
     /// Number of failed or unanswered requests so far.

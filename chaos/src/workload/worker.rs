@@ -91,8 +91,7 @@ impl Worker {
             }
             let kind = self.workload.mix.choose(&mut self.rng);
             let done = self.step(kind).await;
-            let acked = |one: &&Operation| matches!(one.outcome, Outcome::Acked { .. });
-            shared.acked.fetch_add(done.iter().filter(acked).count() as u64, Relaxed);
+            shared.count_acked(&self.tenant, &done);
             if done.iter().any(Operation::has_failed) {
                 shared.failed.fetch_add(1, Relaxed);
                 tokio::time::sleep(AFTER_FAILURE).await;
