@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     Command, ListChanges, Op, RestoredTotals, ShardEntry, TenantGeneration, get_version::At,
@@ -91,12 +90,7 @@ fn any_entries() -> impl Strategy<Value = Vec<ShardEntry>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 6,
-        max_shrink_iters: 200,
-        rng_seed: RngSeed::Fixed(1),
-        ..Default::default()
-    })]
+    #![proptest_config(ProptestConfig { cases: 6, max_shrink_iters: 200, ..Default::default() })]
 
     #[test]
     fn a_full_history_equals_the_end_of_a_replay(entries in any_entries(), size in 2..40_usize) {

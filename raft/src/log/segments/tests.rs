@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::frame::BLOCK_BYTES;
 use super::*;
@@ -53,11 +52,7 @@ fn flip(file: &Path, block: usize) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 24,
-        rng_seed: RngSeed::Fixed(1),
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
     fn behaves_like_a_map(steps in prop::collection::vec((0..12, 0..20_u8, 0..9_000_usize), 150)) {
