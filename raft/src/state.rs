@@ -14,6 +14,7 @@
 //! Deliberately absent: leaders, quorums and proposals. Callers decide before they read how fresh
 //! the answer must be.
 
+mod appended_texts;
 mod apply_barrier;
 mod base_level;
 mod batch;

@@ -14,6 +14,7 @@ use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{self, Change, ChangesReply, ListChanges};
 use ranch_proto::value::{BodyRow, ScrollHeader, WHOLE_MAX};
 
+use crate::state::appended_texts::AppendedTexts;
 use crate::state::change_log::ChangeLog;
 use crate::state::error::StateError;
 use crate::state::reader::{ReadError, usage_row};
@@ -29,7 +30,7 @@ const PAGE_CHANGES: usize = 10_000;
 const PAGE_BYTES: usize = 1 << 20;
 /// Maximum rows that a page reads, also if few of them match.
 const PAGE_ROWS: usize = 20_000;
-/// Bytes of the journal that take as long to read as a row.
+/// Bytes of text that take as long to read as a row.
 const ROW_TEXT_BYTES: usize = 1 << 10;
 /// Overhead of a change in an answer, in bytes.
 const CHANGE_BYTES: usize = 32;
@@ -57,6 +58,7 @@ struct Page<'a> {
     group: GroupId,
     tenant: &'a str,
     changes: &'a ChangeLog<'a>,
+    appended: AppendedTexts,
     list: &'a ListChanges,
     pattern: Option<Pattern>,
     usage: UsageRow,
@@ -112,6 +114,7 @@ pub(crate) fn page(
         group,
         tenant,
         changes: &ChangeLog::new(view, group, tenant),
+        appended: AppendedTexts::default(),
         list,
         pattern: (pattern != Pattern::ALL).then_some(pattern),
         usage,
@@ -176,7 +179,8 @@ impl Page<'_> {
                     return Ok(false);
                 }
             }
-            self.rows += (record.text.len() + log.take_loaded_bytes()) / ROW_TEXT_BYTES;
+            let lookups = log.take_loaded_bytes() + self.appended.take_cost_bytes();
+            self.rows += (record.text.len() + lookups) / ROW_TEXT_BYTES;
             self.add(record)
         })?;
         while !ended && let Some(deletion) = deletions.next() {
@@ -247,8 +251,11 @@ impl Page<'_> {
         }
         let (length, text) = match record.length {
             Some(length) if !self.list.texts => (length, None),
-            _ => Versions::new(self.changes, &self.scroll_key(row.scroll))
-                .text_at(revision, self.list.texts)?,
+            _ => {
+                let scroll = self.scroll_key(row.scroll);
+                let versions = Versions::new(self.changes, &scroll);
+                versions.text_at(revision, self.list.texts, &mut self.appended)?
+            }
         };
         (change.length, change.text) = (length.into(), text);
         Ok(self.push(change))

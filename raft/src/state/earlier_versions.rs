@@ -132,12 +132,13 @@ impl<'a> EarlierVersions<'a> {
     }
 
     /// The first version from this one on that has a text of its own; `None` if that is the
-    /// current version. Those in between all have rows.
+    /// current version. Also returns the number of the versions in between, which all have rows.
     pub(crate) fn with_own_text(
         self,
         mut version: EarlierVersion,
-    ) -> Result<Option<EarlierVersion>, StateError> {
+    ) -> Result<(Option<EarlierVersion>, usize), StateError> {
         let lacks_text = |version: EarlierVersion| version.place == TextPlace::NextVersion;
+        let mut between = 0;
         if lacks_text(version) {
             let bounds = keys::version_bounds(self.scroll, version.until, u64::MAX);
             self.view.for_each(bounds, |key, row| {
@@ -146,10 +147,12 @@ impl<'a> EarlierVersions<'a> {
                     return Ok(false);
                 }
                 version = next;
+                between += usize::from(lacks_text(version));
                 Ok(lacks_text(version))
             })?;
         }
-        if lacks_text(version) { self.get(version.until) } else { Ok(Some(version)) }
+        let owner = if lacks_text(version) { self.get(version.until)? } else { Some(version) };
+        Ok((owner, between))
     }
 
     /// The revision of the first version from a revision on that has a row, or else that of the

@@ -11,6 +11,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::value::{BodyRow, PART_BYTES, ScrollHeader, parts_of};
 
+use crate::state::appended_texts::AppendedTexts;
 use crate::state::change_log::ChangeLog;
 use crate::state::changes::wire_kind;
 use crate::state::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
@@ -109,11 +110,38 @@ impl<'a> Versions<'a> {
         &self,
         revision: u64,
         with_text: bool,
+        appended: &mut AppendedTexts,
     ) -> Result<(u32, Option<Bytes>), StateError> {
         let version = self.earlier.get(revision)?.ok_or(StateError::IncompleteScroll)?;
-        let is_given = with_text && parts_of(version.length.into()) == 0;
-        let text = is_given.then(|| self.part(&self.source(version)?, version.length, 0));
-        Ok((version.length, text.transpose()?))
+        if !with_text || parts_of(version.length.into()) > 0 {
+            return Ok((version.length, None));
+        }
+        let source = match version.place {
+            TextPlace::NextVersion => Source::Whole(self.appended_text(version, appended)?),
+            _ => self.source(version)?,
+        };
+        Ok((version.length, Some(self.part(&source, version.length, 0)?)))
+    }
+
+    /// The text that appends have made of a version, or the first part of that text.
+    fn appended_text(
+        &self,
+        version: EarlierVersion,
+        appended: &mut AppendedTexts,
+    ) -> Result<Bytes, StateError> {
+        if let Some(text) = appended.get(self.scroll, version.revision) {
+            return Ok(text);
+        }
+        let (owner, appends) = self.earlier.with_own_text(version)?;
+        let text = match self.own_source(owner)? {
+            Source::Whole(text) => text,
+            Source::InParts(since) => {
+                Bytes::copy_from_slice(&self.view.part(self.scroll, since, 0)?)
+            }
+        };
+        let revisions = version.revision..owner.map_or(u64::MAX, |owner| owner.revision);
+        appended.insert(self.scroll, revisions, text.clone(), appends);
+        Ok(text)
     }
 
     fn at_revision(
@@ -169,9 +197,13 @@ impl<'a> Versions<'a> {
     }
 
     fn source(&self, version: EarlierVersion) -> Result<Source, StateError> {
-        let Some(owner) = self.earlier.with_own_text(version)? else {
-            return self.current_source();
-        };
+        let (owner, _) = self.earlier.with_own_text(version)?;
+        self.own_source(owner)
+    }
+
+    /// The source of a version that has a text of its own; `None` is the current version.
+    fn own_source(&self, owner: Option<EarlierVersion>) -> Result<Source, StateError> {
+        let Some(owner) = owner else { return self.current_source() };
         match owner.place {
             TextPlace::Parts(since) => Ok(Source::InParts(since)),
             TextPlace::Journal => self.changes.replaced_text(owner.until).map(Source::Whole),

@@ -4,6 +4,7 @@
 // Helpers of tests may panic like the tests themselves, but clippy recognizes only the tests.
 #![allow(clippy::unwrap_used)]
 
+mod appends;
 mod calls;
 mod changes;
 mod crash;

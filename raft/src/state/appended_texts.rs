@@ -1,0 +1,48 @@
+//! Keeps the texts that consecutive appends have made, while one page of changes is read.
+//!
+//! The text of a version to which something was appended is the beginning of a later text. Finding
+//! that takes a step for each append in between, so a page does it once for all of them.
+
+use std::collections::HashMap;
+use std::mem;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+/// Bytes of text that take as long to load as following one append.
+const APPEND_BYTES: usize = 64;
+/// Maximum cost of following the appends to one scroll, in bytes. Without it, a page would end
+/// after the first version of a very long series, and the next page would follow it again.
+const APPENDS_BYTES_MAX: usize = 5 << 20;
+
+/// For each scroll, a text and the revisions of the versions that it begins with.
+#[derive(Default)]
+pub(crate) struct AppendedTexts {
+    by_scroll: HashMap<Vec<u8>, (Range<u64>, Bytes)>,
+    cost_bytes: usize,
+}
+
+impl AppendedTexts {
+    /// A text that begins with that of this version.
+    pub(crate) fn get(&self, scroll: &[u8], revision: u64) -> Option<Bytes> {
+        let (revisions, text) = self.by_scroll.get(scroll)?;
+        revisions.contains(&revision).then(|| text.clone())
+    }
+
+    /// Keeps a text that was found by following this number of `appends`.
+    pub(crate) fn insert(
+        &mut self,
+        scroll: &[u8],
+        revisions: Range<u64>,
+        text: Bytes,
+        appends: usize,
+    ) {
+        self.cost_bytes += text.len() + (appends * APPEND_BYTES).min(APPENDS_BYTES_MAX);
+        self.by_scroll.insert(scroll.to_vec(), (revisions, text));
+    }
+
+    /// The cost of finding and loading texts since the last call, in bytes.
+    pub(crate) fn take_cost_bytes(&mut self) -> usize {
+        mem::take(&mut self.cost_bytes)
+    }
+}

@@ -1,0 +1,75 @@
+//! A replay of appends with their texts takes little work for each page, however long the scrolls
+//! have become.
+
+use ranch_proto::schema::{ChangesReply, ListChanges, Op};
+use ranch_proto::value::PART_BYTES;
+use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+use crate::changes::{PLACES, all_changes};
+use crate::support::*;
+
+fn replay() -> ListChanges {
+    ListChanges { every: true, texts: true, ..ListChanges::default() }
+}
+
+/// The first page of a replay, and the bytes that it has read from the database.
+fn first_page(replica: &Replica) -> (ChangesReply, u64) {
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut context = PerfContext::default();
+    context.reset();
+    let page = replica.reader().changes(TENANT, &replay(), false).unwrap();
+    (page, context.metric(PerfMetric::GetReadBytes) + context.metric(PerfMetric::IterReadBytes))
+}
+
+fn apply_all(replica: &mut Replica, ops: &[Op]) {
+    for some in ops.chunks(100) {
+        replica.run(1_000, command(some.to_vec()));
+    }
+}
+
+#[test]
+fn a_page_follows_the_appends_to_each_scroll_once() {
+    const APPENDS: usize = 3_000;
+    let mut replica = Replica::new();
+    let letters = ["a", "b"];
+    let ops: Vec<_> = (0..APPENDS).map(|n| append(PLACES[n % 2], letters[n % 2])).collect();
+    apply_all(&mut replica, &ops);
+    // The text of one scroll is now that of an earlier version, and the other has parts.
+    replica.op(write(PLACES[0], "other"));
+    replica.op(append(PLACES[1], &"c".repeat(PART_BYTES - 1_000)));
+    let (page, bytes) = first_page(&replica);
+    assert!(page.changes.len() > 1_000, "{}", page.changes.len());
+    assert!(bytes < 3 << 20, "{bytes}");
+    for (n, change) in all_changes(&replica, replay())[..APPENDS].iter().enumerate() {
+        assert_eq!(change.text.clone().unwrap(), letters[n % 2].repeat(n / 2 + 1));
+    }
+}
+
+#[test]
+fn appends_after_a_write_or_deletion_have_their_own_texts() {
+    let mut replica = Replica::new();
+    let place = PLACES[0];
+    let appends = |text| (0..3).map(move |_| append(place, text));
+    let ops = appends("a").chain([write(place, "b")]).chain(appends("c"));
+    apply_all(&mut replica, &ops.chain([delete(place)]).chain(appends("d")).collect::<Vec<_>>());
+    let texts = all_changes(&replica, replay()).into_iter().filter_map(|change| change.text);
+    let expected = ["a", "aa", "aaa", "b", "bc", "bcc", "bccc", "d", "dd", "ddd"];
+    assert_eq!(texts.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn a_page_loads_a_limited_number_of_long_texts_for_short_versions() {
+    const SCROLLS: usize = 100;
+    let mut replica = Replica::new();
+    let to_all = |text: &str| -> Vec<_> {
+        (0..SCROLLS).map(|n| append(&format!("log/{n}"), text)).collect()
+    };
+    apply_all(&mut replica, &to_all("first"));
+    for op in to_all(&"x".repeat(500_000)) {
+        replica.op(op);
+    }
+    let (page, bytes) = first_page(&replica);
+    assert!(bytes < 25 << 20, "{bytes}");
+    assert!(!page.changes.is_empty());
+    assert!(page.changes.iter().all(|change| change.text.as_deref() == Some(b"first")));
+}
