@@ -30,9 +30,9 @@ use crate::schema::{Hello, Versions};
 
 /// Formats that this binary supports. A ranch with an older cluster version must first upgrade to a
 /// release in between.
-pub const FORMATS: VersionRange = VersionRange { min: 1, max: 3 };
+pub const FORMATS: VersionRange = VersionRange { min: 1, max: 4 };
 /// Protocols that this binary supports.
-pub const PROTOCOLS: VersionRange = VersionRange { min: 1, max: 3 };
+pub const PROTOCOLS: VersionRange = VersionRange { min: 1, max: 4 };
 /// First protocol with the request `still_follows`.
 pub const STILL_FOLLOWS_SINCE: u32 = 2;
 /// First protocol with links that do not use HTTP/2.

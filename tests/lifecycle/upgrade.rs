@@ -149,7 +149,7 @@ async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
         ),
         (
             script("new", &print_versions(all, newer_protocols)),
-            "supports protocol 7 to 9, but node1 supports 1 to 3",
+            "supports protocol 7 to 9, but node1 supports 1 to 4",
         ),
     ] {
         let refused = refusal(&up.cli(&["upgrade", "--binary", &binary]).await);

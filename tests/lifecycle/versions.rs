@@ -237,7 +237,7 @@ async fn new_features_are_not_used_while_the_version_is_held() {
     assert_eq!(usage_of(&tenant_stats)["api_calls_today"], 5, "the calls are not counted");
 
     let finished = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
-    assert_eq!(stdout(&finished), "raised the cluster version from 1 to 3\n");
+    assert_eq!(stdout(&finished), "raised the cluster version from 1 to 4\n");
     let again = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
     assert!(stdout(&again).contains("already at cluster version 3"));
     let grown = async || (log_and_uptime(&growing, shard).await.0 > before).then_some(());
@@ -302,12 +302,12 @@ async fn a_node_without_a_common_protocol_exits_with_an_explanation() {
         if !with_data {
             fs::rename(&data, data.with_extension("aside")).unwrap();
         }
-        node.set_env(VERSIONS, Some("1-3/7-8"));
+        node.set_env(VERSIONS, Some("1-4/7-8"));
         node.start().unwrap();
         node.wait_exit(LIMIT).await.expect("it exits");
         let log = node.log();
         let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
-        assert!(message.contains("speaks protocol 1 to 3 and this one 7 to 8"), "{message}");
+        assert!(message.contains("speaks protocol 1 to 4 and this one 7 to 8"), "{message}");
         assert!(message.contains("upgrade the older one"), "{message}");
         if !with_data {
             fs::remove_dir_all(&data).unwrap();

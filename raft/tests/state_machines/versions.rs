@@ -57,7 +57,7 @@ fn entries_of_a_newer_version_are_refused() {
     let error = meta.machine().replay([entry]).unwrap_err();
     let message = error.to_string();
     assert!(
-        message.contains("cluster version 4") && message.contains("supports 1 to 3"),
+        message.contains("cluster version 5") && message.contains("supports 1 to 4"),
         "{message}"
     );
     assert_eq!(error.loss(), None, "no data is lost");
@@ -75,7 +75,7 @@ fn a_directory_of_a_newer_version_is_refused() {
     };
     let message = error.to_string();
     assert!(
-        message.contains("at cluster version 4") && message.contains("supports 1 to 3"),
+        message.contains("at cluster version 5") && message.contains("supports 1 to 4"),
         "{message}"
     );
 }
