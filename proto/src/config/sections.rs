@@ -134,6 +134,9 @@ section! {
 section! {
     /// `[limits]`: limits on clients.
     LimitsConfig {
+        /// Maximum memory of each node and router, in MiB. 0 derives it from the limit of the
+        /// control group or from the machine, see [`crate::memory`].
+        memory_mb: u64 = 0,
         /// Maximum size of a scroll, in bytes. Larger ones are refused with 413.
         scroll_max_bytes: u64 = 64 << 20,
         /// Maximum size of a phext text that `get` returns, in bytes. Larger ones are refused with

@@ -8,6 +8,7 @@ use super::error::ConfigError;
 use super::sections::{ClusterConfig, LimitsConfig, NodeConfig, PlacementConfig, StorageConfig};
 use super::{Config, host_and_port, is_loopback};
 use crate::ids::is_tenant_id;
+use crate::memory::MEMORY_MB_MIN;
 use crate::tls::{CA_STEM, ROUTER_STEM};
 use crate::value::SCROLL_MAX;
 
@@ -201,7 +202,9 @@ fn limits(l: &LimitsConfig) -> Result<(), ConfigError> {
     ] {
         ensure_between_1_and(max, &format!("[limits] {name}"), value)?;
     }
-    Ok(())
+    let is_valid = l.memory_mb == 0 || (MEMORY_MB_MIN..=1 << 24).contains(&l.memory_mb);
+    let rule = format!("0, and {MEMORY_MB_MIN} to {} are allowed", 1 << 24);
+    ensure(is_valid, "[limits] memory_mb", l.memory_mb, &rule)
 }
 
 fn ensure_between_1_and(max: u64, key: &str, value: u64) -> Result<(), ConfigError> {

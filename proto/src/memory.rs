@@ -1,0 +1,123 @@
+//! The memory limit of a process, and how a node divides it with an embedded router.
+
+use std::fs;
+use std::path::Path;
+
+use crate::config::LimitsConfig;
+
+/// Smallest limit of a process, in MiB. A router needs this much for the largest scroll.
+pub const MEMORY_MB_MIN: u64 = 256;
+/// Limit of a process if the memory of the machine is unknown, in bytes.
+const UNKNOWN_MACHINE_BYTES: u64 = 1 << 30;
+/// Maximum memory of a router unless `memory_mb` is set, in bytes. Routers have no caches.
+const ROUTER_DEFAULT_BYTES: u64 = 512 << 20;
+/// Processes that are assumed to share a machine without a limit: `ranch up` starts four.
+const PROCESSES_PER_MACHINE: u64 = 4;
+/// An embedded router gets this fraction of the limit of its node.
+const EMBEDDED_ROUTER_DIVISOR: u64 = 4;
+
+/// The memory limit of this process in bytes: `[limits] memory_mb`, or else the limit of its
+/// control group, or else a quarter of the machine's memory.
+pub fn process_bytes(limits: &LimitsConfig) -> u64 {
+    if limits.memory_mb > 0 {
+        return limits.memory_mb << 20;
+    }
+    let machine = fs::read_to_string("/proc/meminfo").ok();
+    let machine = machine.and_then(|text| proc_bytes(&text, "MemTotal:"));
+    derive(cgroup_limit(std::process::id()), machine)
+}
+
+/// The part of the limit that a router may use, in bytes.
+pub fn router_bytes(limits: &LimitsConfig, is_embedded: bool) -> u64 {
+    let divisor = if is_embedded { EMBEDDED_ROUTER_DIVISOR } else { 1 };
+    let bytes = process_bytes(limits) / divisor;
+    if limits.memory_mb > 0 { bytes } else { bytes.min(ROUTER_DEFAULT_BYTES) }
+}
+
+/// The part of the limit that a node may use besides its embedded router, in bytes.
+pub fn node_bytes(limits: &LimitsConfig, has_router: bool) -> u64 {
+    let router = if has_router { router_bytes(limits, true) } else { 0 };
+    process_bytes(limits).saturating_sub(router)
+}
+
+fn derive(cgroup: Option<u64>, machine: Option<u64>) -> u64 {
+    // Version 1 of control groups shows a huge number if there is no limit.
+    let cgroup = cgroup.filter(|limit| machine.is_none_or(|machine| *limit < machine));
+    let bytes = cgroup.or(machine.map(|machine| machine / PROCESSES_PER_MACHINE));
+    bytes.unwrap_or(UNKNOWN_MACHINE_BYTES).max(MEMORY_MB_MIN << 20)
+}
+
+/// The smallest memory limit of a process's control group and its ancestors, in bytes.
+pub fn cgroup_limit(pid: u32) -> Option<u64> {
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    smallest_limit(Path::new("/sys/fs/cgroup"), &groups)
+}
+
+/// `groups` is the text of `/proc/PID/cgroup`, see cgroups(7).
+fn smallest_limit(root: &Path, groups: &str) -> Option<u64> {
+    let limits = groups.lines().filter_map(|line| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (root, file) = match controllers {
+            "" => (root.to_owned(), "memory.max"),
+            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let limit = |group: &Path| -> Option<u64> {
+            fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok()
+        };
+        Path::new(group).ancestors().filter_map(limit).min()
+    });
+    limits.min()
+}
+
+/// Finds a line such as `VmRSS:  12 kB` in a file of `/proc`, and returns bytes.
+pub fn proc_bytes(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
+    Some(kib << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_follows_the_control_group_or_the_machine() {
+        assert_eq!(derive(Some(1 << 30), Some(16 << 30)), 1 << 30);
+        assert_eq!(derive(None, Some(16 << 30)), 4 << 30);
+        assert_eq!(derive(Some(1 << 62), Some(16 << 30)), 4 << 30);
+        assert_eq!(derive(Some(1 << 20), None), MEMORY_MB_MIN << 20);
+        assert_eq!(derive(None, None), UNKNOWN_MACHINE_BYTES);
+    }
+
+    #[test]
+    fn a_node_shares_its_limit_with_an_embedded_router() {
+        let limits = LimitsConfig { memory_mb: 4_096, ..LimitsConfig::default() };
+        assert_eq!((node_bytes(&limits, true), router_bytes(&limits, true)), (3 << 30, 1 << 30));
+        assert_eq!((node_bytes(&limits, false), router_bytes(&limits, false)), (4 << 30, 4 << 30));
+        assert!(router_bytes(&LimitsConfig::default(), false) <= ROUTER_DEFAULT_BYTES);
+    }
+
+    #[test]
+    fn limits_of_ancestors_apply() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |file: &str, text| {
+            let path = root.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        };
+        write("a/b/memory.max", "max\n");
+        assert_eq!(smallest_limit(root.path(), "0::/a/b\n"), None);
+        write("a/memory.max", "700\n");
+        assert_eq!(smallest_limit(root.path(), "0::/a/b\n"), Some(700));
+        write("memory/memory.limit_in_bytes", "900\n");
+        assert_eq!(smallest_limit(root.path(), "5:cpu:/a\n4:memory:/docker/1\n"), Some(900));
+    }
+
+    #[test]
+    fn parses_sizes_in_proc() {
+        let text = "MemTotal: 16 kB\nMemAvailable:    8 kB\n";
+        assert_eq!(proc_bytes(text, "MemAvailable:"), Some(8 << 10));
+        assert_eq!(proc_bytes(text, "VmRSS:"), None);
+    }
+}
