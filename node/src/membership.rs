@@ -8,4 +8,5 @@ pub(crate) mod join_client;
 pub(crate) mod join_server;
 pub(crate) mod joined_config;
 pub(crate) mod removed_node;
+pub(crate) mod routers;
 pub(crate) mod upgrade;

@@ -237,6 +237,7 @@ fn request_handler(
     let context = NodeContext {
         node,
         version: options.version.clone(),
+        settings: config.node_settings(),
         log: data.log,
         store: data.store,
         manifest: data.manifest,

@@ -13,10 +13,10 @@ pub struct NodeOptions {
     pub config: Arc<Config>,
     /// This node's entry in it.
     pub node: NodeConfig,
-    /// Key for the admin API. The leader of the meta group adds it to the directory. The node that
-    /// bootstraps the ranch needs one.
+    /// Key for the admin API. The node adds it to the directory, unless it is revoked. The node
+    /// that bootstraps the ranch needs one.
     pub admin_key: Option<Secret>,
-    /// Version of the binary.
+    /// Version of the binary, with its commit if that is known.
     pub version: String,
     /// Whether connections use TLS, and with which certificate.
     pub security: Security,

@@ -96,8 +96,10 @@ impl Placement {
         {
             self.propose(raise).await;
         }
-        if let Some(key) = &self.admin_key {
-            admin_key::add_missing(self.replicas(), key).await;
+        if let Some(key) = &self.admin_key
+            && let Some(add) = admin_key::next_command(self.replicas(), key)
+        {
+            self.propose(add).await;
         }
         purge_tenants::purge_all(&self.handler).await;
         if self.directory(|directory| directory.is_draining(self.own_replica.node())) {

@@ -21,6 +21,7 @@ use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
 use crate::gossip::log_positions::LogPositions;
 use crate::membership::claims::Claims;
+use crate::membership::routers::Routers;
 use crate::network::Network;
 use crate::replication::snapshot::SnapshotSender;
 use crate::storage::replica_manifest::ReplicaManifest;
@@ -32,6 +33,8 @@ pub(crate) mod proposals;
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
     pub(crate) version: String,
+    /// The configuration with which the node was started, for its status.
+    pub(crate) settings: BTreeMap<String, String>,
     pub(crate) log: LogStore,
     pub(crate) store: Arc<StateStore>,
     pub(crate) manifest: ReplicaManifest,
@@ -60,6 +63,7 @@ pub(crate) struct Replicas {
     pub(crate) log_positions: LogPositions,
     /// The names and addresses that the other nodes use.
     pub(crate) claims: Claims,
+    pub(crate) routers: Routers,
     /// Until then the replicas vote for no other node.
     votes_from: OnceLock<Instant>,
     /// All replicas that had data at the start are running.
@@ -83,6 +87,7 @@ impl Replicas {
             admission,
             log_positions,
             claims: Claims::default(),
+            routers: Routers::default(),
             votes_from: OnceLock::new(),
             running: AtomicBool::new(false),
             closing: watch::Sender::new(false),

@@ -6,5 +6,6 @@ pub(crate) mod link_server;
 pub(crate) mod metrics;
 pub(crate) mod raft_requests;
 pub(crate) mod request_handler;
+pub(crate) mod revocation;
 pub(crate) mod service;
 pub(crate) mod tenant_admission;

@@ -14,7 +14,8 @@ pub use backup::{
     ExpectedTotals, ExportPiece, ExportedTenant, FinishRestoreResponse, ShardExport,
 };
 pub use cluster::{
-    Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Shard, TenantShard, Versions,
+    Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, TenantShard,
+    Versions, build_name, split_build_name,
 };
 pub use nodes::{
     FinishUpgradeResponse, NodeResponse, TokenRequest, TokenResponse, TransferResponse,

@@ -14,6 +14,7 @@ mod sections;
 mod unknown;
 mod validate;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -119,6 +120,25 @@ impl Config {
         if self.cluster.read_mode.is_some() {
             tracing::warn!("[cluster] read_mode has no effect; remove it from the configuration");
         }
+    }
+
+    /// The settings that a node uses, as `[cluster] shards` with `12`. Addresses and paths are left
+    /// out, because flags often override them.
+    #[must_use]
+    pub fn node_settings(&self) -> BTreeMap<String, String> {
+        let sections = [
+            ("cluster", toml::Table::try_from(&self.cluster)),
+            ("storage", toml::Table::try_from(&self.storage)),
+            ("placement", toml::Table::try_from(&self.placement)),
+            ("limits", toml::Table::try_from(&self.limits)),
+            ("log", toml::Table::try_from(&self.log)),
+        ];
+        let settings = sections.into_iter().flat_map(|(section, table)| {
+            // Fails only for a number that TOML cannot express.
+            let keys = table.unwrap_or_default().into_iter();
+            keys.map(move |(key, value)| (format!("[{section}] {key}"), value.to_string()))
+        });
+        settings.collect()
     }
 
     /// The node with this name, or with this id in decimal.

@@ -9,7 +9,7 @@ use crate::api_key::KeyHash;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::schema::{
     BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, NodeRecord, Record, RemovedNode,
-    ShardRecord, TenantRecord, record::Entity,
+    Revocation, ShardRecord, TenantRecord, record::Entity,
 };
 use crate::versions::{FORMATS, Feature};
 
@@ -37,6 +37,10 @@ pub struct Directory {
     pub file_entries: BTreeMap<String, FileEntry>,
     /// Results of the last backups; `None` until one has been reported.
     pub backup: Option<BackupRecord>,
+    /// Revoked certificates by id.
+    pub revoked_certificates: BTreeMap<Vec<u8>, Revocation>,
+    /// Keys that were removed from a tenants file, by hash.
+    pub withdrawn_keys: BTreeMap<Vec<u8>, Revocation>,
     keys: HashMap<KeyHash, KeyRecord>,
     /// The keys of each tenant, including revoked ones.
     tenant_keys: HashMap<String, Vec<KeyHash>>,
@@ -64,6 +68,12 @@ impl Directory {
                 put(&mut self.file_entries, entry.id.clone(), entry, removed);
             }
             Some(Entity::Backup(backup)) => self.backup = (!removed).then_some(backup),
+            Some(Entity::RevokedCertificate(revoked)) => {
+                put(&mut self.revoked_certificates, revoked.id.to_vec(), revoked, removed);
+            }
+            Some(Entity::WithdrawnKey(revoked)) => {
+                put(&mut self.withdrawn_keys, revoked.id.to_vec(), revoked, removed);
+            }
             // A kind of record that this version does not know. Nodes never get one, because the
             // cluster version is raised only when all nodes know it. Routers do not need it.
             None => {}
@@ -101,6 +111,9 @@ impl Directory {
         let file_entries = self.file_entries.values().cloned().map(Entity::FileEntry);
         let backup = self.backup.iter().cloned().map(Entity::Backup);
         let all = all.chain(removed_nodes).chain(tokens).chain(file_entries).chain(backup);
+        let certificates = self.revoked_certificates.values().cloned();
+        let all = all.chain(certificates.map(Entity::RevokedCertificate));
+        let all = all.chain(self.withdrawn_keys.values().cloned().map(Entity::WithdrawnKey));
         all.map(|entity| Record { entity: Some(entity), removed: false })
     }
 
@@ -119,16 +132,19 @@ impl Directory {
 
     /// The hash under which the ranch stores an API key; `None` before bootstrap. The keys of a
     /// tenant that was restored from another ranch keep their hashes under the salt of that ranch.
+    /// If a key is stored under several salts, a revoked record takes precedence.
     #[must_use]
     pub fn hash_key(&self, key: &str) -> Option<KeyHash> {
         let cluster = self.cluster.as_ref()?;
         let hash = |salt: &[u8]| salt.try_into().ok().map(|salt| KeyHash::of(salt, key));
         let own_hash = hash(&cluster.key_salt)?;
-        if self.has_key(&own_hash) {
+        if cluster.other_salts.is_empty() {
             return Some(own_hash);
         }
-        let mut other_hashes = cluster.other_salts.iter().filter_map(|salt| hash(salt));
-        Some(other_hashes.find(|hash| self.has_key(hash)).unwrap_or(own_hash))
+        let other_hashes = cluster.other_salts.iter().filter_map(|salt| hash(salt));
+        let hashes = std::iter::once(own_hash).chain(other_hashes);
+        let stored = hashes.filter_map(|hash| Some((hash, self.keys.get(&hash)?.revoked)));
+        Some(stored.min_by_key(|(_, revoked)| !revoked).map_or(own_hash, |(hash, _)| hash))
     }
 
     /// Whether there is a key with this hash, revoked or not.
@@ -146,6 +162,13 @@ impl Directory {
     pub fn all_keys_of<'a>(&'a self, tenant: &str) -> impl Iterator<Item = &'a KeyRecord> {
         let hashes = self.tenant_keys.get(tenant).into_iter().flatten();
         hashes.filter_map(|hash| self.keys.get(hash))
+    }
+
+    /// Whether no admin key but this one is valid at a time.
+    #[must_use]
+    pub fn is_last_admin_key(&self, key_id: &str, now_ms: u64) -> bool {
+        let mut others = self.keys_of("").filter(|key| key.key_id != key_id);
+        others.all(|key| key.expires_ms.is_some_and(|expires| expires <= now_ms))
     }
 
     /// The replica id of a node's current incarnation. This is its replica of the meta group.
@@ -274,6 +297,10 @@ mod tests {
         assert_eq!(directory.hash_key("one"), Some(here));
         assert_eq!(directory.hash_key("two"), Some(there));
         assert!(directory.find_key("two").is_some() && directory.find_key("three").is_none());
+        let hash = KeyHash::of(&[8; 32], "one").0.to_vec().into();
+        let revoked = KeyRecord { hash, revoked: true, ..key(0, "b") };
+        directory.apply(put_record(Entity::Key(revoked)));
+        assert!(directory.find_key("one").is_none(), "it is revoked under another salt");
     }
 
     #[test]

@@ -53,7 +53,7 @@ use task::LinkTask;
 
 use crate::ids::NodeId;
 use crate::refusal::ShardError;
-use crate::schema::{Frame, Hello, Reply, Request, frame};
+use crate::schema::{Frame, Hello, Reply, Request, WatchRequest, Watcher, frame};
 use crate::tls::Security;
 use crate::versions::SupportedVersions;
 
@@ -93,6 +93,15 @@ impl LinkOptions {
             boot: self.boot,
             versions: Some(supported.to_wire()),
         }
+    }
+
+    /// The request for the changes of the directory after `epoch`.
+    #[must_use]
+    pub fn watch_request(&self, epoch: u64) -> WatchRequest {
+        let (node, version, boot) = (self.node, self.version.clone(), self.boot);
+        let format_max = SupportedVersions::ours().formats.max;
+        let caller = Some(Watcher { node, version, boot, format_max });
+        WatchRequest { epoch, cluster_id: self.cluster_id.read().clone(), caller }
     }
 }
 

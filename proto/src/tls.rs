@@ -21,7 +21,7 @@ mod reloadable;
 mod stream;
 mod verifier;
 
-pub use certificate::{Certificate, certificates, private_key};
+pub use certificate::{Certificate, CertificateId, certificates, private_key};
 pub use error::TlsError;
 pub use explain::{explain, explain_io, lacks_tls};
 pub use files::{CA_STEM, CertFiles, ROUTER_STEM};

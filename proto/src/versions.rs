@@ -69,6 +69,8 @@ pub enum Feature {
     MetricsKeys,
     /// Nodes store their logs in segment files.
     LogSegments,
+    /// Admin keys, certificates and join tokens can be revoked. Revoked keys outlive their tenant.
+    Revocations,
 }
 
 impl Feature {
@@ -87,6 +89,7 @@ impl Feature {
             | Self::ScrollCounts
             | Self::MetricsKeys
             | Self::LogSegments => 3,
+            Self::Revocations => 4,
         }
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_proto::admin::{Cluster, Node, Shard};
+use ranch_proto::admin::{Cluster, Node, Shard, split_build_name};
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
-use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, Shards};
+use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, Shards, hex};
 
 use crate::http::date;
 
@@ -32,11 +32,18 @@ type StatusReplies = BTreeMap<NodeId, Option<NodeStatusReply>>;
 fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
     let mut cluster = Cluster {
         name: directory.cluster.as_ref().map(|cluster| cluster.name.clone()),
+        revoked_certificates: directory
+            .revoked_certificates
+            .keys()
+            .map(|id| hex::encode(id))
+            .collect(),
+        routers: versions::routers(replies),
         backup: backup::last(directory, date::now_ms()),
         ..Cluster::default()
     };
     for (id, record) in &directory.nodes {
         let reply = replies.get(id).and_then(Option::as_ref);
+        let (version, commit) = split_build_name(reply.map_or(&record.version, |a| &a.version));
         cluster.nodes.push(Node {
             id: id.0,
             name: record.name.clone(),
@@ -44,7 +51,10 @@ fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
             pid: reply.map(|reply| reply.pid),
             state: state(reply).to_owned(),
             duty: moves::duty(record).to_owned(),
-            version: reply.map_or_else(|| record.version.clone(), |a| a.version.clone()),
+            version,
+            commit,
+            boot_id: reply.and_then(versions::boot_id),
+            settings: reply.iter().flat_map(|reply| reply.settings.clone()).collect(),
             formats: versions::formats(record, reply),
             protocols: versions::protocols(reply),
         });
@@ -73,6 +83,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
     }
     cluster.moves = moves::summarize(directory, replies);
     versions::describe(directory, &mut cluster);
+    cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster
 }
 
@@ -196,6 +207,7 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 
 pub mod backup;
 mod moves;
+mod settings;
 mod verified;
 mod versions;
 

@@ -43,6 +43,7 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
         leading: context.leaders.led_by(context.node),
         name: context.node_config.name.clone(),
         addr: context.node_config.addr.clone(),
+        oldest_router: replicas.routers.oldest_follower(),
     }
 }
 
@@ -57,6 +58,7 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
         replicas.context.links.learn_address(node, &received.addr);
         replicas.claims.merge(node, received);
     }
+    replicas.routers.merge(received);
     replicas.log_positions.merge(received)
 }
 

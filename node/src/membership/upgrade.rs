@@ -1,6 +1,7 @@
 //! Which cluster versions all nodes can write: by their records, and by what the running processes
-//! say. The two differ while a node is being upgraded.
+//! say. The two differ while a node is being upgraded. Stand-alone routers must support them, too.
 
+use ranch_proto::admin::Router;
 use ranch_proto::link::{Lane, PeerInfo};
 use ranch_proto::schema::{MetaResult, MetaStatus, NodeRecord, RaiseVersion};
 use ranch_proto::versions::SupportedVersions;
@@ -19,7 +20,26 @@ pub(crate) fn newest_recorded(replicas: &Replicas) -> u32 {
 pub(crate) fn blocking_reason(replicas: &Replicas, version: u32) -> Option<String> {
     let nodes: Vec<NodeRecord> =
         replicas.context.feed.directory().read().nodes.values().cloned().collect();
-    nodes.iter().find_map(|node| node_blocking_reason(replicas, node, version))
+    let of_nodes = nodes.iter().find_map(|node| node_blocking_reason(replicas, node, version));
+    of_nodes.or_else(|| router_blocking_reason(replicas, &nodes, version))
+}
+
+fn router_blocking_reason(
+    replicas: &Replicas,
+    nodes: &[NodeRecord],
+    version: u32,
+) -> Option<String> {
+    if version <= replicas.context.feed.version().get() {
+        return None;
+    }
+    let nodes: Vec<NodeId> = nodes.iter().map(|node| NodeId(node.id)).collect();
+    let router = Router::from(&replicas.routers.lacking(version, &nodes)?);
+    Some(format!(
+        "the router at {} runs version {}, which does not support cluster version {version}: \
+         upgrade it, or stop it",
+        router.host,
+        router.build()
+    ))
 }
 
 fn node_blocking_reason(replicas: &Replicas, node: &NodeRecord, version: u32) -> Option<String> {

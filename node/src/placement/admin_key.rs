@@ -1,26 +1,46 @@
-//! Adds the operator's admin key to the directory.
+//! Adds the admin key of this node's configuration to the directory. So whoever can restart a node
+//! can get access again after all keys were lost.
+
+use std::sync::Once;
 
 use ranch_proto::api_key::Secret;
-use ranch_proto::hex;
+use ranch_proto::directory::Directory;
 use ranch_proto::schema::{KeyRecord, Role, meta_command::Action};
+use ranch_proto::versions::Feature;
+use ranch_proto::{NodeId, hex};
 
 use crate::replicas::Replicas;
-use crate::replicas::proposals::meta_command;
 
-/// Adds the key if this node leads the meta group and the directory lacks it.
-pub(super) async fn add_missing(replicas: &Replicas, key: &Secret) {
-    let Some(meta) = replicas.meta().filter(|meta| meta.core().is_leader()) else { return };
-    let missing = {
-        let directory = replicas.context.feed.directory().read();
-        let is_known = directory.find_key(key.expose()).is_some();
-        directory.hash_key(key.expose()).filter(|_| !is_known)
-    };
-    let Some(hash) = missing else { return };
-    let key_id = hex::encode(&hash.0[..4]);
-    let record = admin_key_record(hash.0.to_vec().into(), key_id);
-    if let Err(error) = meta.propose(meta_command(Action::AddKey(record))).await {
-        tracing::debug!("cannot add the admin key yet: {error}");
+/// The command that adds the key, or records that this node has it. `None` if nothing is missing.
+pub(super) fn next_command(replicas: &Replicas, key: &Secret) -> Option<Action> {
+    let is_leader = replicas.meta()?.core().is_leader();
+    let directory = replicas.context.feed.directory().read();
+    // Below this version, the key of any other node would outlive the removal of that node.
+    if !is_leader && !directory.allows(Feature::Revocations) {
+        return None;
     }
+    missing_record(&directory, replicas.context.node, key).map(Action::AddKey)
+}
+
+fn missing_record(directory: &Directory, node: NodeId, key: &Secret) -> Option<KeyRecord> {
+    static WARNED: Once = Once::new();
+
+    let name = &directory.nodes.get(&node).filter(|record| !record.leaving)?.name;
+    let hash = directory.hash_key(key.expose())?;
+    if let Some(known) = directory.key_by_hash(&hash) {
+        if known.revoked {
+            let id = &known.key_id;
+            WARNED.call_once(|| {
+                tracing::warn!("this machine's admin key ({id}) is revoked: replace admin.key");
+            });
+        }
+        if known.revoked || known.nodes.is_empty() || known.nodes.contains(&node.0) {
+            return None;
+        }
+    }
+    let nodes = if directory.allows(Feature::Revocations) { vec![node.0] } else { Vec::new() };
+    let record = admin_key_record(hash.0.to_vec().into(), hex::encode(&hash.0[..4]));
+    Some(KeyRecord { label: format!("from {name}"), nodes, ..record })
 }
 
 /// The record of an admin key.

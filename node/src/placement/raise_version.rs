@@ -1,5 +1,6 @@
-//! Raises the cluster version, if this node leads the meta group: when all nodes support the next
-//! version and are connected, and no node has been added, removed or restarted for a while.
+//! Raises the cluster version, if this node leads the meta group: when all nodes and routers
+//! support the next version, all nodes are connected, and none has been added, removed or restarted
+//! for a while.
 
 use std::time::{Duration, Instant};
 

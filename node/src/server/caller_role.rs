@@ -157,9 +157,11 @@ fn is_command_for_nodes(action: &meta_command::Action) -> bool {
         | Action::PurgeTenant(_)
         | Action::AddKey(_)
         | Action::RemoveKey(_)
+        | Action::RevokeCertificate(_)
         | Action::DrainNode(_)
         | Action::RemoveNode(_)
         | Action::AddToken(_)
+        | Action::RevokeTokens(_)
         | Action::RestoreTenant(_)
         | Action::FinishRestore(_)
         | Action::BackupResult(_)
@@ -283,9 +285,11 @@ mod tests {
             meta(Action::PurgeTenant("a".into())),
             meta(Action::AddKey(KeyRecord::default())),
             meta(Action::RemoveKey(RemoveKey::default())),
+            meta(Action::RevokeCertificate(vec![1; 16].into())),
             meta(Action::DrainNode(DrainNode::default())),
             meta(Action::RemoveNode(2)),
             meta(Action::AddToken(JoinToken::default())),
+            meta(Action::RevokeTokens(true)),
             meta(Action::RestoreTenant(RestoreTenant::default())),
             meta(Action::FinishRestore(FinishRestore::default())),
             meta(Action::BackupResult(BackupResult::default())),

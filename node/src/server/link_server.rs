@@ -19,6 +19,7 @@ use crate::membership::removed_node::CLEARING_MAX;
 use crate::replicas::Replicas;
 use crate::server::caller_role::CallerRole;
 use crate::server::request_handler::RequestHandler;
+use crate::server::revocation::check_member;
 
 /// Maximum pending requests of one link. Beyond that the link is not read, and the peer's queue
 /// fills up.
@@ -98,7 +99,8 @@ fn begin(handler: &Arc<RequestHandler>, caller: CallerRole, frame: Frame) -> Opt
     let Some(frame::Body::Request(request)) = frame.body else { return None };
     let (handler, id) = (Arc::clone(handler), frame.id);
     Some(in_order(async move {
-        let reply = match caller.authorize(&request) {
+        let is_member = check_member(&handler.replicas.context.feed, caller, &request);
+        let reply = match caller.authorize(&request).and(is_member) {
             Ok(()) => handler.handle(request).await,
             Err(error) => {
                 tracing::debug!("refused a request: {error}");

@@ -132,6 +132,9 @@ impl RequestHandler {
             versions: Some(SupportedVersions::ours().to_wire()),
             starting: replicas.is_starting(),
             waiting_for: replicas.claims.waiting_for(),
+            boot: replicas.context.links.options().boot,
+            routers: replicas.routers.followers(),
+            settings: replicas.context.settings.clone().into_iter().collect(),
         }
     }
 

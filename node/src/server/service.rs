@@ -10,7 +10,8 @@ use ranch_proto::link::{Caller, Connection, EnvelopeStream, Inbound, start_frame
 use ranch_proto::schema::ranch_server::Ranch;
 use ranch_proto::schema::{
     Envelope, Frame, Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply,
-    ProbeRequest, RanchSettings, SnapshotPart, SnapshotReply, WatchEvent, WatchRequest, frame,
+    ProbeRequest, RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent,
+    WatchRequest, frame,
 };
 use ranch_proto::tls::LogThrottle;
 use ranch_proto::versions::SupportedVersions;
@@ -21,11 +22,12 @@ use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::membership::join_server;
+use crate::membership::routers::Registration;
 use crate::replicas::Replicas;
 use crate::replication::snapshot::IncomingSnapshot;
 use crate::server::caller_role::CallerRole;
-use crate::server::link_server;
 use crate::server::request_handler::RequestHandler;
+use crate::server::{link_server, revocation};
 use crate::storage::identity::Identity;
 
 /// Maximum replies that wait to be written to one link.
@@ -86,8 +88,16 @@ impl Service {
         Ok(role)
     }
 
-    /// The role of a caller, even if it is a removed node.
+    /// The role of a caller, even if it is a removed node. Refuses revoked certificates.
     fn role(&self, caller: &Caller) -> Result<CallerRole, Status> {
+        if let Some(id) = caller.certificate
+            && revocation::is_revoked(&self.replicas().context.feed, id)
+        {
+            let why = format!(
+                "the certificate {id} is revoked: create a new one with `ranch certs rotate`"
+            );
+            return Err(self.refuse(caller, why));
+        }
         let role = CallerRole::from_certificate(caller.identity.as_ref(), &self.cluster_name);
         role.map_err(|why| self.refuse(caller, why))
     }
@@ -138,8 +148,21 @@ impl Service {
         role.authorize_id(hello.node).map_err(|why| self.refuse(caller, why))?;
         // The queue is new and empty, so the hello fits.
         let _ = out.try_send(self.hello());
+        let feed = &self.replicas().context.feed;
+        let inbound = revocation::until_revoked(inbound, feed, caller.certificate);
         tokio::spawn(link_server::serve(Arc::clone(&self.handler), role, inbound, out));
         Ok(())
+    }
+
+    /// Lists the caller of a watch as a router, unless it is a node.
+    fn register_router(&self, caller: &Caller, request: WatchRequest) -> Option<Registration> {
+        let process = request.caller;
+        if process.as_ref().is_some_and(|process| process.node != 0) {
+            return None;
+        }
+        let host = caller.addr.map(|addr| addr.ip().to_canonical().to_string()).unwrap_or_default();
+        let certificate = caller.certificate.map(|id| id.0.to_vec()).unwrap_or_default().into();
+        Some(self.replicas().routers.register(RouterStatus { host, process, certificate }))
     }
 
     /// Reads and checks the peer's hello.
@@ -169,8 +192,7 @@ impl Service {
 
 /// The process that made the connection of a request.
 fn caller<T>(request: &Request<T>) -> Caller {
-    let known = request.extensions().get::<Caller>().cloned();
-    known.unwrap_or(Caller { addr: None, identity: None })
+    request.extensions().get::<Caller>().cloned().unwrap_or_default()
 }
 
 #[tonic::async_trait]
@@ -192,13 +214,20 @@ impl Ranch for Service {
         &self,
         request: Request<WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        self.admit(&caller(&request))?;
+        let caller = caller(&request);
+        self.admit(&caller)?;
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
         let (events, stream) = mpsc::channel(16);
         let replicas = Arc::clone(&self.handler.replicas);
         tokio::spawn(send_watch_events(replicas, request.epoch, events));
-        Ok(Response::new(Box::pin(ReceiverStream::new(stream).map(Ok))))
+        let registration = self.register_router(&caller, request);
+        let feed = Arc::clone(&self.replicas().context.feed);
+        let end = async move {
+            revocation::revoked(feed, caller.certificate).await;
+            drop(registration);
+        };
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream).take_until(end).map(Ok))))
     }
 
     async fn install_snapshot(
@@ -277,7 +306,8 @@ fn clock_us() -> u64 {
 }
 
 /// Sends the changes of the directory since `epoch`, and all further changes, until the follower
-/// disconnects.
+/// disconnects or this node is cut off from the meta group. The follower then turns to another
+/// node, so that it learns of revoked keys.
 async fn send_watch_events(
     replicas: Arc<Replicas>,
     mut epoch: u64,
@@ -300,11 +330,21 @@ async fn send_watch_events(
             tokio::select! {
                 changed = epochs.changed() => changed.is_ok(),
                 changed = leaders.changed() => changed.is_ok(),
-
             }
         };
-        if let Ok(false) = tokio::time::timeout(WATCH_KEEPALIVE, changed).await {
+        let changed = tokio::time::timeout(WATCH_KEEPALIVE, changed).await;
+        if !changed.unwrap_or_else(|_| is_directory_current(&replicas)) {
             return;
         }
+    }
+}
+
+/// Whether changes of the directory reach this node.
+fn is_directory_current(replicas: &Replicas) -> bool {
+    let Some(meta) = replicas.meta() else { return false };
+    match meta.core().leader().1 {
+        Some(leader) if leader == replicas.context.node => !meta.core().status().lost_majority,
+        Some(leader) => replicas.is_connected(leader),
+        None => false,
     }
 }

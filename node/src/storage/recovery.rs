@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_proto::directory::Directory;
 use ranch_proto::link::{Lane, Links};
-use ranch_proto::schema::{ProbeRequest, Request, WatchRequest, reply, request};
+use ranch_proto::schema::{ProbeRequest, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::DamageMarker;
 
@@ -155,10 +155,9 @@ impl DataRecovery<'_> {
     }
 
     async fn fetch_directory(&self, node: NodeId) -> Option<Directory> {
-        let cluster_id = self.links.options().cluster_id.read().clone();
         let fetching = async {
             let mut client = self.links.client(node).await.ok()?;
-            let request = WatchRequest { epoch: 0, cluster_id };
+            let request = self.links.options().watch_request(0);
             let mut events = client.watch(request).await.ok()?.into_inner();
             loop {
                 let event = events.message().await.ok()??;

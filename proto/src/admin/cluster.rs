@@ -1,7 +1,11 @@
 //! `GET admin/cluster`: the nodes, the shards and the problems of a cluster.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::hex;
+use crate::schema::RouterStatus;
 use crate::versions::VersionRange;
 
 /// The response: the status of the cluster and the tenants on it.
@@ -34,6 +38,12 @@ pub struct Cluster {
     pub name: Option<String>,
     /// All nodes.
     pub nodes: Vec<Node>,
+    /// The stand-alone routers that are connected to a node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routers: Vec<Router>,
+    /// The ids of revoked certificates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_certificates: Vec<String>,
     /// The meta group, in the form of a shard.
     pub meta: Option<Shard>,
     /// All shards.
@@ -86,6 +96,82 @@ pub struct Node {
     pub formats: Versions,
     /// The protocols that it speaks; absent if it does not respond.
     pub protocols: Option<Versions>,
+    /// The commit that its binary was built from, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// Changes whenever its process starts; absent if it does not respond.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub boot_id: Option<String>,
+    /// The settings with which it was started, as `[cluster] shards` with `12`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A stand-alone router.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Router {
+    /// The IP address from which it connects.
+    pub host: String,
+    /// The version of its binary; absent for 0.2.0 and older.
+    pub version: Option<String>,
+    /// The commit that its binary was built from, if that is known.
+    pub commit: Option<String>,
+    /// The newest cluster version that it supports; absent for 0.2.0 and older.
+    pub format_max: Option<u32>,
+    /// The id of its certificate; absent without TLS.
+    pub certificate: Option<String>,
+}
+
+/// The name of a build: its version and, if known, its commit, as in `0.3.0+1cc1e75`. Processes
+/// report it to each other as their version.
+#[must_use]
+pub fn build_name(version: &str, commit: Option<&str>) -> String {
+    commit.map_or_else(|| version.to_owned(), |commit| format!("{version}+{commit}"))
+}
+
+/// The version and the commit in a [`build_name`].
+#[must_use]
+pub fn split_build_name(name: &str) -> (String, Option<String>) {
+    match name.split_once('+') {
+        Some((version, commit)) => (version.to_owned(), Some(commit.to_owned())),
+        None => (name.to_owned(), None),
+    }
+}
+
+impl Node {
+    /// The [`build_name`] of its binary.
+    #[must_use]
+    pub fn build(&self) -> String {
+        build_name(&self.version, self.commit.as_deref())
+    }
+}
+
+impl Router {
+    /// The [`build_name`] of its binary.
+    #[must_use]
+    pub fn build(&self) -> String {
+        build_name(self.version.as_deref().unwrap_or("0.2.0 or older"), self.commit.as_deref())
+    }
+
+    /// Whether it is known to support a cluster version.
+    #[must_use]
+    pub fn supports(&self, cluster_version: u32) -> bool {
+        self.format_max >= Some(cluster_version)
+    }
+}
+
+impl From<&RouterStatus> for Router {
+    fn from(status: &RouterStatus) -> Self {
+        let process = status.process.as_ref();
+        let (version, commit) = process.map(|process| split_build_name(&process.version)).unzip();
+        Self {
+            host: status.host.clone(),
+            version,
+            commit: commit.flatten(),
+            format_max: process.map(|process| process.format_max),
+            certificate: (!status.certificate.is_empty()).then(|| hex::encode(&status.certificate)),
+        }
+    }
 }
 
 /// A range of versions.

@@ -18,7 +18,9 @@ use tonic::transport::server::Connected;
 
 use super::framed::PREFACE;
 use crate::ids::NodeId;
-use crate::tls::{Certificate, Identity, LogThrottle, Security, Stream, explain_io, lacks_tls};
+use crate::tls::{
+    Certificate, CertificateId, Identity, LogThrottle, Security, Stream, explain_io, lacks_tls,
+};
 
 /// Timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -35,12 +37,14 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const TLS_ALERT: u8 = 0x15;
 
 /// The process at the other end of an accepted connection.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Caller {
     /// Its address.
     pub addr: Option<SocketAddr>,
     /// The identity in its certificate; `None` without TLS.
     pub identity: Option<Identity>,
+    /// The id of its certificate; `None` without TLS.
+    pub certificate: Option<CertificateId>,
 }
 
 /// A connection that has been established, including the TLS handshake.
@@ -125,7 +129,7 @@ impl Connection {
         stream.set_nodelay(true)?;
         let peer = stream.peer_addr().ok();
         let Security::Tls(credentials) = security else {
-            let caller = Caller { addr: peer, identity: None };
+            let caller = Caller { addr: peer, ..Caller::default() };
             let first_tls_byte = Some(TLS_ALERT);
             return Ok(Self { stream: stream.into(), caller, first_tls_byte, faults });
         };
@@ -141,7 +145,7 @@ impl Connection {
         let handshake = TlsConnector::from(config).connect(name, stream);
         let stream = with_timeout(CLIENT_HANDSHAKE_TIMEOUT, "the TLS handshake", handshake).await;
         let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?).into();
-        let caller = Caller { addr: peer, identity: expected };
+        let caller = Caller { addr: peer, identity: expected, certificate: None };
         Ok(Self { stream, caller, first_tls_byte: None, faults })
     }
 
@@ -161,7 +165,7 @@ impl Connection {
         let peer = format!("a connection from {host} is refused");
         let faults = FaultReporter::new(peer, Arc::clone(throttle));
         let Security::Tls(credentials) = security else {
-            let caller = Caller { addr, identity: None };
+            let caller = Caller { addr, ..Caller::default() };
             let first_tls_byte = Some(TLS_HANDSHAKE);
             return Ok(Self { stream: stream.into(), caller, first_tls_byte, faults });
         };
@@ -177,8 +181,8 @@ impl Connection {
                 return Err(error);
             }
         };
-        let identity = identity_of(&stream).map_err(|error| faults.report(error))?;
-        let caller = Caller { addr, identity: Some(identity) };
+        let (identity, id) = identity_of(&stream).map_err(|error| faults.report(error))?;
+        let caller = Caller { addr, identity: Some(identity), certificate: Some(id) };
         Ok(Self { stream: stream.into(), caller, first_tls_byte: None, faults })
     }
 
@@ -228,8 +232,8 @@ async fn close_refused(mut stream: TcpStream) {
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
 }
 
-/// The identity in the peer's certificate.
-fn identity_of(stream: &TlsStream<TcpStream>) -> io::Result<Identity> {
+/// The identity in the peer's certificate, and the certificate's id.
+fn identity_of(stream: &TlsStream<TcpStream>) -> io::Result<(Identity, CertificateId)> {
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() != Some(b"h2") {
         return Err(peer_fault("it is not a process of a ranch: it does not use HTTP/2"));
@@ -237,7 +241,7 @@ fn identity_of(stream: &TlsStream<TcpStream>) -> io::Result<Identity> {
     let leaf = connection.peer_certificates().and_then(<[_]>::first);
     let leaf = leaf.ok_or_else(|| peer_fault("it has no certificate"))?;
     let certificate = Certificate::parse(leaf.clone().into_owned()).map_err(peer_fault)?;
-    certificate.identity.clone().ok_or_else(|| {
+    certificate.identity.clone().zip(Some(certificate.id)).ok_or_else(|| {
         let owner = certificate.owner();
         peer_fault(format!("its certificate is for {owner}: it needs one made by `ranch certs`"))
     })

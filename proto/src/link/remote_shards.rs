@@ -10,7 +10,7 @@ use super::{LinkOptions, Links};
 use crate::directory::{Directory, SharedDirectory};
 use crate::ids::NodeId;
 use crate::refusal::ShardError;
-use crate::schema::{NodeStatusReply, Reply, Request, WatchEvent, WatchRequest, record};
+use crate::schema::{NodeStatusReply, Reply, Request, WatchEvent, record};
 use crate::shards::{LeaderTable, Shards};
 
 /// Delay between attempts to follow a node.
@@ -114,8 +114,7 @@ impl Follower {
         // addresses, this is how the router learns the new ones.
         let Ok(mut client) = self.links.any_client(node).await else { return };
         let epoch = self.directory.read().epoch;
-        let cluster_id = self.links.options().cluster_id.read().clone();
-        let request = WatchRequest { epoch, cluster_id };
+        let request = self.links.options().watch_request(epoch);
         let opened = tokio::time::timeout(SILENCE_MAX, client.watch(request)).await;
         let mut events = match opened {
             Ok(Ok(response)) => response.into_inner(),

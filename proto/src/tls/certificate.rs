@@ -14,12 +14,40 @@ use x509_cert::ext::pkix::name::GeneralName;
 use super::error::TlsError;
 use super::identity::{Identity, SCHEME};
 use super::now_s;
+use crate::hex;
+
+/// Identifies a certificate by a hash of its public key. A hash of the whole certificate would not
+/// do, because anybody can turn an ECDSA signature into another valid one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CertificateId(pub [u8; 16]);
+
+impl CertificateId {
+    fn of(public_key: &[u8]) -> Self {
+        let mut id = [0; 16];
+        blake3::Hasher::new().update(public_key).finalize_xof().fill(&mut id);
+        Self(id)
+    }
+
+    /// Parses 32 hex digits.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        hex::decode(text)?.try_into().ok().map(Self)
+    }
+}
+
+impl std::fmt::Display for CertificateId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&hex::encode(&self.0))
+    }
+}
 
 /// A certificate with the parts that this crate needs.
 #[derive(Clone, Debug)]
 pub struct Certificate {
     /// The certificate in DER form.
     pub der: CertificateDer<'static>,
+    /// The id by which it is revoked.
+    pub id: CertificateId,
     /// The subject, as `CN=…`.
     pub subject: String,
     /// The common name in the subject, if there is one.
@@ -63,6 +91,7 @@ impl Certificate {
             _ => return Err(format!("it has several identities: {}", identities.join(", "))),
         };
         Ok(Self {
+            id: CertificateId::of(tbs.subject_public_key_info.subject_public_key.raw_bytes()),
             common_name: common_name(&tbs.subject),
             subject: tbs.subject.to_string(),
             issuer: tbs.issuer.to_string(),

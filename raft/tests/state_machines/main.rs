@@ -22,6 +22,7 @@ mod paths;
 mod purge;
 mod repeats;
 mod restore;
+mod revocation;
 mod search;
 mod search_index;
 mod semantics;

@@ -313,3 +313,64 @@ fn differing_replicas_are_a_problem_until_they_are_replaced_or_equal() {
     let found = problems(renewed, follower());
     assert!(!found.iter().any(|problem| problem.contains("differ")), "{found:?}");
 }
+
+#[test]
+fn routers_are_listed_and_old_ones_delay_the_next_version() {
+    use ranch_proto::schema::{RouterStatus, Watcher};
+    use ranch_proto::versions::{FORMATS, SupportedVersions};
+
+    let new = Watcher { node: 0, version: "9+abc".into(), boot: 7, format_max: FORMATS.max };
+    let router =
+        |host: &str, process| RouterStatus { host: host.into(), process, ..Default::default() };
+    let cluster_at = |version: u32| {
+        let mut directory = directory();
+        directory.cluster.as_mut().unwrap().version = version;
+        let replies = (1..=3).map(|id| {
+            let (node, reply) = status_reply(id, Vec::new());
+            let routers =
+                vec![if id == 3 { router("b", None) } else { router("a", Some(new.clone())) }];
+            let versions = Some(SupportedVersions::ours().to_wire());
+            (node, reply.map(|reply| NodeStatusReply { routers, versions, ..reply }))
+        });
+        summarize(&directory, &replies.collect())
+    };
+    let waiting = cluster_at(FORMATS.max - 1);
+    let builds: Vec<_> = waiting.routers.iter().map(ranch_proto::admin::Router::build).collect();
+    assert_eq!(builds, ["9+abc", "0.2.0 or older"]);
+    assert_eq!((waiting.next_version, waiting.notes.len()), (None, 1), "{:?}", waiting.notes);
+    assert!(waiting.notes[0].contains("until the router at b"), "{:?}", waiting.notes);
+    let notes = cluster_at(FORMATS.max).notes;
+    assert!(notes.len() == 1 && notes[0].contains("requests may fail"), "{notes:?}");
+}
+
+#[test]
+fn settings_that_are_not_in_effect_are_noted() {
+    let mut directory = directory();
+    let cluster = directory.cluster.as_mut().unwrap();
+    cluster.replicas = 1;
+    let mut config = ranch_proto::config::Config::default();
+    config.cluster.name.clone_from(&cluster.name);
+    (config.cluster.shards, config.cluster.replicas) = (directory.shards.len() as u32, 1);
+    let notes = |configs: [&ranch_proto::config::Config; 3]| {
+        let replies = (1..).zip(configs).map(|(id, config)| {
+            let (node, reply) = status_reply(id, Vec::new());
+            let settings = config.node_settings().into_iter().collect();
+            (node, reply.map(|reply| NodeStatusReply { settings, ..reply }))
+        });
+        summarize(&directory, &replies.collect()).notes
+    };
+    let mut other = config.clone();
+    other.storage.block_cache_mb += 1;
+    assert!(notes([&config, &other, &other]).is_empty());
+    (other.cluster.name, other.cluster.shards, other.cluster.replicas) = ("x".into(), 99, 3);
+    other.placement.moves_at_once = 5;
+    let found = notes([&config, &other, &other]);
+    let expected = [
+        "[cluster] name = \"x\" on node2, node3 has no effect",
+        "[cluster] shards = 99 on node2, node3 has no effect",
+        "[cluster] replicas = 3 on node2, node3 has no effect: the ranch keeps 1",
+        "[placement] moves_at_once differs between nodes (2 on node1; 5 on node2, node3)",
+    ];
+    assert_eq!(found.len(), expected.len(), "{found:?}");
+    assert!(found.iter().zip(expected).all(|(note, start)| note.starts_with(start)), "{found:?}");
+}

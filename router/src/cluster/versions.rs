@@ -1,9 +1,29 @@
-//! The versions that nodes support, and why the cluster is not at the newest one.
+//! The versions that nodes and routers support, and why the cluster is not at the newest one.
 
 use ranch_proto::Directory;
-use ranch_proto::admin::{Cluster, Versions};
+use ranch_proto::admin::{Cluster, Router, Versions};
 use ranch_proto::schema::{NodeRecord, NodeStatusReply};
 use ranch_proto::versions::SupportedVersions;
+
+use super::StatusReplies;
+
+/// The newest cluster version that a router may support without reporting it.
+const LAST_SILENT_FORMAT: u32 = 3;
+
+/// Tells the processes of a node apart. Older nodes report only when they started.
+pub(super) fn boot_id(reply: &NodeStatusReply) -> Option<String> {
+    let id = [reply.boot, reply.started_ms].into_iter().find(|id| *id != 0)?;
+    Some(format!("{id:016x}"))
+}
+
+/// The routers that follow any of the nodes.
+pub(super) fn routers(replies: &StatusReplies) -> Vec<Router> {
+    let mut routers: Vec<_> = replies.values().flatten().flat_map(|reply| &reply.routers).collect();
+    routers.sort_by_key(|router| (&router.host, router.process.as_ref().map(|one| one.boot)));
+    // A router that has just turned to another node may still be listed by the first.
+    routers.dedup_by(|a, b| a.process.is_some() && a == b);
+    routers.into_iter().map(Router::from).collect()
+}
 
 /// The cluster versions that a node supports, or last supported.
 pub(super) fn formats(record: &NodeRecord, reply: Option<&NodeStatusReply>) -> Versions {
@@ -25,13 +45,28 @@ pub(super) fn describe(directory: &Directory, cluster: &mut Cluster) {
     let all = cluster.nodes.iter().map(|node| node.formats.max).min().unwrap_or(at);
     let any = cluster.nodes.iter().map(|node| node.formats.max).max().unwrap_or(at);
     cluster.next_version = (all > at).then_some(all);
-    if all > at {
+    for router in &cluster.routers {
+        let (host, build) = (&router.host, router.build());
+        if all > at && !router.supports(all) {
+            cluster.next_version = None;
+            cluster.notes.push(format!(
+                "the ranch stays at cluster version {at} until the router at {host} (version \
+                 {build}) supports {all}, too: upgrade it, or stop it"
+            ));
+        } else if !router.supports(at) && (router.format_max.is_some() || at > LAST_SILENT_FORMAT) {
+            cluster.notes.push(format!(
+                "the router at {host} (version {build}) does not support cluster version {at}, so \
+                 some of its requests may fail: upgrade it"
+            ));
+        }
+    }
+    if cluster.next_version.is_some() {
         cluster.notes.push(format!(
             "the ranch is at cluster version {at} and all nodes support {all}: it is raised when \
              all have been up for some seconds, or with [cluster] hold_version by `ranch upgrade \
              --finish`; until then every node can return to the previous version"
         ));
-    } else if any > at {
+    } else if all <= at && any > at {
         let behind = cluster.nodes.iter().filter(|node| node.formats.max < any);
         let behind: Vec<&str> = behind.map(|node| node.name.as_str()).collect();
         cluster.notes.push(format!(

@@ -2,6 +2,7 @@
 //! directory, the command and its stamp only.
 
 mod backups;
+mod certificates;
 mod file_entries;
 mod keys;
 mod leaving;
@@ -81,7 +82,8 @@ pub(super) fn plan(
         Request::AddTenant(put) => tenants::add(directory, ring, put, stamp_ms),
         Request::SetTenant(put) => tenants::set(directory, put, stamp_ms),
         Request::AddKey(key) => keys::add_key(directory, key, stamp_ms),
-        Request::RemoveKey(remove) => keys::remove_key(directory, &remove),
+        Request::RemoveKey(remove) => keys::remove_key(directory, &remove, stamp_ms),
+        Request::RevokeCertificate(id) => certificates::revoke(directory, id, stamp_ms),
         Request::PatchTenant(patch) => tenants::patch(directory, &patch),
         Request::RestoreTenant(request) => restore::begin(directory, ring, request),
         Request::FinishRestore(request) => restore::finish(directory, &request),
@@ -93,6 +95,7 @@ pub(super) fn plan(
         Request::ForgetNode(id) => leaving::forget(directory, id, stamp_ms),
         Request::MarkNodeLost(lose) => leaving::mark_lost(directory, lose),
         Request::AddToken(token) => leaving::add_token(directory, token, stamp_ms),
+        Request::RevokeTokens(_) => Ok(leaving::revoke_tokens(directory)),
         Request::PutFileEntries(put) => file_entries::put_all(directory, put),
         Request::RaiseVersion(raise) => versions::raise(directory, raise),
         Request::PlanShards(plan) => moves::plan_shards(directory, &plan),

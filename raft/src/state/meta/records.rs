@@ -42,6 +42,8 @@ pub(super) fn store(record: &Record, batch: &mut ApplyBatch) {
         Some(Entity::Token(token)) => keys::meta_record(7, &token.hash),
         Some(Entity::FileEntry(entry)) => keys::meta_record(8, entry.id.as_bytes()),
         Some(Entity::Backup(_)) => keys::meta_record(9, &[]),
+        Some(Entity::RevokedCertificate(revoked)) => keys::meta_record(10, &revoked.id),
+        Some(Entity::WithdrawnKey(revoked)) => keys::meta_record(11, &revoked.id),
         None => return,
     };
     if record.removed {

@@ -2,7 +2,8 @@
 
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{KeyRecord, Record, RemoveKey, Role, record::Entity};
+use ranch_proto::schema::{KeyRecord, Record, RemoveKey, Revocation, Role, record::Entity};
+use ranch_proto::versions::Feature;
 
 use super::tenants::find_usable;
 use super::{Plan, Refusal, put};
@@ -16,22 +17,74 @@ pub(super) fn add_key(
     if !key.tenant.is_empty() {
         find_usable(directory, &key.tenant)?;
     }
+    if let Some(plan) = add_holders(directory, &key) {
+        return Ok(plan);
+    }
     let owner = key.tenant.clone();
     let keys = new_keys(directory, &owner, vec![key], stamp_ms)?;
     let answer = keys.first().cloned();
     Ok(Plan { records: keys, answer })
 }
 
+/// Records that more nodes have an admin key that came from a node. `None` for any other key.
+fn add_holders(directory: &Directory, key: &KeyRecord) -> Option<Plan> {
+    let known = directory.key_by_hash(&KeyHash::from_slice(&key.hash)?)?;
+    if known.revoked || known.nodes.is_empty() || key.nodes.is_empty() {
+        return None;
+    }
+    let mut nodes = [&known.nodes[..], &key.nodes[..]].concat();
+    nodes.sort_unstable();
+    nodes.dedup();
+    Some(Plan::single(put(Entity::Key(KeyRecord { nodes, ..known.clone() }))))
+}
+
+/// The changes of admin keys when a node is removed. A key that no other node has is revoked,
+/// unless no other key is valid.
+pub(super) fn without_holder(directory: &Directory, node: u32, stamp_ms: u64) -> Vec<Record> {
+    let is_valid = |key: &KeyRecord| key.expires_ms.is_none_or(|expires| expires > stamp_ms);
+    let others_remain = directory.keys_of("").any(|key| key.nodes != [node] && is_valid(key));
+    let mut held: Vec<_> = directory.keys_of("").filter(|key| key.nodes.contains(&node)).collect();
+    // All replicas must make the same records, in whatever order they have loaded the keys.
+    held.sort_unstable_by(|a, b| a.hash.cmp(&b.hash));
+    let update = |key: &KeyRecord| {
+        let nodes: Vec<u32> = key.nodes.iter().copied().filter(|other| *other != node).collect();
+        let revoked = nodes.is_empty() && others_remain;
+        put(Entity::Key(KeyRecord { revoked, nodes, ..key.clone() }))
+    };
+    held.into_iter().map(update).collect()
+}
+
 /// Revokes a key by its public name. The record of a revoked key stays, unless the command says to
-/// forget it.
-pub(super) fn remove_key(directory: &Directory, remove: &RemoveKey) -> Result<Plan, Refusal> {
+/// forget a tenant's key.
+pub(super) fn remove_key(
+    directory: &Directory,
+    remove: &RemoveKey,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
     let mut keys = directory.keys_of(&remove.tenant);
     let Some(key) = keys.find(|key| key.key_id == remove.key_id) else {
         return Err(Refusal::not_found(format!("there is no key {}", remove.key_id)));
     };
     let mut record = put(Entity::Key(KeyRecord { revoked: true, ..key.clone() }));
-    record.removed = remove.forget || remove.tenant.is_empty();
-    Ok(Plan::single(record))
+    let is_admin = remove.tenant.is_empty();
+    if !directory.allows(Feature::Revocations) {
+        record.removed = remove.forget || is_admin;
+        return Ok(Plan::single(record));
+    }
+    if is_admin && directory.is_last_admin_key(&key.key_id, stamp_ms) {
+        let name = &key.key_id;
+        return Err(Refusal::exists(format!(
+            "{name} is the last valid admin key: add another one before you revoke it"
+        )));
+    }
+    if is_admin || !remove.forget {
+        return Ok(Plan::single(record));
+    }
+    record.removed = true;
+    let mut plan = Plan::single(record);
+    let withdrawn = Revocation { id: key.hash.clone(), revoked_ms: stamp_ms };
+    plan.records.push(put(Entity::WithdrawnKey(withdrawn)));
+    Ok(plan)
 }
 
 /// The records of new keys of `owner`. Their hashes must be unused, and their names unused by this
@@ -57,7 +110,11 @@ pub(super) fn new_keys(
         }
         names.push(key.key_id.clone());
         hashes.push(hash);
+        let withdrawn = directory.withdrawn_keys.get(&key.hash[..]).cloned();
         records.push(put(Entity::Key(KeyRecord { created_ms: stamp_ms, ..key })));
+        if let Some(withdrawn) = withdrawn {
+            records.push(Record { entity: Some(Entity::WithdrawnKey(withdrawn)), removed: true });
+        }
     }
     Ok(records)
 }

@@ -7,7 +7,7 @@ use ranch_proto::schema::{
     record::Entity,
 };
 
-use super::{Plan, Refusal, put};
+use super::{Plan, Refusal, keys, put};
 
 const HASH_BYTES: usize = 32;
 /// Maximum valid tokens.
@@ -54,7 +54,9 @@ pub(super) fn forget(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Pl
     let removed = RemovedNode { id, name: node.name.clone(), removed_ms: stamp_ms };
     let record = Record { entity: Some(Entity::Node(node.clone())), removed: true };
     let answer = put(Entity::RemovedNode(removed));
-    Ok(Plan { records: vec![record, answer.clone()], answer: Some(answer) })
+    let mut records = vec![record, answer.clone()];
+    records.extend(keys::without_holder(directory, id, stamp_ms));
+    Ok(Plan { records, answer: Some(answer) })
 }
 
 /// Whether a shard has a replica on a node, or plans to add one.
@@ -91,6 +93,12 @@ pub(super) fn add_token(
     let answer = put(Entity::Token(JoinToken { created_ms: stamp_ms, ..token }));
     records.push(answer.clone());
     Ok(Plan { records, answer: Some(answer) })
+}
+
+pub(super) fn revoke_tokens(directory: &Directory) -> Plan {
+    let tokens = directory.tokens.values().cloned().map(Entity::Token);
+    let records = tokens.map(|entity| Record { entity: Some(entity), removed: true });
+    Plan { records: records.collect(), answer: None }
 }
 
 fn find_node(directory: &Directory, id: u32) -> Result<&NodeRecord, Refusal> {

@@ -8,6 +8,7 @@ use ranch_proto::schema::{
     ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RestoreTenant, RestoredFrom,
     TenantRecord, record::Entity,
 };
+use ranch_proto::versions::Feature;
 
 use super::keys::check_key;
 use super::tenants::{check_tenant, find_usable};
@@ -111,11 +112,17 @@ fn with_salts(cluster: &ClusterRecord, salts: &[Bytes]) -> Result<Option<Cluster
     Ok((more != *cluster).then_some(more))
 }
 
-/// The records of the keys in a backup. Revoked keys stay revoked.
+/// The records of the keys in a backup, except those that this cluster has revoked. Keys that the
+/// backup has as revoked stay revoked, too.
 fn keys(directory: &Directory, owner: &str, keys: &[KeyRecord]) -> Result<Vec<Record>, Refusal> {
     let mut records: Vec<Record> = Vec::with_capacity(keys.len());
     for (at, key) in keys.iter().enumerate() {
         let hash = check_key(key, owner)?;
+        let is_revoked = directory.key_by_hash(&hash).is_some_and(|known| known.revoked)
+            || directory.withdrawn_keys.contains_key(&key.hash[..]);
+        if is_revoked && directory.allows(Feature::Revocations) {
+            continue;
+        }
         if directory.has_key(&hash) || keys[..at].iter().any(|other| other.hash == key.hash) {
             let name = &key.key_id;
             return Err(Refusal::exists(format!("the key {name} of {owner} is in use already")));

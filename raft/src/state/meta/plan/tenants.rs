@@ -7,6 +7,7 @@ use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, Record, TenantPurged, TenantRecord, record::Entity,
 };
+use ranch_proto::versions::Feature;
 
 use super::keys::new_keys;
 use super::{Plan, Refusal, put};
@@ -95,14 +96,17 @@ pub(super) fn purge(directory: &Directory, id: &str) -> Result<Plan, Refusal> {
     }))))
 }
 
-/// Removes a tenant whose shard has deleted its rows: first its keys, revoked ones too, then its
-/// record.
+/// Removes a tenant whose shard has deleted its rows: first its keys, then its record. Revoked
+/// keys stay, so that no backup brings them back.
 pub(super) fn purged(directory: &Directory, purged: &TenantPurged) -> Result<Plan, Refusal> {
     let known = find_tenant(directory, &purged.id)?;
     if !known.purging || known.generation != purged.generation {
         return Err(Refusal::invalid(format!("tenant {} is not being deleted", known.id)));
     }
     let mut keys: Vec<&KeyRecord> = directory.all_keys_of(&known.id).collect();
+    if directory.allows(Feature::Revocations) {
+        keys.retain(|key| !key.revoked);
+    }
     // Maps have no order, but all replicas must make the same records.
     keys.sort_unstable_by(|a, b| a.hash.cmp(&b.hash));
     let removed = |entity| Record { entity: Some(entity), removed: true };

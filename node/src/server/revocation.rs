@@ -1,0 +1,104 @@
+//! Ends the access of processes whose certificates were revoked, and of nodes that were removed.
+//! Without TLS, a node cannot tell who calls it, and nothing here has an effect.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream;
+use ranch_proto::ShardError;
+use ranch_proto::link::Inbound;
+use ranch_proto::schema::{Request, request::Body};
+use ranch_proto::tls::CertificateId;
+use ranch_raft::state::MetaFeed;
+
+use crate::server::caller_role::CallerRole;
+
+/// Time for which a revoked link still gets the replies to earlier requests. Routers that have a
+/// new certificate by now then learn the outcomes of their writes.
+const REPLY_GRACE: Duration = Duration::from_millis(200);
+
+pub(crate) fn is_revoked(feed: &MetaFeed, certificate: CertificateId) -> bool {
+    feed.directory().read().revoked_certificates.contains_key(&certificate.0[..])
+}
+
+/// Returns when the certificate is revoked; never without one.
+pub(crate) async fn revoked(feed: Arc<MetaFeed>, certificate: Option<CertificateId>) {
+    let Some(certificate) = certificate else { return std::future::pending().await };
+    let mut epochs = feed.epochs();
+    while !is_revoked(&feed, certificate) {
+        // Cannot fail, because `feed` has the sender.
+        let _ = epochs.changed().await;
+    }
+}
+
+/// The messages of a link until its certificate is revoked.
+pub(crate) fn until_revoked(
+    inbound: Inbound,
+    feed: &Arc<MetaFeed>,
+    certificate: Option<CertificateId>,
+) -> Inbound {
+    if certificate.is_none() {
+        return inbound;
+    }
+    let grace = stream::unfold((), |()| async {
+        tokio::time::sleep(REPLY_GRACE).await;
+        None
+    });
+    Box::pin(inbound.take_until(revoked(Arc::clone(feed), certificate)).chain(grace))
+}
+
+/// Refuses requests for data from a removed node. Its links stay open for some seconds, so that it
+/// can leave its groups and delete its replicas.
+pub(crate) fn check_member(
+    feed: &MetaFeed,
+    caller: CallerRole,
+    request: &Request,
+) -> Result<(), ShardError> {
+    let CallerRole::Node(node) = caller else { return Ok(()) };
+    let is_for_leaving = matches!(
+        request.body,
+        Some(
+            Body::Ping(_)
+                | Body::Gossip(_)
+                | Body::Members(_)
+                | Body::Append(_)
+                | Body::Vote(_)
+                | Body::Transfer(_)
+                | Body::StillFollows(_)
+        )
+    );
+    if is_for_leaving || !feed.directory().read().removed_nodes.contains_key(&node) {
+        return Ok(());
+    }
+    Err(ShardError::unavailable(format!("node {node} has left this ranch")))
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::NodeId;
+    use ranch_proto::directory::SharedDirectory;
+    use ranch_proto::schema::{Command, ExportRequest, MetaCommand, ReadRequest, RemovedNode};
+
+    use super::*;
+
+    #[test]
+    fn a_removed_node_may_only_leave() {
+        let directory = SharedDirectory::default();
+        directory.write().removed_nodes.insert(NodeId(4), RemovedNode::default());
+        let feed = MetaFeed::new(directory);
+        let is_allowed = |node, body: &Body| {
+            let request = Request { body: Some(body.clone()), ..Request::default() };
+            check_member(&feed, CallerRole::Node(NodeId(node)), &request).is_ok()
+        };
+        for body in [
+            Body::Read(ReadRequest::default()),
+            Body::Command(Command::default()),
+            Body::Export(ExportRequest::default()),
+            Body::Meta(MetaCommand::default()),
+        ] {
+            assert!(is_allowed(3, &body) && !is_allowed(4, &body), "{body:?}");
+        }
+        assert!(is_allowed(4, &Body::Members(true)));
+    }
+}

@@ -1,0 +1,153 @@
+//! R16: revoked keys and certificates do not return, and one admin key always remains.
+
+use ranch_proto::schema::{
+    JoinToken, KeyRecord, MetaStatus, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantPurged,
+    TenantRecord, meta_command::Action,
+};
+use ranch_proto::versions::Feature;
+
+use crate::meta_support::{Meta, add, bootstrap, key, node, tenant};
+
+/// A cluster whose nodes 4 and 5 have no replicas.
+fn cluster(version: u32) -> Meta {
+    let mut bootstrap = bootstrap();
+    bootstrap.cluster.as_mut().unwrap().version = version;
+    bootstrap.nodes.extend([node(4, 4), node(5, 5)]);
+    let mut meta = Meta::new();
+    run(&mut meta, Action::Bootstrap(bootstrap));
+    meta
+}
+
+#[track_caller]
+fn run(meta: &mut Meta, action: Action) {
+    let result = meta.run(action);
+    assert_eq!(result.status(), MetaStatus::MetaOk, "{}", result.reason);
+}
+
+fn admin(hash: u8, name: &str) -> KeyRecord {
+    KeyRecord { role: Role::Admin.into(), ..key(hash, "", name) }
+}
+
+fn remove(tenant: &str, name: &str, forget: bool) -> Action {
+    Action::RemoveKey(RemoveKey { tenant: tenant.into(), key_id: name.into(), forget })
+}
+
+fn valid(meta: &Meta, tenant: &str) -> Vec<String> {
+    let mut names: Vec<_> =
+        meta.directory().keys_of(tenant).map(|key| key.key_id.clone()).collect();
+    names.sort();
+    names
+}
+
+fn purge(meta: &mut Meta, id: &str) {
+    let generation = meta.directory().tenants[id].generation;
+    run(meta, Action::PurgeTenant(id.into()));
+    run(meta, Action::TenantPurged(TenantPurged { id: id.into(), generation }));
+}
+
+fn keys(id: &str) -> Vec<KeyRecord> {
+    vec![key(2, id, "kept"), key(3, id, "revoked"), key(4, id, "withdrawn")]
+}
+
+fn restore(id: &str) -> Action {
+    let restored = Some(RestoredFrom { backup: vec![9; 32].into(), ..RestoredFrom::default() });
+    let tenant = Some(TenantRecord { restored, ..tenant(id) });
+    Action::RestoreTenant(RestoreTenant { tenant, keys: keys(id), ..RestoreTenant::default() })
+}
+
+/// Adds the tenant `will`, revokes one of its keys, removes one from its file, and purges it.
+fn after_purge(version: u32) -> Meta {
+    let mut meta = cluster(version);
+    run(&mut meta, add("will", keys("will")));
+    run(&mut meta, remove("will", "revoked", false));
+    run(&mut meta, remove("will", "withdrawn", true));
+    purge(&mut meta, "will");
+    meta.reopen();
+    meta
+}
+
+#[test]
+fn a_restore_brings_back_no_revoked_key() {
+    let mut meta = after_purge(Feature::Revocations.since());
+    for id in ["will", "other"] {
+        run(&mut meta, restore(id));
+        assert_eq!(valid(&meta, id), ["kept"]);
+        purge(&mut meta, id);
+    }
+    assert_eq!(meta.refused(add("ann", vec![key(3, "ann", "k")])).0, MetaStatus::MetaExists);
+
+    // A tenants file may list its key again.
+    run(&mut meta, add("will", vec![key(4, "will", "withdrawn")]));
+    purge(&mut meta, "will");
+    run(&mut meta, restore("will"));
+    assert_eq!(valid(&meta, "will"), ["kept", "withdrawn"]);
+}
+
+/// R12: replicas of the previous release must have the same rows.
+#[test]
+fn an_older_cluster_version_keeps_nothing_of_a_purged_tenant() {
+    let directory = after_purge(Feature::Revocations.since() - 1).directory();
+    assert_eq!((directory.all_keys_of("will").count(), directory.withdrawn_keys.len()), (0, 0));
+}
+
+#[test]
+fn a_revoked_admin_key_stays_revoked_and_the_last_one_stays_valid() {
+    let mut meta = cluster(Feature::Revocations.since());
+    run(&mut meta, Action::AddKey(KeyRecord { expires_ms: Some(1), ..admin(2, "expired") }));
+    for forget in [false, true] {
+        let (status, reason) = meta.refused(remove("", "admin", forget));
+        assert!(status == MetaStatus::MetaExists && reason.contains("last valid"), "{reason}");
+    }
+    run(&mut meta, Action::AddKey(admin(3, "new")));
+    run(&mut meta, remove("", "admin", true));
+    run(&mut meta, remove("", "expired", false));
+    meta.reopen();
+    let again = KeyRecord { nodes: vec![1], ..admin(1, "again") };
+    assert_eq!(meta.refused(Action::AddKey(again)).0, MetaStatus::MetaExists);
+    assert_eq!(valid(&meta, ""), ["new"]);
+}
+
+#[test]
+fn an_admin_key_is_revoked_with_the_last_node_that_has_it() {
+    let mut meta = cluster(Feature::Revocations.since());
+    let held =
+        |hash, name, node| Action::AddKey(KeyRecord { nodes: vec![node], ..admin(hash, name) });
+    for action in [held(2, "own", 4), held(3, "shared", 4), held(3, "shared", 5)] {
+        run(&mut meta, action);
+    }
+    run(&mut meta, Action::RemoveNode(4));
+    run(&mut meta, Action::ForgetNode(4));
+    assert_eq!(valid(&meta, ""), ["admin", "shared"]);
+    run(&mut meta, remove("", "admin", false));
+    run(&mut meta, Action::RemoveNode(5));
+    run(&mut meta, Action::ForgetNode(5));
+    assert_eq!(valid(&meta, ""), ["shared"], "it is the last one");
+}
+
+#[test]
+fn revoked_certificates_are_stored_and_sent_to_followers() {
+    let mut meta = cluster(Feature::Revocations.since());
+    let revoke = |bytes: usize| Action::RevokeCertificate(vec![7; bytes].into());
+    assert_eq!(meta.refused(revoke(15)).0, MetaStatus::MetaInvalid);
+    run(&mut meta, revoke(16));
+    run(&mut meta, revoke(16));
+    meta.reopen();
+    let mut copy = ranch_proto::Directory::default();
+    meta.directory().records().for_each(|record| copy.apply(record));
+    assert_eq!(copy.revoked_certificates.into_keys().collect::<Vec<_>>(), [vec![7; 16]]);
+}
+
+#[test]
+fn all_join_tokens_are_revoked_at_once() {
+    let mut meta = cluster(Feature::Revocations.since());
+    for hash in [1, 2] {
+        let hash = vec![hash; 32].into();
+        run(
+            &mut meta,
+            Action::AddToken(JoinToken { hash, expires_ms: u64::MAX, ..JoinToken::default() }),
+        );
+    }
+    run(&mut meta, Action::RevokeTokens(true));
+    meta.reopen();
+    assert!(meta.directory().tokens.is_empty());
+}

@@ -1,0 +1,70 @@
+//! Settings of nodes that differ from those in effect.
+//!
+//! These are notes and not problems: the cluster serves as before, and a problem would stop an
+//! upgrade.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ranch_proto::Directory;
+use ranch_proto::admin::Node;
+
+/// Beginnings of the settings for which the value on a group's leader decides, or which the nodes
+/// of a group must agree on.
+const SHARED: [&str; 5] = [
+    "[cluster] heartbeat_",
+    "[cluster] election_",
+    "[cluster] hold_version",
+    "[placement] ",
+    "[limits] scroll_max_bytes",
+];
+
+pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {
+    let mut found = Vec::new();
+    for (setting, in_effect) in fixed(directory) {
+        let others = values(nodes, setting).into_iter().filter(|(value, _)| *value != in_effect);
+        found.extend(others.map(|(value, names)| {
+            format!(
+                "{setting} = {value} on {names} has no effect: the ranch keeps {in_effect} from \
+                 its first start; to change it, restore a backup into a new ranch"
+            )
+        }));
+    }
+    let all: BTreeSet<&String> = nodes.iter().flat_map(|node| node.settings.keys()).collect();
+    for setting in all.into_iter().filter(|name| SHARED.iter().any(|of| name.starts_with(of))) {
+        let values = values(nodes, setting);
+        if values.len() > 1 {
+            let each = values.iter().map(|(value, names)| format!("{value} on {names}"));
+            let each = each.collect::<Vec<_>>().join("; ");
+            found.push(format!(
+                "{setting} differs between nodes ({each}), so its effect depends on which node \
+                 leads: give all nodes the same value"
+            ));
+        }
+    }
+    found
+}
+
+/// The settings that are fixed at the first start, with their values as in `ranch.toml`.
+fn fixed(directory: &Directory) -> Vec<(&'static str, String)> {
+    let Some(cluster) = &directory.cluster else { return Vec::new() };
+    let mut fixed = vec![
+        ("[cluster] name", toml::Value::from(cluster.name.as_str()).to_string()),
+        ("[cluster] shards", directory.shards.len().to_string()),
+    ];
+    // The oldest records have no number of replicas. The configuration then decides.
+    if cluster.replicas != 0 {
+        fixed.push(("[cluster] replicas", cluster.replicas.to_string()));
+    }
+    fixed
+}
+
+/// The values of a setting, each with the names of the nodes that have it.
+fn values<'a>(nodes: &'a [Node], setting: &str) -> Vec<(&'a str, String)> {
+    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in nodes {
+        if let Some(value) = node.settings.get(setting) {
+            names.entry(value).or_default().push(&node.name);
+        }
+    }
+    names.into_iter().map(|(value, names)| (value, names.join(", "))).collect()
+}
