@@ -1,6 +1,7 @@
 //! The endpoints of the HTTP API: one file for each group, and the routes that lead to them.
 
 pub(crate) mod admin;
+pub(crate) mod admin_keys;
 pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod coordinate_for_text;
@@ -26,6 +27,7 @@ pub(crate) mod versions;
 pub(crate) mod watch;
 pub(crate) mod whole;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method};
@@ -40,6 +42,7 @@ use crate::paths::{BASE, MCP, WELL_KNOWN};
 pub(crate) struct Call<'a, S> {
     pub app: &'a Arc<App<S>>,
     pub connection: u64,
+    pub address: Option<IpAddr>,
     pub method: &'a Method,
     pub headers: &'a HeaderMap,
     pub query: &'a Query<'a>,

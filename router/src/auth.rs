@@ -11,6 +11,8 @@ use crate::forward::{ForwardError, TenantLocation};
 use crate::http::date;
 
 const SQ_KEY: HeaderName = HeaderName::from_static("x-sq-api-key");
+/// A proxy adds this header to requests from the public, which must not use admin keys.
+const PUBLIC: HeaderName = HeaderName::from_static("x-ranch-public");
 
 /// A tenant that uses one of its keys, or an administrator who acts for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,9 +51,10 @@ pub fn identify(directory: &Directory, headers: &HeaderMap) -> Result<Identity, 
     if directory.cluster.is_none() {
         return Err(ForwardError::Unavailable.into());
     }
-    let record = presented_keys(headers).find_map(|key| directory.find_key(key));
-    let record = record.filter(|record| !is_expired(record)).ok_or(ApiError::Unauthorized)?;
+    let record = find_key(directory, headers).filter(|record| !is_expired(record));
+    let record = record.ok_or(ApiError::Unauthorized)?;
     let may_write = match record.role() {
+        Role::Admin if headers.contains_key(PUBLIC) => return Err(ApiError::AdminKeyInPublic),
         Role::Admin => return Ok(Identity::Admin),
         Role::ReadWrite => true,
         Role::ReadOnly | Role::Metrics => false,
@@ -79,10 +82,17 @@ pub fn has_key(headers: &HeaderMap) -> bool {
     presented_keys(headers).next().is_some()
 }
 
-/// The id of the key in a request, for the audit log.
-pub fn key_name(directory: &Directory, headers: &HeaderMap) -> Option<String> {
-    let record = presented_keys(headers).find_map(|key| directory.find_key(key));
-    record.map(|record| record.key_id.clone())
+/// The record of the key in a request. It is not revoked, but may have expired.
+pub fn find_key<'a>(directory: &'a Directory, headers: &HeaderMap) -> Option<&'a KeyRecord> {
+    presented_keys(headers).find_map(|key| directory.find_key(key))
+}
+
+/// The id of the admin key in a request, for the audit log. The request may have just revoked it.
+pub fn admin_key_name(directory: &Directory, headers: &HeaderMap) -> Option<String> {
+    let records =
+        presented_keys(headers).filter_map(|key| directory.key_by_hash(&directory.hash_key(key)?));
+    let admins = records.filter(|record| record.role() == Role::Admin);
+    admins.min_by_key(|record| record.revoked).map(|record| record.key_id.clone())
 }
 
 /// An administrator who acts for a tenant.

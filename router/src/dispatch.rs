@@ -2,6 +2,7 @@
 //! calls the endpoint, and adds the headers that all responses have, errors included.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,9 +12,11 @@ use http::{HeaderMap, Method, Request, Version};
 use ranch_proto::schema::CallMethod;
 use ranch_proto::{Directory, Shards};
 
+use crate::access::Access;
 use crate::api::describe::Operation;
 use crate::api::{self, Audience, Call, DataAccess, Route, admin, openapi};
 use crate::app::App;
+use crate::audit;
 use crate::auth::{self, Caller, Identity};
 use crate::call_accounting;
 use crate::error::ApiError;
@@ -36,6 +39,7 @@ const NAMES_MAX: usize = 5;
 #[derive(Clone, Copy, Debug)]
 pub struct Peer {
     pub connection: u64,
+    pub address: Option<IpAddr>,
     /// The client is on this machine.
     pub is_local: bool,
 }
@@ -55,12 +59,6 @@ pub async fn respond<S: Shards>(
         Ok(cors::preflight())
     } else {
         route(app, peer, &parts, body, &target, &mut caller).await
-    };
-    let outcome = match outcome {
-        Ok(response) if parts.version < Version::HTTP_11 && parts.method != Method::HEAD => {
-            Box::pin(known_length::add(response, &app.spooled)).await
-        }
-        outcome => outcome,
     };
     let mut response = outcome.unwrap_or_else(|error| {
         app.metrics.error(error.kind());
@@ -115,6 +113,7 @@ async fn route<S: Shards>(
         return Err(ApiError::MetricsKey);
     }
     let query = Query::parse(parts.uri.query());
+    let kind = std::mem::discriminant(&identity);
     *seen = match target.audience() {
         Audience::Nobody => return Err(ApiError::NotFound),
         Audience::Administrators => {
@@ -132,8 +131,9 @@ async fn route<S: Shards>(
         Audience::Tenants => Some(tenant(app, identity, query.as_ref().ok())?),
     };
     // Pinned here, so that the futures around it hold a reference and not a copy each.
-    let served =
-        std::pin::pin!(serve(app, peer.connection, parts, body, target, seen.as_ref(), query));
+    let served = std::pin::pin!(serve(app, peer, parts, body, target, seen.as_ref(), query));
+    let access = Access { app, headers: &parts.headers, kind, caller: seen.as_ref() };
+    let served = std::pin::pin!(access.enforce(served));
     match &*seen {
         Some(caller) => {
             let method = CallMethod::from_verb(paths::verb(parts.uri.path()));
@@ -163,7 +163,7 @@ async fn identify_caller<S: Shards>(
 /// Serves a request whose key has been checked.
 async fn serve<S: Shards>(
     app: &Arc<App<S>>,
-    connection: u64,
+    peer: Peer,
     parts: &Parts,
     body: Incoming,
     target: &Route<'_>,
@@ -182,9 +182,14 @@ async fn serve<S: Shards>(
         check_content(&parts.headers)?;
     }
     let (headers, method) = (&parts.headers, &parts.method);
-    let call = Call { app, connection, method, headers, query: &query };
+    let Peer { connection, address, .. } = peer;
+    let call = Call { app, connection, address, method, headers, query: &query };
+    // Only the calls of administrators are not counted.
+    if let Some(caller) = caller.filter(|caller| !caller.counted) {
+        audit::act_for_tenant(&call, &caller.tenant, paths::verb(parts.uri.path()));
+    }
     // Rare or large futures are boxed, so that the future of a plain read or write stays small.
-    match (target, caller) {
+    let response = match (target, caller) {
         (Route::Sq(endpoint), Some(caller)) => {
             api::sq::respond(&call, caller, *endpoint, body).await
         }
@@ -202,7 +207,11 @@ async fn serve<S: Shards>(
         (Route::Admin(endpoint), _) => Box::pin(api::admin::respond(&call, endpoint, body)).await,
         (Route::OpenApi, _) => Ok(api::openapi::respond()),
         _ => Err(ApiError::NotFound),
+    }?;
+    if parts.version < Version::HTTP_11 && parts.method != Method::HEAD {
+        return Box::pin(known_length::add(response, &app.spooled)).await;
     }
+    Ok(response)
 }
 
 /// Refuses an unknown parameter: it may be a misspelt one, without which a write would change

@@ -27,6 +27,9 @@ pub enum ApiError {
     /// A tenant's key on an endpoint for administrators.
     #[error("Forbidden: this needs the admin key")]
     AdminKeyNeeded,
+    /// An admin key in a request that a proxy has marked as public.
+    #[error("Forbidden: admin keys are not accepted at this address")]
+    AdminKeyInPublic,
     /// A key for metrics on any other endpoint.
     #[error("Forbidden: this key may only read /api/v2/metrics")]
     MetricsKey,
@@ -249,6 +252,9 @@ pub enum ApiError {
     /// The tenant has no such key.
     #[error("the tenant has no key of this name; list them to see their names")]
     NoKey,
+    /// There is no such admin key.
+    #[error("there is no admin key with this id; list them to see their ids")]
+    NoAdminKey,
     /// A reload, although the router has no tenants file.
     #[error("this router follows no tenants file; start it with --tenants FILE")]
     NoTenantsFile,

@@ -113,6 +113,7 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         mut command: Command,
     ) -> Result<CommandResult, ForwardError> {
+        crate::access::note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
         if command.encoded_len() + ADDED_BYTES_MAX > COMMAND_BYTES_MAX {
             // This path is rare and its future is large. With the box, the future of a plain write
@@ -176,6 +177,7 @@ impl<S: Shards> Forward<S> {
     /// # Errors
     /// As [`Forward::command`].
     pub async fn meta(&self, command: MetaCommand) -> Result<MetaResult, ForwardError> {
+        crate::access::note_write();
         let body = request::Body::Meta(command);
         let meta = TenantLocation { shard: GroupId::META, generation: 0 };
         match self.send(meta, body, RequestKind::Write, self.deadline).await? {

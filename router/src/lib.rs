@@ -15,8 +15,10 @@ pub mod forward;
 pub mod options;
 pub mod tenants_file;
 
+mod access;
 mod api;
 mod app;
+mod audit;
 mod auth;
 mod call_accounting;
 mod call_token;

@@ -97,8 +97,7 @@ pub async fn respond<S: Shards>(
     };
     // Parameters in the URL do not concern tools.
     let query = Query::parse(None)?;
-    let Call { app, connection, method, headers, .. } = *call;
-    let call = Call { app, connection, method, headers, query: &query };
+    let call = Call { query: &query, ..*call };
     let Request { id, method, params } = request;
     if method == "subscriptions/listen" && era == Era::Modern {
         let opened = subscriptions::listen(&call, caller, &id, &params).await;

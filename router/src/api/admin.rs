@@ -7,7 +7,7 @@ use ranch_proto::admin::{ClusterResponse, TenantShard};
 
 use crate::api::describe::{self, HttpMethod, Operation, Reply, operation, reply};
 use crate::api::tenants::restore;
-use crate::api::{Call, Methods, backup, lifecycle, metrics, tenants, verify};
+use crate::api::{Call, Methods, admin_keys, backup, lifecycle, metrics, tenants, verify};
 use crate::error::ApiError;
 use crate::http::body::{self, Incoming};
 use crate::http::response::{self, Response};
@@ -26,6 +26,9 @@ pub enum Endpoint<'a> {
     Lifecycle(lifecycle::Endpoint<'a>),
     /// Prometheus metrics. Their path is not below `admin/`.
     Metrics,
+    AdminKeys,
+    /// One admin key, by its id.
+    AdminKey(&'a str),
     Tenants,
     AddTenant,
     /// Shows, changes, disables or deletes a tenant.
@@ -60,7 +63,11 @@ impl<'a> Endpoint<'a> {
         if let Some(below) = path.strip_prefix("restore/") {
             return restore::Endpoint::find(below).map(Self::Restore);
         }
+        if let Some(key) = path.strip_prefix("keys/") {
+            return (!key.is_empty() && !key.contains('/')).then_some(Self::AdminKey(key));
+        }
         match path.strip_prefix("tenants/") {
+            None if path == "keys" => Some(Self::AdminKeys),
             None if path == "backup" => Some(Self::Backup(backup::Endpoint::About)),
             None if path == "restore" => Some(Self::Restore(restore::Endpoint::List)),
             None if path == "cluster" => Some(Self::Cluster),
@@ -91,8 +98,8 @@ impl<'a> Endpoint<'a> {
             Self::Lifecycle(_) => lifecycle::Endpoint::METHODS,
             Self::Backup(endpoint) => endpoint.methods(),
             Self::Restore(endpoint) => endpoint.methods(),
-            Self::Keys(_) => Methods::READ_AND_POST,
-            Self::Key(..) => Methods::DELETE,
+            Self::Keys(_) | Self::AdminKeys => Methods::READ_AND_POST,
+            Self::Key(..) | Self::AdminKey(_) => Methods::DELETE,
             Self::AddTenant | Self::RestoreTenant(_) | Self::Verify => Methods::POST,
             Self::Tenant(_) => Methods::ONE,
         }
@@ -112,6 +119,12 @@ pub async fn respond<S: Shards>(
             lifecycle::respond(call, endpoint, &body).await
         }
         Endpoint::Metrics => Ok(metrics::respond(call).await),
+        Endpoint::AdminKeys if call.method == Method::POST => {
+            let body = read(call, body).await?;
+            admin_keys::add(call, &body).await
+        }
+        Endpoint::AdminKeys => Ok(admin_keys::list(call)),
+        Endpoint::AdminKey(key) => admin_keys::revoke(call, key).await,
         Endpoint::Tenants => Ok(tenants::show::list(call)),
         Endpoint::AddTenant => {
             let body = read(call, body).await?;

@@ -1,5 +1,5 @@
 //! Endpoints for operators: drain and remove nodes, transfer leadership, raise the cluster version,
-//! create join tokens.
+//! create join tokens, revoke certificates.
 
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ const DRAINED_MAX: Duration = Duration::from_secs(8);
 /// Interval at which the leaders are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+mod certificate;
 mod token;
 mod upgrade;
 
@@ -46,6 +47,9 @@ pub enum Endpoint<'a> {
     FinishUpgrade,
     /// Creates a join token.
     Token,
+    /// Revokes all join tokens.
+    RevokeTokens,
+    RevokeCertificate(&'a str),
 }
 
 impl<'a> Endpoint<'a> {
@@ -54,6 +58,7 @@ impl<'a> Endpoint<'a> {
         match path {
             "upgrade/finish" => return Some(Self::FinishUpgrade),
             "tokens" => return Some(Self::Token),
+            "tokens/revoke" => return Some(Self::RevokeTokens),
             _ => {}
         }
         let (kind, rest) = path.split_once('/')?;
@@ -66,6 +71,7 @@ impl<'a> Endpoint<'a> {
             ("nodes", "undrain") => Some(Self::Undrain(id)),
             ("nodes", "remove") => Some(Self::Remove(id)),
             ("shards", "transfer") => Some(Self::Transfer(id)),
+            ("certificates", "revoke") => Some(Self::RevokeCertificate(id)),
             _ => None,
         }
     }
@@ -99,6 +105,8 @@ pub async fn respond<S: Shards>(
         Endpoint::Transfer(id) => transfer(call, id, body).await,
         Endpoint::FinishUpgrade => upgrade::finish(call).await,
         Endpoint::Token => token::make(call, body).await,
+        Endpoint::RevokeTokens => token::revoke_all(call).await,
+        Endpoint::RevokeCertificate(id) => certificate::revoke(call, id).await,
     }
 }
 
@@ -219,6 +227,7 @@ async fn propose<S: Shards>(
 const OBJECT: &str = r#"{"type":"object"}"#;
 const NODE: Parameter = argument("id", STRING, "The node's id or name.");
 const SHARD: Parameter = argument("id", NUMBER, "The shard's id.");
+const CERTIFICATE: Parameter = argument("id", STRING, "The id that `ranch certs show` prints.");
 const TO: Parameter = query("to", STRING, "The new leader; any suitable node if absent.");
 const NEW_STATE: &[Reply] = &[reply(200, &[("application/json", OBJECT)], "The new state.")];
 
@@ -274,6 +283,14 @@ pub static OPERATIONS: &[Operation] = &[
         TOKEN_CREATED,
     )
     .with_body(json_body(TOKEN_SCHEMA)),
+    operation(HttpMethod::Post, "admin/cluster/tokens/revoke", "Revoke all tokens", &[], NEW_STATE),
+    operation(
+        HttpMethod::Post,
+        "admin/cluster/certificates/{id}/revoke",
+        "Revoke the certificate of a router or node, and end its connections; irreversible",
+        &[CERTIFICATE],
+        NEW_STATE,
+    ),
 ];
 
 #[cfg(test)]

@@ -19,8 +19,8 @@ use crate::api::describe::{
     HttpMethod, Operation, Parameter, ParameterLocation, Reply, operation, reply,
 };
 use crate::api::{
-    admin, backup, batch, health, lifecycle, phexts, reload, rest, search, sq, tenants, verify,
-    watch, whole,
+    admin, admin_keys, backup, batch, health, lifecycle, phexts, reload, rest, search, sq, tenants,
+    verify, watch, whole,
 };
 use crate::http::response::{self, JSON, Response};
 use crate::paths::BASE;
@@ -65,7 +65,7 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         .chain(others)
         .chain([lifecycle::OPERATIONS, verify::OPERATIONS, reload::OPERATIONS, OPERATIONS])
         .chain([backup::OPERATIONS, tenants::restore::OPERATIONS, phexts::OPERATIONS])
-        .chain([search::OPERATIONS, watch::OPERATIONS])
+        .chain([search::OPERATIONS, watch::OPERATIONS, admin_keys::OPERATIONS])
         .flatten()
 }
 
@@ -89,7 +89,7 @@ fn document() -> OpenApi {
         .description(Some(ABOUT));
     let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).build();
     let header = ApiKey::Header(ApiKeyValue::new("X-SQ-API-Key"));
-    let shared = tenants::schemas::COMPONENTS.iter();
+    let shared = tenants::schemas::COMPONENTS.iter().chain([&admin_keys::COMPONENT]);
     let components = ComponentsBuilder::new()
         .schema("Problem", schema(PROBLEM))
         .schemas_from_iter(shared.map(|(name, form)| (*name, schema(form))))

@@ -19,7 +19,7 @@ use ranch_proto::schema::{
 use ranch_proto::{Directory, RequestId, Shards};
 
 use crate::api::Call;
-use crate::auth;
+use crate::audit::{self, Details};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::wait_for_directory::{DIRECTORY_WAIT_MAX, wait_for_directory};
@@ -33,9 +33,10 @@ pub(crate) async fn change_directory<S: Shards>(
     about: &str,
 ) -> Result<MetaResult, ApiError> {
     let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+    let details = Details::of(&action);
     let result = call.app.forward.meta(MetaCommand { request_id, action: Some(action) }).await?;
     if result.status() == MetaStatus::MetaOk {
-        audit(call, audit_name, about);
+        audit::change(call, audit_name, about, &details);
         let has_change = |directory: &Directory| directory.epoch >= result.epoch;
         if !wait_for_directory(&*call.app.shards, DIRECTORY_WAIT_MAX, has_change).await {
             // The change has taken effect anyway.
@@ -76,17 +77,9 @@ async fn propose_for_tenant<S: Shards>(
     }
 }
 
-/// Logs which administrator did what to which tenant. Keys are logged by their ids.
+/// Logs an action of an administrator that does not change the directory.
 pub(crate) fn audit<S: Shards>(call: &Call<'_, S>, audit_name: &'static str, tenant: &str) {
-    let admin = auth::key_name(&call.app.shards.directory().read(), call.headers);
-    let admin = admin.as_deref().unwrap_or("unknown");
-    tracing::info!(
-        target: "audit",
-        admin,
-        action = audit_name,
-        tenant,
-        "an administrator's change"
-    );
+    audit::change(call, audit_name, tenant, &Details::default());
 }
 
 fn find_tenant<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<TenantRecord, ApiError> {

@@ -22,6 +22,7 @@ impl ApiError {
             Self::TenantDisabled => (S::FORBIDDEN, "tenant-disabled", None),
             Self::ReadOnlyKey => (S::FORBIDDEN, "read-only-key", None),
             Self::AdminKeyNeeded => (S::FORBIDDEN, "admin-key-needed", None),
+            Self::AdminKeyInPublic => (S::FORBIDDEN, "admin-key-in-public", None),
             Self::MetricsKey => (S::FORBIDDEN, "metrics-key", None),
             Self::TenantNeeded => (S::FORBIDDEN, "tenant-needed", Some("tenant")),
             Self::OtherTenant => (S::FORBIDDEN, "other-tenant", Some("tenant")),
@@ -71,7 +72,7 @@ impl ApiError {
             }
             Self::TenantTaken { .. } => (S::CONFLICT, "tenant-taken", Some("tenant_id")),
             Self::KeyTaken => (S::CONFLICT, "key-taken", Some("key")),
-            Self::NoKey => (S::NOT_FOUND, "no-key", Some("key_id")),
+            Self::NoKey | Self::NoAdminKey => (S::NOT_FOUND, "no-key", Some("key_id")),
             Self::NoTenantsFile => (S::CONFLICT, "no-tenants-file", None),
             Self::TenantsFile { .. } => (S::UNPROCESSABLE_ENTITY, "tenants-file", None),
             Self::Exists { .. } => (S::CONFLICT, "exists", None),

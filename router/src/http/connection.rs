@@ -119,9 +119,9 @@ impl Protocol {
         let metrics = Arc::clone(&app.metrics);
         let _open = metrics.connection(turned_away);
         let AcceptedConnection { mut stream, since } = accepted;
-        let is_local =
-            stream.tcp().peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
-        let peer = Peer { connection: number, is_local };
+        let address = stream.tcp().peer_addr().ok().map(|peer| peer.ip().to_canonical());
+        let is_local = address.is_some_and(|address| address.is_loopback());
+        let peer = Peer { connection: number, address, is_local };
         let requests = Arc::clone(&activity);
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let multiplexed = request.version() == Version::HTTP_2;

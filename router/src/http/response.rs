@@ -29,6 +29,9 @@ pub struct BodyError {
 /// The pieces of a long body.
 pub type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
 
+/// Ready when a body must end early: with an error, or as if it were complete.
+pub type Cutoff = Pin<Box<dyn Future<Output = Option<BodyError>> + Send>>;
+
 /// Content type of text.
 pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 /// Content type of JSON.
@@ -50,6 +53,7 @@ pub struct ResponseBody {
     line: Option<Box<RequestLine>>,
     /// The memory of a large text, held until it is sent.
     pub(crate) share: Option<Share>,
+    pub(crate) cutoff: Option<Cutoff>,
 }
 
 enum Content {
@@ -64,6 +68,11 @@ impl ResponseBody {
             Content::Whole(bytes) => Some(bytes.len()),
             Content::Pieces(_) => None,
         }
+    }
+
+    /// Whether the connection receives the whole body in one piece.
+    pub fn is_sent_at_once(&self) -> bool {
+        self.known_length().is_some_and(|length| length <= PIECE_BYTES)
     }
 
     /// The pieces of a body whose length is unknown.
@@ -89,13 +98,25 @@ impl ResponseBody {
 
 impl From<Bytes> for ResponseBody {
     fn from(bytes: Bytes) -> Self {
-        Self { content: Content::Whole(bytes), in_flight: None, line: None, share: None }
+        Self {
+            content: Content::Whole(bytes),
+            in_flight: None,
+            line: None,
+            share: None,
+            cutoff: None,
+        }
     }
 }
 
 impl From<Pieces> for ResponseBody {
     fn from(pieces: Pieces) -> Self {
-        Self { content: Content::Pieces(pieces), in_flight: None, line: None, share: None }
+        Self {
+            content: Content::Pieces(pieces),
+            in_flight: None,
+            line: None,
+            share: None,
+            cutoff: None,
+        }
     }
 }
 
@@ -108,6 +129,12 @@ impl Body for ResponseBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
+        if let Some(cutoff) = &mut this.cutoff
+            && let Poll::Ready(error) = cutoff.as_mut().poll(cx)
+        {
+            (this.content, this.cutoff) = (Content::Whole(Bytes::new()), None);
+            return Poll::Ready(error.map(Err));
+        }
         match &mut this.content {
             Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
             // A large body is sent in pieces, so that it does not count as sent while most of it

@@ -13,6 +13,7 @@ use ranch_proto::{Directory, RequestId, Shards};
 use super::edits::Edits;
 use super::plan::{Change, Kind, Plan, plan};
 use super::{FileContents, Summary, TenantsFileError};
+use crate::audit::{self, Details};
 use crate::forward::Forward;
 use crate::wait_for_directory::wait_for_directory;
 
@@ -118,7 +119,7 @@ async fn execute<S: Shards>(
 ) -> Result<ChangeResult, TenantsFileError> {
     let mut outcome = ChangeResult::default();
     for action in change.commands {
-        let audit_name = audit_name(&action);
+        let (audit_name, details) = (audit_name(&action), Details::of(&action));
         let request_id = Bytes::copy_from_slice(&RequestId::random().0);
         let command = MetaCommand { request_id, action: Some(action) };
         let result = forward.meta(command).await;
@@ -128,16 +129,7 @@ async fn execute<S: Shards>(
         let tenant = change.tenant.clone();
         let refused = TenantsFileError::Refused { tenant, reason: result.reason };
         match status {
-            MetaStatus::MetaOk => {
-                let tenant = change.tenant.as_str();
-                tracing::info!(
-                    target: "audit",
-                    admin = "tenants file",
-                    action = audit_name,
-                    tenant,
-                    "a change by the tenants file"
-                );
-            }
+            MetaStatus::MetaOk => audit::change_by_file(audit_name, &change.tenant, &details),
             // Another client was faster. The next comparison handles that.
             MetaStatus::MetaExists | MetaStatus::MetaNotFound => {
                 outcome.conflict = Some(refused);

@@ -246,7 +246,7 @@ fn keys(
                 from_file: true,
                 ..key_record(hash, owner, role)
             })),
-            Some(current) if current.tenant != owner => {
+            Some(current) if current.tenant != owner && !current.revoked => {
                 return Err(TenantsFileError::KeyTaken { tenant: owner.to_owned() });
             }
             Some(current) if current.revoked => warnings.push(format!(
@@ -260,12 +260,17 @@ fn keys(
         let hash = KeyHash::from_slice(&key.hash);
         key.from_file && hash.is_none_or(|hash| !listed.contains(&hash))
     });
-    commands.extend(removed.map(|key| {
-        Action::RemoveKey(RemoveKey {
-            tenant: owner.to_owned(),
-            key_id: key.key_id.clone(),
-            forget: true,
-        })
-    }));
+    let adds_key = !commands.is_empty();
+    for KeyRecord { key_id, .. } in removed {
+        if owner.is_empty() && !adds_key && directory.is_last_admin_key(key_id, date::now_ms()) {
+            warnings.push(format!(
+                "{key_id} is the last admin key and remains valid; add another one, then run \
+                 `ranch admin-key revoke {key_id}`"
+            ));
+            continue;
+        }
+        let remove = RemoveKey { tenant: owner.to_owned(), key_id: key_id.clone(), forget: true };
+        commands.push(Action::RemoveKey(remove));
+    }
     Ok(commands)
 }

@@ -24,6 +24,7 @@ mod mcp;
 mod metrics;
 mod paths;
 mod rest;
+mod revocation;
 mod search;
 mod sq;
 mod tenants;

@@ -5,13 +5,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_proto::admin::{TokenRequest, TokenResponse};
-use ranch_proto::schema::{JoinToken, meta_command::Action};
+use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Shards, join_token};
 
 use super::propose;
-use crate::api::Call;
-use crate::api::tenants::input;
+use crate::api::tenants::{change_directory, input};
+use crate::api::{Call, admin_keys};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::date;
@@ -64,4 +64,14 @@ pub(super) async fn make<S: Shards>(
     let token = token.expose().to_owned();
     let response = TokenResponse { token, expires_at, uses: request.uses, nodes };
     Ok(response::json(StatusCode::CREATED, &response))
+}
+
+pub(super) async fn revoke_all<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
+    admin_keys::check_version(call)?;
+    let result =
+        change_directory(call, Action::RevokeTokens(true), "revoke join tokens", "").await?;
+    if result.status() != MetaStatus::MetaOk {
+        return Err(ApiError::Refused { reason: result.reason });
+    }
+    Ok(response::json(StatusCode::OK, &serde_json::json!({"status": "revoked"})))
 }

@@ -1,5 +1,6 @@
 //! Keys of a tenant: created (and shown only then), listed by their ids, revoked. A tenant can have
-//! several, so that one can be replaced without an interruption.
+//! several, so that one can be replaced without an interruption. Admin keys use the same functions
+//! with an empty tenant id.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -30,12 +31,12 @@ enum RoleName {
     Metrics,
 }
 
-/// Body of `POST …/keys`.
+/// Body of `POST …/keys`, where `R` has the names of the possible roles.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewKey {
+pub(crate) struct NewKey<R> {
     #[serde(default)]
-    role: RoleName,
+    role: R,
     label: Option<String>,
     expires_at: Option<String>,
     key: Option<String>,
@@ -43,7 +44,7 @@ struct NewKey {
 
 /// A key as the API shows it. `api_key` is present only when the key is created.
 #[derive(Serialize)]
-struct KeyInfo {
+pub(crate) struct KeyInfo {
     key_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     api_key: Option<String>,
@@ -62,12 +63,12 @@ struct WithTenant<'a, T: Serialize> {
 }
 
 #[derive(Serialize)]
-struct List {
+pub(crate) struct List {
     keys: Vec<KeyInfo>,
 }
 
 #[derive(Serialize)]
-struct RevokeResponse<'a> {
+pub(crate) struct RevokeResponse<'a> {
     key_id: &'a str,
     status: &'static str,
 }
@@ -78,9 +79,8 @@ pub async fn add<S: Shards>(
     tenant: &str,
     body: &Bytes,
 ) -> Result<Response, ApiError> {
-    let new: NewKey = input::json(body)?;
+    let new: NewKey<RoleName> = input::json(body)?;
     find_tenant(call, tenant)?;
-    let secret = secret(new.key.as_deref())?;
     let role = match new.role {
         RoleName::Rw => Role::ReadWrite,
         RoleName::Ro => Role::ReadOnly,
@@ -90,27 +90,43 @@ pub async fn add<S: Shards>(
         let reason = "keys for metrics need cluster version 3: upgrade all nodes first";
         return Err(ApiError::NotNow { reason: reason.to_owned() });
     }
+    let shown = create(call, tenant, role, new).await?;
+    Ok(response::json(StatusCode::CREATED, &WithTenant { tenant_id: tenant, shown }))
+}
+
+pub(crate) async fn create<S: Shards, R>(
+    call: &Call<'_, S>,
+    tenant: &str,
+    role: Role,
+    new: NewKey<R>,
+) -> Result<KeyInfo, ApiError> {
+    let secret = secret(new.key.as_deref())?;
     let key = KeyRecord {
         label: new.label.map(label).transpose()?.unwrap_or_default(),
         expires_ms: new.expires_at.as_deref().map(expiry).transpose()?,
         ..new_key(call, tenant, &secret, role)?
     };
-    let record = propose(call, Action::AddKey(key), "add key", tenant).await?;
+    let audit_name = if tenant.is_empty() { "add admin key" } else { "add key" };
+    let record = propose(call, Action::AddKey(key), audit_name, tenant).await?;
     let Some(record::Entity::Key(key)) = record.entity else { return Err(ApiError::InvalidReply) };
-    let shown = KeyInfo { api_key: Some(secret.expose().to_owned()), ..key_info(&key) };
-    Ok(response::json(StatusCode::CREATED, &WithTenant { tenant_id: tenant, shown }))
+    Ok(KeyInfo { api_key: Some(secret.expose().to_owned()), ..key_info(&key) })
 }
 
-/// Lists the keys of a tenant, oldest first.
+/// Lists the keys of a tenant.
 pub fn list<S: Shards>(call: &Call<'_, S>, tenant: &str) -> Result<Response, ApiError> {
     find_tenant(call, tenant)?;
+    let shown = unrevoked(call, tenant);
+    Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
+}
+
+/// The keys of a tenant that are not revoked, oldest first.
+pub(crate) fn unrevoked<S: Shards>(call: &Call<'_, S>, tenant: &str) -> List {
     let mut keys: Vec<KeyRecord> = {
         let directory = call.app.shards.directory().read();
         directory.keys_of(tenant).cloned().collect()
     };
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.key_id).cmp(&(b.created_ms, &b.key_id)));
-    let shown = List { keys: keys.iter().map(key_info).collect() };
-    Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
+    List { keys: keys.iter().map(key_info).collect() }
 }
 
 /// Revokes a key permanently.
@@ -120,14 +136,26 @@ pub async fn revoke<S: Shards>(
     key_id: &str,
 ) -> Result<Response, ApiError> {
     find_tenant(call, tenant)?;
-    let remove = RemoveKey { tenant: tenant.to_owned(), key_id: key_id.to_owned(), forget: false };
-    let proposed = propose(call, Action::RemoveKey(remove), "revoke key", tenant).await;
-    proposed.map_err(|error| match error {
-        ApiError::NoTenant { .. } => ApiError::NoKey,
-        other => other,
-    })?;
-    let shown = RevokeResponse { key_id, status: "revoked" };
+    let shown = remove(call, tenant, key_id).await?;
     Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
+}
+
+pub(crate) async fn remove<'a, S: Shards>(
+    call: &Call<'_, S>,
+    tenant: &str,
+    key_id: &'a str,
+) -> Result<RevokeResponse<'a>, ApiError> {
+    let (audit_name, missing) = match tenant {
+        "" => ("revoke admin key", ApiError::NoAdminKey),
+        _ => ("revoke key", ApiError::NoKey),
+    };
+    let remove = RemoveKey { tenant: tenant.to_owned(), key_id: key_id.to_owned(), forget: false };
+    match propose(call, Action::RemoveKey(remove), audit_name, tenant).await {
+        Ok(_) => Ok(RevokeResponse { key_id, status: "revoked" }),
+        Err(ApiError::NoTenant { .. }) => Err(missing),
+        Err(ApiError::Exists { reason }) => Err(ApiError::NotNow { reason }),
+        Err(error) => Err(error),
+    }
 }
 
 fn key_info(key: &KeyRecord) -> KeyInfo {
@@ -138,7 +166,8 @@ fn key_info(key: &KeyRecord) -> KeyInfo {
         role: match key.role() {
             Role::ReadOnly => "ro",
             Role::Metrics => "metrics",
-            Role::ReadWrite | Role::Admin | Role::Unspecified => "rw",
+            Role::Admin => "admin",
+            Role::ReadWrite | Role::Unspecified => "rw",
         },
         label: (!key.label.is_empty()).then(|| key.label.clone()),
         status: if expired { "expired" } else { "active" },

@@ -238,7 +238,7 @@ async fn finish<S: Shards>(
     compare(id, &usage(call, &tenant).await?, &expected)?;
     let revision = unused_revision(expected.revision, date::now_ms());
     raise_totals(call, &tenant, RestoredTotals { revision, ..totals }).await?;
-    let has_keys = call.app.shards.directory().read().all_keys_of(id).next().is_some();
+    let has_keys = call.app.shards.directory().read().keys_of(id).next().is_some();
     let secret = (expected.new_key && !has_keys).then(|| keys::secret(None)).transpose()?;
     if let Some(secret) = &secret {
         let key = keys::new_key(call, id, secret, Role::ReadWrite)?;

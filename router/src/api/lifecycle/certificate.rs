@@ -1,0 +1,21 @@
+//! Revokes the certificate of a router or node.
+
+use http::StatusCode;
+use ranch_proto::Shards;
+use ranch_proto::schema::meta_command::Action;
+use ranch_proto::tls::CertificateId;
+use serde_json::json;
+
+use super::propose;
+use crate::api::{Call, admin_keys};
+use crate::error::ApiError;
+use crate::http::response::{self, Response};
+
+pub(super) async fn revoke<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
+    let expected = "the 32 hex digits that `ranch certs show` prints";
+    let id = CertificateId::parse(id).ok_or(ApiError::BadParameter { field: "id", expected })?;
+    admin_keys::check_version(call)?;
+    propose(call, Action::RevokeCertificate(id.0.to_vec().into()), "revoke certificate", "")
+        .await?;
+    Ok(response::json(StatusCode::OK, &json!({"id": id.to_string(), "status": "revoked"})))
+}
