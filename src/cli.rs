@@ -1,8 +1,10 @@
 //! Command line arguments, and the module that executes each command.
 
+mod admin_key;
 mod api;
 mod backup;
 mod bench;
+mod build;
 #[cfg(feature = "server")]
 mod certs;
 #[cfg(feature = "server")]
@@ -85,7 +87,7 @@ fn examples() -> String {
 
 /// A replicated mesh storage cluster for scrolls at phext coordinates.
 #[derive(Debug, Parser)]
-#[command(name = "ranch", version, after_help = examples(), max_term_width = 100)]
+#[command(name = "ranch", version = build::name(), after_help = examples(), max_term_width = 100)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -122,7 +124,7 @@ enum Command {
     Versions,
     /// Show nodes, shards and problems.
     Status(status::StatusArgs),
-    /// Create, renew and show the certificates of nodes and routers.
+    /// Create, renew, revoke and show the certificates of nodes and routers.
     #[cfg(feature = "server")]
     #[command(subcommand)]
     Certs(certs::CertsCommand),
@@ -134,6 +136,9 @@ enum Command {
     /// Manage tenants: keys, limits, state and data.
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
+    /// List, create and revoke admin keys.
+    #[command(subcommand)]
+    AdminKey(admin_key::AdminKeyCommand),
     /// Print the scroll at a coordinate.
     Read(scroll::ReadArgs),
     /// Replace the scroll at a coordinate.
@@ -168,8 +173,10 @@ enum Command {
     Bench(bench::BenchArgs),
 }
 
-/// Parses the arguments, executes the command and reports an error.
-pub fn main() -> ExitCode {
+/// Parses the arguments, executes the command and reports an error. `commit` is the one that the
+/// binary was built from.
+pub fn main(commit: Option<&'static str>) -> ExitCode {
+    build::set_commit(commit);
     ineffective::warn_of_variables(&Cli::command());
     match Cli::parse().command.run() {
         Ok(()) => ExitCode::SUCCESS,
@@ -232,11 +239,12 @@ impl Command {
             Self::Versions => upgrade::print_versions(),
             Self::Status(args) => status::run(args).await,
             #[cfg(feature = "server")]
-            Self::Certs(command) => certs::run(&command),
+            Self::Certs(command) => certs::run(&command).await,
             Self::VerifyState(args) => verify_state::run(args).await,
             #[cfg(feature = "server")]
             Self::Doctor(args) => doctor::run(args).await,
             Self::Tenant(command) => tenant::run(command).await,
+            Self::AdminKey(command) => admin_key::run(command).await,
             Self::Read(args) => scroll::read(args).await,
             Self::Write(args) => scroll::write(args).await,
             Self::Append(args) => scroll::append(args).await,

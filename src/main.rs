@@ -30,5 +30,5 @@ fn main() -> ExitCode {
     // If they cannot be disabled, everything still works.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    ranch::main()
+    ranch::main(option_env!("RANCH_COMMIT"))
 }

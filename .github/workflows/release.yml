@@ -53,7 +53,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target ${{ matrix.target }}
-      - run: cargo build --profile dist --locked --package ranch --bin ranch --no-default-features --target ${{ matrix.target }}
+      - run: RANCH_COMMIT=$(scripts/commit) cargo build --profile dist --locked --package ranch --bin ranch --no-default-features --target ${{ matrix.target }}
       - run: |
           mkdir dist
           cp target/${{ matrix.target }}/dist/ranch${{ runner.os == 'Windows' && '.exe' || '' }} dist/${{ matrix.name }}

@@ -6,6 +6,7 @@
 
 mod authority;
 mod files;
+mod revoke;
 mod show;
 mod subject;
 
@@ -37,7 +38,9 @@ pub enum CertsCommand {
     Issue(IssueArgs),
     /// Renew certificates, or replace the CA in three steps.
     Rotate(RotateArgs),
-    /// List certificates with their owners and expiry dates.
+    /// Revoke a certificate in the running ranch, and end its connections.
+    Revoke(revoke::RevokeArgs),
+    /// List certificates with their ids, owners and expiry dates.
     Show(ShowArgs),
 }
 
@@ -190,6 +193,17 @@ pub enum CertsError {
     StillNeeded { path: PathBuf },
     #[error("{name} is not a valid host name or IP address for --san")]
     Name { name: String },
+    #[error(
+        "{given} is neither a file nor the id of a certificate: `ranch certs show` and `ranch \
+         status` print the ids"
+    )]
+    NoCertificate { given: String },
+    #[error(
+        "{} is not the certificate of a router or node; to replace a CA, see `ranch certs rotate \
+         --help`",
+        path.display()
+    )]
+    NotOfProcess { path: PathBuf },
     #[error("cannot create {what}: {reason}")]
     Make { what: String, reason: String },
     #[error(transparent)]
@@ -197,11 +211,12 @@ pub enum CertsError {
 }
 
 /// Executes a subcommand.
-pub fn run(command: &CertsCommand) -> Result<(), CliError> {
+pub async fn run(command: &CertsCommand) -> Result<(), CliError> {
     match command {
         CertsCommand::Init(args) => init(args),
         CertsCommand::Issue(args) => issue(args),
         CertsCommand::Rotate(args) => rotate(args),
+        CertsCommand::Revoke(args) => revoke::run(args).await,
         CertsCommand::Show(args) => {
             let (config, certs) = args.location.open()?;
             show::run(&config, &certs, args.json)
@@ -294,12 +309,13 @@ fn rotate(args: &RotateArgs) -> Result<(), CliError> {
         return Err(CertsError::NoCertificates { dir: certs.dir().to_owned() }.into());
     }
     let authority = Authority::open(&certs)?;
+    let replaced = revoke::advice(&certs, &subjects);
     for subject in &subjects {
         let mut options = args.cert.options();
         options.sans.extend(authority::existing_names(&certs, subject));
         authority.issue(&config, subject, &options)?;
     }
-    output::line(&show::instructions(&config, &certs, &subjects, false))
+    output::line(&(show::instructions(&config, &certs, &subjects, false) + &replaced))
 }
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
-//! Names settings that have no effect: misspelt environment variables, and values that are fixed at
-//! the first start of a ranch.
+//! Names settings that have no effect: misspelt environment variables, values that are fixed at
+//! the first start of a ranch, and edits that a running node has not read.
 
 use std::collections::BTreeSet;
 
 use clap::Command;
 #[cfg(feature = "server")]
 use ranch_proto::admin::ClusterResponse;
+use ranch_proto::admin::Node;
 use ranch_proto::config::{NodeConfig, SECTIONS};
 
 #[cfg(feature = "server")]
 use super::http::{Call, Http};
-#[cfg(feature = "server")]
 use super::local::LocalConfig;
 use super::output;
 
@@ -78,30 +78,41 @@ fn is_of_platform(name: &str) -> bool {
     name.contains("_SERVICE_") || name.contains("_PORT_") || name.ends_with("_PORT")
 }
 
-/// Prints a notice if the number of shards was changed after the first start. A ranch that does not
-/// answer is reported elsewhere.
+/// Describes the settings of this machine's configuration that differ from those with which its
+/// nodes were started.
+pub fn pending_settings(local: &LocalConfig, running: &[Node]) -> Vec<String> {
+    let Some(file) = &local.config_file else { return Vec::new() };
+    let (file, here) = (file.display(), local.nodes());
+    let is_here = |node: &&Node| here.iter().any(|own| own.id == node.id && own.addr == node.addr);
+    let running: Vec<&Node> = running.iter().filter(is_here).collect();
+    let describe = |(setting, wanted): (String, String)| {
+        let others = running.iter().filter_map(|node| {
+            let value = node.settings.get(&setting).filter(|value| **value != wanted)?;
+            Some(format!("{} runs with {value}", node.name))
+        });
+        let others = others.collect::<Vec<_>>().join(", ");
+        (!others.is_empty()).then(|| {
+            format!(
+                "{file}: {setting} = {wanted} is not in effect ({others}): a node reads the file \
+                 only when it starts, and its environment overrides the file"
+            )
+        })
+    };
+    local.config.node_settings().into_iter().filter_map(describe).collect()
+}
+
+/// Prints a notice for each setting that was changed after the first start and has no effect. A
+/// ranch that does not answer is reported elsewhere.
 #[cfg(feature = "server")]
 pub async fn warn(local: &LocalConfig, http: &Http) {
     let mut call = Call::get("/api/v2/admin/cluster", "comparing the configuration");
     call.headers.push(("accept", "application/json".to_owned()));
-    if let Ok(response) = http.ask_json::<ClusterResponse>(&call).await
-        && let Some(notice) = fixed_shards(local, &response)
-    {
-        output::notice(&notice);
+    let Ok(response) = http.ask_json::<ClusterResponse>(&call).await else { return };
+    let file = local.config_file.as_ref().map(|file| format!("{}: ", file.display()));
+    let file = file.unwrap_or_default();
+    for note in response.cluster.notes.iter().filter(|note| note.starts_with("[cluster] ")) {
+        output::notice(&format!("{file}{note}"));
     }
-}
-
-/// Describes a number of shards in `ranch.toml` that is not the one of the ranch.
-#[cfg(feature = "server")]
-fn fixed_shards(local: &LocalConfig, response: &ClusterResponse) -> Option<String> {
-    let (wanted, there) = (local.config.cluster.shards, response.cluster.shards.len());
-    let file = local.config_file.as_ref()?.display();
-    (there != 0 && there != wanted as usize).then(|| {
-        format!(
-            "{file}: [cluster] shards = {wanted} has no effect: the ranch has had {there} shards \
-             since its first start"
-        )
-    })
 }
 
 #[cfg(test)]
@@ -130,18 +141,18 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_number_of_shards_is_reported() {
-        let response: ClusterResponse = serde_json::from_value(serde_json::json!({
-            "name": "ranch", "nodes": [], "tenants": [],
-            "shards": [{"id": 1, "leader": 1, "replicas": [1], "term": 1, "lag": 0}],
-        }))
-        .unwrap();
+    fn an_edit_that_a_node_has_not_read_is_reported() {
         let config = ranch_proto::config::Config::default();
+        let (addr, settings) = (config.nodes[0].addr.clone(), config.node_settings());
+        let node = Node { id: 1, name: "node1".to_owned(), addr, settings, ..Node::default() };
+        let of_other_ranch = Node { addr: "127.0.0.1:1".to_owned(), ..node.clone() };
+        let running = [node, of_other_ranch];
         let mut local =
             LocalConfig { config, config_file: Some("ranch.toml".into()), root: "data".into() };
-        let notice = fixed_shards(&local, &response).unwrap();
-        assert!(notice.contains("shards = 12") && notice.contains("1 shards"), "{notice}");
-        local.config.cluster.shards = 1;
-        assert_eq!(fixed_shards(&local, &response), None);
+        assert!(pending_settings(&local, &running).is_empty());
+        local.config.storage.block_cache_mb = 99;
+        let notes = pending_settings(&local, &running);
+        let expected = "[storage] block_cache_mb = 99 is not in effect (node1 runs with 32):";
+        assert!(notes.len() == 1 && notes[0].contains(expected), "{notes:?}");
     }
 }

@@ -84,7 +84,7 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         node: own.clone(),
         security,
         tls_dir: tls_dir.clone(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: super::build::name().to_owned(),
     };
     let joined = ranch_node::join(&request).await.map_err(ServerError::from)?;
     let (id, name) = (joined.id, own.name);

@@ -80,7 +80,7 @@ pub async fn serve(
         config: Arc::clone(&config),
         node: node.clone(),
         admin_key,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: super::build::name().to_owned(),
         security: tls::load_and_watch(&config, Some(&node))?,
     };
     let mut stopping = std::pin::pin!(stop.next_or_parent_exit(follow_parent));

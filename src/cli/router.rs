@@ -157,7 +157,7 @@ fn addresses(config: &Config) -> Vec<(NodeId, String)> {
 fn link_options(security: Security) -> LinkOptions {
     LinkOptions {
         node: 0,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: super::build::name().to_owned(),
         boot: fastrand::u64(1..),
         cluster_id: Arc::default(),
         security,

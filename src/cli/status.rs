@@ -1,14 +1,13 @@
 //! `ranch status`: the machines, the shards, and what is wrong, in words.
 
 use clap::Args;
-use ranch_proto::admin::{ClusterResponse, LastBackup, Moves, Node, Shard};
+use ranch_proto::admin::{ClusterResponse, LastBackup, Moves, Node, Router, Shard};
 use serde_json::Value;
 
 use super::error::CliError;
 use super::http::Call;
-use super::local;
 use super::options::AdminArgs;
-use super::output;
+use super::{ineffective, local, output};
 
 /// Width of the progress bar for moves, in characters.
 const BAR: u64 = 30;
@@ -19,7 +18,7 @@ const BAR: u64 = 30;
                         ranch status --json | jq '.shards[] | select(.leader == null)'\n\n\
                         The exit status is 1 if there is a problem.")]
 pub struct StatusArgs {
-    /// Print JSON: `nodes`, `shards`, `tenants` and `problems`.
+    /// Print JSON: `nodes`, `routers`, `shards`, `tenants`, `notes` and `problems`.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -28,12 +27,17 @@ pub struct StatusArgs {
 
 /// Asks a router and prints.
 pub async fn run(args: StatusArgs) -> Result<(), CliError> {
-    let (http, _) = args.admin.http()?;
+    let (http, local) = args.admin.http()?;
     let mut call = Call::get("/api/v2/admin/cluster", "asking for the state of the ranch");
     call.headers.push(("accept", "application/json".to_owned()));
     let mut json: Value = http.ask_json(&call).await?;
     keep_local_pids(&mut json, local::is_this_machine);
-    let response: ClusterResponse = http.parse_json(&call.what, json.clone())?;
+    let mut response: ClusterResponse = http.parse_json(&call.what, json.clone())?;
+    let pending = ineffective::pending_settings(&local, &response.cluster.nodes);
+    if let Some(notes) = json.get_mut("notes").and_then(Value::as_array_mut) {
+        notes.extend(pending.iter().map(|note| Value::from(note.as_str())));
+    }
+    response.cluster.notes.extend(pending);
     if args.json {
         // The JSON stays untyped, so that members which this version does not know are kept.
         output::json(&json)?;
@@ -59,7 +63,10 @@ fn keep_local_pids(json: &mut Value, is_local: impl Fn(&str) -> bool) {
 
 fn text(response: &ClusterResponse) -> String {
     let cluster = &response.cluster;
-    let nodes = output::table(&node_rows(response));
+    let mut nodes = output::table(&node_rows(response));
+    if !cluster.routers.is_empty() {
+        nodes = [nodes, output::table(&router_rows(&cluster.routers))].join("\n");
+    }
     let shards = output::table(&shard_rows(response));
     let count = response.tenants.len();
     let version = cluster.cluster_version;
@@ -88,11 +95,18 @@ fn node_rows(ClusterResponse { cluster, .. }: &ClusterResponse) -> Vec<Vec<Strin
             node.addr.clone(),
             or_dash(node.pid),
             state_and_duty(node),
-            node.version.clone(),
+            node.build(),
             leads.to_string(),
         ]
     };
     with_heading(&heading, cluster.nodes.iter().map(row))
+}
+
+fn router_rows(routers: &[Router]) -> Vec<Vec<String>> {
+    let row = |router: &Router| {
+        vec![router.host.clone(), router.build(), or_dash(router.certificate.as_ref())]
+    };
+    with_heading(&["ROUTER", "VERSION", "CERTIFICATE"], routers.iter().map(row))
 }
 
 fn shard_rows(ClusterResponse { cluster, tenants, .. }: &ClusterResponse) -> Vec<Vec<String>> {
@@ -189,6 +203,10 @@ mod tests {
                 {"id": 1, "leader": 1, "replicas": [1, 2], "term": 3, "lag": 7},
                 {"id": 2, "leader": null, "replicas": [2], "term": 4, "lag": null},
             ],
+            "routers": [
+                {"host": "10.0.0.7", "version": "0.3.0", "commit": "1cc1e75", "certificate": "ab"},
+                {"host": "10.0.0.8"},
+            ],
             "tenants": [{"id": "will", "shard": 1}],
             "cluster_version": 2,
             "moves": {"running": 2, "waiting": 3, "wanted": 36, "placed": 31,
@@ -213,6 +231,8 @@ mod tests {
             "moving: 2 replicas, 3 waiting, 2.00 KiB to go, about 7 s at this rate",
             "1      a       a,b       3     7    1",
             "2      none    b         4     -    0",
+            "10.0.0.7  0.3.0+1cc1e75   ab",
+            "10.0.0.8  0.2.0 or older  -",
             "cluster version 2",
             "1 tenant",
             "last backup: 2 h ago; the run that ended at 2026-11-27T00:49:11.000Z FAILED: no room",

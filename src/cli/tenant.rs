@@ -8,6 +8,7 @@ pub use archive::ArchiveError;
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
+pub use keys::key_table;
 use ranch_proto::api_key::Secret;
 use ranch_proto::ids::is_tenant_id;
 use serde_json::Value;
@@ -178,7 +179,7 @@ async fn ask(admin: &AdminArgs, request: TenantRequest<'_>) -> Result<Value, Cli
 }
 
 /// Prints an object, with one field per line.
-fn print(answer: &Value, json: bool) -> Result<(), CliError> {
+pub fn print(answer: &Value, json: bool) -> Result<(), CliError> {
     if json {
         return output::json(answer);
     }
@@ -240,7 +241,7 @@ fn rows(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
     std::iter::once(heading).chain(objects.iter().map(row)).collect()
 }
 
-fn cell(value: Option<&Value>) -> String {
+pub fn cell(value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => "-".to_owned(),
         Some(Value::String(text)) if text.is_empty() => "-".to_owned(),

@@ -1,5 +1,6 @@
 //! `ranch upgrade` upgrades all nodes to a new binary, one after the other, and stops at a node
-//! that does not become healthy. It can also raise a cluster version that is held back.
+//! that does not become healthy or returns with another binary. It can also raise a cluster version
+//! that is held back.
 
 mod binary;
 mod status;
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use http::Method;
-use ranch_proto::admin::{FinishUpgradeResponse, NodeResponse};
+use ranch_proto::admin::{FinishUpgradeResponse, NodeResponse, Router};
 use ranch_proto::versions::VersionRange;
 
 use super::error::CliError;
@@ -86,6 +87,12 @@ pub enum UpgradeError {
          binary"
     )]
     NotHealthy { name: String, seconds: u64, last: String, done: usize, all: usize },
+    #[error(
+        "{name} was restarted, but runs {found} instead of {wanted}, so the upgrade has stopped: \
+         {done} of {all} nodes run the new binary. Install it on the machine of {name}, where the \
+         restart command finds it, and run this command again"
+    )]
+    OtherBuild { name: String, found: String, wanted: String, done: usize, all: usize },
     #[error("cannot restart {name}: {reason}. Solve the problem and run this command again")]
     NotRestarted { name: String, reason: String },
 }
@@ -125,7 +132,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     let ours = |node: &&Node| names.as_ref().is_none_or(|names| names.contains(&node.name));
     let mut nodes: Vec<Node> = status.nodes.iter().filter(ours).cloned().collect();
     nodes.sort_by_key(|node| node.state != "down");
-    let version = &binary.versions.version;
+    let version = binary.versions.build();
     output::line(&format!("upgrading to version {version} ({})", binary.path.display()))?;
     for node in status.nodes.iter().filter(|node| !ours(node)) {
         output::line(&format!(
@@ -141,6 +148,14 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
     if names.is_some_and(|names| names.iter().any(|name| name == ROUTER)) {
         upgrade.restart(ROUTER).await?;
         output::line("router: a new one has taken over")?;
+    }
+    let routers = ClusterStatus::ask(&http).await.map(|status| status.routers.clone());
+    let is_behind = |router: &&Router| !router.supports(binary.versions.formats.max);
+    for router in routers.unwrap_or_default().iter().filter(is_behind) {
+        let (host, build) = (&router.host, router.build());
+        output::line(&format!(
+            "router at {host}: runs version {build}; the cluster version rises once it is upgraded"
+        ))?;
     }
     let count = nodes.len();
     output::line(&format!("{count} nodes run version {version}; `ranch status` shows the rest"))
@@ -168,6 +183,16 @@ async fn finish(http: &Http) -> Result<(), CliError> {
 fn accept_json(mut call: Call) -> Call {
     call.headers.push(("accept", "application/json".to_owned()));
     call
+}
+
+/// Whether a node runs as another process than before. In a container, its process id stays the
+/// same. Routers of 0.2.0 and older report no boot id, so other signs must do there.
+fn is_restarted(before: &Node, now: &Node, was_starting: bool) -> bool {
+    if let (Some(before), Some(now)) = (&before.boot_id, &now.boot_id) {
+        return before != now;
+    }
+    let is_other_build = now.build() != before.build() || now.formats != before.formats;
+    now.pid != before.pid || is_other_build || was_starting
 }
 
 /// How processes are restarted.
@@ -245,8 +270,18 @@ impl Upgrade<'_> {
         if node.duty != "draining" || node.state == "down" {
             self.post_action(name, "undrain").await?;
         }
+        let new = &self.binary.versions;
+        if !new.runs_on(&back) {
+            let describe = |build, formats| {
+                format!("version {build} (cluster versions {})", VersionRange::from(formats))
+            };
+            let (found, wanted) =
+                (describe(back.build(), back.formats), describe(new.build(), new.formats));
+            let (name, done) = (name.clone(), self.done);
+            return Err(UpgradeError::OtherBuild { name, found, wanted, done, all }.into());
+        }
         self.done += 1;
-        output::line(&format!("{name}: runs version {} ({} of {all})", back.version, self.done))
+        output::line(&format!("{name}: runs version {} ({} of {all})", back.build(), self.done))
     }
 
     async fn post_action(&self, name: &str, verb: &str) -> Result<u64, CliError> {
@@ -266,10 +301,13 @@ impl Upgrade<'_> {
     async fn wait(&self, before: &Node, all: usize) -> Result<Node, CliError> {
         let spinner = output::spinner(format!("waiting for {} to become healthy", before.name));
         let began = Instant::now();
+        let mut was_starting = false;
         loop {
             let last = match ClusterStatus::ask(self.http).await {
                 Ok(status) => match status.node(&before.name) {
-                    Some(node) if node.state == "up" && node.pid != before.pid => {
+                    Some(node)
+                        if node.state == "up" && is_restarted(before, node, was_starting) =>
+                    {
                         match status.blocking_reason() {
                             None => {
                                 spinner.finish_and_clear();
@@ -278,7 +316,10 @@ impl Upgrade<'_> {
                             Some(trouble) => trouble,
                         }
                     }
-                    Some(node) if node.state == "starting" => "it is starting".to_owned(),
+                    Some(node) if node.state == "starting" => {
+                        was_starting = true;
+                        "it is starting".to_owned()
+                    }
                     Some(_) => "it does not answer, or was not restarted".to_owned(),
                     None => "it is no longer part of the ranch".to_owned(),
                 },
@@ -292,6 +333,45 @@ impl Upgrade<'_> {
                 );
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::admin::Versions;
+
+    use super::*;
+
+    #[test]
+    fn the_restart_of_process_1_is_noticed() {
+        let node = |boot_id: Option<&str>| Node {
+            pid: Some(1),
+            boot_id: boot_id.map(str::to_owned),
+            ..Node::default()
+        };
+        assert!(is_restarted(&node(Some("a")), &node(Some("b")), false));
+        assert!(!is_restarted(&node(Some("a")), &node(Some("a")), true));
+        let behind_old_router = node(None);
+        assert!(!is_restarted(&behind_old_router, &behind_old_router, false));
+        assert!(is_restarted(&behind_old_router, &behind_old_router, true));
+        let upgraded = Node { version: "9".to_owned(), ..node(None) };
+        assert!(is_restarted(&behind_old_router, &upgraded, false));
+    }
+
+    #[test]
+    fn builds_differ_by_version_commit_or_formats() {
+        let new = BinaryVersions { commit: Some("abc".to_owned()), ..BinaryVersions::ours() };
+        let (version, commit) = (new.version.clone(), new.commit.clone());
+        let node = Node { version, commit, formats: new.formats, ..Node::default() };
+        let behind_old_router = Node { version: node.build(), commit: None, ..node.clone() };
+        assert!(new.runs_on(&node) && new.runs_on(&behind_old_router));
+        for other in [
+            Node { version: "0.1.0".to_owned(), ..node.clone() },
+            Node { commit: None, ..node.clone() },
+            Node { formats: Versions { min: 1, max: 2 }, ..node.clone() },
+        ] {
+            assert!(!new.runs_on(&other), "{other:?}");
         }
     }
 }

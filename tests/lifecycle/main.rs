@@ -5,6 +5,7 @@
 // A test fails by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod credentials;
 mod data_of_another_ranch;
 mod drain;
 mod grow;

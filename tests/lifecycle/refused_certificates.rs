@@ -29,7 +29,7 @@ pub fn node(id: u32) -> Identity {
 }
 
 /// Links to node 1 at `addr`, of a process that claims to be the node `claimed`.
-fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
+pub fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
     let links = Links::new(LinkOptions {
         node: claimed,
         version: "test".to_owned(),
@@ -41,7 +41,7 @@ fn links(claimed: u32, security: Security, addr: SocketAddr) -> Links {
     links
 }
 
-fn soon() -> Instant {
+pub fn soon() -> Instant {
     Instant::now() + Duration::from_secs(5)
 }
 
@@ -56,7 +56,7 @@ async fn wait_for_log(ranch: &mut Ranch, ids: &[u32], what: &str) {
 }
 
 /// Waits for a link to node 1.
-async fn wait_for_link(links: &Links, lane: Lane) -> Arc<ranch_proto::link::Link> {
+pub async fn wait_for_link(links: &Links, lane: Lane) -> Arc<ranch_proto::link::Link> {
     let link = links.get(NodeId(1), lane).unwrap();
     let probe = async || link.is_connected().then_some(());
     until("a link", LIMIT, probe).await.unwrap();

@@ -138,14 +138,14 @@ async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
              \"protocols\":{protocols}}}'; exit 0; fi; echo 'ranch: it is broken' >&2; exit 1"
         )
     };
-    let (all, released) = ("{\"min\":1,\"max\":3}", "{\"min\":1,\"max\":2}");
+    let (all, released) = ("{\"min\":1,\"max\":4}", "{\"min\":1,\"max\":3}");
     let newer_protocols = "{\"min\":7,\"max\":9}";
     for (binary, words) in [
         (dir.join("missing").to_string_lossy().into_owned(), "cannot use"),
         (script("other", "echo hello"), "does not print the versions that it supports"),
         (
             script("old", &print_versions(released, released)),
-            "is at cluster version 3, but version 9.9 supports 1 to 2",
+            "is at cluster version 4, but version 9.9 supports 1 to 3",
         ),
         (
             script("new", &print_versions(all, newer_protocols)),
@@ -268,18 +268,25 @@ async fn nodes_without_ranch_up_are_restarted_by_a_command() {
     let program = dir.join("ranch-new");
     fs::hard_link(BINARY, &program).or_else(|_| fs::copy(BINARY, &program).map(drop)).unwrap();
     fs::write(dir.join("program"), program.to_str().unwrap()).unwrap();
-    let upgrade = |restart: String| {
+    let upgrade = |program: &Path, restart: String| {
         let mut command = tokio::process::Command::new(BINARY);
-        command.args(["upgrade", "--data-dir", "none", "--binary"]).arg(&program);
+        command.args(["upgrade", "--data-dir", "none", "--binary"]).arg(program);
         command.args(["--wait-s", "60", "--restart", &restart]).kill_on_drop(true);
         command.env("RANCH_URL", format!("http://{}", services.deployment.router));
         command.env("RANCH_ADMIN_KEY", ADMIN_KEY);
         async move { command.output().await.unwrap() }
     };
-    let failed = refusal(&upgrade("echo {} is busy >&2; exit 7".to_owned()).await);
+    let failed = refusal(&upgrade(&program, "echo {} is busy >&2; exit 7".to_owned()).await);
     assert!(failed.contains("cannot restart node1") && failed.contains("status: 7"), "{failed}");
     assert_eq!(RunningUp::running(&program), 0);
-    let upgraded = stdout(&upgrade(services.restart()).await);
+    // The restart command does not install this binary.
+    let other = dir.join("ranch-other");
+    let script = format!("#!/bin/sh\n{BINARY} versions | sed 's/\"version\": *\"/&9/'\n");
+    fs::write(&other, script).unwrap();
+    fs::set_permissions(&other, fs::metadata(BINARY).unwrap().permissions()).unwrap();
+    let failed = refusal(&upgrade(&other, services.restart()).await);
+    assert!(failed.contains("node1 was restarted, but runs version"), "{failed}");
+    let upgraded = stdout(&upgrade(&program, services.restart()).await);
     assert!(upgraded.contains("3 nodes run version"), "{upgraded}");
     assert_eq!(RunningUp::running(&program), 3, "{upgraded}");
     let mut admin = Client::new(services.deployment.router, Some(ADMIN_KEY));

@@ -20,6 +20,8 @@ const DAY_S: u64 = 86_400;
 #[derive(Debug, Serialize)]
 struct CertRow {
     file: String,
+    /// Empty if the file cannot be read.
+    id: String,
     /// Identity in the certificate, or name of the CA.
     #[serde(rename = "for")]
     whose: String,
@@ -40,11 +42,11 @@ pub fn run(config: &Config, certs: &CertFiles, json: bool) -> Result<(), CliErro
     if json {
         return output::json(&lines);
     }
-    let head = ["FILE", "FOR", "EXPIRES", "DAYS LEFT", "NAMES"].map(str::to_owned).to_vec();
+    let head = ["FILE", "FOR", "EXPIRES", "DAYS LEFT", "ID", "NAMES"].map(str::to_owned).to_vec();
     let rows = lines.iter().map(|line| {
         let days = line.days_left.to_string();
         let (file, whose) = (line.file.clone(), line.whose.clone());
-        vec![file, whose, line.expires.clone(), days, line.names.join(" ")]
+        vec![file, whose, line.expires.clone(), days, line.id.clone(), line.names.join(" ")]
     });
     let table: Vec<_> = std::iter::once(head).chain(rows).collect();
     let mut text = output::table(&table);
@@ -90,6 +92,7 @@ fn read(path: &Path, whose: impl Fn(&ranch_proto::tls::Certificate) -> String) -
     let file = path.display().to_string();
     let fault = |problem: String| CertRow {
         file: file.clone(),
+        id: String::new(),
         whose: "-".to_owned(),
         names: Vec::new(),
         expires: String::new(),
@@ -111,6 +114,7 @@ fn read(path: &Path, whose: impl Fn(&ranch_proto::tls::Certificate) -> String) -
         let near = near.then(|| "it expires soon: run `ranch certs rotate`".to_owned());
         CertRow {
             file: file.clone(),
+            id: certificate.id.to_string(),
             whose: whose(certificate),
             names: certificate.names.clone(),
             expires: date(certificate.not_after_s),

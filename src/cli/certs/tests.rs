@@ -23,7 +23,8 @@ fn say(dir: &Path, words: &[&str]) -> Result<(), String> {
     let (config, certs) = (config.display().to_string(), dir.join("certs").display().to_string());
     let words = ["certs"].iter().chain(words).copied();
     let words = words.chain(["--config", &config, "--dir", &certs]);
-    run(&Words::parse_from(words).command).map_err(|error| error.to_string())
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(run(&Words::parse_from(words).command)).map_err(|error| error.to_string())
 }
 
 /// Names and contents of all files.

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use super::clock::Offset;
 use super::finding::{Finding, format_ms};
-use crate::cli::tls;
+use crate::cli::{build, tls};
 
 /// Maximum time for a connection, after which a node counts as unreachable.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -22,7 +22,6 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// Number of probes. The fastest one gives the best estimate of clock and round-trip time.
 const TIMES: usize = 5;
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Result of probing a node's address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +92,7 @@ impl Peers {
         let me = me.map_or(0, |node| node.id);
         let links = Links::new(LinkOptions {
             node: 0,
-            version: VERSION.to_owned(),
+            version: build::name().to_owned(),
             boot: fastrand::u64(1..),
             cluster_id: Arc::default(),
             security,
@@ -194,8 +193,9 @@ pub fn judge(node: &NodeConfig, config: &Config, probed: &ProbeResult) -> Findin
 /// Judges whether all nodes run the same version.
 pub fn versions(peers: &Peers) -> Finding {
     let found = peers.versions();
-    let here = format!("this binary is {VERSION}");
-    let others: Vec<_> = found.iter().copied().filter(|version| *version != VERSION).collect();
+    let here = format!("this binary is {}", build::name());
+    let others: Vec<_> =
+        found.iter().copied().filter(|version| *version != build::name()).collect();
     if others.is_empty() {
         return Finding::ok("versions", here);
     }
@@ -263,6 +263,7 @@ fn now_us() -> u64 {
 mod tests {
     use super::super::finding::Level;
     use super::*;
+    use crate::cli::build::VERSION;
 
     fn answer(way_ms: u64) -> NodeAnswer {
         let round_trip = Duration::from_millis(way_ms);

@@ -1,13 +1,14 @@
 //! Reports the problems and notes of `ranch status`.
 
+use ranch_proto::admin::Node;
 use serde::Deserialize;
 
 use super::finding::Finding;
 use crate::cli::error::CliError;
 use crate::cli::http::{Call, ClientError};
-use crate::cli::key_file;
 use crate::cli::local::{ADMIN_KEY_FILE, LocalConfig};
 use crate::cli::options::AdminArgs;
+use crate::cli::{ineffective, key_file};
 
 const CHECK: &str = "ranch";
 
@@ -18,12 +19,17 @@ struct RanchReport {
     problems: Vec<String>,
     #[serde(default)]
     notes: Vec<String>,
+    #[serde(default)]
+    nodes: Vec<Node>,
 }
 
 /// Asks a router for the problems of the ranch.
 pub async fn ask(args: &AdminArgs, local: &LocalConfig) -> Vec<Finding> {
     match report(args, local).await {
-        Ok(Some(report)) => judge(&report),
+        Ok(Some(mut report)) => {
+            report.notes.extend(ineffective::pending_settings(local, &report.nodes));
+            judge(&report)
+        }
         Ok(None) => {
             let says = "not checked: there is no admin key";
             let remedy = "pass it with --admin-key or RANCH_ADMIN_KEY, or run `ranch doctor` as a \
@@ -82,6 +88,7 @@ mod tests {
         let report = RanchReport {
             problems: vec!["shard 2 has no leader".to_owned()],
             notes: vec!["node 3 came back".to_owned()],
+            nodes: Vec::new(),
         };
         let levels: Vec<_> = judge(&report).iter().map(|finding| finding.level).collect();
         assert_eq!(levels, [Level::Problem, Level::Warning]);

@@ -1,4 +1,4 @@
-//! `ranch node token` creates a token for machines that are not in `ranch.toml`.
+//! `ranch node token` creates a token for machines that are not in `ranch.toml`, or revokes all.
 
 use clap::Args;
 use http::Method;
@@ -6,7 +6,7 @@ use ranch_proto::admin::{TokenRequest, TokenResponse};
 use serde_json::{Value, json};
 
 use super::super::error::CliError;
-use super::super::http::Call;
+use super::super::http::{Call, Http};
 use super::super::options::AdminArgs;
 use super::super::output;
 
@@ -21,6 +21,9 @@ pub struct TokenArgs {
     /// Validity of the token in seconds.
     #[arg(long, default_value_t = 3600)]
     lifetime_s: u64,
+    /// Revoke all tokens instead of creating one.
+    #[arg(long, conflicts_with_all = ["uses", "lifetime_s"])]
+    revoke_all: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -31,6 +34,9 @@ pub struct TokenArgs {
 /// Creates a token and prints how to use it.
 pub async fn token(args: TokenArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
+    if args.revoke_all {
+        return revoke_all(&http, args.json).await;
+    }
     let path = "/api/v2/admin/cluster/tokens".to_owned();
     let mut call = Call::new(Method::POST, path, "creating a join token".to_owned());
     call.headers.push(("accept", "application/json".to_owned()));
@@ -55,4 +61,12 @@ pub async fn token(args: TokenArgs) -> Result<(), CliError> {
          node join --help`.\n",
         made.token, made.expires_at, made.token
     ))
+}
+
+async fn revoke_all(http: &Http, json: bool) -> Result<(), CliError> {
+    let path = "/api/v2/admin/cluster/tokens/revoke".to_owned();
+    let mut call = Call::new(Method::POST, path, "revoking the join tokens".to_owned());
+    call.headers.push(("accept", "application/json".to_owned()));
+    let answer: Value = http.ask_json(&call).await?;
+    if json { output::json(&answer) } else { output::line("all join tokens are revoked") }
 }

@@ -113,15 +113,20 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
 }
 
 async fn list(args: TenantArgs) -> Result<(), CliError> {
-    const COLUMNS: [&str; 6] = ["key_id", "role", "status", "expires_at", "created", "label"];
     let (id, what) = (args.id.as_str(), format!("listing the keys of tenant {}", args.id));
     let request = TenantRequest { method: Method::GET, id, subpath: "/keys", what, body: None };
     let answer = ask(&args.admin, request).await?;
     if args.json {
         return output::json(&answer);
     }
+    output::line(&key_table(&answer))
+}
+
+/// A table of the keys in a response.
+pub fn key_table(answer: &Value) -> String {
+    const COLUMNS: [&str; 6] = ["key_id", "role", "status", "expires_at", "created", "label"];
     let keys = answer.get("keys").and_then(Value::as_array);
-    output::line(&output::table(&rows(&COLUMNS, keys.map_or(&[], Vec::as_slice))))
+    output::table(&rows(&COLUMNS, keys.map_or(&[], Vec::as_slice)))
 }
 
 async fn revoke(args: RevokeArgs) -> Result<(), CliError> {

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use ranch_proto::admin::Versions;
+use ranch_proto::admin::{Node, Versions, build_name};
 use ranch_proto::versions::{SupportedVersions, VersionRange};
 use serde::{Deserialize, Serialize};
 
+use super::super::build;
 use super::UpgradeError;
 use super::status::ClusterStatus;
 
@@ -19,6 +20,9 @@ const VERSIONS_MAX: Duration = Duration::from_secs(20);
 pub struct BinaryVersions {
     /// Version of the binary.
     pub version: String,
+    /// The commit that it was built from, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     /// Cluster versions that it supports.
     pub formats: Versions,
     /// Protocols that it supports.
@@ -29,8 +33,18 @@ impl BinaryVersions {
     /// The versions of this binary.
     pub fn ours() -> Self {
         let SupportedVersions { formats, protocols } = SupportedVersions::ours();
-        let version = env!("CARGO_PKG_VERSION").to_owned();
-        Self { version, formats: formats.into(), protocols: protocols.into() }
+        let (version, commit) = (build::VERSION.to_owned(), build::commit().map(str::to_owned));
+        Self { version, commit, formats: formats.into(), protocols: protocols.into() }
+    }
+
+    pub fn build(&self) -> String {
+        build_name(&self.version, self.commit.as_deref())
+    }
+
+    /// Whether a node runs this build. The formats count, because 0.2.0 calls itself 0.1.0.
+    pub fn runs_on(&self, node: &Node) -> bool {
+        let protocols_match = node.protocols.is_none_or(|protocols| protocols == self.protocols);
+        node.build() == self.build() && node.formats == self.formats && protocols_match
     }
 }
 

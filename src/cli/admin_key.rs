@@ -1,0 +1,104 @@
+//! `ranch admin-key` lists, creates and revokes admin keys.
+
+use bytes::Bytes;
+use clap::{Args, Subcommand};
+use http::Method;
+use ranch_proto::api_key::Secret;
+use serde_json::{Value, json};
+
+use super::error::CliError;
+use super::http::{Call, percent_encode};
+use super::options::{AdminArgs, parse_secret};
+use super::output;
+use super::tenant::{cell, key_table, print};
+
+const PATH: &str = "/api/v2/admin/keys";
+
+/// Subcommands of `ranch admin-key`.
+#[derive(Debug, Subcommand)]
+pub enum AdminKeyCommand {
+    /// List the admin keys by their ids.
+    List(CommonArgs),
+    /// Create an admin key and print it, which is shown only once.
+    Add(AddArgs),
+    /// Revoke an admin key permanently, unless it is the last valid one.
+    Revoke(RevokeArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct CommonArgs {
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Arguments of `ranch admin-key add`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  (umask 077; ranch admin-key add --label 'rotation of May' > new.key)
+
+To replace a key without interruption: add a new one, distribute it, then revoke the old one.")]
+pub struct AddArgs {
+    /// Label to show in the list of keys.
+    #[arg(long, value_name = "TEXT")]
+    label: Option<String>,
+    /// Expiry time in RFC 3339 format [default: never].
+    #[arg(long, value_name = "TIME")]
+    expires_at: Option<String>,
+    /// Key to use instead of a generated one, of at least 16 characters.
+    #[arg(long, value_name = "KEY", value_parser = parse_secret)]
+    new_key: Option<Secret>,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+/// Arguments of `ranch admin-key revoke`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  ranch admin-key list
+  ranch admin-key revoke first")]
+pub struct RevokeArgs {
+    /// Id of the key, as listed.
+    key_id: String,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+pub async fn run(command: AdminKeyCommand) -> Result<(), CliError> {
+    match command {
+        AdminKeyCommand::List(args) => {
+            let answer = ask(&args, Call::get(PATH, "listing the admin keys")).await?;
+            if args.json { output::json(&answer) } else { output::line(&key_table(&answer)) }
+        }
+        AdminKeyCommand::Add(args) => add(args).await,
+        AdminKeyCommand::Revoke(RevokeArgs { key_id, common }) => {
+            let path = format!("{PATH}/{}", percent_encode(&key_id));
+            let call = Call::new(Method::DELETE, path, format!("revoking admin key {key_id}"));
+            print(&ask(&common, call).await?, common.json)
+        }
+    }
+}
+
+async fn add(args: AddArgs) -> Result<(), CliError> {
+    let key = args.new_key.as_ref().map(Secret::expose);
+    let body = json!({"label": args.label, "expires_at": args.expires_at, "key": key});
+    let mut call = Call::new(Method::POST, PATH.to_owned(), "creating an admin key".to_owned());
+    call.headers.push(("content-type", "application/json".to_owned()));
+    call.body = Bytes::from(body.to_string());
+    let made = ask(&args.common, call).await?;
+    if args.common.json {
+        return output::json(&made);
+    }
+    output::line(&cell(made.get("api_key")))?;
+    let name = cell(made.get("key_id"));
+    output::notice(&format!("{name} is an admin key; it is shown only once"));
+    Ok(())
+}
+
+async fn ask(args: &CommonArgs, mut call: Call) -> Result<Value, CliError> {
+    let (http, _) = args.admin.http()?;
+    call.headers.push(("accept", "application/json".to_owned()));
+    Ok(http.ask_json(&call).await?)
+}

@@ -1,0 +1,71 @@
+//! `ranch certs revoke`: makes the nodes of a running ranch reject a certificate.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use clap::Args;
+use http::Method;
+use ranch_proto::tls::{CertFiles, CertificateId, certificates};
+use serde_json::Value;
+
+use super::super::error::CliError;
+use super::super::http::Call;
+use super::super::options::AdminArgs;
+use super::super::output;
+use super::CertsError;
+use super::subject::Subject;
+
+/// Arguments of `ranch certs revoke`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  cp certs/router.crt old-router.crt
+  ranch certs rotate router            then copy the new files to the routers that remain
+  ranch certs revoke old-router.crt
+
+All routers share one certificate. Those that still have the revoked one stop serving.")]
+pub struct RevokeArgs {
+    /// File of the certificate, or its id.
+    #[arg(value_name = "FILE|ID")]
+    certificate: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub async fn run(args: &RevokeArgs) -> Result<(), CliError> {
+    let given = &args.certificate;
+    let id = CertificateId::parse(given).map_or_else(|| read_id(Path::new(given)), Ok)?;
+    let (http, _) = args.admin.http()?;
+    let path = format!("/api/v2/admin/cluster/certificates/{id}/revoke");
+    let mut call = Call::new(Method::POST, path, format!("revoking certificate {id}"));
+    call.headers.push(("accept", "application/json".to_owned()));
+    let _: Value = http.ask_json(&call).await?;
+    output::line(&format!("the certificate {id} is revoked"))
+}
+
+fn read_id(path: &Path) -> Result<CertificateId, CliError> {
+    let text = fs::read(path).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => {
+            CertsError::NoCertificate { given: path.display().to_string() }.into()
+        }
+        _ => CliError::file("read", path)(error),
+    })?;
+    let all = certificates(path, &text).map_err(CertsError::from)?;
+    let leaf = all.first().filter(|leaf| leaf.identity.is_some());
+    Ok(leaf.ok_or_else(|| CertsError::NotOfProcess { path: path.to_owned() })?.id)
+}
+
+/// Says how to revoke the current certificates of `subjects`, whose files are about to be replaced.
+pub fn advice(certs: &CertFiles, subjects: &[Subject]) -> String {
+    let commands = subjects.iter().filter_map(|subject| {
+        let id = read_id(&certs.cert(subject.stem())).ok()?;
+        Some(format!("  ranch certs revoke {id}   # {}\n", subject.stem()))
+    });
+    match commands.collect::<String>() {
+        none if none.is_empty() => none,
+        commands => format!(
+            "The old certificates remain valid until they expire. To revoke them once the new \
+             files are in place:\n{commands}"
+        ),
+    }
+}

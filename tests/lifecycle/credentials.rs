@@ -1,0 +1,110 @@
+//! R16: the procedures of `docs/security.md` on a running ranch.
+
+use std::fs;
+
+use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::wait::until;
+use ranch_chaos::{Layout, Ranch};
+use ranch_proto::NodeId;
+use ranch_proto::link::Lane;
+use ranch_proto::tls::Identity;
+use serde_json::Value;
+
+use crate::growing_ranch::GrowingRanch;
+use crate::refused_certificates::{links, security_of, soon, wait_for_link};
+use crate::support::{cli, refusal, stdout};
+use crate::tls::{certs, secure};
+use crate::{LIMIT, TENANT, judge, load};
+
+const RECOVERY_KEY: &str = "pmb-v1-a-key-that-replaces-a-lost-one";
+
+/// Waits until the router answers a request for a tenant's scroll with `status`.
+async fn wait_for_status(ranch: &Ranch, key: &str, status: u16) {
+    let mut client = ranch.client(Some(key));
+    let path = format!("/api/v2/select?tenant={TENANT}");
+    let answered = async || (client.get(&path).await.ok()?.status == status).then_some(());
+    until(&format!("the status {status}"), LIMIT, answered).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_admin_key_is_replaced_and_access_is_regained_after_a_loss() {
+    let (mut growing, _) = GrowingRanch::launch(&Layout::default(), 3).await;
+    let leader = growing.status().await.unwrap()["meta"]["leader"].as_u64().unwrap() as u32;
+    let ranch = &mut growing.ranch;
+    let last = refusal(&cli(ranch, "", ["admin-key", "revoke", "first"]).await);
+    assert!(last.contains("first is the last valid admin key"), "{last}");
+    stdout(&cli(ranch, "", ["tenant", "quota", TENANT, "7"]).await);
+    stdout(&cli(ranch, "", ["node", "token", "--revoke-all"]).await);
+    let new = stdout(&cli(ranch, "", ["admin-key", "add", "--label", "May"]).await);
+    stdout(&cli(ranch, "", ["admin-key", "revoke", "first"]).await);
+    wait_for_status(ranch, ADMIN_KEY, 401).await;
+    wait_for_status(ranch, new.trim(), 200).await;
+
+    // The new key is lost. A node that does not lead gets another one; the others keep the old one.
+    let follower = ranch.node(leader % 3 + 1).unwrap();
+    follower.stop(LIMIT).await.unwrap();
+    follower.set_env("RANCH_ADMIN_KEY", Some(RECOVERY_KEY));
+    follower.start().unwrap();
+    wait_for_status(ranch, RECOVERY_KEY, 200).await;
+    let warned = async || ranch.node(leader).unwrap().log().contains("is revoked").then_some(());
+    until("the leader to notice that its key is revoked", LIMIT, warned).await.unwrap();
+    let listed = stdout(&cli(ranch, "", ["admin-key", "list", "--admin-key", RECOVERY_KEY]).await);
+    let rows: Vec<_> = listed.lines().skip(1).collect();
+    assert!(
+        rows.len() == 2 && rows[0].contains("May") && rows[1].contains("from node"),
+        "{listed}"
+    );
+
+    let log = ranch.router().log();
+    for words in [
+        &["admin=\"first\"", "action=\"change tenant\"", "fields=\"quota_bytes\""][..],
+        &["admin=\"first\"", "action=\"revoke admin key\"", "key_id=\"first\""],
+        &["admin=\"k-", "action=\"act for tenant\"", "tenant=\"will\"", "endpoint=\"select\""],
+    ] {
+        let mut lines = log.lines().filter(|line| line.contains("address=127.0.0.1"));
+        assert!(lines.any(|line| words.iter().all(|word| line.contains(word))), "{words:?}\n{log}");
+    }
+    assert!(!log.contains("pmb-v1"), "{log}");
+}
+
+#[tokio::test]
+async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
+    let (growing, key) = GrowingRanch::launch(&secure(), 3).await;
+    let ranch = &growing.ranch;
+    let running = load(ranch, &key, 71).await;
+    let (dir, old) = (ranch.certs().unwrap(), ranch.dir().join("old.crt"));
+    fs::copy(dir.join("router.crt"), &old).unwrap();
+    let stolen = security_of(dir, "router", &Identity::router("test"));
+    let stolen = links(0, stolen, ranch.node_config(1).unwrap().addr);
+    let link = wait_for_link(&stolen, Lane::Data).await;
+    let mut client = stolen.client(NodeId(1)).await.unwrap();
+    let mut events = client.watch(stolen.options().watch_request(0)).await.unwrap().into_inner();
+    let status = growing.status().await.unwrap();
+    let id = status["routers"][0]["certificate"].as_str().unwrap();
+    assert!(stdout(&certs(ranch, &["show"]).await).contains(id));
+
+    let rotated = stdout(&certs(ranch, &["rotate", "router"]).await);
+    assert!(rotated.contains(&format!("ranch certs revoke {id}")), "{rotated}");
+    let reloaded = async || (ranch.certificate_reloads() > 0).then_some(());
+    until("the router to load its certificate", LIMIT, reloaded).await.unwrap();
+    let ca = dir.join("ca.crt");
+    for (given, words) in [(&id[1..], "neither a file"), (ca.to_str().unwrap(), "replace a CA")] {
+        assert!(refusal(&certs(ranch, &["revoke", given]).await).contains(words), "{given}");
+    }
+    assert!(stdout(&certs(ranch, &["revoke", old.to_str().unwrap()]).await).contains(id));
+
+    until("the link to end", LIMIT, async || (!link.is_connected()).then_some(())).await.unwrap();
+    let ended = async { while let Ok(Some(_)) = events.message().await {} };
+    tokio::time::timeout(LIMIT, ended).await.expect("the watch ends");
+    let error = stolen.node_status(NodeId(1), soon()).await.unwrap_err().to_string();
+    assert!(error.contains("is revoked"), "{error}");
+    let is_replaced = |status: &Value| {
+        let routers = status["routers"].as_array();
+        routers.is_some_and(|all| all.len() == 1 && all[0]["certificate"] != id)
+            && status["revoked_certificates"][0] == id
+    };
+    growing.wait("the router to use its new certificate", is_replaced).await;
+    running.progress(50, LIMIT).await.expect("requests succeed");
+    assert_eq!(running.failed(), 0, "no request failed");
+    judge(ranch, running).await;
+}
