@@ -2,20 +2,26 @@
 //! below `released/`, which `released/add` creates.
 
 use std::fs;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
 use http::Method;
 use ranch_chaos::client::endpoint;
+use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::ranch::ADMIN_KEY;
-use ranch_chaos::{Client, Cluster, Layout, Ranch};
+use ranch_chaos::reaper::Reaper;
+use ranch_chaos::wait::until;
+use ranch_chaos::workload::RunningWorkload;
+use ranch_chaos::{Client, Cluster, Layout, Ranch, Workload};
 use ranch_proto::versions::FORMATS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::growing_ranch::GrowingRanch;
-use crate::support::{BINARY, cli, stdout};
-use crate::versions::{OLD, VERSIONS};
+use crate::support::{BINARY, cli, refusal, stdout};
+use crate::versions::{OLD, OLD_FORMAT, VERSIONS};
 use crate::{LIMIT, judge, support};
 
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
@@ -117,6 +123,8 @@ fn texts() -> Vec<(&'static str, String, String, usize)> {
         ("stable/horses", "Grüße aus dem Stall 🐎", 3),
         ("loft/large", "0123456789 hay and straw ", 60_000),
         ("loft/medium", "straw ", 4_000),
+        ("issue/7/1", "a comment", 1),
+        ("loft/tödo list.md", "mend the roof", 1),
     ] {
         texts.push(("notes", place.to_owned(), part.to_owned(), repeated));
     }
@@ -132,6 +140,13 @@ async fn write_all(ranch: &Ranch, tenant: &Tenant) -> Vec<Scroll> {
         let (tenant, phext, part) = (tenant.id.clone(), phext.to_owned(), Some(part));
         scrolls.push(Scroll { tenant, phext, place, part, repeated, revision: None });
     }
+    // A long scroll that was made by appends.
+    let (place, part, repeated) = ("loft/diary".to_owned(), "rain again. ".repeat(50), 20);
+    for _ in 0..repeated {
+        assert_eq!(client.insert("notes", &place, part.clone()).await.unwrap().status, 200);
+    }
+    let (id, phext, part) = (tenant.id.clone(), "notes".to_owned(), Some(part));
+    scrolls.push(Scroll { tenant: id, phext, place, part, repeated, revision: None });
     // A changed scroll, a deleted one, and one that was written with an idempotency key.
     let changed = &mut scrolls[3];
     client.write(&changed.phext, &changed.place, "changed").await.unwrap();
@@ -184,7 +199,9 @@ async fn add() {
         contents.tenants.push(tenant);
     }
     let backup = ranch.dir().join("backup");
-    stdout(&cli(&ranch, "", ["backup", path(&backup)]).await);
+    let mut command = tokio::process::Command::new(ranch.binary());
+    command.args(["backup", path(&backup), "--url", &ranch.url(), "--admin-key", ADMIN_KEY]);
+    stdout(&command.output().await.unwrap());
     // One node is killed, so that its log needs recovery.
     ranch.node(3).unwrap().kill().unwrap();
     for id in [1, 2] {
@@ -302,37 +319,139 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
     }
 }
 
-/// R7, R12: the nodes of a release are upgraded one after another under load, with its data.
-#[tokio::test]
-async fn the_newest_release_is_upgraded_on_its_own_data() {
-    let (release, contents) = releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap();
+/// The binary of a release, or the versions with which this binary imitates it.
+enum Release {
+    Binary(PathBuf),
+    Imitated(&'static str),
+}
+
+/// Makes a process run a release from its next start on, or this binary.
+fn install(process: &mut Process, release: Option<&Release>) {
+    let (program, versions) = match release {
+        Some(Release::Binary(binary)) => (binary.as_path(), None),
+        Some(Release::Imitated(versions)) => (Path::new(BINARY), Some(*versions)),
+        None => (Path::new(BINARY), None),
+    };
+    process.set_program(program);
+    process.set_env(VERSIONS, versions);
+}
+
+/// Starts nodes with the data and the binary of a release.
+fn start_nodes(data: &Path, release: &Release) -> GrowingRanch {
     let mut growing = GrowingRanch::prepare(&layout());
-    unpack(&release, NODES, growing.ranch.dir());
-    let released = std::env::var_os(RELEASED_BINARY).map(PathBuf::from);
+    unpack(data, NODES, growing.ranch.dir());
     for id in 1..=3 {
         let node = growing.ranch.node(id).unwrap();
-        match &released {
-            Some(binary) => node.set_program(binary),
-            None => node.set_env(VERSIONS, Some(OLD)),
+        install(node, Some(release));
+        node.start().unwrap();
+    }
+    growing
+}
+
+/// Whether another node may be stopped. Under load, some replica is always a few entries behind.
+fn has_caught_up(cluster: &Cluster) -> bool {
+    cluster.problems.is_empty()
+        && cluster.nodes.iter().all(|node| node.state == "up")
+        && cluster.shards.iter().all(|shard| shard.lag.is_some_and(|lag| lag < 64))
+}
+
+/// Restarts one node after the other with a release, or with this binary.
+async fn roll(ranch: &mut Ranch, release: Option<&Release>, loads: &[&RunningWorkload]) {
+    for id in [2, 3, 1] {
+        let node = ranch.node(id).unwrap();
+        assert!(node.stop(LIMIT).await.unwrap().success(), "{}", node.log());
+        install(node, release);
+        node.start().unwrap();
+        ranch.wait_cluster("the node to catch up", LIMIT, has_caught_up).await.unwrap();
+        for running in loads {
+            running.progress(50, LIMIT).await.expect("requests succeed");
+            assert_eq!(running.failed(), 0, "no request failed until node {id} was restarted");
         }
     }
-    growing.ranch.start_all().unwrap();
+}
+
+/// R7, R12: the data of the first release is migrated under load.
+#[tokio::test]
+async fn the_first_release_is_upgraded_on_its_own_data() {
+    let (data, contents) = releases().into_iter().min_by_key(|(dir, _)| dir.clone()).unwrap();
+    let mut growing = start_nodes(&data, &Release::Imitated("1-2/1-2"));
+    growing.ranch.router().start().unwrap();
     growing.ranch.wait_ready().await.unwrap();
     let key = growing.ranch.add_tenant("busy").await.unwrap();
     let running = support::load(&growing.ranch, "busy", &key, 91, LIMIT).await;
-    for id in [2, 3, 1] {
-        let node = growing.ranch.node(id).unwrap();
-        assert!(node.stop(LIMIT).await.unwrap().success(), "{}", node.log());
-        node.set_program(Path::new(BINARY));
-        node.set_env(VERSIONS, None);
-        node.start().unwrap();
-        let whole = growing.ranch.wait_cluster("the node to catch up", LIMIT, Cluster::is_healthy);
-        whole.await.unwrap();
-        running.progress(50, LIMIT).await.expect("requests succeed");
-    }
+    roll(&mut growing.ranch, None, &[&running]).await;
     growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
     running.progress(50, LIMIT).await.expect("requests succeed");
     assert_eq!(running.failed(), 0, "no request failed");
     assert_unchanged(&growing.ranch, &contents).await;
     judge(&growing.ranch, running).await;
+}
+
+/// Starts a second stand-alone router, which runs a release. Returns it and its address.
+async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr) {
+    let addr = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let args = ["router", "--listen", &addr.to_string(), "--config", path(ranch.config())];
+    let recipe = Recipe {
+        name: "old-router".to_owned(),
+        wrapper: Vec::new(),
+        program: BINARY.into(),
+        args: args.map(Into::into).to_vec(),
+        env: Vec::new(),
+        log: ranch.dir().join("old-router.log"),
+    };
+    let mut router = Process::new(recipe, Arc::new(Reaper::start().unwrap()));
+    install(&mut router, Some(release));
+    router.start().unwrap();
+    let mut client = Client::new(addr, None);
+    let ready = async || (client.get("/health/ready").await.ok()?.status == 200).then_some(());
+    until("the old router to be ready", LIMIT, ready).await.unwrap();
+    (router, addr)
+}
+
+/// R7, R12: the nodes of the previous release are upgraded, rolled back and upgraded again, with
+/// load through an old and a new router. The old router holds the cluster version back.
+#[tokio::test]
+async fn the_newest_release_is_upgraded_and_rolled_back() {
+    let (data, contents) = releases().into_iter().max_by_key(|(dir, _)| dir.clone()).unwrap();
+    let binary = std::env::var_os(RELEASED_BINARY);
+    let release = binary.map_or(Release::Imitated(OLD), |path| Release::Binary(path.into()));
+    let mut growing = start_nodes(&data, &release);
+    growing.ranch.router().start().unwrap();
+    growing.ranch.wait_ready().await.unwrap();
+    let old_key = growing.ranch.add_tenant("old").await.unwrap();
+    let new_key = growing.ranch.add_tenant("new").await.unwrap();
+    let (mut old_router, addr) = start_router(&growing.ranch, &release).await;
+    // Without a limit, a node of a debug build could not keep up with those of a release.
+    let load = |router, tenant: &str, key: &str, seed| {
+        let workload = Workload::new(router, tenant, key);
+        support::start_workload(Workload { seed, rate_per_s: Some(50.0), ..workload }, LIMIT)
+    };
+    let old = load(addr, "old", &old_key, 92).await;
+    let new = load(growing.ranch.addr(), "new", &new_key, 93).await;
+
+    roll(&mut growing.ranch, None, &[&old, &new]).await;
+    let names_router = |now: &Value| {
+        now["notes"].to_string().contains("until the router at 127.0.0.1")
+            && now["routers"].as_array().is_some_and(|routers| routers.len() == 2)
+    };
+    growing.wait("a note about the old router", names_router).await;
+    let refused = refusal(&cli(&growing.ranch, "", ["upgrade", "--finish"]).await);
+    assert!(refused.contains("the router at 127.0.0.1 runs version"), "{refused}");
+    let refused = refusal(&cli(&growing.ranch, "", ["admin-key", "revoke", "first"]).await);
+    assert!(refused.contains("needs cluster version"), "{refused}");
+
+    roll(&mut growing.ranch, Some(&release), &[&old, &new]).await;
+    assert_unchanged(&growing.ranch, &contents).await;
+    roll(&mut growing.ranch, None, &[&old, &new]).await;
+    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
+    judge(&growing.ranch, old).await;
+    assert!(old_router.stop(LIMIT).await.unwrap().success(), "{}", old_router.log());
+
+    growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
+    new.progress(50, LIMIT).await.expect("requests succeed");
+    assert_eq!(new.failed(), 0, "no request failed");
+    assert_unchanged(&growing.ranch, &contents).await;
+    judge(&growing.ranch, new).await;
+    stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
+    assert_eq!(growing.ranch.restarted_empty(""), 0, "a node has discarded its data");
 }

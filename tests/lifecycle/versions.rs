@@ -17,9 +17,9 @@ use crate::support::{cli, refusal, stdout};
 use crate::{LIMIT, TENANT, judge, load};
 
 /// Formats and protocols of the previous release.
-pub const OLD: &str = "1-2/1-2";
+pub const OLD: &str = "1-3/1-3";
 /// Newest format of that release.
-const OLD_FORMAT: u32 = 2;
+pub const OLD_FORMAT: u32 = 3;
 /// Formats and protocols of the first release.
 const FIRST: &str = "1-1/1-1";
 /// Environment variable that sets them, only in test builds.
@@ -144,7 +144,7 @@ async fn upgrade_back_and_upgrade_again(seed: u64, fault: bool) {
     let log = node.log();
     let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
     assert!(
-        message.contains("cluster version 3") && message.contains("supports 1 to 2"),
+        message.contains("cluster version 4") && message.contains("supports 1 to 3"),
         "{message}"
     );
     assert!(message.contains("run the version of the other nodes"), "{message}");
@@ -239,7 +239,7 @@ async fn new_features_are_not_used_while_the_version_is_held() {
     let finished = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
     assert_eq!(stdout(&finished), "raised the cluster version from 1 to 4\n");
     let again = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
-    assert!(stdout(&again).contains("already at cluster version 3"));
+    assert!(stdout(&again).contains("already at cluster version 4"));
     let grown = async || (log_and_uptime(&growing, shard).await.0 > before).then_some(());
     until("the calls to be stored", LIMIT, grown).await.unwrap();
     let tenant_stats = cli(&growing.ranch, &key, ["tenant", "stats", TENANT, "--json"]).await;
@@ -268,7 +268,7 @@ async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
     let before = growing.status().await.unwrap();
     let versions = (&before["cluster_version"], &before["next_version"]);
     assert_eq!(versions, (&OLD_FORMAT.into(), &Value::Null));
-    assert!(before["notes"].to_string().contains("until node3 supports 3"), "{before:#}");
+    assert!(before["notes"].to_string().contains("until node3 supports 4"), "{before:#}");
     growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
     growing.ranch.node(3).unwrap().set_env(VERSIONS, None);
     growing.ranch.node(3).unwrap().start().unwrap();
