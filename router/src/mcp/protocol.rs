@@ -4,6 +4,9 @@
 //! header. Since 2026-07-28 each request describes itself in `params._meta`, and repeats a part of
 //! that in headers for proxies. The specification calls these versions legacy and modern. No
 //! version needs state here.
+//!
+//! Gateways allow or deny a request by its headers. So in every version, a header that is present
+//! must agree with the body. Batches, which only 2025-03-26 has, are not supported.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -49,6 +52,9 @@ impl Message {
         };
         let mut members = match serde_json::from_slice(body) {
             Ok(Value::Object(members)) => members,
+            Ok(Value::Array(_)) => {
+                return invalid(None, "batches are not supported: send each message by itself");
+            }
             Ok(_) => return invalid(None, "the body must be one JSON-RPC message"),
             Err(error) => {
                 let message = format!("the body is not JSON: {error}");
@@ -94,8 +100,25 @@ fn known(version: &str) -> Option<ProtocolVersion> {
 /// The lifecycle that a request follows.
 ///
 /// # Errors
-/// For an unknown version, and for a modern request that is incomplete or contradicts its headers.
+/// For an unknown version, a request that contradicts its headers, and a modern request that is
+/// incomplete.
 pub fn era(request: &Request, headers: &HeaderMap) -> Result<Era, ErrorData> {
+    let era = era_of_version(request, headers)?;
+    let name = match request.method.as_str() {
+        "tools/call" | "prompts/get" => request.params.get("name"),
+        "resources/read" => request.params.get("uri"),
+        _ => None,
+    };
+    let name = name.and_then(Value::as_str).map(|name| (NAME_HEADER, name));
+    for (header, value) in std::iter::once((METHOD_HEADER, request.method.as_str())).chain(name) {
+        if era == Era::Modern || headers.contains_key(header) {
+            compare(headers, header, value)?;
+        }
+    }
+    Ok(era)
+}
+
+fn era_of_version(request: &Request, headers: &HeaderMap) -> Result<Era, ErrorData> {
     let meta = request.params.get("_meta").and_then(Value::as_object);
     let Some(version) = meta.and_then(|meta| meta.get(VERSION)) else {
         let Some(version) = headers.get(VERSION_HEADER) else { return Ok(Era::Legacy) };
@@ -109,24 +132,18 @@ pub fn era(request: &Request, headers: &HeaderMap) -> Result<Era, ErrorData> {
     };
     let Some(version) = version.as_str() else { return Err(incomplete(VERSION)) };
     let known = known(version);
-    if known.as_ref().is_some_and(ProtocolVersion::has_initialize) {
+    let is_legacy = known.as_ref().is_some_and(ProtocolVersion::has_initialize);
+    if !is_legacy || headers.contains_key(VERSION_HEADER) {
+        compare(headers, VERSION_HEADER, version)?;
+    }
+    if is_legacy {
         return Ok(Era::Legacy);
     }
-    compare(headers, VERSION_HEADER, version)?;
     if known.is_none() {
         return Err(unsupported(version));
     }
     if !meta.is_some_and(|meta| meta.get(CAPABILITIES).is_some_and(Value::is_object)) {
         return Err(incomplete(CAPABILITIES));
-    }
-    compare(headers, METHOD_HEADER, &request.method)?;
-    let name = match request.method.as_str() {
-        "tools/call" | "prompts/get" => "name",
-        "resources/read" => "uri",
-        _ => return Ok(Era::Modern),
-    };
-    if let Some(name) = request.params.get(name).and_then(Value::as_str) {
-        compare(headers, NAME_HEADER, name)?;
     }
     Ok(Era::Modern)
 }
@@ -236,6 +253,9 @@ mod tests {
             (&in_full, json!({"_meta": {VERSION: "2026-07-28"}}), Err(ErrorCode::INVALID_PARAMS)),
             (&in_full[..1], meta("2026-07-28"), Err(ErrorCode::HEADER_MISMATCH)),
             (&[], meta("2026-07-28"), Err(ErrorCode::HEADER_MISMATCH)),
+            (&in_full, meta("2025-11-25"), Err(ErrorCode::HEADER_MISMATCH)),
+            (&[(METHOD_HEADER, "ping")], json!({}), Err(ErrorCode::HEADER_MISMATCH)),
+            (&in_full[1..], json!({}), Ok(Era::Legacy)),
             (&[(VERSION_HEADER, "1.0")], json!({}), Err(ErrorCode::UNSUPPORTED_PROTOCOL_VERSION)),
             (&[(VERSION_HEADER, "1.0")], meta("1.0"), Err(ErrorCode::UNSUPPORTED_PROTOCOL_VERSION)),
         ] {
