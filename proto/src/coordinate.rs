@@ -99,6 +99,16 @@ impl Coordinate {
         }
     }
 
+    /// Whether this path spells a named coordinate in full, but with other separators of arms, such
+    /// as `1.1;notes.todo.1;1.1.1`. While such a path has no scroll of its own, reads find the one
+    /// at [`Coordinate::to_legacy`].
+    #[must_use]
+    pub fn is_alias(&self) -> bool {
+        let Self::Path(path) = self else { return false };
+        let arms = unescape(path.as_str()).replace(';', "/");
+        parse::legacy(&arms).is_some_and(|named| named.in_arms() == arms)
+    }
+
     /// Whether a valid key encodes a [`PathCoordinate`]. Versions before `Feature::ExactPaths`
     /// cannot read such keys.
     #[must_use]

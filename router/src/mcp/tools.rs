@@ -3,6 +3,7 @@
 //! A fault that the agent can correct is a result marked as an error, because clients do not show
 //! errors of the protocol to the model.
 
+mod arguments;
 mod changes;
 mod excerpt;
 mod list;
@@ -185,14 +186,8 @@ static TOOLS: LazyLock<Vec<(Effect, Tool)>> =
 impl Definition {
     fn tool(&self) -> (Effect, Tool) {
         // The tests parse all of them.
-        let properties: Value = serde_json::from_str(self.arguments).unwrap_or_default();
-        let schema = serde_json::json!({
-            "type": "object",
-            "properties": properties,
-            "required": self.required,
-            "additionalProperties": false,
-        });
-        let schema = Arc::new(super::members(&schema));
+        let properties = serde_json::from_str(self.arguments).unwrap_or_default();
+        let schema = Arc::new(arguments::schema(properties, self.required));
         let hints = ToolAnnotations::new().read_only(self.effect == Effect::Reads);
         let hints = hints.destructive(self.effect == Effect::Replaces).open_world(false);
         (self.effect, Tool::new(self.name, self.about, schema).with_annotations(hints))
@@ -229,6 +224,12 @@ pub enum ToolError {
          passage exactly, with blanks and line feeds"
     )]
     NoPassage,
+    /// The passage to replace does not occur, perhaps because of its line ends.
+    #[error(
+        "nothing was changed: `old_text` does not occur in the scroll, which has CRLF line ends \
+         (carriage return and line feed). Copy the passage exactly, or replace one line at a time"
+    )]
+    NoPassageWithCrlf,
     /// The passage to replace occurs several times.
     #[error(
         "nothing was changed: `old_text` occurs more than once. Include more of the text around it"
@@ -261,7 +262,7 @@ pub async fn call<S: Shards>(
     let Some((effect, tool)) = TOOLS.iter().find(|(_, tool)| tool.name == name) else {
         return Err(ErrorData::invalid_params(format!("there is no tool {name:?}"), None));
     };
-    let arguments = params.remove("arguments").unwrap_or_else(|| JsonObject::new().into());
+    let arguments = arguments::normalize(&tool.input_schema, params.remove("arguments"));
     let outcome = if *effect != Effect::Reads && !caller.may_write {
         Err(ApiError::ReadOnlyKey.into())
     } else {

@@ -127,9 +127,54 @@ async fn scrolls_are_written_appended_edited_and_read() {
     let plans = json!({"phext": "plans", "scrolls": 1, "bytes": 14, "modified": modified});
     assert_eq!(phexts["results"], json!([plans]));
 
-    answer_of(&client, "write_scroll", todo(json!({"text": ""}))).await;
+    for (was_there, note) in [(true, "To undo this"), (false, "Nothing was deleted")] {
+        let emptied = answer_of(&client, "write_scroll", todo(json!({"text": ""}))).await;
+        assert_eq!(emptied["deleted"], was_there);
+        assert!(emptied["note"].as_str().unwrap().contains(note), "{emptied}");
+    }
     let gone = refusal_of(&client, "read_scroll", todo(json!({}))).await;
     assert_eq!(gone, "no scroll at notes/todo");
+}
+
+#[tokio::test]
+async fn arguments_are_accepted_as_models_send_them() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    let write = json!({"phext": "", "coordinate": "a", "text": "hay\r\noats", "if_revision": "0"});
+    answer_of(&client, "write_scroll", write.clone()).await;
+    assert!(refusal_of(&client, "write_scroll", write).await.contains("has changed"));
+    let edit = json!({
+        "coordinate": "a", "old_text": "hay\noats", "new_text": "oats\nhay", "if_revision": 1.0,
+    });
+    answer_of(&client, "edit_scroll", edit).await;
+    // Neither a missing text nor a misspelt condition may cost the scroll.
+    for arguments in [
+        json!({"coordinate": "a", "text": null}),
+        json!({"coordinate": "a", "text": "x", "if_rev": 1}),
+        json!({"coordinate": "a", "text": "x", "if_revision": "latest"}),
+    ] {
+        assert!(refusal_of(&client, "write_scroll", arguments).await.contains("invalid arguments"));
+    }
+    let read = json!({"phext": null, "coordinate": "a", "revision": null, "after": ""});
+    assert_eq!(use_tool(&client, "read_scroll", read).await.1[1], "oats\r\nhay");
+    let toc = answer_of(&client, "phext_toc", json!({"pattern": "", "limit": "5"})).await;
+    assert_eq!(toc["results"][0]["coordinate"], "a");
+}
+
+#[tokio::test]
+async fn a_request_that_contradicts_its_headers_is_not_executed() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    let reading = client.with("mcp-method", "tools/call").with("mcp-name", "read_scroll");
+    let modern = reading.with("mcp-protocol-version", "2026-07-28");
+    let legacy = json!({"io.modelcontextprotocol/protocolVersion": "2025-11-25"});
+    for (headers, meta) in [(&modern, &legacy), (&reading, &legacy), (&reading, &json!({}))] {
+        let arguments = json!({"coordinate": "a", "text": "hay"});
+        let params = json!({"name": "write_scroll", "arguments": arguments, "_meta": meta});
+        let reply = ask(headers, "tools/call", params).await;
+        assert_eq!((reply.status.as_u16(), &reply.json()["error"]["code"]), (400, &json!(-32020)));
+    }
+    client.get("/api/v2/list").await.is(200, "");
 }
 
 #[tokio::test]
@@ -177,6 +222,11 @@ async fn a_conflict_answers_the_current_text() {
     client.get("/api/v2/read/plan").await.is(200, "ours and mine");
     let absent = json!({"coordinate": "none", "text": "a", "if_revision": 5});
     assert!(refusal_of(&client, "append_scroll", absent).await.contains("there is no scroll"));
+
+    // An agent that took the first part for the whole text would cut the scroll off.
+    client.post("/api/v2/write/plan", "x".repeat(50_000)).await;
+    let (_, texts) = use_tool(&client, "write_scroll", write("mine", revision)).await;
+    assert!(texts[0].contains("Only the beginning"), "{}", texts[0]);
 }
 
 #[tokio::test]

@@ -15,6 +15,10 @@ use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 
+const DELETED: &str = "The empty text has deleted the scroll. To undo this, find its last revision \
+                       with scroll_history, read it with read_scroll, and write it again.";
+const NOTHING_DELETED: &str = "Nothing was deleted: there is no scroll at this coordinate.";
+
 /// Arguments of `write_scroll` and `append_scroll`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -41,6 +45,11 @@ struct WriteOutput<'a> {
     phext: &'a str,
     coordinate: String,
     revision: u64,
+    /// Only for an empty text: whether there was a scroll.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<&'static str>,
 }
 
 pub async fn write_scroll<S: Shards>(
@@ -52,7 +61,7 @@ pub async fn write_scroll<S: Shards>(
     // Writing an empty text deletes the scroll.
     let kind = if text.is_empty() { Kind::Delete } else { Kind::Write };
     let outcome = change(call, caller, &address, kind, text, if_revision).await;
-    respond(call, caller, &address, outcome).await
+    respond(call, caller, &address, kind, outcome).await
 }
 
 pub async fn append_scroll<S: Shards>(
@@ -65,7 +74,7 @@ pub async fn append_scroll<S: Shards>(
         return Err(ToolError::Arguments { detail: "`text` is empty".to_owned() });
     }
     let outcome = change(call, caller, &address, Kind::Append, text, if_revision).await;
-    respond(call, caller, &address, outcome).await
+    respond(call, caller, &address, Kind::Append, outcome).await
 }
 
 pub async fn edit_scroll<S: Shards>(
@@ -76,7 +85,10 @@ pub async fn edit_scroll<S: Shards>(
     let address = super::address(phext.as_deref(), &coordinate)?;
     let source = Source::new(call, caller)?;
     let stored = scrolls::stored(address.coordinate.clone(), scrolls::has_exact_paths(call));
-    let stored = Bytes::from(stored.map_err(ApiError::from)?.to_key());
+    let stored = stored.map_err(ApiError::from)?;
+    // Reads also find a scroll by this spelling, but writes do not.
+    let is_alias = stored.is_alias();
+    let stored = Bytes::from(stored.to_key());
     let deadline = Instant::now() + call.app.options.request_deadline;
     loop {
         let get = GetScroll { phext: address.phext.clone(), coordinate: stored.clone() };
@@ -87,7 +99,7 @@ pub async fn edit_scroll<S: Shards>(
         let revision = found.as_ref().map_or(0, |found| found.scroll.revision);
         if if_revision.is_some_and(|expected| expected != revision) {
             let changed = Err(ApiError::Changed { found: revision });
-            return respond(call, caller, &address, changed).await;
+            return respond(call, caller, &address, Kind::Write, changed).await;
         }
         let Some(found) = found else {
             let coordinate = address.coordinate.to_string();
@@ -98,10 +110,14 @@ pub async fn edit_scroll<S: Shards>(
         let edited = replace(text, &old_text, &new_text)?;
         let kind = if edited.is_empty() { Kind::Delete } else { Kind::Write };
         match change(call, caller, &address, kind, edited, Some(revision)).await {
+            Err(ApiError::Changed { found: 0 }) if is_alias => {
+                let detail = "separate the arms of `coordinate` with /".to_owned();
+                return Err(ToolError::Arguments { detail });
+            }
             // Somebody else has changed the scroll, perhaps another passage. With each attempt, one
             // of all editors succeeds.
             Err(ApiError::Changed { .. }) if if_revision.is_none() => {}
-            outcome => return respond(call, caller, &address, outcome).await,
+            outcome => return respond(call, caller, &address, kind, outcome).await,
         }
         if Instant::now() >= deadline {
             return Err(ForwardError::Unavailable.into());
@@ -109,8 +125,20 @@ pub async fn edit_scroll<S: Shards>(
     }
 }
 
-/// Replaces the only occurrence of a passage.
+/// Replaces the only occurrence of a passage. Models write LF also where the text has CRLF. If the
+/// passage occurs only with CRLF, the new text gets these line ends, too.
 fn replace(text: &str, old: &str, new: &str) -> Result<String, ToolError> {
+    if !old.contains('\n') || text.contains(old) || !text.contains("\r\n") {
+        return replace_exactly(text, old, new);
+    }
+    let with_crlf = |lines: &str| lines.replace("\r\n", "\n").replace('\n', "\r\n");
+    replace_exactly(text, &with_crlf(old), &with_crlf(new)).map_err(|error| match error {
+        ToolError::NoPassage => ToolError::NoPassageWithCrlf,
+        other => other,
+    })
+}
+
+fn replace_exactly(text: &str, old: &str, new: &str) -> Result<String, ToolError> {
     let Some(first) = old.chars().next() else {
         return Err(ToolError::Arguments { detail: "`old_text` is empty".to_owned() });
     };
@@ -161,12 +189,16 @@ async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: &ScrollAddress,
+    kind: Kind,
     outcome: Result<OpResult, ApiError>,
 ) -> Result<CallToolResult, ToolError> {
     match outcome {
-        Ok(OpResult { revision, .. }) => {
+        Ok(OpResult { revision, bytes, .. }) => {
             let coordinate = address.coordinate.to_string();
-            let written = WriteOutput { phext: &address.phext, coordinate, revision };
+            let deleted = (kind == Kind::Delete).then_some(bytes > 0);
+            let note = deleted.map(|deleted| if deleted { DELETED } else { NOTHING_DELETED });
+            let phext = &address.phext;
+            let written = WriteOutput { phext, coordinate, revision, deleted, note };
             // Serializing fails only for maps with other keys than strings.
             let written = serde_json::to_string(&written).unwrap_or_default();
             return Ok(CallToolResult::success(vec![ContentBlock::text(written)]));
@@ -176,6 +208,10 @@ async fn respond<S: Shards>(
     }
     let current = Excerpt::read(call, caller, address, None).await?;
     let advice = match &current {
+        Some(current) if current.next().is_some() => {
+            "Nothing was written: the scroll has changed. Only the beginning of its current text \
+             follows. Use edit_scroll, or read the rest with read_scroll before you write again."
+        }
         Some(_) => {
             "Nothing was written: the scroll has changed. Merge your change into its current text, \
              which follows, and write again with its revision."
@@ -199,5 +235,13 @@ mod tests {
         assert!(matches!(replace("a b a", "a", ""), Err(ToolError::SeveralPassages)));
         assert!(matches!(replace("äää", "ää", ""), Err(ToolError::SeveralPassages)));
         assert!(matches!(replace("a", "", "b"), Err(ToolError::Arguments { .. })));
+    }
+
+    #[test]
+    fn line_feeds_match_crlf() {
+        assert_eq!(replace("a\r\nb\r\nc", "a\nb", "x\ny\r\nz").unwrap(), "x\r\ny\r\nz\r\nc");
+        assert_eq!(replace("a\r\nb a\nb", "a\nb", "x\ny").unwrap(), "a\r\nb x\ny");
+        assert!(matches!(replace("a\r\nb a\r\nb", "a\nb", ""), Err(ToolError::SeveralPassages)));
+        assert!(matches!(replace("a\r\nb\nc", "a\nb\nc", ""), Err(ToolError::NoPassageWithCrlf)));
     }
 }
