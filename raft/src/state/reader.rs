@@ -279,7 +279,7 @@ impl ShardReader {
         coordinate: &[u8],
     ) -> Result<Vec<u8>, ReadError> {
         check_names(tenant, Some(phext))?;
-        Coordinate::from_key(coordinate)?;
+        let parsed = Coordinate::from_key(coordinate)?;
         let own = keys::body(self.group(), tenant, phext, coordinate);
         let Some(old) = Coordinate::legacy_key(coordinate) else { return Ok(own) };
         if view.get(&own)?.is_some() {
@@ -289,7 +289,7 @@ impl ShardReader {
         let Some(row) = view.get(&shared)? else { return Ok(own) };
         let (BodyRow::Whole(header, _) | BodyRow::InParts(header, _)) = decode_body(&row)?;
         let is_shared = usage_row(view, self.group(), tenant)?.is_shared(header.revision);
-        Ok(if is_shared { shared } else { own })
+        Ok(if is_shared || parsed.is_alias() { shared } else { own })
     }
 
     /// A page of the scrolls of a phext, in key order.

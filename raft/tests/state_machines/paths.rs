@@ -59,6 +59,22 @@ fn new_paths_do_not_share_scrolls() {
 }
 
 #[test]
+fn arms_with_semicolons_read_their_coordinate_until_the_path_has_a_scroll() {
+    const ARMS: &str = "1.1;notes.todo.1;1.1.1";
+    let mut replica = Replica::new();
+    replica.op(write("notes/todo", "hay"));
+    for alias in [ARMS, "1.1/notes.todo.1;1.1.1", "1.1%3Bnotes.todo.1%3B1.1.1"] {
+        assert_eq!(replica.text(alias).as_deref(), Some("hay"), "{alias}");
+    }
+    assert_eq!(replica.text("1.1;notes.todo;1"), None);
+    replica.op(write(ARMS, "own"));
+    assert_eq!(replica.text(ARMS).as_deref(), Some("own"));
+    assert_eq!(replica.op(delete(ARMS)).bytes, 3);
+    assert_eq!(replica.op(delete(ARMS)).bytes, 0);
+    assert_eq!(replica.text("notes/todo").as_deref(), Some("hay"));
+}
+
+#[test]
 fn scrolls_of_earlier_versions_are_found_by_the_path_that_stored_them() {
     let replica = with_legacy_paths(&[("issue/7/1", "seven"), ("log/2026/01/02", "day")]);
     for path in ["issue/7/1", "issue/7", "issue/007"] {

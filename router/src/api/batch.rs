@@ -89,7 +89,9 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn op(&self, given: RequestedOp) -> Result<Op, ApiError> {
-        let phext = given.p.as_deref().or(self.phext).map(PhextName::parse).transpose()?;
+        // A blank name is absent, as in a query.
+        let phext = given.p.as_deref().into_iter().chain(self.phext).find(|name| !name.is_empty());
+        let phext = phext.map(PhextName::parse).transpose()?;
         let missing = |field| ApiError::BadParameter { field, expected: "given" };
         let coordinate = Coordinate::parse(&given.c.ok_or_else(|| missing("c"))?)?;
         let coordinate = scrolls::stored(coordinate, self.exact_paths)?;

@@ -38,11 +38,9 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Re
         text.map_err(|error| ApiError::NotUtf8 { at: error.valid_up_to() })?
     };
     let (algorithm, coordinate) = match given("algo") {
-        None | Some("xor") => ("xor", by_xor(text.as_bytes(), limit)),
         Some("checksum") => ("checksum", by_checksum(text.as_bytes())),
-        Some(_) => {
-            return Err(ApiError::BadParameter { field: "algo", expected: "xor or checksum" });
-        }
+        // As in SQ, an unknown algorithm means the default.
+        _ => ("xor", by_xor(text.as_bytes(), limit)),
     };
     let coordinate = Coordinate::Numeric(coordinate.map(|component| component.max(1)));
     Ok(response::text(format!(

@@ -46,6 +46,19 @@ async fn results_come_in_order_with_revisions_and_texts() {
 }
 
 #[tokio::test]
+async fn a_blank_phext_is_absent() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    for (query, phext) in [("", "index"), ("?p=", "index"), ("?p=notes", "notes")] {
+        let text = format!("by {query}");
+        let ops = json!({"ops": [{"op": "write", "p": "", "c": A, "text": text}]});
+        let reply = client.post(&format!("/api/v2/batch{query}"), ops.to_string()).await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
+        client.get(&format!("/api/v2/select?p={phext}&c={A}")).await.is(200, &text);
+    }
+}
+
+#[tokio::test]
 async fn fifty_scrolls_are_one_read() {
     let router = Router::start().await;
     let client = router.client(WILL);

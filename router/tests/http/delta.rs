@@ -252,6 +252,7 @@ async fn where_calculates_as_sq_does() {
         ("?algo=xor", scrolls.as_str(), "2.1.1/1.1.1/1.1.1", "algo=xor, limit=100"),
         ("?algo=xor&limit=5", scrolls.as_str(), "3.1.1/1.1.1/1.1.3", "algo=xor, limit=5"),
         ("?algo=&limit=", "", "1.1.1/1.1.1/1.1.1", "algo=xor, limit=100"),
+        ("?algo=other&limit=many", "", "1.1.1/1.1.1/1.1.1", "algo=xor, limit=100"),
         ("?algo=checksum", "", EMPTY, "algo=checksum, limit=100"),
     ] {
         let reply = client.post(&format!("/api/v2/where{query}"), body.to_owned()).await;
@@ -261,7 +262,6 @@ async fn where_calculates_as_sq_does() {
         .post("/api/v2/where?s=query", "")
         .await
         .is(200, "Calculated coordinate 1.1.1/1.1.1/1.1.1 for input (algo=xor, limit=100).");
-    client.post("/api/v2/where?algo=sha", "x").await.is(400, "algo must be xor or checksum");
     let text = "the scroll is not valid UTF-8 (first wrong byte at 0)";
     client.post("/api/v2/where", vec![0xFF]).await.is(400, text);
     let reply = client.send(Method::GET, "/api/v2/where", "").await;
