@@ -16,7 +16,7 @@ use utoipa::openapi::{
 };
 
 use crate::api::describe::{
-    HttpMethod, Operation, Parameter, ParameterLocation, Reply, operation, reply,
+    HttpMethod, Operation, Parameter, ParameterLocation, Reply, SCROLL, operation, reply,
 };
 use crate::api::{
     admin, admin_keys, backup, batch, health, lifecycle, phexts, reload, rest, search, sq, tenants,
@@ -40,6 +40,7 @@ const PROBLEM: &str = r#"{
         "revision": {"type": "integer", "description": "The tenant's current revision."}
     }
 }"#;
+const UTF8_BYTES: &str = r#"{"type":"string","format":"binary","description":"Text in UTF-8."}"#;
 const ABOUT: &str =
     "A replicated store of scrolls at phext coordinates, with SQ's API and a REST API.";
 const REFUSED: &str =
@@ -132,8 +133,13 @@ fn operation_of(operation: &Operation) -> utoipa::openapi::path::Operation {
     if let Some(body) = operation.body {
         let required = if body.required { Required::True } else { Required::False };
         let content = ContentBuilder::new().schema(Some(schema(body.schema))).build();
-        let body = RequestBodyBuilder::new().content(body.content_type, content);
-        built = built.request_body(Some(body.required(Some(required)).build()));
+        let mut described = RequestBodyBuilder::new().content(body.content_type, content);
+        if body.content_type == SCROLL.content_type {
+            // Some generators of clients omit operations whose only body is text.
+            let bytes = ContentBuilder::new().schema(Some(schema(UTF8_BYTES))).build();
+            described = described.content("application/octet-stream", bytes);
+        }
+        built = built.request_body(Some(described.required(Some(required)).build()));
     }
     if operation.path.starts_with('/') {
         built = built.security(SecurityRequirement::default());

@@ -31,7 +31,7 @@ const KEY_FORM: &str = r#"{
     "required": ["key_id", "role", "label", "status", "expires_at", "created"],
     "properties": {
         "key_id": {"type": "string"},
-        "role": {"type": "string", "enum": ["rw", "ro"]},
+        "role": {"type": "string", "enum": ["rw", "ro", "metrics"]},
         "label": {"type": ["string", "null"]},
         "status": {"type": "string", "enum": ["active", "expired"]},
         "expires_at": {"type": ["string", "null"], "format": "date-time"},
@@ -162,7 +162,7 @@ pub const NEW_KEY: &str = r#"{
     "type": "object",
     "additionalProperties": false,
     "properties": {
-        "role": {"type": "string", "enum": ["rw", "ro"]},
+        "role": {"type": "string", "enum": ["rw", "ro", "metrics"]},
         "label": {"type": ["string", "null"], "maxLength": 100},
         "expires_at": {"type": ["string", "null"], "format": "date-time"},
         "key": {"type": ["string", "null"], "minLength": 16}
