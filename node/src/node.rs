@@ -15,7 +15,6 @@ use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use ranch_raft::group::{self, Timers};
 use ranch_raft::state::MetaFeed;
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -76,10 +75,10 @@ impl Node {
     }
 
     async fn open(options: NodeOptions) -> Result<Self, NodeError> {
-        let addr = &options.node.addr;
-        let listener = TcpListener::bind(addr).await;
+        let addr = options.node.bind_addr();
+        let listener = ranch_proto::link::listen(addr).await;
         let listener =
-            listener.map_err(|source| NodeError::Listen { addr: addr.clone(), source })?;
+            listener.map_err(|source| NodeError::Listen { addr: addr.to_owned(), source })?;
         let reserve = mib(options.config.storage.disk_reserve_mb);
         let disk = Disk::watch(&options.node.data_dir, reserve)?;
         let links = links(&options);

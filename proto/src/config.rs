@@ -150,6 +150,15 @@ impl Config {
             self.nodes.iter().find(|node| node.id == id)
         })
     }
+
+    /// The node that is named like a host: with its whole name, or else without its domain.
+    #[must_use]
+    pub fn node_of_host(&self, host: &str) -> Option<&NodeConfig> {
+        self.node(host).or_else(|| {
+            let (short, _domain) = host.split_once('.')?;
+            self.nodes.iter().find(|node| node.name == short)
+        })
+    }
 }
 
 /// Splits `host:port` or `[v6]:port`; `None` if either part is missing or malformed.

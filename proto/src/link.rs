@@ -19,6 +19,7 @@ mod dial;
 mod envelope_stream;
 mod filter;
 mod framed;
+mod host_names;
 mod join_call;
 mod links;
 mod peer_liveness;
@@ -39,6 +40,7 @@ pub use envelope_stream::EnvelopeStream;
 #[cfg(feature = "faults")]
 pub use filter::{Filter, Verdict};
 pub use framed::{Inbound, start_framed};
+pub use host_names::listen;
 pub use join_call::{JoinCallError, ask_to_join};
 pub use links::{Lane, Links};
 pub use peer_liveness::PeerInfo;

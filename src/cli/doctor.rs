@@ -17,6 +17,7 @@ mod memory;
 mod nodes;
 mod peers;
 mod ranch;
+mod temp_dir;
 
 use clap::Args;
 use ranch_proto::config::NodeConfig;
@@ -88,6 +89,8 @@ async fn examine(args: &DoctorArgs) -> Vec<Finding> {
     findings.push(peers::versions(&peers));
     findings.push(memory::judge(&memory::inspect(&peers.pids(&mine)), &local.config, mine.len()));
     findings.extend(keys::judge(&keys::inspect(&local.root)));
+    let temporary = std::env::temp_dir();
+    findings.push(temp_dir::judge(&temporary, &temp_dir::inspect(&temporary)));
     findings.extend(certificates::judge(&local.config, mine.first()));
     findings.extend(addresses::check_routers(&local.config, &mine).await);
     findings.extend(ranch::ask(&args.admin, &local).await);

@@ -43,6 +43,9 @@ pub struct JoinArgs {
     /// Address at which the other machines reach the new node.
     #[arg(long, value_name = "HOST:PORT")]
     addr: String,
+    /// Address on which the new node listens [default: that of --addr].
+    #[arg(long, value_name = "HOST:PORT")]
+    bind: Option<String>,
     /// Directory with ca.crt, NAME.crt and NAME.key, for a ranch that uses TLS. The certificate
     /// determines the node's id [default: [tls] dir of a ranch.toml here].
     #[arg(long, value_name = "DIR")]
@@ -69,6 +72,7 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         data_dir: local.root.join(&name),
         name,
         addr: args.addr,
+        bind: args.bind,
         zone: args.zone,
         listen: None,
     };
@@ -170,6 +174,7 @@ mod tests {
             id: 0,
             name: "late".into(),
             addr: "127.0.0.1:7999".into(),
+            bind: None,
             data_dir: root.join("late"),
             zone: "z\"1".into(),
             listen: None,

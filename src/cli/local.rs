@@ -8,8 +8,8 @@ use ranch_proto::api_key::Secret;
 use ranch_proto::config::{Config, NodeConfig, host_and_port};
 
 use super::error::CliError;
-use super::key_file;
 use super::options::LocalArgs;
+use super::{key_file, platform};
 
 /// File in the data directory with the admin key.
 pub const ADMIN_KEY_FILE: &str = "admin.key";
@@ -89,15 +89,24 @@ impl LocalConfig {
     }
 }
 
-/// Default directory for keys: the parent of the nodes' directories.
+/// Default directory for keys, beside the data of this machine's node.
 fn default_root(config: &Config) -> PathBuf {
     let nodes = &config.nodes;
-    let here = nodes.iter().find(|node| is_this_machine(&node.addr)).or(nodes.first());
-    let parent = here.and_then(|node| node.data_dir.parent());
-    match parent {
-        Some(dir) if !dir.as_os_str().is_empty() => dir.to_owned(),
-        _ => PathBuf::from("."),
-    }
+    let here = nodes.iter().find(|node| is_this_machine(&node.addr));
+    // In a container, the name in the node's address may not resolve yet.
+    let here = here.or_else(|| nodes.iter().find(|node| node.data_dir.is_dir())).or(nodes.first());
+    here.map_or_else(|| ".".into(), |node| root_of(&node.data_dir, platform::is_volume))
+}
+
+/// The parent of a node's directory, or the directory itself if it is a volume. Keys that already
+/// exist take precedence.
+fn root_of(data_dir: &Path, is_volume: impl Fn(&Path) -> bool) -> PathBuf {
+    let parent = data_dir.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let parent = parent.unwrap_or(Path::new("."));
+    let has_keys =
+        |dir: &Path| [ADMIN_KEY_FILE, DEMO_KEY_FILE].iter().any(|f| dir.join(f).exists());
+    let is_inside = !has_keys(parent) && (has_keys(data_dir) || is_volume(data_dir));
+    PathBuf::from(if is_inside { data_dir } else { parent })
 }
 
 /// Host name of this machine.
@@ -148,6 +157,20 @@ mod tests {
         let local = LocalConfig::load(&args(Some("/d"), &shipped())).unwrap();
         assert_eq!(local.root, Path::new("/d"));
         assert_eq!(local.config.nodes[2].data_dir, Path::new("/d/node3"));
+    }
+
+    #[test]
+    fn keys_are_stored_in_a_volume_unless_its_parent_has_some() {
+        let dir = tempfile::tempdir().unwrap();
+        let (parent, data) = (dir.path(), &dir.path().join("node1"));
+        fs::create_dir(data).unwrap();
+        assert_eq!(root_of(data, platform::is_volume), parent);
+        assert_eq!(&root_of(data, |_| true), data);
+        fs::write(data.join(ADMIN_KEY_FILE), "pmb-v1-00\n").unwrap();
+        assert_eq!(&root_of(data, |_| false), data);
+        fs::write(parent.join(ADMIN_KEY_FILE), "pmb-v1-00\n").unwrap();
+        assert_eq!(root_of(data, |_| true), parent);
+        assert!(platform::is_volume(Path::new("/proc")));
     }
 
     #[test]

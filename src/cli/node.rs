@@ -108,10 +108,12 @@ pub async fn serve(
 
 /// Finds a node by name or id, or by the host name.
 fn find_node(config: &Config, name: Option<String>) -> Result<&NodeConfig, ServerError> {
-    let name = name.unwrap_or_else(local::host_name);
-    if let Some(node) = config.node(&name) {
+    let host = local::host_name();
+    let found = name.as_ref().map_or_else(|| config.node_of_host(&host), |name| config.node(name));
+    if let Some(node) = found {
         return Ok(node);
     }
+    let name = name.unwrap_or(host);
     let known: Vec<_> = config.nodes.iter().map(|node| node.name.as_str()).collect();
     Err(ServerError::UnknownNode { name, known: known.join(", ") })
 }

@@ -32,6 +32,24 @@ pub fn create_private_dir(dir: &Path) -> io::Result<()> {
     builder.recursive(true).create(dir)
 }
 
+/// Whether a directory is like the volume of a container: it is a mount point, or its parent is not
+/// writable. Files beside it cannot be created, or may be lost with the container.
+#[cfg(unix)]
+pub fn is_volume(dir: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use rustix::fs::{Access, access};
+
+    let parent = dir.join("..");
+    let (Ok(inner), Ok(outer)) = (dir.metadata(), parent.metadata()) else { return false };
+    inner.dev() != outer.dev() || access(&parent, Access::WRITE_OK).is_err()
+}
+
+#[cfg(windows)]
+pub fn is_volume(_: &Path) -> bool {
+    false
+}
+
 /// Makes new and renamed entries of a directory durable.
 #[cfg(unix)]
 pub fn sync_dir(dir: &Path) -> io::Result<()> {

@@ -50,6 +50,7 @@ async fn doctor_finds_no_problem_until_a_node_is_missing() {
         ("data", 3),
         ("room", 3),
         ("links", 1),
+        ("TMPDIR", 1),
         ("router", 1),
         ("ranch", 1),
         ("versions", 1),

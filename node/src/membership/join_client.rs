@@ -51,7 +51,7 @@ pub struct Joiner {
 /// [`NodeError::Refused`] with the ranch's reason; [`NodeError::AlreadyMember`] when the data
 /// directory belongs to a node of a ranch; others when files cannot be written or no node answers.
 pub async fn join(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
-    let (dir, addr) = (&joiner.node.data_dir, joiner.node.addr.clone());
+    let (dir, addr) = (&joiner.node.data_dir, joiner.node.bind_addr().to_owned());
     // Checked before the ranch is asked and before anything is created here.
     let listening = tokio::net::TcpListener::bind(&addr).await;
     drop(listening.map_err(|source| NodeError::Listen { addr, source })?);

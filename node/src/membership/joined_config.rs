@@ -54,13 +54,15 @@ impl JoinedConfig {
         ]);
         let mut tls = table([("allow_plaintext", settings.allow_plaintext.into())]);
         tls.extend(tls_dir.map(|dir| ("dir".to_owned(), path(dir))));
-        let own = table([
+        let bind = own.bind.clone().map(|bind| ("bind".to_owned(), bind.into()));
+        let mut own = table([
             ("id", self.id.into()),
             ("name", own.name.clone().into()),
             ("addr", own.addr.clone().into()),
             ("data_dir", path(&own.data_dir)),
             ("zone", own.zone.clone().into()),
         ]);
+        own.extend(bind);
         let nodes = std::iter::once(Value::Table(own)).chain(self.peers.iter().map(entry));
         let all = table([
             ("cluster", cluster.into()),
@@ -169,7 +171,8 @@ mod tests {
     fn updates_the_other_nodes_and_keeps_the_rest() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join(JOINED_FILE);
-        let own = NodeConfig { zone: "west".into(), ..NodeConfig::local(7) };
+        let bind = Some("127.0.0.1:7000".to_owned());
+        let own = NodeConfig { zone: "west".into(), bind, ..NodeConfig::local(7) };
         let settings = RanchSettings {
             name: "farm".into(),
             shards: 4,

@@ -229,6 +229,9 @@ pub struct NodeConfig {
     pub name: String,
     /// Address at which other nodes and routers reach the node, `host:port`.
     pub addr: String,
+    /// Address on which the node listens for them, `host:port`, if it differs from `addr`.
+    #[serde(default)]
+    pub bind: Option<String>,
     /// Data directory, relative to the working directory of the process.
     pub data_dir: PathBuf,
     /// Failure zone. The replicas of a shard are placed in different zones if possible.
@@ -241,7 +244,7 @@ pub struct NodeConfig {
 
 impl NodeConfig {
     /// The keys of a `[[node]]`, in the order of `ranch.toml`.
-    pub const KEYS: &[&str] = &["id", "name", "addr", "data_dir", "zone", "listen"];
+    pub const KEYS: &[&str] = &["id", "name", "addr", "bind", "data_dir", "zone", "listen"];
 
     /// Node `id` of the default ranch, whose nodes all run on this machine.
     #[must_use]
@@ -250,9 +253,16 @@ impl NodeConfig {
             id,
             name: format!("node{id}"),
             addr: format!("127.0.0.1:{}", 7_100 + id),
+            bind: None,
             data_dir: format!("data/node{id}").into(),
             zone: String::new(),
             listen: None,
         }
+    }
+
+    /// Address on which the node listens for other nodes and routers.
+    #[must_use]
+    pub fn bind_addr(&self) -> &str {
+        self.bind.as_deref().unwrap_or(&self.addr)
     }
 }

@@ -48,6 +48,7 @@ fn the_lists_of_keys_are_complete() {
     config.router.tls_key = Some("k".into());
     config.tls.dir = Some("d".into());
     config.nodes[0].listen = Some("127.0.0.1:1".into());
+    config.nodes[0].bind = Some("127.0.0.1:2".into());
     let table = toml::Table::try_from(config).unwrap();
     for (section, keys) in SECTIONS {
         let value = &table[section];
@@ -104,6 +105,8 @@ fn values_that_break_a_rule_are_rejected() {
         (at(1, 1337), "[router] listen has the same value"),
         (node(1, "addr='127.0.0.1'\ndata_dir='d'"), "an address is host:port"),
         (node(1, "addr='10.0.0.1:7101'\ndata_dir='d'"), "allow_plaintext = true"),
+        (at(1, 1) + "bind='0.0.0.0'", "an address is host:port"),
+        (at(1, 1) + "bind='0.0.0.0:1'", "allow_plaintext = true"),
         ("[router]\nlisten = '0.0.0.0:1337'".to_owned(), "allow_plaintext = true"),
         ("[limits]\nscroll_max_bytes = 67108865".to_owned(), "[limits] scroll_max_bytes"),
         ("[storage]\nwrite_buffer_mb = 0".to_owned(), "[storage] write_buffer_mb"),
@@ -123,6 +126,8 @@ fn unencrypted_connections_can_be_allowed_outside_of_loopback() {
     assert_eq!(config.node("far"), config.node("7"));
     assert_eq!(config.node("7").unwrap().id, 7);
     assert_eq!(config.node("8"), None);
+    assert_eq!(config.node_of_host("far.example.org"), config.node("far"));
+    assert_eq!(config.node_of_host("7.example.org"), None);
 }
 
 #[test]

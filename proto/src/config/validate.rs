@@ -92,7 +92,9 @@ impl Config {
                         (`ranch certs init` makes certificates), use a loopback address, or set \
                         `allow_plaintext = true` in [tls] if the network itself is protected";
             for node in &self.nodes {
-                ensure(is_loopback(&node.addr), key_of(node, "addr"), &node.addr, rule)?;
+                for (key, addr) in link_addresses(node) {
+                    ensure(is_loopback(addr), key, addr, rule)?;
+                }
             }
         }
         if self.router.tls_cert.is_none() {
@@ -119,7 +121,7 @@ impl Config {
     #[must_use]
     pub fn unencrypted_addresses(&self) -> Vec<String> {
         let nodes = self.nodes.iter().filter(|_| self.tls.dir.is_none());
-        let nodes = nodes.map(|node| (key_of(node, "addr"), node.addr.as_str()));
+        let nodes = nodes.flat_map(link_addresses);
         let routers = self.http_listeners().filter(|_| self.router.tls_cert.is_none());
         let all = nodes.chain(routers).filter(|(_, addr)| !is_loopback(addr));
         all.map(|(key, addr)| format!("{key} ({addr})")).collect()
@@ -221,7 +223,7 @@ fn nodes(nodes: &[NodeConfig]) -> Result<(), ConfigError> {
             && !node.name.starts_with('.');
         let rule = "a name has 1 to 64 of A-Z a-z 0-9 . _ - and does not begin with a dot";
         ensure(is_valid, key_of(node, "name"), &node.name, rule)?;
-        address(&key_of(node, "addr"), &node.addr)?;
+        link_addresses(node).try_for_each(|(key, addr)| address(&key, addr))?;
         let is_set = !node.data_dir.as_os_str().is_empty();
         ensure(is_set, key_of(node, "data_dir"), "empty", "a node needs a data directory")?;
     }
@@ -232,6 +234,12 @@ fn nodes(nodes: &[NodeConfig]) -> Result<(), ConfigError> {
             .iter()
             .map(|node| (key_of(node, "data_dir"), node.data_dir.to_string_lossy().into_owned())),
     )
+}
+
+/// The addresses at which a node is reached and listens, with their keys.
+fn link_addresses(node: &NodeConfig) -> impl Iterator<Item = (String, &str)> {
+    let bind = node.bind.as_deref().map(|bind| (key_of(node, "bind"), bind));
+    std::iter::once((key_of(node, "addr"), node.addr.as_str())).chain(bind)
 }
 
 /// The name of a node's key in messages.

@@ -124,7 +124,7 @@ impl Connection {
         security: &Security,
         faults: FaultReporter,
     ) -> io::Result<Self> {
-        let connecting = TcpStream::connect(addr);
+        let connecting = super::host_names::connect(addr);
         let stream = with_timeout(CONNECT_TIMEOUT, "connecting", connecting).await?;
         stream.set_nodelay(true)?;
         let peer = stream.peer_addr().ok();

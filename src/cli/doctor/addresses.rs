@@ -20,7 +20,7 @@ type BindResult = Result<(), ErrorKind>;
 /// Checks the address of a node of this machine; `probed` is the answer from there.
 pub fn check_node(node: &NodeConfig, config: &Config, probed: Option<&ProbeResult>) -> Finding {
     let probed = probed.cloned().unwrap_or(ProbeResult::Refused);
-    judge_node(node, &config.cluster.name, &probed, try_bind(&node.addr))
+    judge_node(node, &config.cluster.name, &probed, try_bind(node.bind_addr()))
 }
 
 fn judge_node(node: &NodeConfig, ranch: &str, probed: &ProbeResult, bound: BindResult) -> Finding {

@@ -44,7 +44,8 @@ pub fn local_nodes(config: &Config, machine: &ThisMachine) -> (Vec<NodeConfig>, 
         let remedy = format!("choose one of {known}, or add it to ranch.toml");
         return (Vec::new(), Finding::problem("node", says, remedy));
     }
-    if let Some(node) = config.node(machine.requested.as_ref().unwrap_or(&machine.host)) {
+    let requested = machine.requested.as_ref().and_then(|name| config.node(name));
+    if let Some(node) = requested.or_else(|| config.node_of_host(&machine.host)) {
         return (vec![node.clone()], Finding::ok("node", described(node)));
     }
     match &machine.by_addr[..] {
@@ -94,6 +95,7 @@ mod tests {
     fn nodes_are_found_by_flag_then_host_name_then_address() {
         assert_eq!(ids(&machine(Some("3"), "node2", &[1])), (vec![3], Level::Ok));
         assert_eq!(ids(&machine(None, "node2", &[1])), (vec![2], Level::Ok));
+        assert_eq!(ids(&machine(None, "node2.example.org", &[1])), (vec![2], Level::Ok));
         assert_eq!(ids(&machine(None, "elsewhere", &[1])), (vec![1], Level::Ok));
         assert_eq!(ids(&machine(None, "elsewhere", &[1, 2, 3])), (vec![1, 2, 3], Level::Ok));
     }

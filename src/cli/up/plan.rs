@@ -143,7 +143,7 @@ impl Plan {
         let router = (self.local.config.router.listen.as_str(), self.listen_key().to_owned());
         let nodes = self.local.nodes();
         let nodes = nodes.iter().flat_map(|node| {
-            let addr = (node.addr.as_str(), format!("[[node]] {} addr", node.name));
+            let addr = (node.bind_addr(), format!("[[node]] {} addr", node.name));
             let listen = node.listen.as_deref();
             let listen = listen.map(|addr| (addr, format!("[[node]] {} listen", node.name)));
             std::iter::once(addr).chain(listen)
