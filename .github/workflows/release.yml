@@ -18,7 +18,7 @@ jobs:
   dependencies:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: make deny
 
@@ -28,21 +28,21 @@ jobs:
     container: debian:bookworm
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates curl git make python3-venv
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: |
           git config --global --add safe.directory "$PWD"
           curl -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain "$RUSTUP_TOOLCHAIN"
           echo "$HOME/.cargo/bin" >> "$GITHUB_PATH"
       - run: make dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: linux, path: dist, if-no-files-found: error }
 
   client:
     strategy:
       matrix:
         include:
-          - { runner: macos-14, target: aarch64-apple-darwin, name: ranch-client-macos-aarch64 }
-          - { runner: macos-14, target: x86_64-apple-darwin, name: ranch-client-macos-x86_64 }
+          - { runner: macos-26, target: aarch64-apple-darwin, name: ranch-client-macos-aarch64 }
+          - { runner: macos-26-intel, target: x86_64-apple-darwin, name: ranch-client-macos-x86_64 }
           - { runner: windows-2022, target: x86_64-pc-windows-msvc, name: ranch-client-windows-x86_64.exe }
     runs-on: ${{ matrix.runner }}
     env:
@@ -51,14 +51,14 @@ jobs:
     defaults:
       run: { shell: bash }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target ${{ matrix.target }}
       - run: RANCH_COMMIT=$(scripts/commit) cargo build --profile dist --locked --package ranch --bin ranch --no-default-features --target ${{ matrix.target }}
       - run: |
           mkdir dist
           cp target/${{ matrix.target }}/dist/ranch${{ runner.os == 'Windows' && '.exe' || '' }} dist/${{ matrix.name }}
           dist/${{ matrix.name }} --version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: "${{ matrix.name }}", path: dist, if-no-files-found: error }
 
   test:
@@ -68,8 +68,8 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v8
         with: { name: linux, path: dist }
       - run: make test-dist
 
@@ -77,8 +77,8 @@ jobs:
     needs: [dependencies, linux, client, test]
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { path: dist, merge-multiple: true }
       - run: cd dist && rm SHA256SUMS && sha256sum -- * > ../SHA256SUMS && mv ../SHA256SUMS .
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: release, path: dist, if-no-files-found: error }
