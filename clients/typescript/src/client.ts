@@ -105,6 +105,8 @@ export class Ranch {
    * the scroll does not have the revision `ifRevision`.
    */
   async write(path: string, text: string, options: Options & Condition = {}): Promise<number> {
+    // A request without a body would delete the scroll.
+    if (text === undefined || text === null) throw new TypeError(`the text is ${text}`);
     const request = this.#request('PUT', `write/${encode(path)}`, options);
     const headers = { ...condition(options), 'Content-Type': 'text/plain; charset=utf-8' };
     return revision(await this.#once({ ...request, headers, body: text }, options));
@@ -152,8 +154,14 @@ export class Ranch {
     return !answer.text.startsWith('Removed 0 ');
   }
 
-  /** Lists scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates. */
-  list(pattern = '', options: Options & { limit?: number } = {}): AsyncGenerator<Entry> {
+  /**
+   * Lists scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates. The list
+   * begins behind the path `after`, which need not have a scroll.
+   */
+  list(
+    pattern = '',
+    options: Options & { limit?: number; after?: string } = {},
+  ): AsyncGenerator<Entry> {
     const path = pattern ? `list/${encode(pattern)}` : 'list';
     const convert = (item: Required<ListResult>) => ({
       path: item.coordinate,
@@ -161,7 +169,8 @@ export class Ranch {
       revision: item.revision,
       modified: new Date(item.modified),
     });
-    return this.#pages(this.#request('GET', path, options), LIST_PAGE, options, convert);
+    const request = this.#request('GET', path, options, { after: options.after });
+    return this.#pages(request, LIST_PAGE, options, convert);
   }
 
   /**
@@ -176,7 +185,7 @@ export class Ranch {
       p: op.phext ?? this.#p(options),
       c: op.path,
       text: 'text' in op ? op.text : undefined,
-      if_rev: op.ifRevision,
+      if_rev: checked(op.ifRevision),
     }));
     const request = {
       method: 'POST',
@@ -258,8 +267,9 @@ export class Ranch {
       try {
         let next = await stream.next();
         for (; !next.done; next = await stream.next()) {
-          retry.succeeded();
           for (const event of parser.receive(next.value)) {
+            // A proxy may answer in place of a router, with a stream that has no events.
+            if (event.name) retry.succeeded();
             const data = parse(event);
             since = data.revision ?? since;
             if (event.name === 'change') yield toChange(data);
@@ -333,7 +343,7 @@ export class Ranch {
     { limit = Number.POSITIVE_INFINITY, signal }: { limit?: number; signal?: AbortSignal },
     convert: (item: Item) => T,
   ): AsyncGenerator<T> {
-    let after: string | undefined;
+    let after = request.params?.after;
     let left = limit;
     let empty = 0;
     while (left > 0) {
@@ -359,7 +369,15 @@ function environment(name: string): string | undefined {
 
 function condition({ ifRevision }: Condition): Record<string, string> {
   if (ifRevision === undefined) return {};
-  return ifRevision ? { 'If-Match': `"${ifRevision}"` } : { 'If-None-Match': '*' };
+  return checked(ifRevision) ? { 'If-Match': `"${ifRevision}"` } : { 'If-None-Match': '*' };
+}
+
+/** JSON turns NaN and Infinity into null, which would remove the condition from a write. */
+function checked(ifRevision: number | undefined): number | undefined {
+  if (typeof ifRevision === 'number' && !Number.isFinite(ifRevision)) {
+    throw new TypeError(`ifRevision must be a revision, not ${ifRevision}`);
+  }
+  return ifRevision;
 }
 
 function revision({ headers }: Answer): number {

@@ -47,6 +47,17 @@ test('reading and writing', async () => {
   assert.equal(await ranch.read('notes/todo', { stale: true }), null);
 });
 
+test('a missing text or an invalid condition leaves the scroll alone', async () => {
+  await ranch.write('a', 'hay');
+  for (const text of [undefined, null]) {
+    await assert.rejects(ranch.write('a', text as never), TypeError);
+  }
+  await assert.rejects(ranch.batch([{ op: 'write', path: 'a', text: undefined as never }]), /text/);
+  await assert.rejects(ranch.batch([{ op: 'delete', path: 'a', ifRevision: NaN }]), TypeError);
+  assert.equal(await ranch.delete('*'), false);
+  assert.equal((await ranch.read('a'))?.text, 'hay');
+});
+
 test('batches and lists', async () => {
   const many = Array.from({ length: 1_100 }, (_, i) => `many/${i + 1}`);
   await ranch.batch(many.map((path) => ({ op: 'write', path, text: 'x' })));
@@ -56,6 +67,7 @@ test('batches and lists', async () => {
     many,
   );
   assert.deepEqual((await list('many/', { limit: 2 })).length, 2);
+  assert.equal((await list('many/', { after: 'many/50' })).length, 1_050);
   const ops = [
     { op: 'append', path: 'a', text: '1' },
     { op: 'read', path: 'a' },

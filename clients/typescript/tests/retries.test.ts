@@ -79,6 +79,13 @@ test('a silent server is given up', async () => {
   });
 });
 
+test('a stream without events is no success', async () => {
+  const headers = { 'Content-Type': 'text/event-stream' };
+  await serve([{ body: 'retry: 2000\n\n', headers }], async (url) => {
+    await assert.rejects(new Ranch({ url, patience: 0 }).watch().next(), UnavailableError);
+  });
+});
+
 test('signals cancel requests and pauses', async () => {
   const later = { status: 503, headers: { 'Retry-After': '20' } };
   await serve([{ body: 'half', stays: true }, later], async (url) => {
