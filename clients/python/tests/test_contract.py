@@ -144,3 +144,13 @@ def test_a_watch_that_never_connected_gives_up() -> None:
         pytest.raises(UnavailableError, match="no answer"),
     ):
         next(ranch.watch())
+
+
+def test_a_stream_without_events_is_no_success() -> None:
+    of_proxy = Answer(200, b"retry: 2000\n\n", {"Content-Type": "text/event-stream"})
+    with (
+        Server(of_proxy) as server,
+        Ranch(server.url, patience=0) as ranch,
+        pytest.raises(UnavailableError),
+    ):
+        next(ranch.watch())

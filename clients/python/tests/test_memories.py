@@ -5,6 +5,9 @@ from __future__ import annotations
 import io
 import os
 import uuid
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
 import httpx
@@ -12,7 +15,7 @@ import pytest
 from anthropic.lib.tools import ToolError
 from langgraph.store.base import GetOp, PutOp
 
-from ranch_client import Ranch, Write
+from ranch_client import Entry, Ranch, UnavailableError, Write
 from ranch_client.claude import AsyncMemoryTool, MemoryTool
 from ranch_client.langgraph import RanchStore
 from ranch_client.memory_files import CommandError, MemoryFiles
@@ -36,6 +39,10 @@ ODD = [
     "1",
     "x\ny",
     "%00",
+    "x" * 255,
+    "x" * 256,
+    "x" * 256 + "y",
+    "ä/" * 2000,
 ]
 
 
@@ -89,6 +96,70 @@ def test_langgraph_filters_and_namespaces(ranch: Ranch) -> None:
     assert store.list_namespaces() == [("docs", "a"), ("docs", "b"), ("other",)]
     assert store.list_namespaces(max_depth=1) == [("docs",), ("other",)]
     assert store.list_namespaces(prefix=("docs", "*"), limit=1, offset=1) == [("docs", "b")]
+
+
+@dataclass
+class Horse:
+    """A value that JSON lacks."""
+
+    name: str
+
+
+def test_langgraph_values_are_converted_to_json(ranch: Ranch) -> None:
+    store = RanchStore(ranch)
+    now, name = datetime(2026, 1, 2, 3, 4, 5, tzinfo=timezone.utc), uuid.UUID(int=7)
+    value = {"at": now, "day": now.date(), "id": name, "horse": Horse("ann"), "is": HTTPStatus.OK}
+    store.put(("n",), "k", value)
+    store.put(("n",), "other", {"horse": "ann", "horse.name": "bob"})
+    (item,) = store.search(("n",), filter={"horse.name": "ann", "id": name, "at": {"$lte": now}})
+    assert item.value == {
+        "at": "2026-01-02T03:04:05+00:00",
+        "day": "2026-01-02",
+        "id": str(name),
+        "horse": {"name": "ann"},
+        "is": 200,
+    }
+    assert [item.key for item in store.search(("n",), filter={"horse.name": "bob"})] == ["other"]
+    with pytest.raises(TypeError, match="of type set"):
+        store.batch([PutOp(("n",), "other", None), PutOp(("n",), "k", {"a": {1}})])
+    assert len(store.search(("n",))) == 2
+
+
+def test_langgraph_lists_namespaces_without_their_items(
+    ranch: Ranch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = RanchStore(ranch)
+    large = [("a",), ("a", "7"), ("b", "c")]
+    small = [("a", "07"), ("a", "7", "z"), ("a", "z"), ("b",), ("b", "c", "500"), ("c", "d", "e")]
+    sizes = dict.fromkeys(large, 1500) | dict.fromkeys(small, 1)
+    store.batch(
+        PutOp(namespace, str(key), {}) for namespace, size in sizes.items() for key in range(size)
+    )
+    listed: list[Entry] = []
+
+    def recording(*arguments: Any, **options: Any) -> Iterator[Entry]:
+        entries = list(Ranch.list(ranch, *arguments, **options))
+        listed.extend(entries)
+        return iter(entries)
+
+    monkeypatch.setattr(ranch, "list", recording)
+    cases: list[tuple[dict[str, Any], list[tuple[str, ...]], int]] = [
+        ({}, sorted(sizes), 1400),
+        ({"max_depth": 1}, [("a",), ("b",), ("c",)], 500),
+        ({"prefix": ("c",)}, [("c", "d", "e")], 1),
+        ({"prefix": ("*", "7"), "max_depth": 1}, [("a",)], 200),
+        ({"suffix": ("z",), "max_depth": 2}, [("a", "7"), ("a", "z")], 1400),
+    ]
+    for options, expected, entries_max in cases:
+        listed.clear()
+        assert store.list_namespaces(**options) == expected, options
+        assert len(listed) <= entries_max, options
+
+
+def test_langgraph_folders_are_no_patterns(ranch: Ranch) -> None:
+    RanchStore(ranch, folder="agents/ann").put(("n",), "k", {"of": "ann"})
+    store = RanchStore(ranch, folder="agents/*")
+    assert (store.search(()), store.search((), query="ann"), store.list_namespaces()) == ([],) * 3
 
 
 @pytest.mark.anyio
@@ -159,7 +230,18 @@ def test_files_of_claude(ranch: Ranch) -> None:
             {"command": "insert", "path": "/memories/a", "insert_line": "3", "insert_text": ""},
             "insert_line must be of type int",
         ),
+        (
+            {"command": "str_replace", "path": "/memories/c/d", "old_str": "y", "new": "z"},
+            "does not take new",
+        ),
+        ({"command": "delete", "path": "/memories/c", "file": "e"}, "does not take file"),
         ({"command": "delete", "path": "/memories/none"}, "does not exist"),
+        ({"command": "delete", "path": "/memories/*"}, "does not exist"),
+        ({"command": "view", "path": "/memories/*"}, "does not exist"),
+        (
+            {"command": "rename", "old_path": "/memories/*", "new_path": "/memories/e"},
+            "does not exist",
+        ),
         (
             {"command": "rename", "old_path": "/memories/a", "new_path": "/memories/a/b"},
             "inside of it",
@@ -177,6 +259,39 @@ def test_mistakes_of_claude(ranch: Ranch, command: dict[str, Any], message: str)
     with pytest.raises(CommandError, match=message):
         MemoryFiles(ranch).run(command)
     assert [entry.path for entry in ranch.list()] == ["memories/a", "memories/c/d"]
+    assert str(ranch.read("memories/c/d")) == "y"
+
+
+def test_claude_changes_only_the_files_that_it_names(ranch: Ranch) -> None:
+    others = ["agents/bob/a", "agents/ann/b/c"]
+    own = ["agents/ann/*/a", "agents/ann/tödo/a"]
+    ranch.batch(Write(path, "x") for path in others + own)
+    files = MemoryFiles(ranch, folder="agents/ann")
+    files.rename("/memories/to\u0308do", "/memories/done")
+    files.delete("/memories/*")
+    MemoryFiles(ranch, folder="agents/*").clear()
+    MemoryFiles(ranch, folder="agents/an").clear()
+    with pytest.raises(CommandError, match="without a folder"):
+        MemoryFiles(ranch, folder="/").clear()
+    assert {entry.path for entry in ranch.list()} == {*others, "agents/ann/done/a"}
+
+
+def test_an_interrupted_deletion_is_reported_and_can_be_repeated(
+    ranch: Ranch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ranch.batch(Write(f"memories/many/{number}", "x") for number in range(1001))
+
+    def only_once(ops: Any) -> None:
+        if ranch.read("memories/many/1") is None:
+            raise UnavailableError("no answer")
+        Ranch.batch(ranch, ops)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(ranch, "batch", only_once)
+        with pytest.raises(CommandError, match="after deleting 1000 of 1001 files: no answer"):
+            MemoryFiles(ranch).delete("/memories/many")
+    MemoryFiles(ranch).delete("/memories/many")
+    assert not list(ranch.list())
 
 
 @pytest.mark.anyio
@@ -189,6 +304,18 @@ async def test_the_tool_of_the_sdk(ranch: Ranch) -> None:
         tool.call(create)
     shown = await AsyncMemoryTool(ranch).call({"command": "view", "path": "/memories/a"})
     assert str(shown).endswith("\n     1\thay")
+    with pytest.raises(ToolError, match="does not take new_string"):
+        tool.call(
+            {"command": "str_replace", "path": "/memories/a", "old_str": "hay", "new_string": "x"}
+        )
+    ranch.batch([Write("memories/b/c", "x"), Write("memories", "not a file of the tool")])
+    assert tool.clear_all_memory() == "All memory cleared"
+    tool.call(create)
+    assert await AsyncMemoryTool(ranch).clear_all_memory() == "All memory cleared"
+    assert [entry.path for entry in ranch.list()] == ["memories"]
+    for kind in (MemoryTool, AsyncMemoryTool):
+        cached = kind(ranch, cache_control={"type": "ephemeral"})
+        assert cached.to_dict()["cache_control"] == {"type": "ephemeral"}
 
 
 @pytest.fixture(params=["sq", "memory"])
@@ -243,6 +370,11 @@ def test_the_command(
 
     assert run("remember", "user/name", "Ann") == (0, "")
     assert run("remember", "user/horse", text="Möhre 🥕\n") == (0, "")
+    # An empty pipe, an unset variable, bytes that are no UTF-8, and a pattern.
+    assert "the text is empty" in str(run("remember", "user/name", text="")[0])
+    assert "the text is empty" in str(run("remember", "user/name", "")[0])
+    assert "can't encode" in str(run("remember", "user/name", text="\udcff")[0])
+    assert [run("forget", key)[0] for key in ("user", "user/*")] == [1, 1]
     assert run("recall", "user/name") == (0, "Ann\n")
     assert run("list", "user/") == (0, "user/horse\nuser/name\n")
     assert run("recall", "user/horse") == (0, "Möhre 🥕\n")

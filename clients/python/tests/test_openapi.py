@@ -30,7 +30,7 @@ def requests() -> dict[str, Request]:
         "delete/{c}": client.delete("a", None, 0),
         "batch": client.batch([Write("a", "x"), Read("a")], atomic=False),
         "list": client.list("", None, 5).fetch(),
-        "list/{prefix}": client.list("a/", None, 5).fetch(),
+        "list/{prefix}": client.list("a/", None, 5, "a/b").fetch(),
         "search": search.fetch(),
         "history/{c}": client.history("a", None, 5).fetch(),
         "restore/{c}": client.restore("a", 5, None),

@@ -100,10 +100,15 @@ class AsyncRanch:
         return await self._run(self._operations.delete(path, phext, if_revision))
 
     def list(
-        self, pattern: str = "", *, phext: str | None = None, limit: int | None = None
+        self,
+        pattern: str = "",
+        *,
+        phext: str | None = None,
+        limit: int | None = None,
+        after: str | None = None,
     ) -> AsyncIterator[Entry]:
         """See `Ranch.list`."""
-        return self._each(self._operations.list(pattern, phext, limit))
+        return self._each(self._operations.list(pattern, phext, limit, after))
 
     async def batch(self, ops: Iterable[Op], *, atomic: bool = True) -> builtins.list[Result]:
         """See `Ranch.batch`."""

@@ -45,10 +45,7 @@ class Follower:
 
     def is_open(self, response: httpx.Response) -> bool:
         """Whether events follow."""
-        if response.status_code != _OK:
-            return False
-        self._retry.succeeded()
-        return True
+        return response.status_code == _OK
 
     def pause(self, reply: Reply | None) -> float:
         """Return the seconds until the next request; `None` stands for an ended stream.
@@ -85,6 +82,9 @@ class Follower:
         if revision is not None:
             self._params["from"] = str(revision)
         name = event.get("event")
+        if name:
+            # A proxy may answer in place of a router, with a stream that has no events.
+            self._retry.succeeded()
         if name == "ready" and self._on_ready:
             self._on_ready(int(self._params.get("from", 0)))
             # A watch that resumes is not ready a second time.

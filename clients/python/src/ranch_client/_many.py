@@ -1,7 +1,8 @@
-"""Reading many scrolls, for the adapters."""
+"""Folders and many scrolls, for the adapters."""
 
 from __future__ import annotations
 
+import unicodedata
 from typing import TYPE_CHECKING
 
 from ._errors import RanchError
@@ -15,6 +16,12 @@ if TYPE_CHECKING:
 # Operations in one batch; the server accepts 10,000.
 OPS_MAX = 1000
 _TOO_LARGE = 413
+
+
+def folder_prefix(folder: str) -> str:
+    """Return the beginning of all paths in a folder, as the server spells it."""
+    name = unicodedata.normalize("NFC", folder.strip("/"))
+    return f"{name}/" if name else ""
 
 
 def read_many(ranch: Ranch, paths: Sequence[str], phext: str | None) -> list[str | None]:

@@ -207,7 +207,9 @@ class Operations:
         response = yield from success(request.once(), self.patience)
         return _revision(response)
 
-    def list(self, pattern: str, phext: str | None, limit: int | None) -> Pages[Entry]:
+    def list(
+        self, pattern: str, phext: str | None, limit: int | None, after: str | None = None
+    ) -> Pages[Entry]:
         """List scrolls."""
         path = f"list/{encode(pattern)}" if pattern else "list"
 
@@ -215,7 +217,8 @@ class Operations:
             modified = parse_time(item["modified"])
             return Entry(item["coordinate"], item["size"], item["revision"], modified)
 
-        return self._pages(Request("GET", path, self.params(phext)), entry, limit=limit)
+        request = Request("GET", path, self.params(phext, after=after))
+        return self._pages(request, entry, limit=limit)
 
     def search(
         self,

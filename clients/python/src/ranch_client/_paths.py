@@ -13,8 +13,8 @@ from urllib.parse import quote
 _COMPONENT_MAX = 2**32 - 1
 _ARM_COMPONENTS_MAX = 16
 _WORDS_MAX = 32
-_WORD_BYTES_MAX = 255
-_PATH_BYTES_MAX = 1024
+WORD_BYTES_MAX = 255
+PATH_BYTES_MAX = 1024
 _ARM_LEN = 3
 
 _ARM_SEPARATOR = re.compile("[/;]")
@@ -150,8 +150,8 @@ def _looks_numeric(text: str) -> bool:
 
 
 def _check(path: str, text: str) -> None:
-    if len(text.encode()) > _PATH_BYTES_MAX:
-        raise _error(path, f"it is longer than {_PATH_BYTES_MAX} bytes; ")
+    if len(text.encode()) > PATH_BYTES_MAX:
+        raise _error(path, f"it is longer than {PATH_BYTES_MAX} bytes; ")
     words = text.split("/")
     if len(words) > _WORDS_MAX:
         raise _error(path, f"it has more than {_WORDS_MAX} words; ")
@@ -162,5 +162,5 @@ def _check(path: str, text: str) -> None:
             raise _error(path, f"the word {word!r} stands for a folder, not for a name; ")
         if any(unicodedata.category(character) == "Cc" for character in word):
             raise _error(path, f"the word {word[:80]!r} contains a control character; ")
-        if len(word.encode()) > _WORD_BYTES_MAX:
-            raise _error(path, f"the word {word[:80]!r} is longer than {_WORD_BYTES_MAX} bytes; ")
+        if len(word.encode()) > WORD_BYTES_MAX:
+            raise _error(path, f"the word {word[:80]!r} is longer than {WORD_BYTES_MAX} bytes; ")

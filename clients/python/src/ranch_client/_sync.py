@@ -112,10 +112,18 @@ class Ranch:
         return self._run(self._operations.delete(path, phext, if_revision))
 
     def list(
-        self, pattern: str = "", *, phext: str | None = None, limit: int | None = None
+        self,
+        pattern: str = "",
+        *,
+        phext: str | None = None,
+        limit: int | None = None,
+        after: str | None = None,
     ) -> Iterator[Entry]:
-        """List scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates."""
-        return self._each(self._operations.list(pattern, phext, limit))
+        """List scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates.
+
+        The list begins behind the path `after`, which need not have a scroll.
+        """
+        return self._each(self._operations.list(pattern, phext, limit, after))
 
     def batch(self, ops: Iterable[Op], *, atomic: bool = True) -> builtins.list[Result]:
         """Carry out up to 10,000 operations in one request, with a result for each.

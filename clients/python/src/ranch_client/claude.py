@@ -11,6 +11,7 @@ from .memory_files import CommandError, MemoryFiles
 
 if TYPE_CHECKING:
     from anthropic.types.beta import (
+        BetaCacheControlEphemeralParam,
         BetaMemoryTool20250818Command,
         BetaMemoryTool20250818CreateCommand,
         BetaMemoryTool20250818DeleteCommand,
@@ -30,11 +31,25 @@ def _run(files: MemoryFiles, command: BetaMemoryTool20250818Command) -> str:
         raise ToolError(str(error)) from error
 
 
+def _clear(files: MemoryFiles) -> str:
+    try:
+        return files.clear()
+    except CommandError as error:
+        raise ToolError(str(error)) from error
+
+
 class MemoryTool(BetaAbstractMemoryTool):
     """A memory for `client.beta.messages.tool_runner(tools=[MemoryTool(ranch)], …)`."""
 
-    def __init__(self, ranch: Ranch, *, folder: str = "memories", phext: str | None = None) -> None:
-        super().__init__()
+    def __init__(
+        self,
+        ranch: Ranch,
+        *,
+        folder: str = "memories",
+        phext: str | None = None,
+        cache_control: BetaCacheControlEphemeralParam | None = None,
+    ) -> None:
+        super().__init__(cache_control=cache_control)
         self._files = MemoryFiles(ranch, folder=folder, phext=phext)
 
     def view(self, command: BetaMemoryTool20250818ViewCommand) -> str:
@@ -61,12 +76,23 @@ class MemoryTool(BetaAbstractMemoryTool):
         """See `MemoryFiles.rename`."""
         return _run(self._files, command)
 
+    def clear_all_memory(self) -> str:
+        """See `MemoryFiles.clear`."""
+        return _clear(self._files)
+
 
 class AsyncMemoryTool(BetaAsyncAbstractMemoryTool):
     """`MemoryTool` for `AsyncAnthropic`. Commands run in threads, so it takes a `Ranch`, too."""
 
-    def __init__(self, ranch: Ranch, *, folder: str = "memories", phext: str | None = None) -> None:
-        super().__init__()
+    def __init__(
+        self,
+        ranch: Ranch,
+        *,
+        folder: str = "memories",
+        phext: str | None = None,
+        cache_control: BetaCacheControlEphemeralParam | None = None,
+    ) -> None:
+        super().__init__(cache_control=cache_control)
         self._files = MemoryFiles(ranch, folder=folder, phext=phext)
 
     async def view(self, command: BetaMemoryTool20250818ViewCommand) -> str:
@@ -92,3 +118,7 @@ class AsyncMemoryTool(BetaAsyncAbstractMemoryTool):
     async def rename(self, command: BetaMemoryTool20250818RenameCommand) -> str:
         """See `MemoryFiles.rename`."""
         return await asyncio.to_thread(_run, self._files, command)
+
+    async def clear_all_memory(self) -> str:
+        """See `MemoryFiles.clear`."""
+        return await asyncio.to_thread(_clear, self._files)

@@ -2,19 +2,24 @@
 
 Each item is a scroll at the path `FOLDER/NAMESPACE…/KEY`, so people can read, search and edit what
 agents remember. It contains JSON in which line breaks and tabs within strings are not escaped:
-otherwise, a search would miss the words that follow them.
+otherwise, a search would miss the words that follow them. A label or key that is too long for a
+path is shortened with its hash, and the JSON has it in full.
 """
 
 from __future__ import annotations
 
 import asyncio
+import dataclasses
+import hashlib
 import json
 import re
 import unicodedata
-from datetime import datetime, timezone
+from datetime import date, datetime, time, timezone
+from enum import Enum
 from operator import eq, ge, gt, le, lt, ne
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote
+from uuid import UUID
 
 from langgraph.store.base import (
     BaseStore,
@@ -30,7 +35,8 @@ from langgraph.store.base import (
     validate_op_namespace,
 )
 
-from ._many import read_many
+from ._many import folder_prefix, read_many
+from ._paths import PATH_BYTES_MAX, WORD_BYTES_MAX
 from ._types import Delete, Write
 
 if TYPE_CHECKING:
@@ -42,7 +48,14 @@ Namespace = tuple[str, ...]
 
 # Words of a path cannot contain these, or would be patterns.
 _SPECIAL = "%/*"
+# Precedes the hash in a shortened word. In other words, hexadecimal digits follow each `%`.
+_HASH_MARK = "%~"
+# Characters that a shortened word keeps, for people who read paths.
+_KEPT_CHARACTERS = 32
+# The greatest character. As a word, it sorts behind the other words of a folder.
+_LAST = "\U0010ffff"
 _SEARCH_PAGE = 100
+_NAMESPACE_PAGE = 200
 _ESCAPE = re.compile(r"\\.")
 _UNESCAPED = {r"\n": "\n", r"\t": "\t"}
 _OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
@@ -66,7 +79,7 @@ class RanchStore(BaseStore):
         self, ranch: Ranch, *, folder: str = "langgraph", phext: str | None = None
     ) -> None:
         self._ranch = ranch
-        self._folder = folder.strip("/")
+        self._prefix = folder_prefix(folder)
         self._phext = phext
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
@@ -78,7 +91,7 @@ class RanchStore(BaseStore):
         addresses = {(op.namespace, op.key): None for op in ops if isinstance(op, GetOp)}
         # An item keeps the time of its creation when it is replaced.
         addresses |= dict.fromkeys(address for address, op in puts.items() if op.value is not None)
-        paths = [self._path([*namespace, key]) for namespace, key in addresses]
+        paths = [self._path(namespace, key) for namespace, key in addresses]
         items = dict(zip(addresses, self._read(paths), strict=True))
         results: list[Result] = []
         for op in ops:
@@ -101,39 +114,63 @@ class RanchStore(BaseStore):
         """Carry out operations in a thread."""
         return await asyncio.to_thread(self.batch, list(ops))
 
-    def _path(self, words: Iterable[str]) -> str:
-        return "/".join([self._folder, *map(_to_word, words)])
+    def _folder(self, namespace: Namespace) -> str:
+        return self._prefix + "".join(f"{_to_word(label)}/" for label in namespace)
+
+    def _path(self, namespace: Namespace, key: str) -> str:
+        folder = self._folder(namespace)
+        path = folder + _to_word(key)
+        return path if len(path.encode()) <= PATH_BYTES_MAX else folder + _hash(key)
 
     def _address(self, path: str) -> tuple[Namespace, str]:
-        *namespace, key = map(_from_word, path.removeprefix(f"{self._folder}/").split("/"))
+        *namespace, key = map(_from_word, path.removeprefix(self._prefix).split("/"))
         return tuple(namespace), key
 
     def _read(self, paths: list[str]) -> list[Item | None]:
         pairs = zip(paths, read_many(self._ranch, paths, self._phext), strict=True)
-        return [None if text is None else _item(*self._address(path), text) for path, text in pairs]
+        return [None if text is None else self._item(path, text) for path, text in pairs]
+
+    def _item(self, path: str, text: str) -> Item:
+        """Parse a scroll. One that somebody else wrote is an item with its text."""
+        namespace, key = self._address(path)
+        try:
+            content = json.loads(text, strict=False)
+            value = {**content["value"]}
+            created, updated = (
+                datetime.fromisoformat(content[name]) for name in ("created_at", "updated_at")
+            )
+            if _HASH_MARK in path and "key" in content:
+                namespace, key = tuple(content["namespace"]), content["key"]
+        except (KeyError, TypeError, ValueError):
+            value = {"text": text}
+            created = updated = datetime.fromtimestamp(0, timezone.utc)
+        return Item(
+            value=value, key=key, namespace=namespace, created_at=created, updated_at=updated
+        )
 
     def _write(
         self, namespace: Namespace, key: str, op: PutOp, before: Item | None
     ) -> Write | Delete:
-        path = self._path([*namespace, key])
+        path = self._path(namespace, key)
         if op.value is None:
             return Delete(path, self._phext)
         now = datetime.now(timezone.utc)
-        content = {
+        content: dict[str, Any] = {
             "value": dict(op.value),
-            "created_at": (before.created_at if before else now).isoformat(),
-            "updated_at": now.isoformat(),
+            "created_at": before.created_at if before else now,
+            "updated_at": now,
         }
-        text = json.dumps(content, ensure_ascii=False, indent=1)
+        if _HASH_MARK in path:
+            content |= {"namespace": namespace, "key": key}
+        text = json.dumps(content, ensure_ascii=False, indent=1, default=_to_json)
         readable = _ESCAPE.sub(lambda escape: _UNESCAPED.get(escape[0], escape[0]), text)
         return Write(path, readable, self._phext)
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         matches: list[SearchItem] = []
+        wanted = json.loads(json.dumps(op.filter or {}, default=_to_json))
         for item in self._candidates(op):
-            if all(
-                _matches(item.value.get(name), value) for name, value in (op.filter or {}).items()
-            ):
+            if all(_matches(_field(item.value, name), value) for name, value in wanted.items()):
                 matches.append(item)
             if len(matches) >= op.offset + op.limit:
                 break
@@ -141,9 +178,10 @@ class RanchStore(BaseStore):
 
     def _candidates(self, op: SearchOp) -> Iterator[SearchItem]:
         """Return all items below a namespace, those that match best first."""
-        pattern = f"{self._path(op.namespace_prefix)}/"
+        pattern = self._folder(op.namespace_prefix)
         scores: dict[str, float | None] = {}
-        limit = None if op.filter else op.offset + op.limit
+        # If the name of the store's folder is `*`, the pattern also matches other folders.
+        limit = None if op.filter or "*" in pattern else op.offset + op.limit
         if op.query:
             hits = self._ranch.search(op.query, pattern=pattern, phext=self._phext, limit=limit)
             found: Iterator[tuple[str, float | None]] = ((hit.path, hit.score) for hit in hits)
@@ -151,7 +189,8 @@ class RanchStore(BaseStore):
             entries = self._ranch.list(pattern, phext=self._phext, limit=limit)
             found = ((entry.path, None) for entry in entries)
         for path, score in found:
-            scores[path] = score
+            if path.startswith(self._prefix):
+                scores[path] = score
             if len(scores) == _SEARCH_PAGE:
                 yield from self._with_scores(scores)
                 scores = {}
@@ -171,19 +210,68 @@ class RanchStore(BaseStore):
                 )
 
     def _list_namespaces(self, op: ListNamespacesOp) -> list[Namespace]:
-        entries = self._ranch.list(f"{self._folder}/", phext=self._phext)
-        all_namespaces = {self._address(entry.path)[0] for entry in entries}
         conditions = op.match_conditions or ()
+        prefixes = [one.path for one in conditions if one.match_type == "prefix"]
+        prefix = max(prefixes, key=len, default=())
+        words = ("*" if label == "*" else _to_word(label) for label in prefix)
+        pattern = self._prefix + "".join(f"{word}/" for word in words)
+        # Labels below this depth affect neither the conditions nor the result.
+        depth = None
+        if op.max_depth and len(prefixes) == len(conditions):
+            depth = max(op.max_depth, len(prefix))
+        examples = {
+            path.rpartition("/")[0]: path
+            for path in self._sample(pattern, None, depth)
+            if path.startswith(self._prefix)
+        }
+        found = [
+            self._address(path)[0] for name, path in examples.items() if _HASH_MARK not in name
+        ]
+        shortened = [path for name, path in examples.items() if _HASH_MARK in name]
+        found += [item.namespace for item in self._read(shortened) if item]
         namespaces = {
             namespace[: op.max_depth]
-            for namespace in all_namespaces
+            for namespace in found
             if all(_is_match(condition, namespace) for condition in conditions)
         }
         return sorted(namespaces)[op.offset : op.offset + op.limit]
 
+    def _sample(self, pattern: str, after: str | None, depth: int | None) -> Iterator[str]:
+        """Return paths that include one of each namespace, down to `depth` labels.
+
+        Skips most items of large namespaces, so the requests do not grow with their size.
+        """
+        while True:
+            page = self._ranch.list(pattern, phext=self._phext, limit=_NAMESPACE_PAGE, after=after)
+            paths = [entry.path for entry in page]
+            yield from paths
+            if len(paths) < _NAMESPACE_PAGE:
+                return
+            after = paths[-1]
+            *labels, _ = after.removeprefix(self._prefix).split("/")
+            folder = self._prefix + "".join(f"{label}/" for label in labels[:depth])
+            # Paths in the folder are behind this one only if they begin with the same character.
+            end = folder + _LAST
+            if not after.startswith(folder) or after >= end or len(end.encode()) > PATH_BYTES_MAX:
+                continue
+            if depth is not None and len(labels) >= depth:
+                after = end
+            elif paths[0].startswith(folder):
+                yield from self._sample(f"{folder}*/*", after, depth)
+                after = end
+
+
+def _hash(text: str) -> str:
+    return _HASH_MARK + hashlib.sha256(text.encode()).hexdigest()
+
 
 def _to_word(text: str) -> str:
     """Encode a label or key, so that each one has a path of its own."""
+    word = _escape(text)
+    return word if len(word.encode()) <= WORD_BYTES_MAX else word[:_KEPT_CHARACTERS] + _hash(text)
+
+
+def _escape(text: str) -> str:
     if text in ("", ".", ".."):
         return "%" + (text.replace(".", "%2E") or "00").removeprefix("%")
     # The server stores paths in NFC.
@@ -202,15 +290,27 @@ def _from_word(word: str) -> str:
     return "" if word == "%00" else unquote(word)
 
 
-def _item(namespace: Namespace, key: str, text: str) -> Item:
-    """Parse a scroll. One that somebody else wrote is an item with its text."""
-    try:
-        content = json.loads(text, strict=False)
-        value, created, updated = (content[n] for n in ("value", "created_at", "updated_at"))
-        times = datetime.fromisoformat(created), datetime.fromisoformat(updated)
-    except (KeyError, TypeError, ValueError):
-        value, times = {"text": text}, (datetime.fromtimestamp(0, timezone.utc),) * 2
-    return Item(value=value, key=key, namespace=namespace, created_at=times[0], updated_at=times[1])
+def _to_json(value: object) -> object:
+    """Convert the values that LangGraph's SQLite store accepts in addition to those of JSON."""
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, UUID):
+        return str(value)
+    if isinstance(value, Enum):
+        return value.value
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    raise TypeError(f"cannot store a value of type {type(value).__name__}: convert it to JSON")
+
+
+def _field(value: dict[str, Any], name: str) -> Any:
+    """Return a field of an item. `a.b` is the field `b` of `a`, unless a field has this name."""
+    if name in value:
+        return value[name]
+    found: Any = value
+    for part in name.split("."):
+        found = found.get(part) if isinstance(found, dict) else None
+    return found
 
 
 def _matches(actual: Any, wanted: Any) -> bool:

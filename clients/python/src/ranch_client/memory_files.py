@@ -7,10 +7,11 @@ Anthropic's.
 
 from __future__ import annotations
 
+import unicodedata
 from typing import TYPE_CHECKING, Any
 
 from ._errors import ChangedError, RanchError
-from ._many import OPS_MAX, read_many
+from ._many import OPS_MAX, folder_prefix, read_many
 from ._types import Delete, Entry, Write
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ class MemoryFiles:
 
     def __init__(self, ranch: Ranch, *, folder: str = "memories", phext: str | None = None) -> None:
         self._ranch = ranch
-        self._folder = folder.strip("/")
+        self._prefix = folder_prefix(folder)
         self._phext = phext
 
     def run(self, command: Mapping[str, Any]) -> str:
@@ -69,6 +70,14 @@ class MemoryFiles:
             for field in (*required, *optional)
             if command.get(field) is not None
         }
+        unknown = [
+            field
+            for field, value in command.items()
+            if value is not None and field not in ("command", *arguments)
+        ]
+        # These commands remove text, which a misspelt argument may have been meant to keep.
+        if unknown and (name == "delete" or (name == "str_replace" and "new_str" not in arguments)):
+            raise CommandError(f"Error: The command {name} does not take {', '.join(unknown)}.")
         for field, value in arguments.items():
             kind = _TYPES.get(field, str)
             if not isinstance(value, kind):
@@ -81,7 +90,8 @@ class MemoryFiles:
     def view(self, path: str, view_range: list[int] | None = None) -> str:
         """Return the lines of a file, or the files in a directory."""
         scroll_path = self._scroll_path(path)
-        scroll = self._ranch.read(scroll_path, phext=self._phext) if path != _ROOT else None
+        is_root = path.rstrip("/") == _ROOT
+        scroll = None if is_root else self._ranch.read(scroll_path, phext=self._phext)
         if scroll is None:
             return self._view_directory(path.rstrip("/"), scroll_path)
         lines = scroll.text.split("\n")
@@ -161,10 +171,15 @@ class MemoryFiles:
             entries = self._below(file_path)
             if not entries:
                 raise CommandError(f"Error: The path {path} does not exist")
-            for start in range(0, len(entries), OPS_MAX):
-                part = entries[start : start + OPS_MAX]
-                self._ranch.batch(Delete(entry.path, self._phext) for entry in part)
+            self._delete_all(entries)
         return f"Successfully deleted {path}"
+
+    def clear(self) -> str:
+        """Delete all files."""
+        if not self._prefix:
+            raise CommandError("Error: A memory without a folder cannot be cleared")
+        self._delete_all(self._below(self._prefix))
+        return "All memory cleared"
 
     def rename(self, old_path: str, new_path: str) -> str:
         """Move a file, or a directory with everything in it."""
@@ -203,15 +218,28 @@ class MemoryFiles:
         words = path.rstrip("/").split("/")
         if words[:2] != ["", "memories"] or any(word in ("", ".", "..") for word in words[2:]):
             raise CommandError(f"Error: The path {path} is invalid. Use a path below {_ROOT}")
-        return "/".join([self._folder, *words[2:]])
+        return self._prefix + unicodedata.normalize("NFC", "/".join(words[2:]))
 
     def _file_path(self, path: str) -> str:
         if path.rstrip("/") == _ROOT:
             raise CommandError(f"Error: {_ROOT} itself cannot be changed. Use a path below it")
         return self._scroll_path(path)
 
-    def _below(self, scroll_path: str) -> list[Entry]:
-        return list(self._ranch.list(f"{scroll_path}/", phext=self._phext))
+    def _below(self, directory: str) -> list[Entry]:
+        prefix = folder_prefix(directory)
+        # The server takes the prefix as a pattern, in which `*` matches any name.
+        entries = self._ranch.list(prefix, phext=self._phext)
+        return [entry for entry in entries if entry.path.startswith(prefix)]
+
+    def _delete_all(self, entries: list[Entry]) -> None:
+        for start in range(0, len(entries), OPS_MAX):
+            part = entries[start : start + OPS_MAX]
+            try:
+                self._ranch.batch(Delete(entry.path, self._phext) for entry in part)
+            except RanchError as error:
+                raise CommandError(
+                    f"Error: Stopped after deleting {start} of {len(entries)} files: {error}"
+                ) from error
 
     def _require(self, path: str, text: str) -> None:
         if not text:
@@ -225,7 +253,7 @@ class MemoryFiles:
         if not entries and path != _ROOT:
             self._require(path, "")
         for entry in entries:
-            words = entry.path.removeprefix(f"{scroll_path}/").split("/")
+            words = entry.path.removeprefix(folder_prefix(scroll_path)).split("/")
             if any(word.startswith(".") or word == "node_modules" for word in words):
                 continue
             sizes[path] += entry.size

@@ -40,7 +40,11 @@ class Memory:
         self._phext = phext
 
     def remember(self, key: str, text: str) -> None:
-        """Store a text, replacing the one that the key had."""
+        """Store a text, replacing the one that the key had. Raises `ValueError` if it is empty."""
+        if not text:
+            raise ValueError(
+                f"the text is empty, so {key!r} is unchanged; to delete it, use forget"
+            )
         self._ranch.write(self._path(key), text, phext=self._phext)
 
     def recall(self, key: str) -> str | None:
