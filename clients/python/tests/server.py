@@ -44,6 +44,13 @@ def json_answer(content: Any, status: int = 200) -> Answer:
     return Answer(status, json.dumps(content).encode(), {"Content-Type": kind})
 
 
+def claude_message(*content: Any, stop: str) -> Answer:
+    """Answer as Anthropic's API does."""
+    usage = {"input_tokens": 1, "output_tokens": 1}
+    about = {"id": "m", "type": "message", "role": "assistant", "model": "m", "usage": usage}
+    return json_answer({**about, "content": content, "stop_reason": stop, "stop_sequence": None})
+
+
 def events(*items: tuple[str, dict[str, Any]]) -> Answer:
     """Answer with server-sent events, then close the connection."""
     text = "".join(

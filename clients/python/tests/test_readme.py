@@ -7,22 +7,14 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
-from server import Server, json_answer
+from server import Server, claude_message
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from ranch_client import Ranch
 
 README = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
 EXAMPLES = re.findall(r"^```python\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
-
-
-def _message(*content: Mapping[str, object], stop: str) -> dict[str, object]:
-    usage = {"input_tokens": 1, "output_tokens": 1}
-    about = {"id": "m", "type": "message", "role": "assistant", "model": "m", "usage": usage}
-    return {**about, "content": list(content), "stop_reason": stop, "stop_sequence": None}
 
 
 def _run(command: list[str], **environment: str) -> list[str]:
@@ -46,12 +38,15 @@ def test_python(source: str) -> None:
     if "anthropic" not in source:
         assert _run(command) == expected
         return
+    # The tests run once for each set of dependencies.
+    with Ranch() as ranch:
+        ranch.delete("memories/ann.md")
     # Claude's side of the conversation.
     create = {"command": "create", "path": "/memories/ann.md", "file_text": "Ann likes hay."}
     call = {"type": "tool_use", "id": "t", "name": "memory", "input": create}
     end = {"type": "text", "text": "I will remember it."}
-    answers = (_message(call, stop="tool_use"), _message(end, stop="end_turn"))
-    with Server(*map(json_answer, answers)) as claude:
+    answers = (claude_message(call, stop="tool_use"), claude_message(end, stop="end_turn"))
+    with Server(*answers) as claude:
         assert _run(command, ANTHROPIC_BASE_URL=claude.url, ANTHROPIC_API_KEY="none") == expected
     assert b"File created successfully" in claude.received[1].body
 
