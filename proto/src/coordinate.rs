@@ -126,6 +126,15 @@ impl Coordinate {
         Some(Self::from_key(key).ok()?.to_legacy()?.to_key())
     }
 
+    /// By how many bytes the printed coordinate of a key exceeds `limit`; 0 for a malformed key.
+    #[must_use]
+    pub fn printed_bytes_beyond(key: &[u8], limit: usize) -> usize {
+        if key::printed_bytes_max(key) <= limit {
+            return 0;
+        }
+        Self::from_key(key).map_or(0, |at| at.to_string().len().saturating_sub(limit))
+    }
+
     /// The beginning of a numeric coordinate's key, with its first `components`. Exactly the keys
     /// of coordinates with the same first components begin like this. `None` for other keys.
     #[must_use]

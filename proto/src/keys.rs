@@ -54,6 +54,9 @@ pub enum Kind {
     Version = 0x25,
     /// A page of a tenant's latest changes. Rest: `tenant 0x00 page u64`.
     Journal = 0x26,
+    /// A chunk of what was appended to a text in parts. Rest: as for [`Kind::Header`], then `since
+    /// u64 chunk u32`.
+    AppendedChunk = 0x27,
     /// Request ids of one log entry. Rest: `index u64`.
     Dedup = 0x30,
     /// The result of a command with an idempotency key. Rest: `tenant 0x00 key[16]`.
@@ -132,7 +135,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 22] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -143,6 +146,7 @@ impl Kind {
         Self::Deletion,
         Self::Version,
         Self::Journal,
+        Self::AppendedChunk,
         Self::Dedup,
         Self::Idempotent,
         Self::IdempotentExpiry,
@@ -176,6 +180,7 @@ impl Kind {
             | Self::Deletion
             | Self::Version
             | Self::Journal
+            | Self::AppendedChunk
             | Self::Idempotent
             | Self::Upload
             | Self::Staged => Owner::Tenant,
@@ -307,6 +312,21 @@ pub fn body_part_into(key: &mut Vec<u8>, scroll: &[u8], since: u64, part: u32) {
 #[must_use]
 pub fn body_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
     built(|key| body_part_into(key, scroll, since, part))
+}
+
+/// Key of a chunk of what was appended to a text. The arguments are as for [`body_part_into`].
+#[must_use]
+pub fn appended_chunk(scroll: &[u8], since: u64, chunk: u32) -> Vec<u8> {
+    let mut key = [scroll, &since.to_be_bytes(), &chunk.to_be_bytes()].concat();
+    set_kind(&mut key, Kind::AppendedChunk);
+    key
+}
+
+/// Key of the empty row that takes the place of a text which was too large for the history. The
+/// arguments are as for [`body_part_into`].
+#[must_use]
+pub fn dropped_text(scroll: &[u8], since: u64) -> Vec<u8> {
+    body_part(scroll, since, u32::MAX)
 }
 
 /// Key of the change that gave a scroll of the tenant this revision.

@@ -3,33 +3,42 @@
 //!
 //! ```text
 //! header     = 0x01 revision u64 created_ms u64 modified_ms u64 length u32 hash u128   45 bytes
+//!            | the same, but its first byte is 0x04 and the hash is not known
 //! header row = header more u8 first_line
 //! body row   = header text
 //! manifest   = header, but its first byte is 0x02
 //!            | header, but its first byte is 0x03, then since u64
+//!            | header, but its first byte is 0x05, then since u64 written u32
 //! ```
 //!
-//! A text of more than [`WHOLE_MAX`] bytes is stored in several rows, its parts. The body row is
-//! then a manifest without a text. Earlier versions did not split texts, so existing body rows may
-//! be longer.
+//! A text of more than [`INLINE_MAX`] bytes has rows of its own, see [`TextRows`]. The body row is
+//! then a manifest without a text. Before cluster version 4, this limit was [`WHOLE_MAX`], and the
+//! first builds had none, so existing body rows may be longer.
 //!
 //! Numbers are big-endian. Reading an unknown version is an error.
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::coordinate::Coordinate;
 use crate::phext::SCROLL_BYTES_MAX;
 
 /// Maximum bytes of the first line in a header row.
 pub const FIRST_LINE_MAX: usize = 256;
 /// Size of an encoded [`ScrollHeader`], in bytes.
 pub const HEADER_BYTES: usize = 45;
-/// Maximum size of a text that is stored in one row, in bytes.
+/// Maximum size of a text that is stored in its body row, in bytes. A change may copy such a text.
+pub const INLINE_MAX: u64 = 4 << 10;
+/// Size of all chunks of appended text except the last one, in bytes. A compaction rewrites the
+/// last chunk when it merges appends into it.
+pub const CHUNK_BYTES: usize = 32 << 10;
+/// Maximum size of a text that is sent in one reply, in bytes.
 pub const WHOLE_MAX: u64 = PART_BYTES as u64;
 /// Size of all parts of a text except the last one, in bytes.
 pub const PART_BYTES: usize = 1 << 20;
 /// Maximum size of a scroll, in bytes.
 pub const SCROLL_MAX: u64 = SCROLL_BYTES_MAX as u64;
-/// Bytes that each scroll counts against the quota in addition to its text.
+/// Bytes that each scroll counts against the quota in addition to its text. They cover as many
+/// bytes of its names; see [`name_cost`].
 pub const SCROLL_COST: u64 = 64;
 
 /// The version of all rows except manifests.
@@ -39,6 +48,10 @@ const VERSION_IN_PARTS: u8 = 2;
 /// The version of a manifest with the revision since which the text is in its parts. Parts of
 /// earlier texts can stay beside them.
 const VERSION_IN_PARTS_SINCE: u8 = 3;
+/// The version of a header without a hash.
+const VERSION_WITHOUT_HASH: u8 = 4;
+/// The version of a manifest of a short text, or of one with chunks.
+const VERSION_WITH_CHUNKS: u8 = 5;
 /// The text continues after the first line in the header row.
 const MORE: u8 = 1;
 /// The first line is the whole text.
@@ -55,8 +68,46 @@ pub struct ScrollHeader {
     pub modified_ms: u64,
     /// Size of the text, in bytes.
     pub length: u32,
-    /// XXH3-128 of the text.
-    pub hash: u128,
+    /// XXH3-128 of the text; `None` if the text has appended chunks.
+    pub hash: Option<u128>,
+}
+
+/// Where a text with rows of its own is stored: first in parts, as it was written, and then in
+/// chunks, as it was appended. Stored bytes never change, so the same rows also hold each earlier
+/// version that the text begins with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TextRows {
+    /// The revision since which the text is in these rows; 0 for texts from before cluster version
+    /// 3. It distinguishes the texts of a scroll.
+    pub since: u64,
+    /// Bytes in parts.
+    pub written: u32,
+}
+
+impl TextRows {
+    /// Whether cluster version 3 stores a text of this length in the same way.
+    #[must_use]
+    pub fn is_legacy(self, length: u32) -> bool {
+        self.written == length && u64::from(length) > WHOLE_MAX
+    }
+
+    /// The encoded form: `since u64 written u32`.
+    #[must_use]
+    pub fn to_bytes(self) -> [u8; 12] {
+        let mut bytes = [0; 12];
+        bytes[..8].copy_from_slice(&self.since.to_be_bytes());
+        bytes[8..].copy_from_slice(&self.written.to_be_bytes());
+        bytes
+    }
+
+    /// Decodes the beginning of `bytes`, and returns the rest. `None` if there are too few.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (since, rest) = bytes.split_first_chunk()?;
+        let (written, rest) = rest.split_first_chunk()?;
+        let (since, written) = (u64::from_be_bytes(*since), u32::from_be_bytes(*written));
+        Some((Self { since, written }, rest))
+    }
 }
 
 /// A decoded header row.
@@ -75,9 +126,8 @@ pub struct HeaderRow<'a> {
 pub enum BodyRow<'a> {
     /// Header and whole text.
     Whole(ScrollHeader, &'a [u8]),
-    /// A manifest: the text is in [`parts_of`] other rows, since a revision. That is 0 for texts
-    /// stored before cluster version 3.
-    InParts(ScrollHeader, u64),
+    /// A manifest: the text is in other rows.
+    InParts(ScrollHeader, TextRows),
 }
 
 /// Why the bytes of a row cannot be decoded.
@@ -120,7 +170,16 @@ pub fn scroll_cost(length: u64) -> u64 {
     length + SCROLL_COST
 }
 
-/// The number of parts in which a text of `length` bytes is stored; 0 if it is stored in one row.
+/// The bytes of a scroll's phext name and printed address that [`SCROLL_COST`] does not cover.
+/// They count against the quota too. `coordinate` is encoded.
+#[must_use]
+pub fn name_cost(phext: &str, coordinate: &[u8]) -> u64 {
+    let covered = SCROLL_COST as usize;
+    let address = Coordinate::printed_bytes_beyond(coordinate, covered.saturating_sub(phext.len()));
+    (phext.len().saturating_sub(covered) + address) as u64
+}
+
+/// The number of parts in which a text of `length` bytes is read; 0 if it is read whole.
 #[must_use]
 pub fn parts_of(length: u64) -> u32 {
     // At most 64, because of SCROLL_MAX.
@@ -132,17 +191,23 @@ impl ScrollHeader {
     #[must_use]
     pub fn describe(text: &[u8], revision: u64, created_ms: u64, modified_ms: u64) -> Self {
         let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
-        Self { revision, created_ms, modified_ms, length, hash: xxh3_128(text) }
+        Self { revision, created_ms, modified_ms, length, hash: Some(xxh3_128(text)) }
+    }
+
+    /// This header with the hash of its whole `text`, which is computed unless it is stored.
+    #[must_use]
+    pub fn with_hash(self, text: &[u8]) -> Self {
+        Self { hash: self.hash.or_else(|| Some(xxh3_128(text))), ..self }
     }
 
     /// Appends the encoded header to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(VERSION);
+        out.push(if self.hash.is_some() { VERSION } else { VERSION_WITHOUT_HASH });
         out.extend_from_slice(&self.revision.to_be_bytes());
         out.extend_from_slice(&self.created_ms.to_be_bytes());
         out.extend_from_slice(&self.modified_ms.to_be_bytes());
         out.extend_from_slice(&self.length.to_be_bytes());
-        out.extend_from_slice(&self.hash.to_be_bytes());
+        out.extend_from_slice(&self.hash.unwrap_or(0).to_be_bytes());
     }
 
     /// Decodes the header at the beginning of a row, and returns it with the rest of the row.
@@ -152,6 +217,9 @@ impl ScrollHeader {
     pub fn decode(row: &[u8]) -> Result<(Self, &[u8]), ValueError> {
         match row.first() {
             Some(&VERSION) => Self::fields(row),
+            Some(&VERSION_WITHOUT_HASH) => {
+                Self::fields(row).map(|(header, rest)| (Self { hash: None, ..header }, rest))
+            }
             Some(&found) => Err(ValueError::Version { found }),
             None => Err(ValueError::Truncated { found: 0 }),
         }
@@ -166,7 +234,7 @@ impl ScrollHeader {
             created_ms: u64::from_be_bytes(field(fixed, 9)),
             modified_ms: u64::from_be_bytes(field(fixed, 17)),
             length: u32::from_be_bytes(field(fixed, 25)),
-            hash: u128::from_be_bytes(field(fixed, 29)),
+            hash: Some(u128::from_be_bytes(field(fixed, 29))),
         };
         Ok((header, rest))
     }
@@ -235,16 +303,18 @@ pub fn encode_body_row(header: &ScrollHeader, text: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(text);
 }
 
-/// Writes the manifest of a scroll whose text is in parts since a revision to `out`, replacing its
-/// contents.
-pub fn encode_manifest(header: &ScrollHeader, since: u64, out: &mut Vec<u8>) {
+/// Writes the manifest of a scroll to `out`, replacing its contents.
+pub fn encode_manifest(header: &ScrollHeader, rows: TextRows, out: &mut Vec<u8>) {
     out.clear();
     header.encode(out);
-    if since == 0 {
+    if !rows.is_legacy(header.length) {
+        out[0] = VERSION_WITH_CHUNKS;
+        out.extend_from_slice(&rows.to_bytes());
+    } else if rows.since == 0 {
         out[0] = VERSION_IN_PARTS;
     } else {
         out[0] = VERSION_IN_PARTS_SINCE;
-        out.extend_from_slice(&since.to_be_bytes());
+        out.extend_from_slice(&rows.since.to_be_bytes());
     }
 }
 
@@ -253,6 +323,14 @@ pub fn encode_manifest(header: &ScrollHeader, since: u64, out: &mut Vec<u8>) {
 /// # Errors
 /// If the version is unknown or the row is malformed.
 pub fn decode_body_row(row: &[u8]) -> Result<BodyRow<'_>, ValueError> {
+    if row.first() == Some(&VERSION_WITH_CHUNKS) {
+        let (header, rest) = ScrollHeader::fields(row)?;
+        let malformed = ValueError::Length { expected: header.length, found: rest.len() };
+        let Some((rows, [])) = TextRows::decode(rest) else { return Err(malformed) };
+        let hash = header.hash.filter(|_| rows.written == header.length);
+        let manifest = BodyRow::InParts(ScrollHeader { hash, ..header }, rows);
+        return (rows.written <= header.length).then_some(manifest).ok_or(malformed);
+    }
     if let Some(version @ (&VERSION_IN_PARTS | &VERSION_IN_PARTS_SINCE)) = row.first() {
         let (header, rest) = ScrollHeader::fields(row)?;
         let since = match *version {
@@ -261,7 +339,8 @@ pub fn decode_body_row(row: &[u8]) -> Result<BodyRow<'_>, ValueError> {
         };
         let since = since.filter(|_| parts_of(header.length.into()) > 0);
         let malformed = ValueError::Length { expected: header.length, found: rest.len() };
-        return since.map(|since| BodyRow::InParts(header, since)).ok_or(malformed);
+        let rows = since.map(|since| TextRows { since, written: header.length });
+        return rows.map(|rows| BodyRow::InParts(header, rows)).ok_or(malformed);
     }
     let (header, text) = ScrollHeader::decode(row)?;
     if text.len() != header.length as usize {

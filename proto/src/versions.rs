@@ -71,6 +71,9 @@ pub enum Feature {
     LogSegments,
     /// Admin keys, certificates and join tokens can be revoked. Revoked keys outlive their tenant.
     Revocations,
+    /// Shards store a long text once and append to it in chunks. They limit what an entry loads,
+    /// count long names towards the quota, and let earlier versions expire without writes.
+    TextRows,
 }
 
 impl Feature {
@@ -89,7 +92,7 @@ impl Feature {
             | Self::ScrollCounts
             | Self::MetricsKeys
             | Self::LogSegments => 3,
-            Self::Revocations => 4,
+            Self::Revocations | Self::TextRows => 4,
         }
     }
 }

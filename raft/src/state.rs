@@ -25,6 +25,7 @@ mod compaction_trigger;
 mod corrupt_row;
 mod earlier_versions;
 mod error;
+mod expired_history;
 mod export;
 mod hash;
 mod large_command_permit;
@@ -43,6 +44,7 @@ mod shard;
 mod shard_totals;
 mod snapshot;
 mod store;
+mod stored_text;
 mod usage_page;
 mod versions;
 mod view;
@@ -58,10 +60,11 @@ pub use options::StateOptions;
 pub use progress::Progress;
 pub use reader::{ReadError, ShardReader};
 pub(crate) use shard::dedup_id;
+pub use shard::is_postponed;
 pub use shard::{
-    DEDUP_OPS_MAX, DEDUP_WINDOW_MS, HISTORY_BYTES_MIN, HISTORY_MS, HISTORY_QUOTA_DIVISOR,
-    IDEMPOTENCY_MS, PREPARED_SCROLLS_MAX, READ_BYTES_MAX, STAGED_MS, STAGED_TENANT_MAX,
-    STEP_MAX_MS, VERSION_COST,
+    CLOCK_JUMP_MS, DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, HISTORY_BYTES_MIN,
+    HISTORY_MS, HISTORY_QUOTA_DIVISOR, IDEMPOTENCY_MS, PREPARED_SCROLLS_MAX, READ_BYTES_MAX,
+    STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, VERSION_COST,
 };
 pub use snapshot::{
     SnapshotBuilder, SnapshotFault, SnapshotHandle, SnapshotPiece, SnapshotSink, SnapshotSource,

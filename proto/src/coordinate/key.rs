@@ -129,6 +129,29 @@ pub(super) fn is_of_path(key: &[u8]) -> bool {
     key.first() == Some(&CLASS_NAMED) && key.last() == Some(&PATH_END)
 }
 
+/// An upper bound for the length of the printed coordinate of a valid key, without decoding it.
+pub(super) fn printed_bytes_max(key: &[u8]) -> usize {
+    let mut rest = key.get(1..).unwrap_or_default();
+    let mut total = 0;
+    while let Some((&lead, after)) = rest.split_first() {
+        // Each component is counted with one separator.
+        let (skipped, printed) = match lead {
+            ARM_END | PATH_END => (0, 0),
+            1..=9 => (0, 2),
+            LONG..=LONG_LAST => (usize::from(lead - LONG) + 1, 11),
+            NAME => {
+                let bytes = after.iter().take_while(|&&byte| byte != NAME_END).count() + 1;
+                (bytes, bytes)
+            }
+            ZEROS => (1, after.first().copied().map_or(0, usize::from)),
+            _ => (0, 4),
+        };
+        total += printed;
+        rest = after.get(skipped..).unwrap_or_default();
+    }
+    total
+}
+
 /// The beginning of a numeric key, with its first `components`.
 pub(super) fn numeric_start(key: &[u8], components: usize) -> Option<&[u8]> {
     let mut rest = key.strip_prefix(&[CLASS_NUMERIC])?;

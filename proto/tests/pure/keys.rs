@@ -42,6 +42,11 @@ fn state_keys_are_these_bytes() {
             b"\x01\x02\x03\x04\x25will\0index\0\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\
               \0\0\0\0\0\0\x01\x02",
         ),
+        (
+            keys::appended_chunk(&keys::header(SHARD, "will", "index", &origin), 3, 258),
+            b"\x01\x02\x03\x04\x27will\0index\0\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\
+              \0\0\0\0\0\0\0\x03\0\0\x01\x02",
+        ),
         (keys::journal(SHARD, "will", 258), b"\x01\x02\x03\x04\x26will\0\0\0\0\0\0\0\x01\x02"),
         (keys::changes_state(SHARD), b"\x01\x02\x03\x04\x39"),
         (keys::upload(SHARD, "will", &HASH), b"\x01\x02\x03\x04\x33will\x000123456789abcdef"),
@@ -259,6 +264,7 @@ fn everything_of_a_tenant_is_within_its_rows_and_nothing_of_another() {
             keys::body(SHARD, tenant, "\u{10FFFF}", &origin),
             keys::body_part(&keys::body(SHARD, tenant, "\u{10FFFF}", &origin), u64::MAX, u32::MAX),
             keys::change(SHARD, tenant, u64::MAX),
+            keys::appended_chunk(&keys::body(SHARD, tenant, "index", &origin), u64::MAX, u32::MAX),
             keys::deletion(SHARD, tenant, u64::MAX),
             keys::journal(SHARD, tenant, u64::MAX),
             keys::version(&keys::body(SHARD, tenant, "\u{10FFFF}", &origin), u64::MAX),

@@ -1,10 +1,11 @@
 //! Stored rows: their bytes, which must never change, and malformed rows.
 
 use proptest::prelude::*;
+use ranch_proto::Coordinate;
 use ranch_proto::value::{
     BodyRow, FIRST_LINE_MAX, HEADER_BYTES, HeaderRow, PART_BYTES, SCROLL_MAX, ScrollHeader,
-    ValueError, WHOLE_MAX, decode_body_row, decode_header_row, encode_body_row,
-    encode_grown_header_row, encode_header_row, encode_manifest, parts_of, scroll_cost,
+    TextRows, ValueError, WHOLE_MAX, decode_body_row, decode_header_row, encode_body_row,
+    encode_grown_header_row, encode_header_row, encode_manifest, name_cost, parts_of, scroll_cost,
 };
 
 const HEADER: [u8; HEADER_BYTES] = *b"\x01\
@@ -46,23 +47,42 @@ fn manifests_are_these_bytes() {
     let length = WHOLE_MAX as u32 + 1;
     let header = ScrollHeader { length, ..described("hi\nho") };
     let mut row = b"left over".to_vec();
-    encode_manifest(&header, 0x0102, &mut row);
+    let since = |since| TextRows { since, written: length };
+    encode_manifest(&header, since(0x0102), &mut row);
     let golden = [b"\x03", &HEADER[1..25], b"\0\x10\0\x01", &HEADER[29..]].concat();
     assert_eq!(row, [&golden[..], b"\0\0\0\0\0\0\x01\x02"].concat());
-    assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, 0x0102)));
+    assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, since(0x0102))));
     assert!(decode_body_row(&row[..row.len() - 1]).is_err());
-    encode_manifest(&header, 0, &mut row);
+    encode_manifest(&header, since(0), &mut row);
     let golden = [b"\x02", &golden[1..]].concat();
     assert_eq!(row, golden);
-    assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, 0)));
+    assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, since(0))));
     for cut in 1..row.len() {
         assert_eq!(decode_body_row(&row[..cut]), Err(ValueError::Truncated { found: cut }));
     }
     row.push(0);
     assert_eq!(decode_body_row(&row), Err(ValueError::Length { expected: length, found: 1 }));
-    // A text that short is never in parts.
-    encode_manifest(&described("hi\nho"), 0, &mut row);
-    assert_eq!(decode_body_row(&row), Err(ValueError::Length { expected: 5, found: 0 }));
+    // A text that short never has a manifest of this form.
+    let short = [b"\x02", &HEADER[1..]].concat();
+    assert_eq!(decode_body_row(&short), Err(ValueError::Length { expected: 5, found: 0 }));
+}
+
+#[test]
+fn rows_of_texts_with_chunks_are_these_bytes() {
+    let mut row = Vec::new();
+    let (hashed, rows) = (described("hi\nho"), TextRows { since: 0x0102, written: 5 });
+    encode_manifest(&hashed, rows, &mut row);
+    assert_eq!(row, [b"\x05", &HEADER[1..], b"\0\0\0\0\0\0\x01\x02\0\0\0\x05"].concat());
+    assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(hashed, rows)));
+    let (header, rows) = (ScrollHeader { hash: None, ..hashed }, TextRows { written: 3, ..rows });
+    encode_manifest(&header, rows, &mut row);
+    assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, rows)));
+    assert!(decode_body_row(&row[..row.len() - 1]).is_err());
+    encode_manifest(&header, TextRows { written: 6, ..rows }, &mut row);
+    assert!(decode_body_row(&row).is_err());
+    encode_header_row(&header, b"hi\nho", &mut row);
+    assert_eq!(row, [b"\x04", &HEADER[1..29], &[0; 16], b"\x01hi"].concat());
+    assert_eq!(decode_header_row(&row).unwrap().header, header);
 }
 
 #[test]
@@ -90,7 +110,7 @@ fn a_scroll_that_grew_keeps_its_first_line() {
 #[test]
 fn describing_a_text_hashes_it_like_libphext() {
     let header = described("hi\nho");
-    assert_eq!(format!("{:032x}", header.hash), libphext::phext::checksum("hi\nho"));
+    assert_eq!(format!("{:032x}", header.hash.unwrap()), libphext::phext::checksum("hi\nho"));
     assert_eq!(header.length, 5);
 }
 
@@ -126,11 +146,11 @@ fn an_unknown_version_is_named() {
         |row: &[u8]| ScrollHeader::decode(row).map(|row| row.0),
     ] {
         let mut row = header_row("");
-        row[0] = 4;
+        row[0] = 9;
         let error = decode(&row).unwrap_err();
-        assert_eq!(error, ValueError::Version { found: 4 });
+        assert_eq!(error, ValueError::Version { found: 9 });
         let text = error.to_string();
-        assert_eq!(text, "a scroll is stored in format version 4, but this version reads 1");
+        assert_eq!(text, "a scroll is stored in format version 9, but this version reads 1");
         assert_eq!(decode(&row[..0]), Err(ValueError::Truncated { found: 0 }));
     }
 }
@@ -169,6 +189,19 @@ fn a_scroll_counts_its_bytes_and_64() {
 }
 
 proptest! {
+    #[test]
+    fn names_count_beyond_64_bytes(
+        phext in "[a-zö]{1,70}",
+        address in prop_oneof![
+            "(0{0,40}[1-9][0-9]{0,8}|[a-zä.]{1,20}x)(/(0{0,40}[1-9][0-9]{0,8}|[a-z]{1,20})){1,6}",
+            "([1-9][0-9]{0,8}\\.[1-9][0-9]{0,8}\\.[1-9][0-9]{0,2}/){2}[a-z1-9]\\.144\\.160",
+        ],
+    ) {
+        let Ok(at) = Coordinate::parse(&address) else { return Ok(()) };
+        let bytes = phext.len() + at.to_string().len();
+        prop_assert_eq!(name_cost(&phext, &at.to_key()), bytes.saturating_sub(64) as u64);
+    }
+
     #[test]
     fn rows_are_read_back(text in "\\PC{0,200}(\n\\PC{0,9})?", numbers in any::<[u64; 3]>()) {
         let [revision, created_ms, modified_ms] = numbers;

@@ -22,7 +22,7 @@ use super::proposer::{EntryCodec, Proposer};
 use super::search::search;
 use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::log::GroupLog;
-use crate::state::{ReadError, ShardReader, SnapshotHandle, StateMachine, dedup_id};
+use crate::state::{ReadError, ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed};
 use crate::types::{ApplyResult, TypeConfig};
 
 struct ShardCodec;
@@ -115,7 +115,12 @@ impl ShardGroup {
         command: Command,
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
-        self.proposer.propose(command, deadline).await
+        loop {
+            let result = self.proposer.propose(command.clone(), deadline).await?;
+            if !is_postponed(&result) {
+                return Ok(result);
+            }
+        }
     }
 
     /// Transfers leadership to the replica `to` when it has all entries, and returns when it leads.

@@ -19,7 +19,7 @@ use crate::types::SnapshotMeta;
 
 /// Maximum entries in a batch.
 const ENTRIES_MAX: usize = 256;
-/// Bytes of memory that entries hold after which a batch is written.
+/// Bytes of memory that entries and their rows hold after which a batch is written.
 const BYTES_MAX: usize = 4 << 20;
 /// Bytes that a new batch has room for, so that the rows of most batches are not moved as it grows.
 const RESERVED_BYTES: usize = 16 << 10;
@@ -65,6 +65,11 @@ impl ApplyBatch {
         self.held_bytes += bytes;
     }
 
+    /// Bytes of memory that are held until the batch is written, with its rows.
+    pub(crate) fn bytes(&self) -> usize {
+        self.held_bytes + self.rows.size_in_bytes()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.entries == 0
     }
@@ -73,11 +78,6 @@ impl ApplyBatch {
     /// database.
     pub(crate) fn close(&mut self) {
         self.closed = true;
-    }
-
-    /// Whether the batch takes no more entries.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed
     }
 
     /// Waits for the permit for large commands, unless this batch has it. The batch ends after the
@@ -91,12 +91,12 @@ impl ApplyBatch {
 
     /// Whether writing the batch would delay other tasks noticeably.
     pub(crate) fn is_slow(&self) -> bool {
-        self.permit.is_some() || self.held_bytes >= SLOW_BYTES
+        self.permit.is_some() || self.bytes() >= SLOW_BYTES
     }
 
     /// Whether the batch must be written now.
     pub(crate) fn is_full(&self) -> bool {
-        self.closed || self.entries >= ENTRIES_MAX || self.held_bytes >= BYTES_MAX
+        self.closed || self.entries >= ENTRIES_MAX || self.bytes() >= BYTES_MAX
     }
 
     pub(crate) fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {

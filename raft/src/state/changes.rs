@@ -12,7 +12,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{self, Change, ChangesReply, ListChanges};
-use ranch_proto::value::{BodyRow, ScrollHeader, WHOLE_MAX};
+use ranch_proto::value::ScrollHeader;
 
 use crate::state::appended_texts::AppendedTexts;
 use crate::state::change_log::ChangeLog;
@@ -22,7 +22,7 @@ use crate::state::shard::{
     self, ChangeKind, ChangeRow, ChangeTotals, DELETIONS_KEPT, DeletionRow, Record, UsageRow,
 };
 use crate::state::versions::Versions;
-use crate::state::view::{View, decode_body};
+use crate::state::view::View;
 
 /// Maximum changes on a page.
 const PAGE_CHANGES: usize = 10_000;
@@ -265,13 +265,7 @@ impl Page<'_> {
     fn text(&self, scroll: &[u8]) -> Result<Option<Bytes>, StateError> {
         let mut key = self.scroll_key(scroll);
         keys::set_kind(&mut key, Kind::Body);
-        let row = self.view.get(&key)?.ok_or(StateError::IncompleteScroll)?;
-        Ok(match decode_body(&row)? {
-            BodyRow::Whole(_, text) if text.len() as u64 <= WHOLE_MAX => {
-                Some(Bytes::copy_from_slice(text))
-            }
-            BodyRow::Whole(..) | BodyRow::InParts(..) => None,
-        })
+        self.view.small_text(&key)
     }
 
     fn add_deletion(&mut self, deletion: &Deletion) -> Result<bool, StateError> {

@@ -5,7 +5,7 @@
 //! the current version and from those with rows.
 
 use ranch_proto::keys;
-use ranch_proto::value::ScrollHeader;
+use ranch_proto::value::{ScrollHeader, TextRows};
 
 use crate::state::change_log::ChangeLog;
 use crate::state::error::StateError;
@@ -27,7 +27,7 @@ pub(crate) struct EarlierVersion {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TextPlace {
     Row,
-    Parts(u64),
+    Parts(TextRows),
     NextVersion,
     Journal,
 }
@@ -39,7 +39,7 @@ impl EarlierVersion {
         let VersionRow { modified_ms, length, until, text } = VersionRow::decode(row)?;
         let place = match text {
             VersionText::Whole(_) => TextPlace::Row,
-            VersionText::InParts(since) => TextPlace::Parts(since),
+            VersionText::InParts(rows) => TextPlace::Parts(rows),
             VersionText::Beginning => TextPlace::NextVersion,
             VersionText::InJournal => TextPlace::Journal,
         };

@@ -12,15 +12,16 @@ use ranch_proto::coordinate::FIRST_NAMED_KEY;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{BackupScroll, ExportedTenant, Usage};
-use ranch_proto::value::{BodyRow, ScrollHeader};
+use ranch_proto::value::ScrollHeader;
 use tokio::sync::{mpsc, oneshot};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::background;
 use crate::state::batch::decode_applied;
 use crate::state::error::StateError;
 use crate::state::shard::UsageRow;
 use crate::state::store::StateStore;
-use crate::state::view::{View, decode_body};
+use crate::state::view::View;
 
 /// Pieces read before they are requested.
 const AHEAD: usize = 1;
@@ -114,6 +115,8 @@ fn read(
         }
         let mut totals = Usage::default();
         usage.fill(&mut totals);
+        // Which names count depends on when a scroll was stored, which a restore changes.
+        (totals.storage_bytes, totals.name_bytes) = (usage.storage_bytes, 0);
         let exported =
             ExportedTenant { tenant, generation: usage.generation, totals: Some(totals) };
         if out.blocking_send(Ok(ExportPiece::Tenant(exported))).is_err() {
@@ -176,15 +179,9 @@ fn scroll(
     row: &[u8],
 ) -> Result<BackupScroll, StateError> {
     let at = keys::read_scroll(key).map_err(|source| StateError::Key { what: "body", source })?;
-    let (header, text) = match decode_body(row)? {
-        BodyRow::Whole(header, text) => (header, Bytes::copy_from_slice(text)),
-        BodyRow::InParts(header, since) => {
-            let mut text = Vec::new();
-            view.text(key, &header, since, &mut text)?;
-            (header, text.into())
-        }
-    };
+    let (header, text) = view.whole_text(key, row)?;
     let ScrollHeader { revision, created_ms, modified_ms, hash, .. } = header;
+    let hash = hash.unwrap_or_else(|| xxh3_128(&text));
     Ok(BackupScroll {
         phext: at.phext.to_owned(),
         coordinate: Bytes::copy_from_slice(at.coordinate),

@@ -38,6 +38,11 @@ pub(crate) trait Machine: Send + Sync + 'static {
         batch: &mut ApplyBatch,
     ) -> Result<ApplyResult, StateError>;
 
+    /// Whether an entry must be the first of its batch.
+    fn begins_batch(&self, _payload: &Bytes) -> bool {
+        false
+    }
+
     /// Adds the deferred writes to the batch.
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError>;
 
@@ -61,6 +66,7 @@ pub struct StateMachine {
     machine: Box<dyn Machine>,
     applied: SnapshotMeta,
     membership_changed: bool,
+    batch_bytes_max: usize,
 }
 
 impl StateMachine {
@@ -127,6 +133,7 @@ impl StateMachine {
             machine,
             applied,
             membership_changed: false,
+            batch_bytes_max: 0,
         })
     }
 
@@ -135,7 +142,14 @@ impl StateMachine {
         &self.progress
     }
 
-    /// Applies entries as one batch, outside of Raft: for tools and tests. Blocks on the disk.
+    /// The most memory that a batch has held since the machine was opened, in bytes: its entries,
+    /// the texts that they loaded, and its rows.
+    pub fn batch_bytes_max(&self) -> usize {
+        self.batch_bytes_max
+    }
+
+    /// Applies entries in as few batches as possible, outside of Raft: for tools and tests. Blocks
+    /// on the disk.
     ///
     /// # Errors
     /// When an entry cannot be applied. The state machine must not be used after that.
@@ -150,7 +164,7 @@ impl StateMachine {
                 self.commit(std::mem::take(&mut batch))?;
             }
             answers.push(self.apply_entry(entry, &mut batch)?);
-            if batch.is_closed() {
+            if batch.is_full() {
                 self.commit(std::mem::take(&mut batch))?;
             }
         }
@@ -199,7 +213,9 @@ impl StateMachine {
     /// Whether the entries before this one are written without it.
     fn begins_batch(&self, entry: &Entry) -> bool {
         let index = entry.log_id.index;
-        index.is_multiple_of(BATCH_ALIGNMENT) || self.progress.barriers().is_just_before(index)
+        index.is_multiple_of(BATCH_ALIGNMENT)
+            || self.progress.barriers().is_just_before(index)
+            || matches!(&entry.payload, EntryPayload::Normal(it) if self.machine.begins_batch(&it.0))
     }
 
     /// Pauses for threads that need the rows as they are now.
@@ -229,6 +245,7 @@ impl StateMachine {
             return Ok(());
         }
         self.machine.finish_batch(&mut batch)?;
+        self.batch_bytes_max = self.batch_bytes_max.max(batch.bytes());
         crash_point("state-before-apply-write");
         batch.write(&self.store, self.group, &self.applied)?;
         crash_point("state-after-apply-write");

@@ -12,10 +12,10 @@ use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::keys::{self, KeyError, Kind};
 use ranch_proto::pattern::PatternError;
 use ranch_proto::schema::{
-    ChangesReply, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll, GetVersion,
-    ListChanges, ListVersions, ManyReply, PartReply, PhextsReply, ReadReply, ReadRequest,
-    ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls, Usage, VersionReply, VersionsReply,
-    read_reply, read_request,
+    ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
+    GetVersion, ListChanges, ListVersions, ManyReply, PartReply, PhextsReply, ReadReply,
+    ReadRequest, ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls, Usage, VersionReply,
+    VersionsReply, read_reply, read_request,
 };
 use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
 use ranch_search::{CursorError, QueryError};
@@ -25,6 +25,7 @@ use crate::state::change_log::ChangeLog;
 use crate::state::changes;
 use crate::state::earlier_versions::EarlierVersions;
 use crate::state::error::StateError;
+use crate::state::expired_history;
 use crate::state::progress::Progress;
 use crate::state::scan;
 use crate::state::scroll_counts;
@@ -33,6 +34,7 @@ use crate::state::search_permit::SearchPermit;
 use crate::state::shard::{CallsRow, PhextRow, UsageRow, is_storable_phext};
 use crate::state::shard_totals::ShardTotals;
 use crate::state::store::StateStore;
+use crate::state::stored_text::StoredText;
 use crate::state::usage_page;
 use crate::state::versions::Versions;
 use crate::state::view::{View, decode_body};
@@ -207,14 +209,8 @@ impl ShardReader {
         let view = View::snapshot(&self.store);
         let key = self.body_key(&view, tenant, phext, coordinate)?;
         let Some(row) = view.get(&key)? else { return Ok(None) };
-        Ok(Some(match decode_body(&row)? {
-            BodyRow::Whole(header, text) => (header, Bytes::copy_from_slice(text)),
-            BodyRow::InParts(header, since) => {
-                let mut text = Vec::new();
-                view.text(&key, &header, since, &mut text)?;
-                (header, text.into())
-            }
-        }))
+        let (header, text) = view.whole_text(&key, &row)?;
+        Ok(Some((header.with_hash(&text), text)))
     }
 
     fn get_scroll(&self, tenant: &str, get: &GetScroll) -> Result<Option<Scroll>, ReadError> {
@@ -248,25 +244,16 @@ impl ShardReader {
         Ok(ManyReply { scrolls: replies.collect::<Result<_, ReadError>>()? })
     }
 
-    /// A part of a text; `None` if the scroll is not at the requested revision.
+    /// A part of the text that a scroll had at a revision. If the scroll has changed since, it
+    /// comes from the history; `None` if that does not have it.
     ///
     /// # Errors
     /// As [`ShardReader::read`].
     pub fn part(&self, tenant: &str, part: &GetPart) -> Result<Option<Bytes>, ReadError> {
         let view = View::snapshot(&self.store);
-        let key = self.body_key(&view, tenant, &part.phext, &part.coordinate)?;
-        let Some(row) = view.get(&key)? else { return Ok(None) };
-        Ok(match decode_body(&row)? {
-            BodyRow::Whole(header, text) => (header.revision == part.revision && part.part == 0)
-                .then(|| Bytes::copy_from_slice(text)),
-            BodyRow::InParts(header, since) => {
-                let parts = parts_of(header.length.into());
-                if header.revision != part.revision || part.part >= parts {
-                    return Ok(None);
-                }
-                Some(Bytes::copy_from_slice(&view.part(&key, since, part.part)?))
-            }
-        })
+        let scroll = self.history_key(&view, tenant, &part.phext, &part.coordinate)?;
+        let changes = ChangeLog::new(&view, self.group(), tenant);
+        Ok(Versions::new(&changes, &scroll).part_at(part.revision, part.part)?)
     }
 
     /// The key of the body that a path leads to: its own, or if there is none, that of a scroll
@@ -323,6 +310,15 @@ impl ShardReader {
         Ok(changes::is_prepared(&View::snapshot(&self.store), self.group())?)
     }
 
+    /// The commands that drop the versions which have expired when the wall clock shows `now_ms`.
+    /// Reads the totals of all tenants.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn expiry_commands(&self, now_ms: u64) -> Result<Vec<Command>, ReadError> {
+        Ok(expired_history::commands(&self.store, self.group(), now_ms)?)
+    }
+
     /// Registers a request that waits for changes of a tenant.
     pub(crate) fn waiter(&self, tenant: &str) -> Waiter {
         self.waiters.register(tenant)
@@ -347,8 +343,8 @@ impl ShardReader {
         let view = View::snapshot(&self.store);
         let scroll = self.history_key(&view, tenant, &get.phext, &get.coordinate)?;
         let changes = ChangeLog::new(&view, self.group(), tenant);
-        let totals = usage_row(&view, self.group(), tenant)?.change_totals();
-        Ok(Versions::new(&changes, &scroll).get(get, &totals)?)
+        let usage = usage_row(&view, self.group(), tenant)?;
+        Ok(Versions::new(&changes, &scroll).get(get, &usage)?)
     }
 
     /// The key of the scroll whose history a path has: its own, or if there is none, that of a
@@ -487,14 +483,18 @@ fn scroll_reply(
         BodyRow::Whole(header, text) if *bytes + text.len() as u64 <= MANY_BYTES_MAX => {
             (header, Some(Bytes::copy_from_slice(text)), 0)
         }
-        BodyRow::Whole(header, _) => (header, None, 1),
-        BodyRow::InParts(header, since) => {
-            let first = (*bytes < MANY_BYTES_MAX).then(|| view.part(key, since, 0)).transpose()?;
-            let text = first.map(|part| Bytes::copy_from_slice(&part));
-            (header, text, parts_of(header.length.into()))
+        BodyRow::Whole(header, _) => (header, None, parts_of(header.length.into()).max(1)),
+        BodyRow::InParts(header, rows) => {
+            let text = StoredText::new(key, rows, header.length);
+            let first = (*bytes < MANY_BYTES_MAX).then(|| text.part(view, 0)).transpose()?;
+            let parts = parts_of(header.length.into()).max(first.is_none().into());
+            (header, first, parts)
         }
     };
     *bytes += text.as_ref().map_or(0, |text| text.len() as u64);
+    if let Some(text) = text.clone().filter(|_| parts == 0) {
+        return Ok(Some(scan::with_text(get.coordinate.clone(), &header, text)));
+    }
     let without_text = scan::without_text(get.coordinate.clone(), &header);
     Ok(Some(Scroll { text, parts, ..without_text }))
 }

@@ -12,6 +12,7 @@ use crate::state::error::StateError;
 use crate::state::reader::{ReadError, usage_row};
 use crate::state::shard::UsageRow;
 use crate::state::store::StateStore;
+use crate::state::stored_text::StoredText;
 use crate::state::view::{View, body_key, decode_body};
 
 /// Maximum bytes on a page. A single larger scroll has a page of its own.
@@ -20,6 +21,8 @@ const PAGE_BYTES: usize = 1 << 20;
 const PAGE_ROWS: usize = 100_000;
 /// Maximum bytes of a first line if the request asks for whole lines.
 const LINE_MAX: usize = 64 << 10;
+/// Bytes read for hashes and whole lines after which a page ends.
+const LOADED_BYTES_MAX: usize = 16 << 20;
 /// Overhead of a scroll in an answer, in bytes.
 const SCROLL_BYTES: usize = 64;
 
@@ -32,6 +35,8 @@ struct Page<'a> {
     bytes_max: usize,
     bytes: usize,
     rows: usize,
+    /// Bytes of texts that were read, but are not on the page.
+    loaded_bytes: usize,
     /// Position of the coordinate in keys.
     coordinate_at: usize,
     reply: ScanReply,
@@ -44,8 +49,8 @@ pub(crate) fn page(
     tenant: &str,
     scan: &ScanScrolls,
 ) -> Result<ScanReply, ReadError> {
-    // Whole lines are read from a second row, which must match the first.
-    let view = if scan.whole_lines { View::snapshot(store) } else { View::Latest(store) };
+    // Texts, whole lines and hashes are read from further rows, which must match the first.
+    let view = View::snapshot(store);
     let kind = if scan.texts { Kind::Body } else { Kind::Header };
     let pattern = Pattern::parse(&scan.pattern)?;
     let bounds = bounds(group, kind, tenant, &pattern, scan);
@@ -59,6 +64,7 @@ pub(crate) fn page(
         bytes_max: if requested == 0 { PAGE_BYTES } else { requested.min(PAGE_BYTES) },
         bytes: 0,
         rows: 0,
+        loaded_bytes: 0,
         coordinate_at: keys::phext_bounds(kind, group, tenant, &scan.phext).0.len(),
         reply: ScanReply::default(),
     };
@@ -109,19 +115,23 @@ impl Page<'_> {
     fn add_row(&mut self, key: &[u8], row: &[u8]) -> Result<bool, StateError> {
         let coordinate = &key[self.coordinate_at..];
         let limit = self.scan.limit as usize;
-        if self.rows == PAGE_ROWS || (limit > 0 && self.reply.scrolls.len() == limit) {
+        let has_read_enough = self.rows == PAGE_ROWS || self.loaded_bytes >= LOADED_BYTES_MAX;
+        if has_read_enough || (limit > 0 && self.reply.scrolls.len() == limit) {
             return Ok(self.end());
         }
         if self.matches(coordinate, row)? {
             let coordinate = Bytes::copy_from_slice(coordinate);
-            let scroll = if self.scan.texts {
-                scroll_with_text(coordinate, row)?
+            let mut scroll = if self.scan.texts {
+                self.scroll_with_text(coordinate, key, row)?
             } else {
                 self.scroll_with_first_line(coordinate, key, row)?
             };
             let text = scroll.text.as_ref().map_or(0, Bytes::len);
             if !self.reserve(scroll.coordinate.len() + scroll.first_line.len() + text) {
                 return Ok(self.end());
+            }
+            if scroll.hash.is_empty() && self.scan.hashes.unwrap_or(true) {
+                scroll.hash = hash_bytes(Some(self.compute_hash(&body_key(key))?));
             }
             self.reply.scrolls.push(scroll);
         }
@@ -130,9 +140,36 @@ impl Page<'_> {
         Ok(true)
     }
 
+    /// A scroll from its body row. One that is read in parts comes without its text.
+    fn scroll_with_text(
+        &self,
+        coordinate: Bytes,
+        key: &[u8],
+        row: &[u8],
+    ) -> Result<Scroll, StateError> {
+        if let BodyRow::InParts(header, _) = decode_body(row)?
+            && let parts @ 1.. = parts_of(header.length.into())
+        {
+            return Ok(Scroll { parts, ..without_text(coordinate, &header) });
+        }
+        let (header, text) = self.view.whole_text(key, row)?;
+        Ok(with_text(coordinate, &header, text))
+    }
+
+    /// The hash of a text with appended chunks, by the key of its body.
+    fn compute_hash(&mut self, key: &[u8]) -> Result<u128, StateError> {
+        let view = self.view;
+        let row = view.get(key)?.ok_or(StateError::IncompleteScroll)?;
+        let BodyRow::InParts(header, rows) = decode_body(&row)? else {
+            return Err(StateError::IncompleteScroll);
+        };
+        self.loaded_bytes += header.length as usize;
+        StoredText::new(key, rows, header.length).hash(view)
+    }
+
     /// A scroll with its first line, which is whole if the request asks for that.
     fn scroll_with_first_line(
-        &self,
+        &mut self,
         coordinate: Bytes,
         key: &[u8],
         row: &[u8],
@@ -144,6 +181,7 @@ impl Page<'_> {
             && may_be_cut(&row)
             && let Some(line) = whole_line(self.view, &body_key(key))?
         {
+            self.loaded_bytes += (row.header.length as usize).min(value::PART_BYTES);
             let (first_line, more_lines, line_cut) = line;
             return Ok(Scroll { first_line, more_lines, line_cut, ..scroll });
         }
@@ -198,8 +236,9 @@ fn whole_line(view: &View<'_>, key: &[u8]) -> Result<Option<(String, bool, bool)
     let Some(row) = view.get(key)? else { return Ok(None) };
     Ok(Some(match decode_body(&row)? {
         BodyRow::Whole(_, text) => line_of(text, text.len()),
-        BodyRow::InParts(header, since) => {
-            line_of(&view.part(key, since, 0)?, header.length as usize)
+        BodyRow::InParts(header, rows) => {
+            let start = StoredText::new(key, rows, header.length).read(view, 0..LINE_MAX as u64)?;
+            line_of(&start, header.length as usize)
         }
     }))
 }
@@ -218,21 +257,10 @@ fn line_of(start: &[u8], length: usize) -> (String, bool, bool) {
     (line.to_owned(), more, more && end.is_none())
 }
 
-/// A scroll from its body row. One in parts comes without its text.
-fn scroll_with_text(coordinate: Bytes, row: &[u8]) -> Result<Scroll, StateError> {
-    Ok(match decode_body(row)? {
-        BodyRow::Whole(header, text) => {
-            with_text(coordinate, &header, Bytes::copy_from_slice(text))
-        }
-        BodyRow::InParts(header, _) => {
-            Scroll { parts: parts_of(header.length.into()), ..without_text(coordinate, &header) }
-        }
-    })
-}
-
 /// An answer with the text of a scroll.
 pub(crate) fn with_text(coordinate: Bytes, header: &ScrollHeader, text: Bytes) -> Scroll {
-    Scroll { text: Some(text), ..without_text(coordinate, header) }
+    let header = header.with_hash(&text);
+    Scroll { text: Some(text), ..without_text(coordinate, &header) }
 }
 
 /// An answer without the text of a scroll.
@@ -243,7 +271,11 @@ pub(crate) fn without_text(coordinate: Bytes, header: &ScrollHeader) -> Scroll {
         created_ms: header.created_ms,
         modified_ms: header.modified_ms,
         length: header.length.into(),
-        hash: Bytes::copy_from_slice(&header.hash.to_be_bytes()),
+        hash: hash_bytes(header.hash),
         ..Scroll::default()
     }
+}
+
+fn hash_bytes(hash: Option<u128>) -> Bytes {
+    hash.map_or_else(Bytes::new, |hash| Bytes::copy_from_slice(&hash.to_be_bytes()))
 }

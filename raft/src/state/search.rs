@@ -13,7 +13,7 @@ mod index_space;
 mod indexed;
 mod indexer;
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::panic::resume_unwind;
 use std::thread;
 
@@ -22,13 +22,14 @@ use parking_lot::Mutex;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind, ScrollKey};
 use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls, search_scrolls};
-use ranch_proto::value::{BodyRow, PART_BYTES};
+use ranch_proto::value::{BodyRow, WHOLE_MAX};
 use ranch_search::{Case, Hit, Order, Query, Scan, Search};
 
 use crate::state::error::StateError;
 use crate::state::reader::{ReadError, usage_row};
 use crate::state::store::StateStore;
-use crate::state::view::{View, decode_body, part_at};
+use crate::state::stored_text::StoredText;
+use crate::state::view::{View, decode_body};
 use candidates::{Batch, Batches, Candidate, Candidates};
 pub(super) use index_cache::IndexCache;
 use indexer::Indexer;
@@ -148,12 +149,7 @@ impl Texts<'_> {
                         rows.status().map_err(StateError::engine("read rows"))?;
                         return Err(StateError::IncompleteScroll);
                     };
-                    match decode_body(row)? {
-                        BodyRow::Whole(_, text) => scan.text(key, *revision, text),
-                        BodyRow::InParts(..) => {
-                            scan.large_text(key, *revision, |range| self.read(key, range))?
-                        }
-                    }
+                    self.search_text(&mut scan, key, *revision, decode_body(row)?)?
                 };
                 if flow.is_break() {
                     candidates.lock().stop();
@@ -168,6 +164,26 @@ impl Texts<'_> {
         Ok(scan)
     }
 
+    /// Searches the text of a scroll, given its body row.
+    fn search_text(
+        &self,
+        scan: &mut Scan<'_>,
+        key: &[u8],
+        revision: u64,
+        body: BodyRow<'_>,
+    ) -> Result<ControlFlow<()>, StateError> {
+        let (header, rows) = match body {
+            BodyRow::Whole(_, text) => return Ok(scan.text(key, revision, text)),
+            BodyRow::InParts(header, rows) => (header, rows),
+        };
+        let body_key = self.body_key(key);
+        let text = StoredText::new(&body_key, rows, header.length);
+        if u64::from(header.length) <= WHOLE_MAX {
+            return Ok(scan.text(key, revision, &text.read_all(self.view)?));
+        }
+        scan.large_text(key, revision, |range| text.read(self.view, range))
+    }
+
     fn is_body(&self, found: &[u8], key: &[u8]) -> bool {
         found.get(self.bounds.0.len()..) == Some(key)
     }
@@ -180,20 +196,12 @@ impl Texts<'_> {
     fn read(&self, key: &[u8], range: Range<u64>) -> Result<Vec<u8>, StateError> {
         let key = self.body_key(key);
         let row = self.view.get(&key)?.ok_or(StateError::IncompleteScroll)?;
-        let (header, since) = match decode_body(&row)? {
-            BodyRow::Whole(_, text) => return Ok(cut(text, &range, 0).to_vec()),
-            BodyRow::InParts(header, since) => (header, since),
-        };
-        let range = range.start..range.end.min(header.length.into());
-        let mut text = Vec::new();
-        if !range.is_empty() {
-            text.reserve((range.end - range.start) as usize);
-            for part in part_at(range.start)..=part_at(range.end - 1) {
-                let offset = u64::from(part) * PART_BYTES as u64;
-                text.extend_from_slice(cut(&self.view.part(&key, since, part)?, &range, offset));
+        match decode_body(&row)? {
+            BodyRow::Whole(_, text) => Ok(cut(text, &range).to_vec()),
+            BodyRow::InParts(header, rows) => {
+                StoredText::new(&key, rows, header.length).read(self.view, range)
             }
         }
-        Ok(text)
     }
 
     fn hit(&self, hit: Hit) -> Result<SearchHit, StateError> {
@@ -211,8 +219,8 @@ impl Texts<'_> {
     }
 }
 
-/// What a part of a text that begins at `offset` has of a range.
-fn cut<'a>(part: &'a [u8], range: &Range<u64>, offset: u64) -> &'a [u8] {
-    let at = |position: u64| part.len().min(position.saturating_sub(offset) as usize);
-    &part[at(range.start)..at(range.end)]
+/// A range of a text, or what there is of it.
+fn cut<'a>(text: &'a [u8], range: &Range<u64>) -> &'a [u8] {
+    let at = |position: u64| text.len().min(position as usize);
+    &text[at(range.start)..at(range.end)]
 }

@@ -11,6 +11,9 @@
 //!    `OP_KEY_REUSED` if its content differs. A key is used only when a command changes something.
 //! 4. [`scroll_executor`] runs its operations.
 //!
+//! A command that would take its entry beyond [`ENTRY_LOAD_BYTES_MAX`] is postponed before step 2.
+//! That answer is not remembered, and no client gets it.
+//!
 //! A command too large for one log entry arrives in parts, see [`staging`]. The entry that commits
 //! it applies these rules to the whole command, under the request id that it always had.
 //!
@@ -32,6 +35,8 @@ mod clock;
 mod component;
 mod dedup;
 mod history;
+mod history_budget;
+mod history_clock;
 mod idempotency_keys;
 mod journal_rows;
 mod journal_writer;
@@ -53,7 +58,7 @@ use ranch_proto::keys;
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::{
     Command, CommandResult, Idempotency, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls,
-    op::Kind as OpKind,
+    Trial, op::Kind as OpKind,
 };
 use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
@@ -70,22 +75,25 @@ use crate::types::ApplyResult;
 
 use calls::CallCounters;
 pub(crate) use calls::CallsRow;
+pub use change_rows::VERSION_COST;
 pub(crate) use change_rows::{ChangeKind, ChangeRow, DeletionRow, VersionRow, VersionText};
 use changes_state::ChangesState;
 pub use changes_state::PREPARED_SCROLLS_MAX;
 pub(crate) use changes_state::is_prepared;
-use clock::Clock;
+pub(crate) use clock::Clock;
 pub use clock::STEP_MAX_MS;
 use component::Component;
 use dedup::DedupWindow;
 pub use dedup::{DEDUP_OPS_MAX, DEDUP_WINDOW_MS};
 pub(crate) use history::DELETIONS_KEPT;
-pub use history::{HISTORY_BYTES_MIN, HISTORY_MS, HISTORY_QUOTA_DIVISOR, VERSION_COST};
+pub use history_budget::{HISTORY_BYTES_MIN, HISTORY_QUOTA_DIVISOR};
+use history_clock::Expiry;
+pub use history_clock::{CLOCK_JUMP_MS, HISTORY_MS};
 pub use idempotency_keys::IDEMPOTENCY_MS;
 use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup};
 pub(crate) use journal_rows::{Record, page_of, split_after};
 use outcome::Outcome;
-pub use scroll_executor::READ_BYTES_MAX;
+pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
 use staging::Staging;
 pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
@@ -116,8 +124,17 @@ struct EntryTime {
     index: u64,
     /// The leader's clock, which may be wrong: for display.
     stamp_ms: u64,
-    /// The shard's age: decides what has expired.
+    /// The shard's age: decides which keys and uploads have expired.
     age_ms: u64,
+    /// Decides which earlier versions have expired.
+    expiry: Expiry,
+}
+
+/// The first field of a [`ShardEntry`].
+#[derive(Message)]
+struct EntryVersion {
+    #[prost(uint32, tag = "1")]
+    version: u32,
 }
 
 impl ShardMachine {
@@ -169,6 +186,12 @@ impl ShardMachine {
             self.changes_state.request_step(batch);
             return Ok(CommandResult::default());
         }
+        if command.expire_history {
+            if is_tenant_id(&command.tenant) {
+                self.executor.expire_history(&command.tenant, time.expiry, batch)?;
+            }
+            return Ok(CommandResult::default());
+        }
         let Some(id) = dedup_id(command) else {
             return Ok(refuse(command, OpStatus::OpInvalid));
         };
@@ -183,6 +206,9 @@ impl ShardMachine {
             // Not remembered: to stage a part again changes nothing.
             let status = self.staging.stage(&command.tenant, part, time.age_ms, batch);
             return Ok(single_status(status));
+        }
+        if let Some(trial) = &command.trial {
+            return self.try_out(command, trial, time, batch);
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
         if command.sent_after.is_some_and(forgotten) && self.dedup.find(&id).is_none() {
@@ -199,6 +225,28 @@ impl ShardMachine {
         self.run(command, id, time, batch)
     }
 
+    /// Answers with the refusal that a large command would get now, or without any result.
+    fn try_out(
+        &mut self,
+        command: &Command,
+        trial: &Trial,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        // A retry under an idempotency key gets its first answer, even if the quota is used up.
+        let key = command.idempotency.as_ref().and_then(|it| it.key.as_ref().try_into().ok());
+        let find = |key: [u8; 16]| self.idempotency_keys.find(&command.tenant, &key, time.age_ms);
+        let is_known = matches!(key.map(find).transpose()?, Some(Lookup::Known(_)));
+        if is_known || !self.clock.has_history_clock() {
+            return Ok(CommandResult::default());
+        }
+        let outline = Command { ops: trial.ops.clone(), trial: None, ..command.clone() };
+        if !self.executor.prepare(&outline, batch)? {
+            return Ok(postponed());
+        }
+        Ok(first_answer(self.executor.try_out(&outline, &trial.text_bytes, time.stamp_ms)?))
+    }
+
     /// Runs a command whose parts have been staged.
     fn run_staged(
         &mut self,
@@ -207,7 +255,10 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let Some(parts) = self.staging.take(&command.tenant, commit, batch)? else {
+        if self.executor.is_entry_full() {
+            return Ok(postponed());
+        }
+        let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
             // The read operations were in the staged parts, so a repeated result has no texts.
             let first = dedup_id(command).and_then(|id| self.dedup.find(&id));
             return Ok(first.map_or_else(
@@ -215,7 +266,23 @@ impl ShardMachine {
                 repeated_answer_without_texts,
             ));
         };
-        let whole = Command::decode(parts).ok().filter(|whole| {
+        let result = self.run_assembled(command, parts, time, batch)?;
+        self.executor.count_load(commit.length);
+        if !is_postponed(&result) {
+            self.staging.remove(&command.tenant, commit, batch);
+        }
+        Ok(result)
+    }
+
+    /// Runs an encoded command with the limits of the `command` that commits it.
+    fn run_assembled(
+        &mut self,
+        command: &Command,
+        encoded: Bytes,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        let whole = Command::decode(encoded).ok().filter(|whole| {
             let plain = whole.stage.is_none() && whole.commit.is_none() && whole.calls.is_empty();
             let plain = plain && !whole.prepare_changes;
             plain && (&whole.tenant, &whole.request_id) == (&command.tenant, &command.request_id)
@@ -252,6 +319,9 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
+        if !self.executor.prepare(command, batch)? {
+            return Ok(postponed());
+        }
         if let Some(outcome) = self.dedup.find(&id) {
             let outcome = outcome.clone();
             return self.repeat_answer(command, &outcome);
@@ -365,9 +435,14 @@ impl Machine for ShardMachine {
         check_entry(index, entry.version)?;
         let is_first = self.clock.is_new();
         let records_changes = self.changes_state.begin_entry(entry.version, is_first, batch)?;
-        self.executor.begin_entry(entry.version, records_changes);
         let stamp_ms = entry.stamp_ms;
-        let time = EntryTime { index, stamp_ms, age_ms: self.clock.advance(stamp_ms) };
+        // The shard keeps the feature even if a later leader has not learnt the cluster version yet.
+        if records_changes && entry.version >= Feature::TextRows.since() {
+            self.clock.start_history_clock(stamp_ms);
+        }
+        self.executor.begin_entry(entry.version, records_changes, self.clock.has_history_clock());
+        let now = self.clock.advance(stamp_ms);
+        let time = EntryTime { index, stamp_ms, age_ms: now.age_ms, expiry: now.expiry };
         if entry.version >= Feature::CommandAge.since() {
             self.dedup.begin_refusing(index);
         }
@@ -384,6 +459,13 @@ impl Machine for ShardMachine {
         self.dedup.end_entry(index, stamp_ms, batch);
         batch.count_held_bytes(self.executor.take_loaded_bytes());
         Ok(ApplyResult::Commands(results))
+    }
+
+    /// A batch holds scrolls in the form of one cluster version.
+    fn begins_batch(&self, payload: &Bytes) -> bool {
+        !self.clock.has_history_clock()
+            && EntryVersion::decode(&payload[..])
+                .is_ok_and(|entry| entry.version >= Feature::TextRows.since())
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
@@ -445,6 +527,16 @@ fn repeated_answer_without_texts(outcome: &Outcome) -> CommandResult {
 /// Answers a command whose operations are not known, such as a staged part.
 fn single_status(status: OpStatus) -> CommandResult {
     first_answer(vec![OpResult { status: status.into(), ..OpResult::default() }])
+}
+
+fn postponed() -> CommandResult {
+    single_status(OpStatus::OpPostponed)
+}
+
+/// Whether a command had no effect because its entry had loaded too much. It must be proposed
+/// again.
+pub fn is_postponed(result: &CommandResult) -> bool {
+    matches!(&result.results[..], [only] if only.status() == OpStatus::OpPostponed)
 }
 
 /// Refuses all operations of a command.

@@ -25,7 +25,7 @@ impl ShardTotals {
     pub(crate) fn add_change(&self, before: &UsageRow, after: &UsageRow) {
         // Both operations wrap around, so this subtracts as well.
         self.scrolls.fetch_add(after.scrolls.wrapping_sub(before.scrolls), Relaxed);
-        self.bytes.fetch_add(after.storage_bytes.wrapping_sub(before.storage_bytes), Relaxed);
+        self.bytes.fetch_add(after.used_bytes().wrapping_sub(before.used_bytes()), Relaxed);
         let history_bytes = after.history_bytes().wrapping_sub(before.history_bytes());
         self.history_bytes.fetch_add(history_bytes, Relaxed);
         self.last_write_ms.fetch_max(after.last_write_ms, Relaxed);

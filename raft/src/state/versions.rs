@@ -1,22 +1,24 @@
 //! Reads the history of a scroll.
 //!
 //! Each earlier version knows the revision that ended it. If that is not the revision of the next
-//! version, the scroll was deleted then. The text of a version to which something was appended is
-//! the beginning of the next version that has a text of its own, which may be the current one.
+//! version, the scroll was deleted then. A long version names the rows of its text, which it shares
+//! with the versions that appends have made of it. The text of a short version to which something
+//! was appended is the beginning of the next version that has a text, which may be the current one.
 
 use bytes::Bytes;
 use ranch_proto::keys;
 use ranch_proto::schema::{
     self, Change, GetVersion, ListVersions, VersionReply, VersionsReply, get_version::At,
 };
-use ranch_proto::value::{BodyRow, PART_BYTES, ScrollHeader, parts_of};
+use ranch_proto::value::{BodyRow, PART_BYTES, ScrollHeader, TextRows, parts_of};
 
 use crate::state::appended_texts::AppendedTexts;
 use crate::state::change_log::ChangeLog;
 use crate::state::changes::wire_kind;
 use crate::state::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
 use crate::state::error::StateError;
-use crate::state::shard::{ChangeTotals, VersionRow, VersionText};
+use crate::state::shard::{ChangeTotals, UsageRow, VersionRow, VersionText};
+use crate::state::stored_text::StoredText;
 use crate::state::view::{View, body_key, decode_body};
 
 /// Maximum versions on a page.
@@ -34,8 +36,9 @@ pub(crate) struct Versions<'a> {
 /// Where the text of a version is.
 enum Source {
     Whole(Bytes),
-    /// In the parts that have held it since this revision.
-    InParts(u64),
+    InParts(TextRows),
+    /// Nowhere, because it was too large for the history.
+    Dropped,
 }
 
 impl<'a> Versions<'a> {
@@ -74,15 +77,17 @@ impl<'a> Versions<'a> {
         Ok(reply)
     }
 
-    /// The scroll as it was at a revision or time. `totals` are those of its tenant.
+    /// The scroll as it was at a revision or time. `usage` has the totals of its tenant.
     pub(crate) fn get(
         &self,
         get: &GetVersion,
-        totals: &ChangeTotals,
+        usage: &UsageRow,
     ) -> Result<VersionReply, StateError> {
+        let totals = &usage.change_totals();
+        let dropped = || Ok(VersionReply { dropped: true, ..VersionReply::default() });
         let found = match get.at {
             Some(At::Revision(revision)) => self.at_revision(revision, totals)?,
-            Some(At::TimeMs(time_ms)) => self.at_time(time_ms, totals)?,
+            Some(At::TimeMs(time_ms)) => self.at_time(time_ms, usage)?,
             None => self.at_revision(u64::MAX, totals)?,
         };
         let (revision, modified_ms, length, source) = match found {
@@ -93,19 +98,28 @@ impl<'a> Versions<'a> {
                 (version.revision, version.modified_ms, version.length, self.source(version)?)
             }
             VersionLookup::Nothing => return Ok(VersionReply::default()),
-            VersionLookup::Dropped => {
-                return Ok(VersionReply { dropped: true, ..VersionReply::default() });
-            }
+            VersionLookup::Dropped => return dropped(),
         };
         let parts = parts_of(length.into()).max(1);
-        let text =
-            if get.part < parts { self.part(&source, length, get.part)? } else { Bytes::new() };
+        let Some(text) = self.part(&source, length, get.part)? else { return dropped() };
         let version = Some(self.change(revision, modified_ms, length)?);
         Ok(VersionReply { version, text, parts, dropped: false })
     }
 
-    /// Length and, on request, text of the earlier version with this revision. The text of one in
-    /// parts is omitted.
+    /// A part of the version with exactly this revision; `None` if there is no such part.
+    pub(crate) fn part_at(&self, revision: u64, part: u32) -> Result<Option<Bytes>, StateError> {
+        let (length, source) = match self.earlier.current()? {
+            Some(header) if header.revision == revision => (header.length, self.current_source()?),
+            _ => match self.earlier.get(revision)? {
+                Some(version) => (version.length, self.source(version)?),
+                None => return Ok(None),
+            },
+        };
+        Ok(self.part(&source, length, part)?.filter(|text| !text.is_empty()))
+    }
+
+    /// Length and, on request, text of the earlier version with this revision. A text is omitted if
+    /// it is read in parts, or if it was too large for the history.
     pub(crate) fn text_at(
         &self,
         revision: u64,
@@ -117,10 +131,10 @@ impl<'a> Versions<'a> {
             return Ok((version.length, None));
         }
         let source = match version.place {
-            TextPlace::NextVersion => Source::Whole(self.appended_text(version, appended)?),
+            TextPlace::NextVersion => self.appended_text(version, appended)?,
             _ => self.source(version)?,
         };
-        Ok((version.length, Some(self.part(&source, version.length, 0)?)))
+        Ok((version.length, self.part(&source, version.length, 0)?))
     }
 
     /// The text that appends have made of a version, or the first part of that text.
@@ -128,20 +142,22 @@ impl<'a> Versions<'a> {
         &self,
         version: EarlierVersion,
         appended: &mut AppendedTexts,
-    ) -> Result<Bytes, StateError> {
+    ) -> Result<Source, StateError> {
         if let Some(text) = appended.get(self.scroll, version.revision) {
-            return Ok(text);
+            return Ok(Source::Whole(text));
         }
         let (owner, appends) = self.earlier.with_own_text(version)?;
         let text = match self.own_source(owner)? {
             Source::Whole(text) => text,
-            Source::InParts(since) => {
-                Bytes::copy_from_slice(&self.view.part(self.scroll, since, 0)?)
+            // The versions that end in chunks name their rows, so they do not get here.
+            Source::InParts(rows) => {
+                StoredText::new(self.scroll, rows, rows.written).part(self.view, 0)?
             }
+            Source::Dropped => return Ok(Source::Dropped),
         };
         let revisions = version.revision..owner.map_or(u64::MAX, |owner| owner.revision);
         appended.insert(self.scroll, revisions, text.clone(), appends);
-        Ok(text)
+        Ok(Source::Whole(text))
     }
 
     fn at_revision(
@@ -159,7 +175,7 @@ impl<'a> Versions<'a> {
         })
     }
 
-    fn at_time(&self, time_ms: u64, totals: &ChangeTotals) -> Result<VersionLookup, StateError> {
+    fn at_time(&self, time_ms: u64, usage: &UsageRow) -> Result<VersionLookup, StateError> {
         let current = self.earlier.current()?;
         if let Some(header) = current.filter(|header| header.modified_ms <= time_ms) {
             return Ok(VersionLookup::Current(header));
@@ -178,8 +194,11 @@ impl<'a> Versions<'a> {
             }
             Ok(found.is_none())
         })?;
-        let ChangeTotals { history_start, history_since_ms, .. } = *totals;
-        let is_kept = history_start == 0 || (history_since_ms > 0 && history_since_ms <= time_ms);
+        let ChangeTotals { history_start, history_since_ms, .. } = usage.change_totals();
+        // Without a change in the history, it covers the time since the last write.
+        let covered_from =
+            if history_since_ms > 0 { history_since_ms } else { usage.last_write_ms };
+        let is_kept = history_start == 0 || covered_from <= time_ms;
         Ok(found.unwrap_or(if is_kept { VersionLookup::Nothing } else { VersionLookup::Dropped }))
     }
 
@@ -205,7 +224,10 @@ impl<'a> Versions<'a> {
     fn own_source(&self, owner: Option<EarlierVersion>) -> Result<Source, StateError> {
         let Some(owner) = owner else { return self.current_source() };
         match owner.place {
-            TextPlace::Parts(since) => Ok(Source::InParts(since)),
+            TextPlace::Parts(rows) => {
+                let marker = self.view.get(&keys::dropped_text(self.scroll, rows.since))?;
+                Ok(if marker.is_some() { Source::Dropped } else { Source::InParts(rows) })
+            }
             TextPlace::Journal => self.changes.replaced_text(owner.until).map(Source::Whole),
             TextPlace::Row | TextPlace::NextVersion => {
                 let row = self.view.get(&keys::version(self.scroll, owner.revision))?;
@@ -223,22 +245,24 @@ impl<'a> Versions<'a> {
         let row = self.view.get(&body_key(self.scroll))?.ok_or(StateError::IncompleteScroll)?;
         Ok(match decode_body(&row)? {
             BodyRow::Whole(_, text) => Source::Whole(Bytes::copy_from_slice(text)),
-            BodyRow::InParts(_, since) => Source::InParts(since),
+            BodyRow::InParts(_, rows) => Source::InParts(rows),
         })
     }
 
-    /// A part of a text that is the first `length` bytes of `source`.
-    fn part(&self, source: &Source, length: u32, part: u32) -> Result<Bytes, StateError> {
-        let from = part as usize * PART_BYTES;
-        let bytes = (length as usize - from).min(PART_BYTES);
+    /// A part of a text that is the first `length` bytes of `source`. It is empty after the end of
+    /// the text, and `None` if the text was dropped.
+    fn part(&self, source: &Source, length: u32, part: u32) -> Result<Option<Bytes>, StateError> {
         match source {
-            Source::Whole(text) if text.len() >= from + bytes => Ok(text.slice(from..from + bytes)),
-            Source::Whole(_) => Err(StateError::IncompleteScroll),
-            Source::InParts(since) => {
-                let part = self.view.part(self.scroll, *since, part)?;
-                let part = part.get(..bytes).ok_or(StateError::IncompleteScroll)?;
-                Ok(Bytes::copy_from_slice(part))
+            Source::Whole(text) if text.len() >= length as usize => {
+                let at = |position: usize| position.min(length as usize);
+                let start = part as usize * PART_BYTES;
+                Ok(Some(text.slice(at(start)..at(start + PART_BYTES))))
             }
+            Source::Whole(_) => Err(StateError::IncompleteScroll),
+            Source::InParts(rows) => {
+                StoredText::new(self.scroll, *rows, length).part(self.view, part).map(Some)
+            }
+            Source::Dropped => Ok(None),
         }
     }
 }

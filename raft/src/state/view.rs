@@ -1,7 +1,7 @@
 //! The rows that a reader sees: the latest ones, or those of a database snapshot.
 
 use ranch_proto::keys::{self, Bounds, Kind};
-use ranch_proto::value::{self, BodyRow, PART_BYTES, ScrollHeader, parts_of};
+use ranch_proto::value::{self, BodyRow, PART_BYTES};
 use rocksdb::{DB, DBPinnableSlice, DBRawIteratorWithThreadMode, SnapshotWithThreadMode};
 
 use crate::state::error::StateError;
@@ -79,33 +79,6 @@ impl<'a> View<'a> {
             Self::Latest(store) => store.db().raw_iterator_opt(options),
             Self::Snapshot(rows) => rows.raw_iterator_opt(options),
         }
-    }
-
-    /// A part of the text of a scroll, by the key of its header or body. The part must exist.
-    /// `since` is the revision since which the text is in its parts.
-    pub(crate) fn part(
-        &self,
-        scroll: &[u8],
-        since: u64,
-        part: u32,
-    ) -> Result<DBPinnableSlice<'_>, StateError> {
-        self.get(&keys::body_part(scroll, since, part))?.ok_or(StateError::IncompleteScroll)
-    }
-
-    /// Appends the whole text of a scroll in parts to `out`.
-    pub(crate) fn text(
-        &self,
-        scroll: &[u8],
-        header: &ScrollHeader,
-        since: u64,
-        out: &mut Vec<u8>,
-    ) -> Result<(), StateError> {
-        let expected = out.len() + header.length as usize;
-        out.reserve(header.length as usize);
-        for part in 0..parts_of(header.length.into()) {
-            out.extend_from_slice(&self.part(scroll, since, part)?);
-        }
-        if out.len() == expected { Ok(()) } else { Err(StateError::IncompleteScroll) }
     }
 }
 

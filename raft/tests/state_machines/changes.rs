@@ -207,6 +207,7 @@ pub fn check(replica: &Replica, log: &Log) {
 fn any_op() -> impl Strategy<Value = Op> {
     let text = prop_oneof![
         20 => "[a-c]{0,6}",
+        1 => (4_090..4_100_usize).prop_map(|length| "w".repeat(length)),
         1 => (9_000..10_000_usize).prop_map(|length| "x".repeat(length)),
         1 => (PART_BYTES - 1..PART_BYTES + 2).prop_map(|length| "y".repeat(length)),
         1 => (400_000..2_200_000_usize).prop_map(|length| "z".repeat(length)),
@@ -224,20 +225,22 @@ fn any_op() -> impl Strategy<Value = Op> {
     })
 }
 
+/// Entries of a shard that is upgraded to cluster version 4 at some point.
 fn any_entries() -> impl Strategy<Value = Vec<ShardEntry>> {
     let ops = prop_oneof![
         3 => prop::collection::vec(any_op(), 1),
         1 => prop::collection::vec(any_op(), 2..5),
     ];
     let commands = prop::collection::vec((ops, prop::bool::weighted(0.2)), 1..4);
-    prop::collection::vec(commands, 1..12).prop_map(|entries| {
+    prop::collection::vec((commands, prop::bool::weighted(0.4)), 1..12).prop_map(|entries| {
         let stamps = (1_000..).step_by(10);
-        let entries = stamps.zip(entries).map(|(stamp_ms, commands)| {
+        let entries = stamps.zip(entries).map(|(stamp_ms, (commands, is_upgraded))| {
             let commands = commands.into_iter().map(|(ops, independent)| Command {
                 independent,
                 scroll_max_bytes: Some(64 << 20),
                 ..command(ops)
             });
+            let entry = if is_upgraded { entry } else { entry_without_text_rows };
             entry(stamp_ms, commands.collect())
         });
         entries.collect()
@@ -272,7 +275,8 @@ pub fn within(quota_bytes: u64, ops: Vec<Op>) -> Command {
 
 #[test]
 fn the_history_drops_the_oldest_versions_beyond_its_budget() {
-    const QUOTA: u64 = 200_000;
+    const QUOTA: u64 = 20_000;
+    const BUDGET: u64 = QUOTA / 10 + QUOTA - 3 * (500 + 64);
     const EACH: u64 = VERSION_COST + 500;
     let text = |n: u64| format!("{n:0500}");
     let entries: Vec<_> = (1..=300)
@@ -286,7 +290,7 @@ fn the_history_drops_the_oldest_versions_beyond_its_budget() {
         }
         rows.push(replica.rows());
         let kept = replica.reader().usage(TENANT).unwrap().history_bytes;
-        assert!((QUOTA / 10 - 3 * EACH..=QUOTA / 10).contains(&kept), "{kept}");
+        assert!((BUDGET - 3 * EACH..=BUDGET).contains(&kept), "{kept}");
         assert_eq!(replica.reader().history_bytes(), kept);
         let place = Bytes::from(key(PLACES[0]));
         assert_eq!(text_at(&replica, &place, At::Revision(299)), Some(text(297)));
@@ -358,7 +362,7 @@ fn large_versions_leave_no_parts_behind() {
         assert!(text_at(&replica, &place, At::Revision(revision)).as_ref() == Some(text));
     }
     // With this quota the history keeps nothing.
-    replica.run(6, within(100, vec![delete(PLACES[0])]));
+    replica.run(6, within(50, vec![delete(PLACES[0])]));
     assert!(version(&replica, &place, At::Revision(5), 0).dropped);
     assert_eq!(replica.reader().usage(TENANT).unwrap().history_bytes, 0);
     // Only the deletion is new.

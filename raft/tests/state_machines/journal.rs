@@ -8,6 +8,7 @@ use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     Command, ListChanges, Op, RestoredTotals, ShardEntry, TenantGeneration, get_version::At,
 };
+use ranch_proto::value::INLINE_MAX;
 use ranch_raft::state::{HashAt, StateOptions, VERSION_COST, hash_at};
 use rocksdb::DB;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
@@ -20,13 +21,15 @@ use crate::garbage::metric;
 use crate::snapshot::{install, send};
 use crate::support::*;
 
-/// Numbers of change rows, pages of the journal, and earlier versions.
-fn history_rows(replica: &Replica) -> [u64; 3] {
+pub fn rows_of(replica: &Replica, kind: Kind) -> u64 {
     let hash = hash_at(replica.store(), GROUP, replica.next - 1, Duration::ZERO, |_| true);
     let Ok(HashAt::Hash(hash)) = hash else { panic!("{hash:?}") };
-    [Kind::Change, Kind::Journal, Kind::Version].map(|kind| {
-        hash.kinds.iter().find(|found| found.kind == kind as u8).map_or(0, |found| found.rows)
-    })
+    hash.kinds.iter().find(|found| found.kind == kind as u8).map_or(0, |found| found.rows)
+}
+
+/// Numbers of change rows, pages of the journal, and earlier versions.
+fn history_rows(replica: &Replica) -> [u64; 3] {
+    [Kind::Change, Kind::Journal, Kind::Version].map(|kind| rows_of(replica, kind))
 }
 
 /// Runs a command, and records its changes.
@@ -48,7 +51,18 @@ fn check_trimmed(replica: &Replica, log: &Log) {
         let (newest, older): (Vec<_>, Vec<_>) =
             (own.clone().take(kept.len()).cloned().collect(), own.skip(kept.len()).collect());
         assert_changes(&kept, &newest, false);
-        for event in newest {
+        for (at, event) in newest.iter().enumerate() {
+            // A text that the budget cannot hold is dropped alone, with the versions it begins with.
+            let grown = newest[..=at].iter().rev().map_while(|later| {
+                later
+                    .text
+                    .as_ref()
+                    .filter(|text| text.starts_with(event.text.as_deref().unwrap_or_default()))
+            });
+            let is_large = grown.map(String::len).any(|bytes| bytes > INLINE_MAX as usize);
+            if is_large && version(replica, &place, At::Revision(event.revision), 0).dropped {
+                continue;
+            }
             assert!(text_at(replica, &place, At::Revision(event.revision)) == event.text);
         }
         for event in older.iter().filter(|event| event.text.is_some()) {
@@ -63,6 +77,7 @@ fn check_nothing_remains(replica: &mut Replica) {
     let ops = PLACES.map(delete).to_vec();
     replica.run(99_000, Command { drop_history: true, ..command(ops) });
     assert_eq!(history_rows(replica), [0, 0, 0]);
+    assert_eq!([Kind::BodyPart, Kind::AppendedChunk].map(|kind| rows_of(replica, kind)), [0, 0]);
 }
 
 fn any_op() -> impl Strategy<Value = Op> {
@@ -70,7 +85,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         6 => "[a-c]{0,6}",
         3 => "[a-c]{700}",
         // Around the size up to which a text is in the journal.
-        1 => (8_191..8_194_usize).prop_map(|length| "x".repeat(length)),
+        1 => (4_095..4_098_usize).prop_map(|length| "x".repeat(length)),
     ];
     (0..8, 0..PLACES.len(), text).prop_map(|(kind, place, text)| match kind {
         0 => delete(PLACES[place]),
@@ -81,7 +96,7 @@ fn any_op() -> impl Strategy<Value = Op> {
 
 /// Entries whose quotas leave room for a few versions, or for several pages of them.
 fn any_entries() -> impl Strategy<Value = Vec<ShardEntry>> {
-    let quota = prop_oneof![1 => Just(60_000), 20 => Just(500_000)];
+    let quota = prop_oneof![1 => Just(10_000), 20 => Just(50_000)];
     let commands = prop::collection::vec((quota, prop::collection::vec(any_op(), 1..4)), 20..90);
     commands.prop_map(|commands| {
         let entries = (1_000..).step_by(10).zip(commands);
@@ -148,7 +163,7 @@ fn a_write_drops_a_limited_number_of_versions() {
             replica.run(1_000, command((first..first + 100).map(op).collect()));
         }
         let before = replica.reader().history_bytes();
-        replica.run(2_000, within(100_000, vec![op(writes)]));
+        replica.run(2_000, within(10_000, vec![op(writes)]));
         let each = VERSION_COST + bytes as u64;
         let freed = before + each - replica.reader().history_bytes();
         // The first change replaced nothing.
@@ -249,7 +264,7 @@ fn the_journal_of_a_successor_begins_after_the_revisions_of_the_purged_tenant() 
     replica.apply(&[entry(2, vec![late, of(0, true, command(Vec::new()))])]);
     assert_eq!(history_rows(&replica), [0, 0, 0]);
     for n in 0..20 {
-        let command = within(10_000, vec![write(PLACES[0], &n.to_string())]);
+        let command = within(1_000, vec![write(PLACES[0], &n.to_string())]);
         run(&mut replica, &mut log, of(1, false, command));
         assert_changes(&all_changes(&replica, ListChanges::default()), &log.latest(0), true);
     }
@@ -307,7 +322,9 @@ fn check_earlier_form_is_continued(keeps_journal: bool) {
         _ => write(PLACES[n % 4], &format!("text {n}")),
     };
     for n in 0..40 {
-        run(&mut replica, &mut log, command(vec![op(n)]));
+        let old = entry_without_text_rows(1_000 + 10 * replica.next, vec![command(vec![op(n)])]);
+        let answers = replica.apply(std::slice::from_ref(&old));
+        log.record(old.stamp_ms, &old.commands[0], &answers[0][0]);
     }
     replica.edit_database(|db| to_earlier_form(db, keeps_journal));
     assert_eq!(history_rows(&replica)[..2], if keeps_journal { [0, 3] } else { [log.last(), 0] });
@@ -315,9 +332,9 @@ fn check_earlier_form_is_continued(keeps_journal: bool) {
         run(&mut replica, &mut log, command(vec![op(n)]));
     }
     check(&replica, &log);
-    for (n, quota) in (60..).zip([50_000, 30_000, 10_000]) {
+    for (n, quota) in (60..).zip([5_000, 3_000, 1_000]) {
         run(&mut replica, &mut log, within(quota, vec![op(n)]));
-        assert!(replica.reader().history_bytes() <= quota / 10);
+        assert!(replica.reader().history_bytes() <= quota + quota / 10);
         check_trimmed(&replica, &log);
     }
     check_nothing_remains(&mut replica);

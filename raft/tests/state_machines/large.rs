@@ -1,9 +1,9 @@
-//! Large scrolls, whose texts are stored in parts: their rows depend only on the text, and none
+//! Large scrolls, whose texts are stored in parts: their rows do not depend on batches, and none
 //! stay behind.
 
 use ranch_proto::schema::{
     Command, GetMany, GetPart, GetScroll, Op, OpStatus, ReadRequest, ScanScrolls, Scroll,
-    read_reply, read_request,
+    ShardEntry, read_reply, read_request,
 };
 use ranch_proto::value::{PART_BYTES, SCROLL_COST};
 use xxhash_rust::xxh3::xxh3_128;
@@ -55,7 +55,8 @@ fn part(replica: &Replica, revision: u64, part: u32) -> Option<bytes::Bytes> {
 fn assert_reads(replica: &Replica, expected: &str) {
     let scroll = scroll(replica, A).unwrap();
     assert_eq!(scroll.length, expected.len() as u64);
-    assert_eq!(scroll.hash, xxh3_128(expected.as_bytes()).to_be_bytes().to_vec());
+    let hash = xxh3_128(expected.as_bytes()).to_be_bytes().to_vec();
+    assert!(scroll.hash == hash || (scroll.hash.is_empty() && scroll.parts > 0));
     let mut read = scroll.text.unwrap().to_vec();
     assert!(read.len() <= PART_BYTES);
     for n in 1..scroll.parts {
@@ -68,11 +69,17 @@ fn assert_reads(replica: &Replica, expected: &str) {
     let scan = ScanScrolls { phext: PHEXT.into(), texts: true, ..Default::default() };
     let scanned = replica.reader().scan(TENANT, &scan).unwrap().scrolls.remove(0);
     assert_eq!((scanned.parts, scanned.length), (scroll.parts, scroll.length));
+    assert_eq!(scanned.hash, hash);
     assert_eq!(scanned.text.is_none(), scroll.parts > 0);
 }
 
 #[test]
-fn a_text_grown_by_appends_has_the_rows_of_one_written_whole() {
+fn a_text_grown_by_appends_has_the_same_rows_in_any_batches() {
+    check_appends(entry);
+    check_appends(entry_without_text_rows);
+}
+
+fn check_appends(entry: fn(u64, Vec<Command>) -> ShardEntry) {
     let whole = text(3 * PART_BYTES + 5);
     let cuts = [0, 10, PART_BYTES, PART_BYTES + 1, 2 * PART_BYTES, 3 * PART_BYTES - 1, whole.len()];
     let commands = || -> Vec<_> {
@@ -108,8 +115,7 @@ fn parts_are_deleted_when_the_text_shrinks_or_is_deleted() {
         // Each command leaves a row with its request id.
         pairs.push(replica.rows().pairs - replica.next);
     }
-    assert_eq!([pairs[0], pairs[1], pairs[4]].map(|with| with - pairs[2]), [3, 2, 3]);
-    assert_eq!(pairs[2], pairs[3]);
+    assert_eq!([0, 1, 2, 4].map(|with| pairs[with] - pairs[3]), [3, 2, 1, 3]);
     replica.run(1, without_history(vec![delete(A)]));
     assert_eq!(scroll(&replica, A), None);
     // Header, body and the totals of the phext are deleted. The deletion takes the place of the

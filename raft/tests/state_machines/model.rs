@@ -221,6 +221,8 @@ fn failed(command: &Command, at: usize, result: OpResult) -> Vec<OpResult> {
 fn any_op() -> impl Strategy<Value = Op> {
     let text = prop_oneof![
         64 => "[a-c\n]{0,12}",
+        // Around the size from which texts have rows of their own.
+        8 => (4_090..4_100_usize).prop_map(|length| "w".repeat(length)),
         // Above the size from which texts are stored in blob files.
         8 => (9_000..12_000_usize).prop_map(|length| "x".repeat(length)),
         // Around the size from which texts are stored in parts.
@@ -368,9 +370,10 @@ fn check(replica: &Replica, model: &Model) {
                         assert!(scroll.parts > 1);
                         let found = replica.reader().get(tenant, phext, &scroll.coordinate);
                         let (header, text) = found.unwrap().unwrap();
-                        assert_eq!(header.hash, xxhash_rust::xxh3::xxh3_128(&text));
+                        assert_eq!(header.revision, scroll.revision);
                         text
                     });
+                    assert_eq!(scroll.hash[..], xxhash_rust::xxh3::xxh3_128(&text).to_be_bytes());
                     let (revision, created_ms) = (scroll.revision, scroll.created_ms);
                     let modified_ms = scroll.modified_ms;
                     (scroll.coordinate, ModelScroll { text, revision, created_ms, modified_ms })

@@ -2,7 +2,7 @@
 
 use ranch_proto::schema::{Command, Idempotency, Op, OpStatus, Usage};
 use ranch_proto::value::{SCROLL_COST, SCROLL_MAX};
-use ranch_raft::state::{StateError, VERSION_COST};
+use ranch_raft::state::StateError;
 
 use crate::support::*;
 
@@ -142,7 +142,7 @@ fn usage_is_exact() {
     assert_eq!((phexts[0].scrolls, phexts[0].storage_bytes), (1, 5 + SCROLL_COST));
     assert_eq!(usage(&replica).storage_bytes, 5 + SCROLL_COST);
     replica.run(90, command(vec![delete(A)]));
-    let history_bytes = 9 + 3 * VERSION_COST;
+    let history_bytes = 9 + 3 * SCROLL_COST;
     let empty = Usage { revision: 6, last_write_ms: 90, history_bytes, ..Usage::default() };
     assert_eq!(usage(&replica), empty, "revisions continue after all scrolls are deleted");
     replica.reopen();

@@ -2,7 +2,7 @@
 
 use ranch_proto::schema::{
     Command, CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry,
-    StageCommit, StagePart, TenantGeneration, Usage,
+    StageCommit, StagePart, TenantGeneration, Trial, Usage,
 };
 use ranch_proto::stage::STAGED_BYTES_MAX;
 use ranch_proto::value::SCROLL_COST;
@@ -136,6 +136,47 @@ fn quotas_and_idempotency_keys_apply_to_staged_commands() {
     assert_eq!(status(&replica.run(2, one_more)), OpStatus::OpQuotaExceeded);
 }
 
+fn trial_of(command: &Command) -> Command {
+    let ops = command.ops.iter().map(|op| Op { text: bytes::Bytes::new(), ..op.clone() }).collect();
+    let text_bytes = command.ops.iter().map(|op| op.text.len() as u32).collect();
+    Command { ops: Vec::new(), trial: Some(Trial { ops, text_bytes }), ..command.clone() }
+}
+
+#[test]
+fn a_trial_predicts_a_refusal_and_changes_nothing() {
+    const B: &str = "notes/other";
+    let (mut tried, mut untried) = (Replica::new(), Replica::new());
+    let text = "x".repeat(LENGTH);
+    let idempotency = Some(Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() });
+    let limited = |ops| Command {
+        quota_bytes: Some(2 * LENGTH as u64 + 1_000),
+        scroll_max_bytes: Some(2 * LENGTH as u64),
+        ..command(ops)
+    };
+    let keyed = || Command { idempotency: idempotency.clone(), ..limited(vec![append(A, &text)]) };
+    let both = || vec![write(B, &text), append(A, &text)];
+    for (command, is_refused) in [
+        (limited(vec![append(A, &text)]), false),
+        (limited(both()), true),
+        (keyed(), false),
+        // The retry gets its first answer, although the text does not fit again.
+        (keyed(), false),
+        (limited(vec![append(A, &text)]), true),
+        (limited(vec![write(B, &text)]), true),
+        (Command { independent: true, ..limited(both()) }, true),
+        (limited(vec![at_revision(1, write(A, &text))]), true),
+        (limited(vec![write(B, &text), read(A), delete(A)]), true),
+        (limited(vec![write(B, &text), delete(A)]), false),
+    ] {
+        let predicted = tried.run(1, trial_of(&command)).results;
+        untried.apply(&[entry(1, Vec::new())]);
+        assert_eq!(tried.rows(), untried.rows());
+        let results = tried.run(1, command.clone()).results;
+        untried.run(1, command);
+        assert_eq!(predicted, if is_refused { results } else { Vec::new() });
+    }
+}
+
 #[test]
 fn a_crash_between_parts_loses_no_logged_part() {
     let entries: Vec<ShardEntry> = [large(), large()]
@@ -217,7 +258,7 @@ fn a_purge_deletes_uploads_and_parts() {
     }
     let (header, text) = replica.reader().get(TENANT, PHEXT, &key(A)).unwrap().unwrap();
     assert_eq!((header.revision, text.len()), (2, LENGTH + 1));
-    assert_eq!(header.hash, xxhash_rust::xxh3::xxh3_128(&text));
+    assert_eq!(header.hash, Some(xxhash_rust::xxh3::xxh3_128(&text)));
 }
 
 /// The same command under a new request id.

@@ -13,7 +13,7 @@ use ranch_proto::schema::{
     Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, SnapshotEnd, op::Kind,
 };
 use ranch_proto::stage::CommandParts;
-use ranch_proto::versions::FORMATS;
+use ranch_proto::versions::{FORMATS, Feature};
 use ranch_raft::state::{
     ShardReader, SnapshotPiece, SnapshotSource, StateMachine, StateOptions, StateStore,
 };
@@ -221,6 +221,11 @@ pub fn normal(index: u64, entry: &ShardEntry) -> Entry {
 
 pub fn entry(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
     ShardEntry { version: FORMATS.max, stamp_ms, commands }
+}
+
+/// An entry of the last cluster version that kept texts of up to 1 MiB in body rows.
+pub fn entry_without_text_rows(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
+    ShardEntry { version: Feature::TextRows.since() - 1, stamp_ms, commands }
 }
 
 pub fn command(ops: Vec<Op>) -> Command {

@@ -43,7 +43,7 @@ fn the_version_is_raised_once_all_nodes_support_it() {
     for requested in [node(2, 2), NodeRecord { format_max: 1, ..node(9, 9) }] {
         let join = Action::Join(JoinNode { node: Some(requested), ..JoinNode::default() });
         let (_, reason) = meta.refused(join);
-        assert!(reason.contains("cluster version 3") && reason.contains("can do 1"), "{reason}");
+        assert!(reason.contains("cluster version 4") && reason.contains("can do 1"), "{reason}");
     }
 }
 

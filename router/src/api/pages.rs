@@ -93,6 +93,7 @@ impl<S: Shards> Pages<S> {
     /// Reads a page from the shard.
     async fn fetch(&mut self) -> Result<(), ForwardError> {
         let mut scan = self.scan.clone();
+        scan.hashes.get_or_insert(false);
         scan.limit = self.left.map_or(0, |left| u32::try_from(left).unwrap_or(u32::MAX));
         let (Some(read_reply::Kind::Scan(page)), applied) =
             self.source.ask(read_request::Kind::Scan(scan)).await?

@@ -170,6 +170,7 @@ impl<S: Shards> Source<S> {
             phext: request.phext.clone(),
             after: request.after.clone(),
             pattern: request.pattern.clone(),
+            hashes: Some(false),
             ..ScanScrolls::default()
         };
         let (Some(read_reply::Kind::Scan(page)), applied) =

@@ -93,8 +93,8 @@ impl<S: Shards> Source<S> {
         }
     }
 
-    /// Reads the rest of a large scroll. If it has changed since, returns the new version, or
-    /// `None` if it was deleted.
+    /// Reads the rest of a large scroll. If it has changed since and the history does not have the
+    /// old text, returns the new version, or `None` if it was deleted.
     pub async fn whole(
         &self,
         phext: &str,
@@ -121,8 +121,8 @@ impl<S: Shards> Source<S> {
         Err(ForwardError::Unavailable)
     }
 
-    /// Reads the text of a scroll in parts at its revision; `None` if it has another revision by
-    /// now.
+    /// Reads the text of a scroll in parts at its revision; `None` if the shard no longer has
+    /// that revision.
     pub async fn text(&self, phext: &str, scroll: &Scroll) -> Result<Option<Bytes>, ForwardError> {
         let length = usize::try_from(scroll.length).map_err(|_| ForwardError::InvalidReply)?;
         let mut text = Vec::with_capacity(length);
@@ -148,7 +148,7 @@ impl<S: Shards> Source<S> {
         }
     }
 
-    /// Reads one part of a text; `None` if the scroll has another revision by now.
+    /// Reads one part of a text; `None` if the shard no longer has the scroll's revision.
     pub async fn part(
         &self,
         phext: &str,

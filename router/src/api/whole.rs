@@ -107,7 +107,7 @@ pub async fn respond<S: Shards>(
         Endpoint::Delta => delta::respond(call, caller, phext, body).await,
         Endpoint::Query => query::respond(call, caller, phext, body).await,
         Endpoint::Seed => {
-            let scan = ScanScrolls { phext, ..ScanScrolls::default() };
+            let scan = ScanScrolls { phext, hashes: Some(true), ..ScanScrolls::default() };
             pages::respond(Pages::new(call, caller, scan, None)?, JSON, seed::Seed::default()).await
         }
         Endpoint::Fetch => fetch::respond(call, caller, phext, body).await,

@@ -65,10 +65,7 @@ fn scan_page<'s>(
             {
                 return Err(IndexingError::Mismatch);
             }
-            BodyRow::Whole(_, text) => scan.text(key, revision, text),
-            BodyRow::InParts(..) => {
-                scan.large_text(key, revision, |range| texts.read(key, range))?
-            }
+            body => texts.search_text(&mut scan, key, revision, body)?,
         };
         if flow.is_break() {
             break;

@@ -211,7 +211,7 @@ impl Indexer<'_> {
         }
         match decode_body(row)? {
             BodyRow::Whole(header, text) => {
-                builder.add(key, header.revision, |range| Ok(cut(text, &range, 0)))
+                builder.add(key, header.revision, |range| Ok(cut(text, &range)))
             }
             BodyRow::InParts(header, _) => {
                 Ok(builder.add(key, header.revision, |range| self.texts.read(key, range))?)

@@ -20,7 +20,7 @@ use ranch_proto::versions::Feature;
 
 use crate::state::batch::ApplyBatch;
 use crate::state::error::StateError;
-use crate::state::shard::change_rows::{ChangeKind, ChangeRow};
+use crate::state::shard::change_rows::{ChangeKind, ChangeRow, VERSION_COST};
 use crate::state::shard::component::Component;
 use crate::state::shard::totals_rows::UsageRow;
 use crate::state::store::StateStore;
@@ -143,7 +143,8 @@ impl ChangesState {
                     stamp_ms: header.modified_ms,
                     replaced: 0,
                     kept_bytes: 0,
-                    since: 0,
+                    overhead: VERSION_COST as u16,
+                    rows: None,
                     scroll: keys::scroll_part(key).map_err(malformed)?,
                 };
                 change.encode(&mut row_buffer);

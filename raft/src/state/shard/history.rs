@@ -7,8 +7,9 @@
 //! always stored, and clients that read the changes in order miss no scroll.
 //!
 //! The history drops the versions that were replaced first. Revisions of a tenant have no gaps, so
-//! the next version to drop is that of the change after [`ChangeTotals::history_start`]. A large
-//! text stays in its parts and is never copied: the next text gets parts of its own.
+//! the next version to drop is that of the change after [`ChangeTotals::history_start`]. A text
+//! with rows of its own stays there and is never copied: the next text gets new rows. If it is too
+//! large for the budget, it is dropped at once and alone, and a marker takes its place.
 //!
 //! All rows follow from each operation alone, however entries are batched. Those of a command are
 //! held back until it succeeds.
@@ -19,8 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
-use ranch_proto::schema::Command;
-use ranch_proto::value::{PART_BYTES, parts_of};
+use ranch_proto::value::{TextRows, parts_of};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::state::batch::ApplyBatch;
@@ -30,34 +30,18 @@ use crate::state::shard::change_rows::{
     ChangeKind, ChangeRow, DeletionRow, VersionRow, VersionText,
 };
 use crate::state::shard::component::Component;
+use crate::state::shard::history_budget::Budget;
 use crate::state::shard::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::state::shard::journal_writer::JournalWriter;
+use crate::state::shard::scroll_rows::NewText;
 use crate::state::shard::scrolls::ScrollMeta;
 use crate::state::shard::totals_rows::ChangeTotals;
 use crate::state::store::StateStore;
-use crate::state::view::{View, part_at};
+use crate::state::stored_text::StoredText;
+use crate::state::view::View;
 
 /// Number of deletions that a tenant's feed remembers.
 pub(crate) const DELETIONS_KEPT: u64 = 4_096;
-/// How long the history keeps a version after it was replaced, by the shard's age.
-pub const HISTORY_MS: u64 = 7 * 24 * 3_600_000;
-/// Time after which expired versions are dropped, so that most writes drop none.
-const HISTORY_SLACK_MS: u64 = 3_600_000;
-/// Share of a tenant's quota that its history may take.
-pub const HISTORY_QUOTA_DIVISOR: u64 = 10;
-/// Minimum budget of a tenant without a quota, in bytes.
-pub const HISTORY_BYTES_MIN: u64 = 64 << 20;
-/// Bytes that a version counts beside its text, for its rows.
-pub const VERSION_COST: u64 = 128;
-/// Changes whose versions one command may drop, beside two for each of its operations. It bounds
-/// the time that a command takes after the budget has shrunk.
-const DROPPED_MAX: usize = 1_024;
-/// The same for a command that frees disk space. It takes up to a few tenths of a second.
-const DROPPED_TO_FREE_SPACE_MAX: usize = 32_768;
-/// A command may exceed its limit up to this many changes, until it has freed [`EXTRA_BYTES_MAX`].
-/// Each trim writes a row for each scroll that it meets, so small versions are cheaper in bulk.
-const EXTRA_DROPPED_MAX: usize = 4_096;
-const EXTRA_BYTES_MAX: u64 = 4 << 20;
 /// On average, one in so many small versions that are overwritten gets a row. To find a version,
 /// a reader looks up about as many records of the journal.
 const VERSIONS_PER_ROW: u64 = 8;
@@ -65,8 +49,12 @@ const VERSIONS_PER_ROW: u64 = 8;
 /// The text of a version that is replaced.
 pub(super) enum OldText {
     Whole(Bytes),
-    /// In parts. Those from the given offset on are not stored yet.
+    /// In rows of its own. The parts from the given offset on are not stored yet.
     InParts(Option<(u64, Bytes)>),
+    /// In the rows of the new text, which begins with it.
+    Shared,
+    /// In no row, because it was too large for the history.
+    Dropped,
     /// The new text begins with it.
     Beginning,
 }
@@ -82,8 +70,13 @@ pub(super) struct Change {
     pub(super) length: u32,
     /// The version that the history is to keep.
     pub(super) old: Option<(ScrollMeta, OldText)>,
-    /// A version that a restored scroll replaces. It is not kept.
-    pub(super) discarded: Option<ScrollMeta>,
+    /// Bytes that this version counts beside its text.
+    pub(super) overhead: u16,
+    /// What the change adds to rows of text.
+    pub(super) added: Option<NewText>,
+    /// A version that a restored scroll replaces, and whether its text has rows of its own. It is
+    /// not kept.
+    pub(super) discarded: Option<(ScrollMeta, bool)>,
     /// Number of the deletion.
     pub(super) deletion: Option<u64>,
 }
@@ -94,7 +87,15 @@ impl Change {
         match &self.old {
             // At most SCROLL_MAX.
             Some((old, OldText::Whole(_) | OldText::InParts(_))) => old.length as u32,
-            Some((_, OldText::Beginning)) | None => 0,
+            Some((_, OldText::Shared | OldText::Dropped | OldText::Beginning)) | None => 0,
+        }
+    }
+
+    /// The rows that are deleted with the replaced version.
+    fn kept_rows(&self) -> Option<TextRows> {
+        match &self.old {
+            Some((old, OldText::InParts(_) | OldText::Dropped)) => Some(old.rows()),
+            _ => None,
         }
     }
 
@@ -120,57 +121,8 @@ impl Change {
 
     /// Bytes that the replaced version counts in the history.
     pub(super) fn cost(&self) -> u64 {
-        if self.old.is_some() { version_cost(self.kept_bytes()) } else { 0 }
+        if self.old.is_some() { u64::from(self.overhead) + u64::from(self.kept_bytes()) } else { 0 }
     }
-}
-
-/// What a tenant's history may keep.
-#[derive(Clone, Copy)]
-pub(super) struct Budget {
-    bytes: u64,
-    /// The shard's age.
-    age_ms: u64,
-    /// Maximum changes whose versions the current command drops.
-    dropped_max: usize,
-}
-
-impl Budget {
-    /// Drops all versions and the whole journal, however long that takes.
-    pub(super) const NONE: Self = Self { bytes: 0, age_ms: u64::MAX, dropped_max: usize::MAX };
-
-    /// The budget after a command, for a tenant that stores this many bytes.
-    pub(super) fn new(command: &Command, storage_bytes: u64, age_ms: u64) -> Self {
-        if command.drop_history {
-            return Self { bytes: 0, age_ms, dropped_max: DROPPED_TO_FREE_SPACE_MAX };
-        }
-        let bytes = command.quota_bytes.map_or_else(
-            || storage_bytes.max(HISTORY_BYTES_MIN),
-            |quota| quota / HISTORY_QUOTA_DIVISOR,
-        );
-        Self { bytes, age_ms, dropped_max: DROPPED_MAX + 2 * command.ops.len() }
-    }
-
-    pub(super) fn is_exceeded(self, totals: &ChangeTotals) -> bool {
-        let oldest = totals.history_since_ms.saturating_add(HISTORY_MS + HISTORY_SLACK_MS);
-        totals.history_bytes > self.bytes || (totals.history_since_ms > 0 && oldest < self.age_ms)
-    }
-
-    /// Whether a command that has dropped so many changes and bytes may drop another one.
-    fn allows_more(self, changes: usize, bytes: u64) -> bool {
-        changes < self.dropped_max || (changes < EXTRA_DROPPED_MAX && bytes < EXTRA_BYTES_MAX)
-    }
-
-    /// Whether to drop a version that was replaced at `stamp_ms`. Once the budget is exceeded, a
-    /// sixteenth of it is freed, so that most writes drop nothing.
-    fn drops(self, stamp_ms: u64, totals: &ChangeTotals, exceeded: bool) -> bool {
-        stamp_ms.saturating_add(HISTORY_MS) < self.age_ms
-            || (exceeded && totals.history_bytes > self.bytes - self.bytes / 16)
-    }
-}
-
-/// The cost of a version that stores its own text of this size, in bytes.
-fn version_cost(kept_bytes: u32) -> u64 {
-    VERSION_COST + u64::from(kept_bytes)
 }
 
 /// Writes the rows of changes and earlier versions.
@@ -211,28 +163,42 @@ impl History {
         self.changes.clear();
     }
 
-    /// Writes the rows of the current command's changes. Those up to `history_start` come from a
-    /// backup.
-    pub(super) fn write(&mut self, name: &str, history_start: u64, batch: &mut ApplyBatch) {
-        for change in std::mem::take(&mut self.changes) {
+    /// Writes the rows of the current command's changes. Those up to the start of the history come
+    /// from a backup. Returns the bytes of the keys that it has deleted.
+    pub(super) fn write(
+        &mut self,
+        name: &str,
+        totals: &mut ChangeTotals,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> usize {
+        let mut deleted_bytes = 0;
+        for mut change in std::mem::take(&mut self.changes) {
             if let Some(before) = change.discarded {
                 self.discard(name, &change, before, batch);
             }
-            let mut since = 0;
+            if let Some(added) = &change.added {
+                added.write(&change.scroll, batch);
+            }
+            if budget.cannot_keep(change.cost(), totals) && budget.allows_writing(deleted_bytes) {
+                deleted_bytes += drop_text(&mut change, totals, batch);
+            }
             let mut replaced = 0;
             let replaced_ms = change.replaced_ms();
             if let Some((old, text)) = &change.old {
                 if replaced_ms.is_none() {
                     self.write_version(&change, old, text, batch);
                 }
-                (replaced, since) = (old.revision, old.since);
+                replaced = old.revision;
             }
             // After the group and kind, the tenant and the byte that ends it.
             let scroll = &change.scroll[5 + name.len() + 1..];
             let (revision, stamp_ms) = (change.revision, change.stamp_ms);
             let (kind, kept_bytes) = (change.kind, change.kept_bytes());
-            ChangeRow { kind, stamp_ms, replaced, kept_bytes, since, scroll }.encode(&mut self.row);
-            if revision > history_start {
+            let (overhead, rows) = (change.overhead, change.kept_rows());
+            let row = ChangeRow { kind, stamp_ms, replaced, kept_bytes, overhead, rows, scroll };
+            row.encode(&mut self.row);
+            if revision > totals.history_start {
                 let text = change.journal_text().unwrap_or_default();
                 let length = Some(change.length);
                 let record = Record { revision, change: &self.row, text, length, replaced_ms };
@@ -249,6 +215,7 @@ impl History {
                 }
             }
         }
+        deleted_bytes
     }
 
     fn write_version(
@@ -259,15 +226,15 @@ impl History {
         batch: &mut ApplyBatch,
     ) {
         if let OldText::InParts(Some((offset, text))) = text {
-            for (part, bytes) in (part_at(*offset)..).zip(text.chunks(PART_BYTES)) {
-                keys::body_part_into(&mut self.key, &change.scroll, meta.since, part);
-                batch.put(&self.key, bytes);
-            }
+            NewText { rows: meta.rows(), offset: *offset, bytes: text.clone() }
+                .write(&change.scroll, batch);
         }
         let text = match text {
             OldText::Whole(_) if change.journal_text().is_some() => VersionText::InJournal,
             OldText::Whole(text) => VersionText::Whole(text),
-            OldText::InParts(_) => VersionText::InParts(meta.since),
+            OldText::InParts(_) | OldText::Shared | OldText::Dropped => {
+                VersionText::InParts(meta.rows())
+            }
             OldText::Beginning => VersionText::Beginning,
         };
         // At most SCROLL_MAX.
@@ -280,17 +247,23 @@ impl History {
     }
 
     /// Deletes the rows that only a discarded version uses.
-    fn discard(&mut self, name: &str, change: &Change, before: ScrollMeta, batch: &mut ApplyBatch) {
-        for part in 0..parts_of(before.length) {
-            keys::body_part_into(&mut self.key, &change.scroll, before.since, part);
-            batch.delete(&self.key);
+    fn discard(
+        &mut self,
+        name: &str,
+        change: &Change,
+        (before, has_rows): (ScrollMeta, bool),
+        batch: &mut ApplyBatch,
+    ) {
+        if has_rows || parts_of(before.length) > 0 {
+            before.text(&change.scroll).keys().for_each(|key| batch.delete(key));
         }
         keys::change_into(&mut self.key, self.group, name, before.revision);
         batch.delete(&self.key);
     }
 
     /// Drops the oldest versions of a tenant that is at this revision, until it is within its
-    /// budget, or the budget allows no more for the current command.
+    /// budget, or the budget allows no more for the current command. Returns the bytes of keys and
+    /// change rows that it has added to the batch.
     pub(super) fn trim(
         &mut self,
         name: &str,
@@ -298,7 +271,7 @@ impl History {
         totals: &mut ChangeTotals,
         budget: Budget,
         batch: &mut ApplyBatch,
-    ) -> Result<(), StateError> {
+    ) -> Result<usize, StateError> {
         let start = totals.journal_start();
         let mut trimming = Trimming {
             group: self.group,
@@ -306,6 +279,7 @@ impl History {
             budget,
             bytes_before: totals.history_bytes,
             dropped: 0,
+            written_bytes: 0,
             totals,
             deleted_rows: Vec::new(),
             still_needed: BTreeMap::new(),
@@ -318,12 +292,29 @@ impl History {
         while continues && let Some(record) = Record::take(&mut pending)? {
             continues = trimming.visit(record, Stored::InJournal)?;
         }
+        let written_bytes = trimming.written_bytes;
         trimming.finish(batch);
         if continues {
             totals.history_since_ms = 0;
         }
-        self.journal.remove(name, start, totals.history_start, &self.store, batch)
+        self.journal.remove(name, start, totals.history_start, &self.store, batch)?;
+        Ok(written_bytes)
     }
+}
+
+/// Deletes the text that a change replaces, if it has rows of its own. Returns the bytes of their
+/// keys.
+fn drop_text(change: &mut Change, totals: &mut ChangeTotals, batch: &mut ApplyBatch) -> usize {
+    let Some((old, text @ OldText::InParts(None))) = &mut change.old else { return 0 };
+    *text = OldText::Dropped;
+    totals.history_bytes -= old.length;
+    batch.put(keys::dropped_text(&change.scroll, old.since), b"");
+    let mut bytes = 0;
+    for key in old.text(&change.scroll).keys() {
+        bytes += key.len();
+        batch.delete(key);
+    }
+    bytes
 }
 
 impl Component for History {
@@ -345,6 +336,8 @@ struct Trimming<'a> {
     bytes_before: u64,
     /// Changes dropped so far.
     dropped: usize,
+    /// Bytes of the keys and change rows that were collected so far.
+    written_bytes: usize,
     totals: &'a mut ChangeTotals,
     /// Keys of the rows to delete.
     deleted_rows: Vec<Vec<u8>>,
@@ -357,10 +350,10 @@ impl Trimming<'_> {
     /// they stay.
     fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
         let row = ChangeRow::decode(record.change)?;
-        let exceeded = self.bytes_before > self.budget.bytes;
         let freed = self.bytes_before - self.totals.history_bytes;
         if !self.budget.allows_more(self.dropped, freed)
-            || !self.budget.drops(row.stamp_ms, self.totals, exceeded)
+            || !self.budget.allows_writing(self.written_bytes)
+            || !self.budget.drops(row.stamp_ms, self.totals, self.bytes_before)
         {
             self.totals.history_since_ms = row.stamp_ms;
             return Ok(false);
@@ -374,11 +367,12 @@ impl Trimming<'_> {
             if self.still_needed.remove(&row.replaced).is_none() {
                 self.delete_change(row.replaced);
             }
-            self.totals.history_bytes -= version_cost(row.kept_bytes);
+            self.totals.history_bytes -= row.cost();
         }
         match (row.kind, stored) {
             (ChangeKind::Delete, Stored::InOwnRow) => self.delete_change(record.revision),
             (ChangeKind::Write | ChangeKind::Append, Stored::InJournal) => {
+                self.written_bytes += record.change.len();
                 self.still_needed.insert(record.revision, record.change.to_vec());
             }
             _ => {}
@@ -390,13 +384,21 @@ impl Trimming<'_> {
     fn delete_version(&mut self, row: &ChangeRow<'_>) {
         let mut scroll = Vec::with_capacity(64);
         keys::header_of_part_into(&mut scroll, self.group, self.name, row.scroll);
-        self.deleted_rows.push(keys::version(&scroll, row.replaced));
-        let parts = 0..parts_of(row.kept_bytes.into());
-        self.deleted_rows.extend(parts.map(|part| keys::body_part(&scroll, row.since, part)));
+        self.delete(keys::version(&scroll, row.replaced));
+        let Some(rows) = row.rows else { return };
+        if row.kept_bytes == 0 {
+            self.delete(keys::dropped_text(&scroll, rows.since));
+        }
+        StoredText::new(&scroll, rows, row.kept_bytes).keys().for_each(|key| self.delete(key));
     }
 
     fn delete_change(&mut self, revision: u64) {
-        self.deleted_rows.push(keys::change(self.group, self.name, revision));
+        self.delete(keys::change(self.group, self.name, revision));
+    }
+
+    fn delete(&mut self, key: Vec<u8>) {
+        self.written_bytes += key.len();
+        self.deleted_rows.push(key);
     }
 
     /// Adds the changes of rows to the batch, in the order of their keys, which is faster.

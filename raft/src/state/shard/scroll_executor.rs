@@ -9,7 +9,10 @@
 //! A command is refused for its quota only if the tenant's usage would grow, so a tenant that is
 //! over its quota can always delete and shrink scrolls.
 
+mod entry_load;
+mod recording;
 mod shared_paths;
+mod trial;
 
 use std::sync::Arc;
 
@@ -18,27 +21,27 @@ use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind as RowKind};
 use ranch_proto::schema::{Command, Op, OpResult, OpStatus, Restored, RestoredTotals, op::Kind};
-use ranch_proto::value::{SCROLL_MAX, WHOLE_MAX, scroll_cost};
+use ranch_proto::value::{INLINE_MAX, SCROLL_MAX, WHOLE_MAX, scroll_cost};
 use ranch_proto::versions::Feature;
 
 use crate::state::batch::ApplyBatch;
 use crate::state::error::StateError;
-use crate::state::shard::change_rows::ChangeKind;
 use crate::state::shard::component::Component;
-use crate::state::shard::history::{Budget, Change, History, OldText};
+use crate::state::shard::history::History;
 use crate::state::shard::quota::is_over_quota;
 use crate::state::shard::scrolls::{BatchScrolls, ScrollMeta, Undo};
-use crate::state::shard::totals_rows::{ChangeTotals, PhextRow, UsageRow};
+use crate::state::shard::totals_rows::{ChangeTotals, PhextRow, SizeTotals, UsageRow};
 use crate::state::shard::totals_table::TotalsTable;
 use crate::state::shard::{EntryTime, is_storable_phext};
 use crate::state::shard_totals::ShardTotals;
 use crate::state::store::StateStore;
 use crate::state::waiters::Waiters;
 
+pub use entry_load::ENTRY_LOAD_BYTES_MAX;
 use shared_paths::PathSlots;
 
 /// Maximum bytes of texts that the read operations of one command return. Each returns only a text
-/// that is stored whole. Larger texts are read outside of commands.
+/// of up to [`WHOLE_MAX`] bytes. Larger texts are read outside of commands.
 pub const READ_BYTES_MAX: u64 = 4 << 20;
 /// Maximum bytes of a scroll where the command does not set a limit.
 const SCROLL_MAX_DEFAULT: u64 = 4 << 20;
@@ -64,6 +67,10 @@ pub(super) struct ScrollExecutor {
     records_changes: bool,
     /// Whether the current entry's version records the last change of each phext.
     records_phext_changes: bool,
+    /// Bytes that the current entry has loaded; see [`entry_load`].
+    entry_bytes: u64,
+    /// Bytes that the current entry has added to the batch by trimming histories.
+    trimmed_bytes: usize,
 }
 
 /// A command while its operations run.
@@ -72,12 +79,40 @@ struct Run<'a> {
     stamp_ms: u64,
     /// Slot of the tenant's totals.
     tenant: usize,
-    /// The changes so far, if the command is atomic.
+    /// Whether the command has several operations, of which all or none take effect.
+    is_atomic: bool,
+    /// The changes so far, if they may be reverted.
     undo: Option<Vec<UndoStep>>,
     /// The first operation of an atomic command that exceeded the quota.
     over_quota: Option<usize>,
     /// Bytes of texts read so far.
     read_bytes: u64,
+    /// Bytes of shared texts that appends have copied so far.
+    copied_bytes: u64,
+    /// In a trial, the size of each operation's text. The operations have none.
+    trial: Option<&'a [u32]>,
+}
+
+impl<'a> Run<'a> {
+    fn new(command: &'a Command, stamp_ms: u64, tenant: usize) -> Self {
+        let is_atomic = !command.independent && command.ops.len() > 1;
+        Self {
+            command,
+            stamp_ms,
+            tenant,
+            is_atomic,
+            undo: is_atomic.then(|| Vec::with_capacity(command.ops.len())),
+            over_quota: None,
+            read_bytes: 0,
+            copied_bytes: 0,
+            trial: None,
+        }
+    }
+
+    fn text_bytes(&self, at: usize) -> u64 {
+        let claimed = self.trial.and_then(|sizes| sizes.get(at));
+        claimed.map_or(self.command.ops[at].text.len() as u64, |&bytes| bytes.into())
+    }
 }
 
 /// Reverts one change and its effect on the totals of the phext.
@@ -101,6 +136,10 @@ enum TextChange {
     Delete,
     Replace(Bytes),
     Append(Bytes),
+    /// An append after which the text is too long for the body row. Holds the whole new text.
+    Outgrow(Bytes),
+    /// A new revision of the same text, which has rows of its own.
+    Keep,
 }
 
 impl ScrollExecutor {
@@ -115,7 +154,7 @@ impl ScrollExecutor {
         store.for_each(keys::kind_bounds(group, RowKind::Usage), |_, row| {
             let usage = UsageRow::decode(row)?;
             scrolls += usage.scrolls;
-            bytes += usage.storage_bytes;
+            bytes += usage.used_bytes();
             history_bytes += usage.history_bytes();
             last_write_ms = last_write_ms.max(usage.last_write_ms);
             Ok(true)
@@ -135,11 +174,16 @@ impl ScrollExecutor {
             exact_paths: false,
             records_changes: false,
             records_phext_changes: false,
+            entry_bytes: 0,
+            trimmed_bytes: 0,
         })
     }
 
-    /// Sets the version of the entry that is applied next, and whether its changes are recorded.
-    pub(super) fn begin_entry(&mut self, version: u32, records_changes: bool) {
+    /// Sets the version of the entry that is applied next, whether its changes are recorded, and
+    /// whether the shard has begun to use `Feature::TextRows`.
+    pub(super) fn begin_entry(&mut self, version: u32, records_changes: bool, text_rows: bool) {
+        self.scrolls.has_text_rows = text_rows;
+        (self.entry_bytes, self.trimmed_bytes) = (0, 0);
         self.exact_paths = version >= Feature::ExactPaths.since();
         self.records_changes = records_changes;
         self.records_phext_changes = version >= Feature::ScrollCounts.since();
@@ -191,80 +235,23 @@ impl ScrollExecutor {
         if command.restoring && self.records_changes {
             self.drop_history_before_restore(command, batch)?;
         }
-        let results = self.run_ops(command, time.stamp_ms)?;
-        if self.records_changes {
-            self.write_changes(command, time, batch)?;
-        }
-        Ok(results)
-    }
-
-    /// Drops the tenant's history, because a restore resets its totals. The history is empty unless
-    /// the command was delayed until after the tenant's first writes.
-    fn drop_history_before_restore(
-        &mut self,
-        command: &Command,
-        batch: &mut ApplyBatch,
-    ) -> Result<(), StateError> {
-        let restores =
-            command.totals.is_some() || command.ops.iter().any(|op| op.restored.is_some());
-        let tenant = self.tenant(&command.tenant)?;
-        let usage = self.tenants.get(tenant);
-        if restores && usage.change_totals().history_start < usage.revision {
-            self.trim_history(tenant, &command.tenant, Budget::NONE, batch)?;
-        }
-        Ok(())
-    }
-
-    /// Writes what is recorded of a command's changes, and drops the versions that exceed the
-    /// budget of the tenant's history.
-    fn write_changes(
-        &mut self,
-        command: &Command,
-        time: EntryTime,
-        batch: &mut ApplyBatch,
-    ) -> Result<(), StateError> {
-        if self.history.is_empty() {
-            return Ok(());
-        }
-        let tenant = self.tenant(&command.tenant)?;
-        let usage = self.tenants.get(tenant);
-        let changes = usage.change_totals();
-        self.history.write(&command.tenant, changes.history_start, batch);
-        let budget = Budget::new(command, usage.storage_bytes, time.age_ms);
-        if budget.is_exceeded(&changes) {
-            self.trim_history(tenant, &command.tenant, budget, batch)?;
-        }
-        Ok(())
-    }
-
-    /// Drops old versions of a tenant, given by the slot of its totals and its name.
-    fn trim_history(
-        &mut self,
-        tenant: usize,
-        name: &str,
-        budget: Budget,
-        batch: &mut ApplyBatch,
-    ) -> Result<(), StateError> {
-        let mut usage = self.tenants.get(tenant);
-        if let Some(changes) = &mut usage.changes {
-            self.history.trim(name, usage.revision, changes, budget, batch)?;
-            self.tenants.set(tenant, usage);
-        }
-        Ok(())
-    }
-
-    fn run_ops(&mut self, command: &Command, stamp_ms: u64) -> Result<Vec<OpResult>, StateError> {
         let tenant = self.tenant(&command.tenant)?;
         if let Some(totals) = command.totals.filter(|_| command.restoring) {
             self.restore_totals(tenant, totals, generation_of(command));
         }
-        let mut run =
-            Run { command, stamp_ms, tenant, undo: None, over_quota: None, read_bytes: 0 };
-        if command.independent || command.ops.len() < 2 {
-            return (0..command.ops.len()).map(|at| self.run_op(&mut run, at)).collect();
+        let used_before = self.tenants.get(tenant).used_bytes();
+        let results = self.run_all(&mut Run::new(command, time.stamp_ms, tenant))?;
+        if self.records_changes {
+            self.write_changes(command, tenant, used_before, time.expiry, batch)?;
         }
-        run.undo = Some(Vec::with_capacity(command.ops.len()));
-        self.run_atomic(run)
+        Ok(results)
+    }
+
+    fn run_all(&mut self, run: &mut Run<'_>) -> Result<Vec<OpResult>, StateError> {
+        if run.is_atomic {
+            return self.run_atomic(run);
+        }
+        (0..run.command.ops.len()).map(|at| self.run_op(run, at)).collect()
     }
 
     /// Restores the totals that do not follow from a tenant's scrolls. The last revision may be
@@ -280,19 +267,19 @@ impl ScrollExecutor {
         self.tenants.set(tenant, usage);
     }
 
-    fn run_atomic(&mut self, mut run: Run<'_>) -> Result<Vec<OpResult>, StateError> {
+    fn run_atomic(&mut self, run: &mut Run<'_>) -> Result<Vec<OpResult>, StateError> {
         let before = self.tenants.get(run.tenant);
         let mut results = Vec::with_capacity(run.command.ops.len());
         for at in 0..run.command.ops.len() {
-            let result = self.run_op(&mut run, at)?;
+            let result = self.run_op(run, at)?;
             if result.status != i32::from(OpStatus::OpOk) {
                 return Ok(self.roll_back(run, before, at, result));
             }
             results.push(result);
         }
-        let now = self.tenants.get(run.tenant).storage_bytes;
+        let now = self.tenants.get(run.tenant).used_bytes();
         if let Some(at) = run.over_quota
-            && now > before.storage_bytes
+            && now > before.used_bytes()
             && is_over_quota(run.command, now)
         {
             let result = refused(OpStatus::OpQuotaExceeded, 0);
@@ -304,20 +291,24 @@ impl ScrollExecutor {
     /// Reverts all changes of an atomic command because its operation `at` was refused.
     fn roll_back(
         &mut self,
-        run: Run<'_>,
+        run: &mut Run<'_>,
         usage_before: UsageRow,
         at: usize,
         result: OpResult,
     ) -> Vec<OpResult> {
-        for step in run.undo.into_iter().flatten().rev() {
+        self.revert(run, usage_before);
+        let mut results = vec![refused(OpStatus::OpAborted, 0); run.command.ops.len()];
+        results[at] = result;
+        results
+    }
+
+    fn revert(&mut self, run: &mut Run<'_>, usage_before: UsageRow) {
+        for step in run.undo.take().into_iter().flatten().rev() {
             self.scrolls.undo(step.scroll);
             self.phexts.set(step.phext, step.phext_before);
         }
         self.tenants.set(run.tenant, usage_before);
         self.history.roll_back();
-        let mut results = vec![refused(OpStatus::OpAborted, 0); run.command.ops.len()];
-        results[at] = result;
-        results
     }
 
     fn run_op(&mut self, run: &mut Run<'_>, at: usize) -> Result<OpResult, StateError> {
@@ -335,7 +326,7 @@ impl ScrollExecutor {
         if op.if_revision.is_some_and(|expected| expected != revision) {
             return Ok(refused(OpStatus::OpPreconditionFailed, revision));
         }
-        let given = op.text.len() as u64;
+        let given = run.text_bytes(at);
         let new_length = match kind {
             Kind::Append => length + given,
             Kind::Write => given,
@@ -345,7 +336,7 @@ impl ScrollExecutor {
                     return Ok(refused(OpStatus::OpTooLarge, revision));
                 }
                 run.read_bytes += length;
-                let text = self.scrolls.text(located.visible());
+                let text = if run.trial.is_some() { None } else { self.read(located.visible())? };
                 return Ok(OpResult { text, ..done(revision, length) });
             }
         };
@@ -366,17 +357,49 @@ impl ScrollExecutor {
         if !self.is_within_quota(run, at, located.own, new_length) {
             return Ok(refused(OpStatus::OpQuotaExceeded, revision));
         }
-        let text = match (kind, located.shared) {
-            (Kind::Append, Some(shared)) => {
-                let mut text = self.scrolls.copy_text(&self.store, &self.key, shared)?;
-                text.extend_from_slice(&op.text);
-                TextChange::Replace(text.into())
+        if kind == Kind::Append && located.shared.is_some() && self.scrolls.has_text_rows {
+            // Any number of paths may lead to one large text.
+            if run.copied_bytes + length > SCROLL_MAX {
+                return Ok(refused(OpStatus::OpTooLarge, revision));
             }
-            (Kind::Append, None) => TextChange::Append(op.text.clone()),
-            _ => TextChange::Replace(op.text.clone()),
+            run.copied_bytes += length;
+        }
+        let text = if kind == Kind::Append && run.trial.is_none() {
+            self.appending(&located, &op.text, new_length)?
+        } else {
+            TextChange::Replace(op.text.clone())
         };
         let new_revision = self.change(run, op, located.own, new_length, text)?;
         Ok(done(new_revision, given))
+    }
+
+    /// The whole text of a scroll, which counts towards what the entry loads.
+    fn read(&mut self, slot: usize) -> Result<Option<Bytes>, StateError> {
+        self.entry_bytes += self.scrolls.meta(slot).map_or(0, |scroll| scroll.length);
+        self.scrolls.text(&self.store, slot)
+    }
+
+    /// Whether a new text of this length gets rows of its own by `Feature::TextRows`.
+    fn needs_rows(&self, length: u64) -> bool {
+        self.scrolls.has_text_rows && length > INLINE_MAX
+    }
+
+    /// The change by which a text gets an addition.
+    fn appending(
+        &mut self,
+        located: &PathSlots,
+        addition: &Bytes,
+        new_length: u64,
+    ) -> Result<TextChange, StateError> {
+        let outgrows = self.needs_rows(new_length) && !self.scrolls.is_in_rows(located.own);
+        if located.shared.is_none() && !outgrows {
+            return Ok(TextChange::Append(addition.clone()));
+        }
+        let text = match self.read(located.visible())? {
+            Some(old) => [&old[..], addition].concat().into(),
+            None => addition.clone(),
+        };
+        Ok(if outgrows { TextChange::Outgrow(text) } else { TextChange::Replace(text) })
     }
 
     /// Deletes the scroll that the path of `op` leads to, and returns the revision of the deletion.
@@ -397,13 +420,19 @@ impl ScrollExecutor {
     /// Whether the quota allows a scroll to have `new_length` bytes. An atomic command may exceed
     /// the quota in between: [`ScrollExecutor::run_atomic`] checks the final usage.
     fn is_within_quota(&self, run: &mut Run<'_>, at: usize, slot: usize, new_length: u64) -> bool {
-        let old_cost = self.scrolls.meta(slot).map_or(0, |scroll| scroll_cost(scroll.length));
-        let new_cost = scroll_cost(new_length);
-        let storage_bytes = self.tenants.get(run.tenant).storage_bytes - old_cost + new_cost;
-        if new_cost <= old_cost || !is_over_quota(run.command, storage_bytes) {
+        let old = self.scrolls.meta(slot);
+        if run.command.quota_bytes.is_none() || old.is_some_and(|old| new_length <= old.length) {
             return true;
         }
-        if run.undo.is_none() {
+        let (usage, names) = (self.tenants.get(run.tenant), self.scrolls.name_cost(slot));
+        let old_cost = old.map_or(0, |old| {
+            scroll_cost(old.length) + if usage.counts_names(old.revision) { names } else { 0 }
+        });
+        let used_bytes = usage.used_bytes() - old_cost + scroll_cost(new_length) + names;
+        if !is_over_quota(run.command, used_bytes) {
+            return true;
+        }
+        if !run.is_atomic {
             return false;
         }
         run.over_quota.get_or_insert(at);
@@ -422,7 +451,7 @@ impl ScrollExecutor {
         let before = self.scrolls.meta(slot);
         let after = match op.restored {
             Some(Restored { revision, created_ms, modified_ms }) => {
-                ScrollMeta { revision, created_ms, modified_ms, length, since: 0 }
+                ScrollMeta { revision, created_ms, modified_ms, length, since: 0, appended: 0 }
             }
             None => ScrollMeta {
                 revision: self.tenants.get(run.tenant).next_revision(),
@@ -430,6 +459,7 @@ impl ScrollExecutor {
                 modified_ms: run.stamp_ms,
                 length,
                 since: 0,
+                appended: 0,
             },
         };
         self.apply_change(run, op, ScrollChange { slot, before, after, text })?;
@@ -441,11 +471,11 @@ impl ScrollExecutor {
         &mut self,
         run: &mut Run<'_>,
         op: &Op,
-        change: ScrollChange,
+        mut change: ScrollChange,
     ) -> Result<(), StateError> {
-        let ScrollChange { slot, before, mut after, text } = change;
-        after.since = self.parts_since(before, &after, &text);
-        let (existed, exists) = (before.is_some(), !matches!(text, TextChange::Delete));
+        (change.after.since, change.after.appended) = self.place_text(&change);
+        let ScrollChange { slot, before, after, .. } = change;
+        let (existed, exists) = (before.is_some(), !matches!(change.text, TextChange::Delete));
         let old_cost = before.map_or(0, |scroll| scroll_cost(scroll.length));
         let new_cost = if exists { scroll_cost(after.length) } else { 0 };
 
@@ -466,8 +496,18 @@ impl ScrollExecutor {
             let until = usage.paths_shared_until.get_or_insert(usage.revision);
             *until = (*until).max(shared_revision(op));
         }
+        let names = self.scrolls.name_cost(slot);
+        if self.scrolls.has_text_rows {
+            let sizes = usage.sizes.get_or_insert(SizeTotals::starting_after(usage.revision));
+            let names_after = sizes.names_after;
+            let counted = |scroll: Option<ScrollMeta>| {
+                scroll.filter(|scroll| scroll.revision > names_after).map_or(0, |_| names)
+            };
+            sizes.name_bytes =
+                sizes.name_bytes - counted(before) + counted(exists.then_some(after));
+        }
         if self.records_changes {
-            self.record(op, &mut usage, slot, before, &after, &text)?;
+            self.record(op, &mut usage, &change, names)?;
         }
         usage.storage_bytes = usage.storage_bytes - old_cost + new_cost;
         usage.scrolls = recount(usage.scrolls, existed, exists);
@@ -477,9 +517,12 @@ impl ScrollExecutor {
         usage.last_write_ms = usage.last_write_ms.max(after.modified_ms);
         self.tenants.set(run.tenant, usage);
 
-        let scroll = match text {
+        let scroll = match change.text {
             TextChange::Delete => self.scrolls.remove(slot),
-            TextChange::Replace(text) => self.scrolls.replace(slot, after, text),
+            TextChange::Replace(text) | TextChange::Outgrow(text) => {
+                self.scrolls.replace(slot, after, text)
+            }
+            TextChange::Keep => self.scrolls.append(slot, after, &Bytes::new()),
             TextChange::Append(addition) => self.scrolls.append(slot, after, &addition),
         };
         if let Some(undo) = &mut run.undo {
@@ -488,76 +531,20 @@ impl ScrollExecutor {
         Ok(())
     }
 
-    /// Since which revision a text over [`WHOLE_MAX`] bytes is in its parts. A text that grows
-    /// stays where it is. Any other gets parts of its own, as the history has those of the old
-    /// text.
-    fn parts_since(
-        &self,
-        before: Option<ScrollMeta>,
-        after: &ScrollMeta,
-        text: &TextChange,
-    ) -> u64 {
-        if !self.records_changes || after.length <= WHOLE_MAX {
-            return 0;
+    /// [`ScrollMeta::since`] and [`ScrollMeta::appended`] after a change. A text that grows stays
+    /// where it is. Any other gets new rows, as the history has those of the old text.
+    fn place_text(&self, change: &ScrollChange) -> (u64, u64) {
+        let ScrollChange { slot, before, after, ref text } = *change;
+        let grown = before.filter(|_| matches!(text, TextChange::Append(_) | TextChange::Keep));
+        match grown {
+            Some(before) if self.scrolls.is_in_rows(slot) => {
+                (before.since, before.appended + after.length - before.length)
+            }
+            _ if self.needs_rows(after.length) => (after.revision, 0),
+            _ if !self.records_changes || after.length <= WHOLE_MAX => (0, 0),
+            Some(before) if before.length > WHOLE_MAX => (before.since, 0),
+            _ => (after.revision, 0),
         }
-        let grown = before
-            .filter(|before| matches!(text, TextChange::Append(_)) && before.length > WHOLE_MAX);
-        grown.map_or(after.revision, |before| before.since)
-    }
-
-    /// Records a change, with the version that it replaces.
-    fn record(
-        &mut self,
-        op: &Op,
-        usage: &mut UsageRow,
-        slot: usize,
-        before: Option<ScrollMeta>,
-        after: &ScrollMeta,
-        text: &TextChange,
-    ) -> Result<(), StateError> {
-        let revision = usage.revision;
-        let totals = usage.changes.get_or_insert_with(|| ChangeTotals::starting_after(revision));
-        let kind = match text {
-            TextChange::Delete => ChangeKind::Delete,
-            TextChange::Append(_) if before.is_some() => ChangeKind::Append,
-            TextChange::Append(_) | TextChange::Replace(_) => ChangeKind::Write,
-        };
-        let mut change = Change {
-            scroll: self.scrolls.key(slot),
-            kind,
-            revision: after.revision,
-            stamp_ms: after.modified_ms,
-            // At most SCROLL_MAX.
-            length: after.length as u32,
-            old: None,
-            discarded: None,
-            deletion: None,
-        };
-        if op.restored.is_some() {
-            // The changes before the backup are unknown. Revisions come in any order.
-            *totals = ChangeTotals::starting_after(revision.max(after.revision));
-            change.discarded = before;
-            self.history.push(change);
-            return Ok(());
-        }
-        if let Some(before) = before {
-            let old = match text {
-                TextChange::Delete => self.scrolls.old_text(slot, None)?,
-                TextChange::Replace(new) => self.scrolls.old_text(slot, Some(new))?,
-                TextChange::Append(_) => OldText::Beginning,
-            };
-            change.old = Some((before, old));
-        }
-        if kind == ChangeKind::Delete {
-            change.deletion = Some(totals.deletions);
-            totals.deletions += 1;
-        }
-        totals.history_bytes += change.cost();
-        if totals.history_since_ms == 0 {
-            totals.history_since_ms = change.stamp_ms;
-        }
-        self.history.push(change);
-        Ok(())
     }
 
     /// Wakes the requests that wait for a tenant that the last batch changed.
@@ -573,7 +560,7 @@ impl ScrollExecutor {
         self.phexts.end_batch();
     }
 
-    /// The text of the scroll that `op` names, if it still has this revision and is stored whole.
+    /// The text of the scroll that `op` names, if it still has this revision and is not too large.
     pub(super) fn text_at(
         &mut self,
         tenant: &str,
@@ -588,7 +575,7 @@ impl ScrollExecutor {
             .scrolls
             .meta(slot)
             .is_some_and(|scroll| scroll.revision == revision && scroll.length <= WHOLE_MAX);
-        Ok(if same { self.scrolls.text(slot) } else { None })
+        if same { self.read(slot) } else { Ok(None) }
     }
 
     /// The kind of a valid operation. Earlier versions refuse exact paths, so entries of those
@@ -598,7 +585,7 @@ impl ScrollExecutor {
         check_op(op).filter(|_| known)
     }
 
-    /// The slot of the scroll at a coordinate. Leaves its key in `self.key`.
+    /// The slot of the scroll at a coordinate.
     fn find(
         &mut self,
         tenant: &str,

@@ -1,23 +1,55 @@
-//! Writes the rows of scrolls: a header, and the text whole or in parts.
+//! Writes the rows of scrolls: a header, and a body with the text or with a manifest.
 //!
-//! Where a text is split into parts depends only on its bytes, so replicas have the same rows
-//! however it grew. An append leaves the full parts before the end as they are. Only the hash
-//! covers the whole text; for scrolls that grow repeatedly, its state is kept and continued.
+//! A text with rows of its own is written by [`NewText`], which reads nothing. An append is a merge
+//! operand for the last chunk, and `RocksDB` concatenates the operands when it flushes and compacts.
+//!
+//! Before cluster version 4, an append rewrites the last part of a text, and stores the hash of the
+//! whole text. For scrolls that grow repeatedly, the state of that hash is kept and continued.
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
 use ranch_proto::keys;
-use ranch_proto::value::{self, PART_BYTES, ScrollHeader, parts_of};
-use xxhash_rust::xxh3::Xxh3;
+use ranch_proto::value::{self, PART_BYTES, ScrollHeader, TextRows, parts_of};
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::state::batch::ApplyBatch;
 use crate::state::error::StateError;
 use crate::state::shard::scrolls::ScrollMeta;
 use crate::state::store::StateStore;
+use crate::state::stored_text::{Piece, StoredText};
 use crate::state::view::{body_key, part_at};
 
 /// Maximum scrolls whose hash state is kept; each takes about half a KiB.
 const HASHES_MAX: usize = 64;
+
+/// Bytes that begin or continue a text with rows of its own.
+pub(super) struct NewText {
+    pub(super) rows: TextRows,
+    /// Position of the bytes in the text.
+    pub(super) offset: u64,
+    pub(super) bytes: Bytes,
+}
+
+impl NewText {
+    /// Adds the bytes to the rows of the scroll with this header key.
+    pub(super) fn write(&self, scroll: &[u8], batch: &mut ApplyBatch) {
+        let end = self.offset + self.bytes.len() as u64;
+        let mut rest = &self.bytes[..];
+        // At most SCROLL_MAX.
+        let text = StoredText::new(scroll, self.rows, end as u32);
+        for Piece { key, in_row } in text.pieces(self.offset..end) {
+            let bytes;
+            (bytes, rest) = rest.split_at(in_row.len());
+            // A flush moves a row to a blob file only if it knows where the row begins.
+            if in_row.start == 0 {
+                batch.put(key, bytes);
+            } else {
+                batch.append(key, bytes);
+            }
+        }
+    }
+}
 
 /// A text in parts to which the batch has appended.
 pub(super) struct GrownText<'a> {
@@ -68,14 +100,43 @@ impl ScrollRowWriter {
         if parts == 0 {
             value::encode_body_row(&header, text, &mut self.row);
         } else {
-            value::encode_manifest(&header, meta.since, &mut self.row);
+            value::encode_manifest(&header, meta.rows(), &mut self.row);
             self.put_parts(key, meta.since, 0, text, batch);
         }
         batch.put(body_key(key), &self.row);
         self.delete_parts(key, parts..old_length.map_or(0, parts_of), batch);
     }
 
-    /// Writes a scroll whose text in parts has grown.
+    /// Writes header and manifest of a scroll whose text [`NewText`] has written. `written` is the
+    /// text in its parts if that is new, and `None` if the database has the scroll with this text.
+    pub(super) fn put_manifest(
+        &mut self,
+        key: &[u8],
+        meta: &ScrollMeta,
+        written: Option<&[u8]>,
+        store: &StateStore,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let malformed = |source| StateError::Value { what: "header", source };
+        let has_hash = meta.appended == 0;
+        let header = if let Some(text) = written {
+            let header = meta.header(has_hash.then(|| xxh3_128(text)));
+            value::encode_header_row(&header, text, &mut self.row);
+            header
+        } else {
+            let before = store.get(key)?.ok_or(StateError::IncompleteScroll)?;
+            let (stored, _) = ScrollHeader::decode(&before).map_err(malformed)?;
+            let header = meta.header(stored.hash.filter(|_| has_hash));
+            value::encode_grown_header_row(&header, &before, &mut self.row).map_err(malformed)?;
+            header
+        };
+        batch.put(key, &self.row);
+        value::encode_manifest(&header, meta.rows(), &mut self.row);
+        batch.put(body_key(key), &self.row);
+        Ok(())
+    }
+
+    /// Writes a scroll whose last part has grown.
     pub(super) fn put_grown(
         &mut self,
         key: &[u8],
@@ -85,19 +146,12 @@ impl ScrollRowWriter {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let hash = self.hash(key, meta.revision, grown, store)?;
-        let header = ScrollHeader {
-            revision: meta.revision,
-            created_ms: meta.created_ms,
-            modified_ms: meta.modified_ms,
-            // At most SCROLL_MAX.
-            length: meta.length as u32,
-            hash,
-        };
+        let header = meta.header(Some(hash));
         let before = store.get(key)?.ok_or(StateError::IncompleteScroll)?;
         value::encode_grown_header_row(&header, &before, &mut self.row)
             .map_err(|source| StateError::Value { what: "header", source })?;
         batch.put(key, &self.row);
-        value::encode_manifest(&header, meta.since, &mut self.row);
+        value::encode_manifest(&header, meta.rows(), &mut self.row);
         batch.put(body_key(key), &self.row);
         self.put_parts(key, meta.since, part_at(grown.offset), grown.tail, batch);
         Ok(())

@@ -1,22 +1,24 @@
 //! The scrolls that the current batch has used, as its operations have left them.
 //!
 //! The first operation on a scroll reads its row. The rows are written once, at the end of the
-//! batch, however often the scroll changes before; repeated appends extend one buffer. A text is
-//! read only if an operation needs it, and an append to a text in parts reads only the last part.
+//! batch, however often the scroll changes before; repeated appends extend one buffer. A text with
+//! rows of its own is loaded only by an operation that returns it. Before cluster version 4, an
+//! append to such a text loads its last part.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::keys::{self, Bounds, Kind};
-use ranch_proto::value::{BodyRow, PART_BYTES, ScrollHeader, WHOLE_MAX};
+use ranch_proto::value::{BodyRow, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows, WHOLE_MAX};
 
 use crate::state::batch::ApplyBatch;
 use crate::state::error::StateError;
 use crate::state::shard::history::OldText;
-use crate::state::shard::scroll_rows::{GrownText, ScrollRowWriter};
+use crate::state::shard::scroll_rows::{GrownText, NewText, ScrollRowWriter};
 use crate::state::store::StateStore;
-use crate::state::view;
+use crate::state::stored_text::StoredText;
+use crate::state::view::{self, View};
 
 /// Maximum spare capacity, in bytes, that an append reserves for further ones.
 const SPARE_MAX: usize = PART_BYTES;
@@ -32,6 +34,26 @@ pub(super) struct ScrollMeta {
     /// The revision since which the text is in its parts; 0 if it is not, or if it was stored
     /// before changes were recorded. Known once the scroll was found with its text.
     pub(super) since: u64,
+    /// Bytes of the text that are in chunks. Known like `since`.
+    pub(super) appended: u64,
+}
+
+impl ScrollMeta {
+    /// Where the text is, if it has rows of its own.
+    pub(super) fn rows(&self) -> TextRows {
+        // At most SCROLL_MAX.
+        TextRows { since: self.since, written: (self.length - self.appended) as u32 }
+    }
+
+    /// The text of the scroll with this header key, if it has rows of its own.
+    pub(super) fn text<'a>(&self, key: &'a [u8]) -> StoredText<'a> {
+        StoredText::new(key, self.rows(), self.length as u32)
+    }
+
+    pub(super) fn header(&self, hash: Option<u128>) -> ScrollHeader {
+        let Self { revision, created_ms, modified_ms, length, .. } = *self;
+        ScrollHeader { revision, created_ms, modified_ms, length: length as u32, hash }
+    }
 }
 
 enum Text {
@@ -44,6 +66,13 @@ enum Text {
     Tail {
         offset: u64,
         tail: Vec<u8>,
+    },
+    /// In rows of its own, from cluster version 4 on.
+    InRows {
+        /// Bytes that the database has.
+        stored: u64,
+        /// What this batch has added after them, by operation.
+        added: Vec<Bytes>,
     },
 }
 
@@ -78,6 +107,8 @@ pub(super) struct BatchScrolls {
     slots: Vec<Slot>,
     loaded_bytes: usize,
     writer: ScrollRowWriter,
+    /// Whether the shard applies entries with `Feature::TextRows`. It is the same for a whole batch.
+    pub(super) has_text_rows: bool,
 }
 
 impl BatchScrolls {
@@ -89,7 +120,9 @@ impl BatchScrolls {
         key: &mut [u8],
         with_text: bool,
     ) -> Result<usize, StateError> {
-        if let Some(&slot) = self.slot_of.get(&*key) {
+        // A command with one operation asks for the same scroll twice.
+        let last = self.slots.len().checked_sub(1).filter(|&last| *self.slots[last].key == *key);
+        if let Some(slot) = last.or_else(|| self.slot_of.get(&*key).copied()) {
             if with_text && matches!(self.slots[slot].scroll, Some((_, Text::NotLoaded))) {
                 let scroll = self.load_body(store, key)?.ok_or(StateError::IncompleteScroll)?;
                 self.slots[slot].stored = Some(scroll.0);
@@ -99,6 +132,7 @@ impl BatchScrolls {
         }
         let header_key: Arc<[u8]> = (&*key).into();
         let scroll = if with_text { self.load_body(store, key)? } else { load_header(store, key)? };
+        self.loaded_bytes += size_of::<Slot>() + key.len();
         let slot = self.slots.len();
         let stored = scroll.as_ref().map(|(meta, _)| *meta);
         self.slots.push(Slot { key: Arc::clone(&header_key), scroll, stored, dirty: false });
@@ -113,18 +147,49 @@ impl BatchScrolls {
     ) -> Result<Option<(ScrollMeta, Text)>, StateError> {
         keys::set_kind(key, Kind::Body);
         let Some(row) = store.get(key)? else { return Ok(None) };
-        let (header, since, text) = match view::decode_body(&row)? {
-            BodyRow::Whole(header, text) => (header, 0, Text::Whole(Bytes::copy_from_slice(text))),
-            BodyRow::InParts(header, since) => {
-                (header, since, load_tail(store, key, since, header.length.into())?)
+        let (header, rows) = match view::decode_body(&row)? {
+            BodyRow::Whole(header, text) => {
+                self.loaded_bytes += text.len();
+                return Ok(Some((meta_of(&header), Text::Whole(Bytes::copy_from_slice(text)))));
             }
+            BodyRow::InParts(header, rows) => (header, rows),
         };
-        self.loaded_bytes += match &text {
-            Text::Whole(text) => text.len(),
-            Text::Tail { tail, .. } => tail.len(),
-            Text::NotLoaded | Text::Growing(_) => 0,
+        let appended = (header.length - rows.written).into();
+        let meta = ScrollMeta { since: rows.since, appended, ..meta_of(&header) };
+        if self.has_text_rows {
+            return Ok(Some((meta, Text::InRows { stored: meta.length, added: Vec::new() })));
+        }
+        self.loaded_bytes += meta.length as usize % PART_BYTES;
+        Ok(Some((meta, load_tail(store, key, rows.since, meta.length)?)))
+    }
+
+    /// Moves the text of a scroll that was found with it to rows of its own, if an earlier cluster
+    /// version has left a long text in the body row. Returns the bytes moved. Clients notice
+    /// nothing, so this is not reverted with a command.
+    pub(super) fn move_to_rows(&mut self, slot: usize, batch: &mut ApplyBatch) -> u64 {
+        let Slot { key, scroll: Some((meta, text)), dirty, .. } = &mut self.slots[slot] else {
+            return 0;
         };
-        Ok(Some((ScrollMeta { since, ..meta_of(&header) }, text)))
+        let bytes = match text {
+            Text::Whole(bytes) if meta.length > INLINE_MAX => bytes.clone(),
+            _ => return 0,
+        };
+        meta.since = meta.revision;
+        NewText { rows: meta.rows(), offset: 0, bytes: bytes.clone() }.write(key, batch);
+        *text = Text::InRows { stored: 0, added: vec![bytes] };
+        *dirty = true;
+        meta.length
+    }
+
+    /// Whether the text of a scroll that was found with it has rows to which chunks can be added.
+    pub(super) fn is_in_rows(&self, slot: usize) -> bool {
+        matches!(self.slots[slot].scroll, Some((_, Text::InRows { .. })))
+    }
+
+    /// What the names of the scroll count against the quota.
+    pub(super) fn name_cost(&self, slot: usize) -> u64 {
+        let at = keys::read_scroll(&self.slots[slot].key).ok().filter(|_| self.has_text_rows);
+        at.map_or(0, |at| ranch_proto::value::name_cost(at.phext, at.coordinate))
     }
 
     /// The key of the scroll's header.
@@ -137,39 +202,32 @@ impl BatchScrolls {
         self.slots[slot].scroll.as_ref().map(|(meta, _)| *meta)
     }
 
-    /// The text of a scroll that was found with its text; `None` if the text is in parts.
-    pub(super) fn text(&self, slot: usize) -> Option<Bytes> {
-        match &self.slots[slot].scroll {
-            Some((_, Text::Whole(text))) => Some(text.clone()),
-            Some((_, Text::Growing(text))) => Some(Bytes::copy_from_slice(text)),
-            Some((_, Text::NotLoaded | Text::Tail { .. })) | None => None,
-        }
-    }
-
-    /// A copy of the whole text, also of one in parts. The scroll was found with its text, and
-    /// `key` is the key of its header or body.
-    pub(super) fn copy_text(
+    /// The whole text of a scroll that was found with it; `None` if there is no scroll.
+    pub(super) fn text(
         &mut self,
         store: &StateStore,
-        key: &[u8],
         slot: usize,
-    ) -> Result<Vec<u8>, StateError> {
-        let text = match &self.slots[slot].scroll {
-            Some((_, Text::Whole(text))) => text.to_vec(),
-            Some((_, Text::Growing(text))) => text.clone(),
-            Some((meta, Text::Tail { offset, tail })) => {
-                let mut text = Vec::with_capacity(*offset as usize + tail.len());
-                for part in 0..view::part_at(*offset) {
-                    let part = store.get(&keys::body_part(key, meta.since, part))?;
-                    text.extend_from_slice(&part.ok_or(StateError::IncompleteScroll)?);
+    ) -> Result<Option<Bytes>, StateError> {
+        let Slot { key, scroll: Some((meta, text)), .. } = &self.slots[slot] else {
+            return Ok(None);
+        };
+        let stored = |bytes: u64| meta.text(key).read(&View::Latest(store), 0..bytes);
+        let text = match text {
+            Text::Whole(text) => return Ok(Some(text.clone())),
+            Text::Growing(text) => text.clone(),
+            Text::Tail { offset, tail } => [&stored(*offset)?[..], tail].concat(),
+            Text::InRows { stored: bytes, added } => {
+                let mut text = stored(*bytes)?;
+                text.reserve_exact((meta.length - bytes) as usize);
+                for bytes in added {
+                    text.extend_from_slice(bytes);
                 }
-                text.extend_from_slice(tail);
                 text
             }
-            Some((_, Text::NotLoaded)) | None => return Err(StateError::IncompleteScroll),
+            Text::NotLoaded => return Err(StateError::IncompleteScroll),
         };
         self.loaded_bytes += text.len();
-        Ok(text)
+        Ok(Some(text.into()))
     }
 
     /// The text of a scroll that was found with it, for the history. `new` is the text that
@@ -198,6 +256,7 @@ impl BatchScrolls {
                 let unsaved = dirty.then(|| (*offset, Bytes::copy_from_slice(tail)));
                 Ok(OldText::InParts(unsaved))
             }
+            Some((_, Text::InRows { .. })) => Ok(OldText::InParts(None)),
             Some((_, Text::NotLoaded | Text::Growing(_))) | None => {
                 Err(StateError::IncompleteScroll)
             }
@@ -206,7 +265,12 @@ impl BatchScrolls {
 
     /// Creates a scroll, or replaces it.
     pub(super) fn replace(&mut self, slot: usize, meta: ScrollMeta, text: Bytes) -> Undo {
-        self.set(slot, Some((meta, Text::Whole(text))))
+        let text = if self.has_text_rows && meta.length > INLINE_MAX {
+            Text::InRows { stored: 0, added: vec![text] }
+        } else {
+            Text::Whole(text)
+        };
+        self.set(slot, Some((meta, text)))
     }
 
     pub(super) fn remove(&mut self, slot: usize) -> Undo {
@@ -225,12 +289,20 @@ impl BatchScrolls {
         self.loaded_bytes += addition.len();
         let current = &mut self.slots[slot];
         let was_dirty = current.dirty;
-        if let Some((old_meta, Text::Growing(text) | Text::Tail { tail: text, .. })) =
-            &mut current.scroll
-        {
-            text.extend_from_slice(addition);
-            current.dirty = true;
+        let grown = match &mut current.scroll {
+            Some((old_meta, Text::Growing(text) | Text::Tail { tail: text, .. })) => {
+                text.extend_from_slice(addition);
+                Some(old_meta)
+            }
+            Some((old_meta, Text::InRows { added, .. })) => {
+                added.push(addition.clone());
+                Some(old_meta)
+            }
+            _ => None,
+        };
+        if let Some(old_meta) = grown {
             let before = PreviousValue::Append(std::mem::replace(old_meta, meta));
+            current.dirty = true;
             return Undo { slot, was_dirty, before };
         }
         let text = match &current.scroll {
@@ -260,6 +332,10 @@ impl BatchScrolls {
                 }
                 Some((now, Text::Tail { offset, tail })) => {
                     tail.truncate((meta.length - *offset) as usize);
+                    *now = meta;
+                }
+                Some((now, Text::InRows { added, .. })) => {
+                    added.pop();
                     *now = meta;
                 }
                 // A later change took the text for the history.
@@ -299,8 +375,9 @@ impl BatchScrolls {
     ) -> Result<(), StateError> {
         self.slot_of.clear();
         // In the order of the operations: neighbouring keys are inserted faster.
-        for slot in &self.slots {
-            let Slot { key, scroll, stored, dirty: true } = slot else { continue };
+        // Each text is freed as soon as the batch has its copy.
+        for slot in self.slots.drain(..) {
+            let Slot { key, scroll, stored, dirty: true } = &slot else { continue };
             let old_length = stored.map(|meta| if keeps_parts { 0 } else { meta.length });
             match scroll {
                 None => self.writer.delete(key, old_length, batch),
@@ -315,11 +392,14 @@ impl BatchScrolls {
                     let grown = GrownText { stored, offset: *offset, tail };
                     self.writer.put_grown(key, meta, &grown, store, batch)?;
                 }
+                Some((meta, Text::InRows { stored, added })) => {
+                    let written = added.first().filter(|_| *stored == 0).map(|text| &text[..]);
+                    self.writer.put_manifest(key, meta, written, store, batch)?;
+                }
                 // Every change of a scroll comes with its text.
                 Some((_, Text::NotLoaded)) => return Err(StateError::IncompleteScroll),
             }
         }
-        self.slots.clear();
         Ok(())
     }
 }
@@ -353,5 +433,6 @@ fn meta_of(header: &ScrollHeader) -> ScrollMeta {
         modified_ms: header.modified_ms,
         length: header.length.into(),
         since: 0,
+        appended: 0,
     }
 }

@@ -126,8 +126,8 @@ impl Staging {
         own + length <= STAGED_TENANT_MAX && all + length <= STAGED_SHARD_MAX
     }
 
-    /// Removes an upload, and returns the whole command if all parts match `commit`.
-    pub(super) fn take(
+    /// The whole command, if all parts of its upload match `commit`.
+    pub(super) fn assemble(
         &mut self,
         tenant: &str,
         commit: &StageCommit,
@@ -153,9 +153,19 @@ impl Staging {
         }
         let matches = whole.len() as u64 == commit.length
             && commit.hash == xxh3_128(&whole).to_be_bytes().as_slice();
-        // Deleted even if they do not match: a retry with the same parts would fail again.
-        self.delete(&id, batch);
+        batch.count_held_bytes(whole.len());
+        if !matches {
+            // A retry with the same parts would fail again.
+            self.delete(&id, batch);
+        }
         Ok(matches.then(|| whole.into()))
+    }
+
+    /// Deletes the upload of a command that is finished.
+    pub(super) fn remove(&mut self, tenant: &str, commit: &StageCommit, batch: &mut ApplyBatch) {
+        if let Ok(upload) = commit.upload.as_ref().try_into() {
+            self.delete(&(tenant.to_owned(), upload), batch);
+        }
     }
 
     fn delete_if(&mut self, condition: impl Fn(&Upload) -> bool, batch: &mut ApplyBatch) {

@@ -7,6 +7,8 @@
 //!       | 0x04 … as 0x03, with u64::MAX for no paths_shared_until, then changes since u64
 //!              deletions u64 history_start u64 history_since_ms u64 history_bytes u64; used once
 //!              changes are recorded
+//!       | 0x05 … as 0x04, then names_after u64 name_bytes u64 peak_bytes u64
+//!              previous_peak_bytes u64 period_start_ms u64; used from cluster version 4 on
 //! phext = 0x01 scrolls u64 storage_bytes u64
 //!       | 0x02 … the same, then revision u64 modified_ms u64; used once these are recorded
 //! ```
@@ -15,11 +17,13 @@
 use ranch_proto::schema::{PhextInfo, Usage};
 
 use crate::state::error::StateError;
+use crate::state::shard::history_clock::HISTORY_MS;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_GENERATION: u8 = 2;
 const VERSION_WITH_PATHS: u8 = 3;
 const VERSION_WITH_CHANGES: u8 = 4;
+const VERSION_WITH_SIZES: u8 = 5;
 const VERSION_WITH_LAST_CHANGE: u8 = 2;
 
 /// The totals of a tenant.
@@ -39,6 +43,39 @@ pub(crate) struct UsageRow {
     pub(crate) paths_shared_until: Option<u64>,
     /// `None` until a change is recorded.
     pub(crate) changes: Option<ChangeTotals>,
+    /// `None` until a change of cluster version 4.
+    pub(crate) sizes: Option<SizeTotals>,
+}
+
+/// The size of a tenant's long names, and its largest recent size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SizeTotals {
+    /// The names of scrolls with later revisions are counted. Earlier scrolls were stored without
+    /// counting them, so their next change has nothing to subtract.
+    pub(crate) names_after: u64,
+    /// Sum of `name_cost` over these scrolls.
+    pub(crate) name_bytes: u64,
+    /// Most bytes used in the current period. A period lasts as long as versions are kept.
+    peak_bytes: u64,
+    previous_peak_bytes: u64,
+    period_start_ms: u64,
+}
+
+impl SizeTotals {
+    /// The totals of a tenant that had this revision when its names were first counted.
+    pub(crate) fn starting_after(revision: u64) -> Self {
+        Self { names_after: revision, ..Self::default() }
+    }
+
+    /// Records a size of the tenant, and returns its largest one in this period and the previous.
+    pub(crate) fn record_peak(&mut self, used_bytes: u64, now_ms: u64) -> u64 {
+        if now_ms.abs_diff(self.period_start_ms) >= HISTORY_MS {
+            self.previous_peak_bytes = std::mem::take(&mut self.peak_bytes);
+            self.period_start_ms = now_ms;
+        }
+        self.peak_bytes = self.peak_bytes.max(used_bytes);
+        self.peak_bytes.max(self.previous_peak_bytes)
+    }
 }
 
 /// The recorded changes and earlier versions of a tenant.
@@ -97,6 +134,18 @@ impl UsageRow {
             ] {
                 row.extend_from_slice(&number.to_be_bytes());
             }
+            if let Some(sizes) = self.sizes {
+                row[0] = VERSION_WITH_SIZES;
+                for number in [
+                    sizes.names_after,
+                    sizes.name_bytes,
+                    sizes.peak_bytes,
+                    sizes.previous_peak_bytes,
+                    sizes.period_start_ms,
+                ] {
+                    row.extend_from_slice(&number.to_be_bytes());
+                }
+            }
             return row;
         }
         if self.generation > 0 || self.paths_shared_until.is_some() {
@@ -112,7 +161,7 @@ impl UsageRow {
 
     pub(crate) fn decode(row: &[u8]) -> Result<Self, StateError> {
         const WHAT: &str = "usage";
-        let mut changes = None;
+        let (mut changes, mut sizes) = (None, None);
         let (numbers, generation, paths_shared_until) = match row {
             [VERSION_WITH_GENERATION, numbers @ ..] => {
                 let [numbers @ .., generation] = decode_numbers::<6>(numbers, WHAT)?;
@@ -122,7 +171,21 @@ impl UsageRow {
                 let [numbers @ .., generation, until] = decode_numbers::<7>(numbers, WHAT)?;
                 (numbers, generation, Some(until))
             }
-            [VERSION_WITH_CHANGES, numbers @ ..] => {
+            [version @ (VERSION_WITH_CHANGES | VERSION_WITH_SIZES), numbers @ ..] => {
+                let (numbers, rest) = numbers.split_at(numbers.len().min(12 * 8));
+                if *version == VERSION_WITH_SIZES {
+                    let [names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms] =
+                        decode_numbers(rest, WHAT)?;
+                    sizes = Some(SizeTotals {
+                        names_after,
+                        name_bytes,
+                        peak_bytes,
+                        previous_peak_bytes,
+                        period_start_ms,
+                    });
+                } else if !rest.is_empty() {
+                    return Err(StateError::Row { what: WHAT });
+                }
                 let [numbers @ .., generation, until, since, deletions, start, since_ms, bytes] =
                     decode_numbers::<12>(numbers, WHAT)?;
                 changes = Some(ChangeTotals {
@@ -139,7 +202,7 @@ impl UsageRow {
         let [storage_bytes, scrolls, phexts, revision, last_write_ms] = numbers;
         let totals =
             Self { storage_bytes, scrolls, phexts, revision, last_write_ms, ..Self::default() };
-        Ok(Self { generation, paths_shared_until, changes, ..totals })
+        Ok(Self { generation, paths_shared_until, changes, sizes, ..totals })
     }
 
     /// The totals of the changes, also before the first one is recorded.
@@ -159,6 +222,16 @@ impl UsageRow {
         (since > 1).then_some(ChangeTotals { since, ..ChangeTotals::default() })
     }
 
+    /// Bytes that count against the quota.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.storage_bytes + self.sizes.map_or(0, |sizes| sizes.name_bytes)
+    }
+
+    /// Whether [`SizeTotals::name_bytes`] includes the names of a scroll with this revision.
+    pub(crate) fn counts_names(&self, revision: u64) -> bool {
+        self.sizes.is_some_and(|sizes| revision > sizes.names_after)
+    }
+
     /// Bytes of earlier versions.
     pub(crate) fn history_bytes(&self) -> u64 {
         self.changes.map_or(0, |changes| changes.history_bytes)
@@ -171,7 +244,8 @@ impl UsageRow {
 
     /// Copies the row into a report of the tenant's usage.
     pub(crate) fn fill(&self, usage: &mut Usage) {
-        usage.storage_bytes = self.storage_bytes;
+        usage.storage_bytes = self.used_bytes();
+        usage.name_bytes = self.used_bytes() - self.storage_bytes;
         usage.scrolls = self.scrolls;
         usage.phexts = self.phexts;
         usage.revision = self.revision;
@@ -251,6 +325,7 @@ mod tests {
             generation: 0,
             paths_shared_until: None,
             changes: None,
+            sizes: None,
         };
         let bytes = [
             &[1_u8][..],
@@ -284,6 +359,18 @@ mod tests {
         let with_changes = [&[4], &bytes[1..], &numbers].concat();
         assert_eq!(usage.encode(), with_changes);
         assert_eq!(UsageRow::decode(&with_changes).unwrap(), usage);
+        let sizes = SizeTotals {
+            names_after: 14,
+            name_bytes: 15,
+            peak_bytes: 16,
+            previous_peak_bytes: 17,
+            period_start_ms: 18,
+        };
+        let usage = UsageRow { sizes: Some(sizes), ..usage };
+        let numbers = [14, 15, 16, 17, 18].map(u64::to_be_bytes).concat();
+        let with_sizes = [&[5], &with_changes[1..], &numbers].concat();
+        assert_eq!(usage.encode(), with_sizes);
+        assert_eq!(UsageRow::decode(&with_sizes).unwrap(), usage);
         let usage = UsageRow { paths_shared_until: None, generation: 0, ..usage };
         assert_eq!(UsageRow::decode(&usage.encode()).unwrap(), usage);
         let phext = PhextRow { scrolls: 1, storage_bytes: 66, ..PhextRow::default() };

@@ -284,7 +284,8 @@ fn compare(id: &str, found: &Usage, expected: &ExpectedTotals) -> Result<(), Api
     // An earlier attempt may have raised the revision, after it passed this comparison.
     let is_raised = found.revision >= unused_revision(expected.revision, 0);
     let revision = if is_raised { expected.revision } else { found.revision };
-    let found = (found.scrolls, found.storage_bytes, found.phexts, revision);
+    let bytes = found.storage_bytes.saturating_sub(found.name_bytes);
+    let found = (found.scrolls, bytes, found.phexts, revision);
     let wanted = (expected.scrolls, expected.storage_bytes, expected.phexts, expected.revision);
     if found == wanted {
         return Ok(());

@@ -50,7 +50,8 @@ pub async fn respond<S: Shards>(
     }
     let source = Source::new(call, caller)?;
     let all = text::count_all(&source, &phext).await?;
-    let scan = ScanScrolls { phext, numeric_only: true, ..ScanScrolls::default() };
+    let scan =
+        ScanScrolls { phext, numeric_only: true, hashes: Some(true), ..ScanScrolls::default() };
     let mut headers = source.pages(scan.clone(), None);
     let first = headers.next().await?;
     let mut measure = Measure {
@@ -332,7 +333,7 @@ async fn texts<S: Shards>(
     scan: ScanScrolls,
     run: Run,
 ) -> Result<Part, ForwardError> {
-    let scan = ScanScrolls { after: run.after, texts: true, ..scan };
+    let scan = ScanScrolls { after: run.after, texts: true, hashes: None, ..scan };
     let mut pages = source.pages(scan, Some(run.scrolls));
     let (mut found, mut shares) = (Vec::new(), Vec::new());
     loop {

@@ -178,13 +178,10 @@ impl<S: Shards> Fetch<S> {
         out: &mut Vec<u8>,
     ) -> Result<(), ForwardError> {
         let coordinate = wanted.coordinate.to_string();
-        let hash = hash_of(scroll.as_ref());
-        if wanted.known.as_ref() == Some(&hash) {
-            let same = ResponseItem { coordinate, hash, unchanged: true, scroll: None };
-            return serde_json::to_writer(out, &same).map_err(|_| ForwardError::InvalidReply);
-        }
+        let is_known = |hash: &Option<String>| hash.is_some() && *hash == wanted.known;
+        let is_unchanged = is_known(&hash_of(scroll.as_ref()));
         let mut whole = scroll;
-        if let Some(scroll) = whole.take_if(|scroll| scroll.parts > 0) {
+        if let Some(scroll) = whole.take_if(|scroll| scroll.parts > 0 && !is_unchanged) {
             let complete = self.source.whole(&self.phext, scroll).await?;
             whole = complete.map(|complete| {
                 self.share = complete.share;
@@ -193,14 +190,23 @@ impl<S: Shards> Fetch<S> {
         }
         // A large scroll may have changed before its last part was read.
         let hash = hash_of(whole.as_ref());
+        let unchanged = is_known(&hash);
         let text = whole.as_ref().and_then(|scroll| scroll.text.as_deref()).unwrap_or_default();
-        let text = std::str::from_utf8(text).map_err(|_| ForwardError::InvalidReply)?;
-        let changed = ResponseItem { coordinate, hash, unchanged: false, scroll: Some(text) };
-        serde_json::to_writer(out, &changed).map_err(|_| ForwardError::InvalidReply)
+        let text = (!unchanged).then(|| std::str::from_utf8(text)).transpose();
+        let scroll = text.map_err(|_| ForwardError::InvalidReply)?;
+        let hash = hash.ok_or(ForwardError::InvalidReply)?;
+        let item = ResponseItem { coordinate, hash, unchanged, scroll };
+        serde_json::to_writer(out, &item).map_err(|_| ForwardError::InvalidReply)
     }
 }
 
-/// The checksum of a text. No scroll counts as an empty one.
-fn hash_of(scroll: Option<&Scroll>) -> String {
-    scroll.map_or_else(|| checksum_hex(xxh3_128(b"")), |scroll| hex::encode(&scroll.hash))
+/// The checksum of a text; `None` if the shard stores none and parts of the text are still to be
+/// read. No scroll counts as an empty one.
+fn hash_of(scroll: Option<&Scroll>) -> Option<String> {
+    let computed = |text: &[u8]| checksum_hex(xxh3_128(text));
+    match scroll {
+        None => Some(computed(b"")),
+        Some(scroll) if !scroll.hash.is_empty() => Some(hex::encode(&scroll.hash)),
+        Some(scroll) => scroll.text.as_deref().filter(|_| scroll.parts == 0).map(computed),
+    }
 }

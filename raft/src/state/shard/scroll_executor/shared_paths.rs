@@ -31,7 +31,7 @@ impl PathSlots {
 }
 
 impl ScrollExecutor {
-    /// Finds the scroll of an operation. Leaves the key of the visible one in `self.key`.
+    /// Finds the scroll of an operation.
     pub(super) fn locate(
         &mut self,
         tenant: &str,
@@ -44,26 +44,43 @@ impl ScrollExecutor {
         Ok(PathSlots { own, shared })
     }
 
-    /// Finds the scroll that the path of an operation shares with others, and leaves its key in
-    /// `self.key`.
+    /// Finds the scroll that the path of an operation shares with others.
     pub(super) fn find_shared(
         &mut self,
         tenant: &str,
         op: &Op,
         with_text: bool,
     ) -> Result<Option<usize>, StateError> {
-        let Some(coordinate) = Coordinate::legacy_key(&op.coordinate) else {
-            return Ok(None);
-        };
+        let Some(slot) = self.find_legacy(tenant, op, with_text)? else { return Ok(None) };
         let usage = self.tenant(tenant)?;
         let usage = self.tenants.get(usage);
-        let slot = self.find(tenant, &op.phext, &coordinate, with_text)?;
         let scroll = self.scrolls.meta(slot);
         Ok(scroll.is_some_and(|scroll| usage.is_shared(scroll.revision)).then_some(slot))
     }
 
-    /// Leaves a shared scroll, whose key is in `self.key`, to the path that it is printed as. A new
-    /// revision does this, because revisions tell shared scrolls from others.
+    /// Finds the place where earlier versions stored the path of an operation, if that is another
+    /// one and the tenant has scrolls from then.
+    pub(super) fn find_legacy(
+        &mut self,
+        tenant: &str,
+        op: &Op,
+        with_text: bool,
+    ) -> Result<Option<usize>, StateError> {
+        if !Coordinate::is_path_key(&op.coordinate) {
+            return Ok(None);
+        }
+        let usage = self.tenant(tenant)?;
+        if self.tenants.get(usage).paths_shared_until == Some(0) {
+            return Ok(None);
+        }
+        let coordinate = Coordinate::legacy_key(&op.coordinate);
+        coordinate
+            .map(|coordinate| self.find(tenant, &op.phext, &coordinate, with_text))
+            .transpose()
+    }
+
+    /// Leaves a shared scroll to the path that it is printed as. A new revision does this, because
+    /// revisions tell shared scrolls from others.
     pub(super) fn detach_shared(
         &mut self,
         run: &mut Run<'_>,
@@ -71,13 +88,17 @@ impl ScrollExecutor {
         slot: usize,
     ) -> Result<(), StateError> {
         let before = self.scrolls.meta(slot).ok_or(StateError::IncompleteScroll)?;
-        let text = self.scrolls.copy_text(&self.store, &self.key, slot)?;
+        let text = if self.scrolls.is_in_rows(slot) {
+            TextChange::Keep
+        } else {
+            TextChange::Replace(self.scrolls.text(&self.store, slot)?.unwrap_or_default())
+        };
         let revision = self.tenants.get(run.tenant).revision + 1;
         let change = ScrollChange {
             slot,
             before: Some(before),
             after: ScrollMeta { revision, ..before },
-            text: TextChange::Replace(text.into()),
+            text,
         };
         self.apply_change(run, op, change)
     }
