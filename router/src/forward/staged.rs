@@ -1,21 +1,27 @@
 //! Commands that are too large for a log entry. Their parts are sent as ordinary requests, and then
-//! one small command executes them under the request id of the whole.
+//! one small command executes them under the request id of the whole. A trial without the texts
+//! comes first, so that a command over the quota or the size limit is refused before any part.
 //!
 //! Each part finds the leader on its own, so a change of the leader needs no handling here. If the
 //! parts are gone when they are to be executed, all are sent again.
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use ranch_proto::Shards;
-use ranch_proto::schema::{Command, CommandResult, OpStatus, reply, request};
-use ranch_proto::stage::{CommandParts, STAGED_BYTES_MAX};
+use prost::Message as _;
+use ranch_proto::schema::{Command, CommandResult, Op, OpStatus, Trial, reply, request};
+use ranch_proto::stage::{CommandParts, STAGE_PART_BYTES, STAGED_BYTES_MAX};
+use ranch_proto::versions::Feature;
+use ranch_proto::{RequestId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
 
 /// Parts in flight: enough to keep the disks busy while replies travel.
 const IN_FLIGHT: usize = 4;
+/// Maximum operations of a command that gets a trial.
+const TRIAL_OPS_MAX: usize = 1_024;
 /// Maximum number of times that all parts are sent.
 const ROUNDS: u32 = 3;
 /// Additional time for each MiB of a command.
@@ -33,6 +39,9 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         command: Command,
     ) -> Result<CommandResult, ForwardError> {
+        if let Some(refusal) = self.try_out(location, &command).await? {
+            return Ok(refusal);
+        }
         let cut = CommandParts::new(command);
         if cut.length() > STAGED_BYTES_MAX {
             return Err(ForwardError::Invalid);
@@ -59,6 +68,20 @@ impl<S: Shards> Forward<S> {
             tracing::debug!(shard = %location.shard, "staged parts were gone before their commit");
         }
         Err(ForwardError::Unavailable)
+    }
+
+    /// Asks the shard whether it would refuse a command, and returns the refusal.
+    async fn try_out(
+        &self,
+        location: TenantLocation,
+        command: &Command,
+    ) -> Result<Option<CommandResult>, ForwardError> {
+        let is_supported = self.shards.directory().read().allows(Feature::TextRows);
+        let Some(trial) = trial_of(command).filter(|_| is_supported) else { return Ok(None) };
+        let until = Instant::now() + self.deadline;
+        let sent = self.command_by(location, trial, RequestKind::Write, until).await;
+        let result = sent.map_err(without_effect)?;
+        Ok((!result.results.is_empty()).then_some(result))
     }
 
     async fn stage(
@@ -91,11 +114,7 @@ impl<S: Shards> Forward<S> {
     ) -> Result<(), ForwardError> {
         loop {
             let sent = self.command_by(location, cut.part(part), RequestKind::Write, until).await;
-            let result = sent.map_err(|error| match error {
-                // A part has no effect on its own, whether or not it arrived.
-                ForwardError::OutcomeUnknown => ForwardError::Unavailable,
-                other => other,
-            })?;
+            let result = sent.map_err(without_effect)?;
             // If the tenant is gone, the commit reports it.
             if is(&result, OpStatus::OpOk) || is(&result, OpStatus::OpTenantGone) {
                 return Ok(());
@@ -124,6 +143,35 @@ impl<S: Shards> Forward<S> {
             reply::Body::Command(result) => Ok(result),
             _ => Err(invalid_reply(location.shard)),
         }
+    }
+}
+
+/// The trial of a command; `None` if it is not worth its cost, which grows with the operations.
+fn trial_of(command: &Command) -> Option<Command> {
+    // No limit applies to a restore.
+    if command.ops.len() > TRIAL_OPS_MAX || command.ops.iter().any(|op| op.restored.is_some()) {
+        return None;
+    }
+    let ops = command.ops.iter().map(|op| Op { text: Bytes::new(), ..op.clone() });
+    // Bodies are far below 4 GiB.
+    let text_bytes = command.ops.iter().map(|op| op.text.len() as u32);
+    let trial = Command {
+        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        tenant: command.tenant.clone(),
+        generation: command.generation,
+        independent: command.independent,
+        idempotency: command.idempotency.clone(),
+        trial: Some(Trial { ops: ops.collect(), text_bytes: text_bytes.collect() }),
+        ..Command::default()
+    };
+    (trial.encoded_len() <= STAGE_PART_BYTES).then_some(trial)
+}
+
+/// The error of a part or a trial. It has no effect on its own, whether or not it arrived.
+fn without_effect(error: ForwardError) -> ForwardError {
+    match error {
+        ForwardError::OutcomeUnknown => ForwardError::Unavailable,
+        other => other,
     }
 }
 
