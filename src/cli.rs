@@ -2,6 +2,7 @@
 
 mod admin_key;
 mod api;
+mod atomic_file;
 mod backup;
 mod bench;
 mod build;
@@ -178,10 +179,12 @@ enum Command {
 pub fn main(commit: Option<&'static str>) -> ExitCode {
     build::set_commit(commit);
     ineffective::warn_of_variables(&Cli::command());
-    match Cli::parse().command.run() {
+    let command = Cli::parse().command;
+    let needs_output = command.needs_output();
+    match command.run() {
         Ok(()) => ExitCode::SUCCESS,
         // The reader of the output, such as `head`, has closed it.
-        Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
+        Err(error) if error.is_broken_pipe() && !needs_output => ExitCode::SUCCESS,
         Err(error) => {
             output::notice(&format!("ranch: {error}"));
             error.exit_code()
@@ -193,6 +196,21 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
 const CLOSE_LIMIT: std::time::Duration = std::time::Duration::from_secs(20);
 
 impl Command {
+    /// Whether the command prints before its work is done or its result is known, so that a closed
+    /// output must not count as success.
+    fn needs_output(&self) -> bool {
+        match self {
+            #[cfg(feature = "server")]
+            Self::Upgrade(_) | Self::Doctor(_) => true,
+            Self::Import(_)
+            | Self::Backup(_)
+            | Self::Verify(_)
+            | Self::Restore(_)
+            | Self::VerifyState(_) => true,
+            _ => false,
+        }
+    }
+
     fn run(self) -> Result<(), CliError> {
         // A client does one thing at a time; a node and a router use every core.
         #[cfg(feature = "server")]

@@ -4,13 +4,11 @@
 //! descriptors are written to and never replaced. A symlink stays, and the file that it refers to
 //! is replaced.
 
-use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use tempfile::NamedTempFile;
-
+use super::atomic_file::{self, AtomicFile};
 use super::error::CliError;
 use super::output;
 
@@ -27,11 +25,7 @@ enum Target {
     Output,
     /// A pipe, device or descriptor, which must not be replaced.
     Through(BufWriter<File>),
-    /// A temporary file beside `path`, which replaces it in the end and is removed otherwise.
-    Replace {
-        new: BufWriter<NamedTempFile>,
-        path: PathBuf,
-    },
+    Replace(AtomicFile),
 }
 
 impl Destination {
@@ -50,7 +44,7 @@ impl Destination {
 
     /// Whether this is a regular file, so that further files can be put beside it.
     pub fn is_file(&self) -> bool {
-        matches!(self.target, Target::Replace { .. })
+        matches!(self.target, Target::Replace(_))
     }
 
     /// Bytes written so far.
@@ -67,7 +61,7 @@ impl Destination {
         let written = match &mut self.target {
             Target::Output => return output::raw(bytes),
             Target::Through(file) => file.write_all(bytes),
-            Target::Replace { new, .. } => new.write_all(bytes),
+            Target::Replace(new) => new.write_all(bytes),
         };
         written.map_err(CliError::file("write", &self.path))
     }
@@ -80,7 +74,7 @@ impl Destination {
         let finished = match self.target {
             Target::Output => return Ok(()),
             Target::Through(mut file) => file.flush(),
-            Target::Replace { new, path } => replace(new, &path),
+            Target::Replace(new) => new.commit(),
         };
         finished.map_err(CliError::file("write", &self.path))
     }
@@ -99,17 +93,11 @@ impl Target {
             // The file may have contents already, as in `ranch export /dev/stdout >> all.phext`.
             return Self::through(OpenOptions::new().append(true), path);
         };
-        let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-        let mut builder = tempfile::Builder::new();
-        builder.prefix(path.file_name().unwrap_or(OsStr::new("download"))).suffix(".part");
-        // A new file has the usual mode, restricted by the umask.
-        #[cfg(unix)]
-        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o666));
-        let new = builder.tempfile_in(parent.unwrap_or(Path::new(".")))?;
+        let new = AtomicFile::create(&path, atomic_file::SHARED)?;
         if let Some(permissions) = permissions {
-            new.as_file().set_permissions(permissions)?;
+            new.set_permissions(permissions)?;
         }
-        Ok(Self::Replace { new: BufWriter::new(new), path })
+        Ok(Self::Replace(new))
     }
 
     fn through(options: &OpenOptions, path: &Path) -> std::io::Result<Self> {
@@ -122,8 +110,7 @@ impl Target {
 fn behind_symlinks(path: &Path) -> std::io::Result<Option<PathBuf>> {
     let mut path = path.to_owned();
     for _ in 0..SYMLINKS_MAX {
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-        let dir = fs::canonicalize(dir.unwrap_or(Path::new(".")))?;
+        let dir = fs::canonicalize(atomic_file::parent(&path))?;
         if dir.starts_with("/proc") {
             return Ok(None);
         }
@@ -133,13 +120,6 @@ fn behind_symlinks(path: &Path) -> std::io::Result<Option<PathBuf>> {
         }
     }
     Err(std::io::Error::other("too many symlinks"))
-}
-
-fn replace(new: BufWriter<NamedTempFile>, path: &Path) -> std::io::Result<()> {
-    let new = new.into_inner().map_err(std::io::IntoInnerError::into_error)?;
-    new.as_file().sync_all()?;
-    new.persist(path)?;
-    Ok(())
 }
 
 #[cfg(test)]

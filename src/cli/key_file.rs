@@ -3,15 +3,15 @@
 //! A key is written to a temporary file, synced and renamed, so that it is durable before anybody
 //! uses it.
 
-use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
 
 use ranch_proto::api_key::{self, Secret};
 use ranch_proto::text_file;
 
 use super::error::CliError;
-use super::platform;
+use super::{atomic_file, platform};
 
 /// Reads the key in `path`; `None` if the file does not exist.
 pub fn read(path: &Path) -> Result<Option<Secret>, CliError> {
@@ -36,15 +36,9 @@ pub fn read_or_create(path: &Path) -> Result<Secret, CliError> {
     }
     let key = api_key::generate();
     let key = key.map_err(|error| CliError::NoRandomness { reason: error.to_string() })?;
-    let temporary = temporary(path);
-    write(&temporary, &key).map_err(CliError::file("write", &temporary))?;
-    let linked = fs::hard_link(&temporary, path);
-    fs::remove_file(&temporary).map_err(CliError::file("remove", &temporary))?;
-    match linked {
-        Ok(()) => {
-            sync_dir_of(path)?;
-            Ok(key)
-        }
+    let line = format!("{}\n", key.expose());
+    match atomic_file::write_new(path, line.as_bytes(), atomic_file::PRIVATE) {
+        Ok(()) => Ok(key),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
             read(path)?.ok_or_else(|| CliError::EmptyKeyFile { path: path.to_owned() })
         }
@@ -55,30 +49,8 @@ pub fn read_or_create(path: &Path) -> Result<Secret, CliError> {
 /// Renames a key file to its final name.
 pub fn rename(from: &Path, to: &Path) -> Result<(), CliError> {
     fs::rename(from, to).map_err(CliError::file("write", to))?;
-    sync_dir_of(to)
-}
-
-fn sync_dir_of(path: &Path) -> Result<(), CliError> {
-    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let dir = parent.unwrap_or(Path::new("."));
+    let dir = atomic_file::parent(to);
     platform::sync_dir(dir).map_err(CliError::file("sync", dir))
-}
-
-fn write(path: &Path, key: &Secret) -> std::io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut options = OpenOptions::new();
-    let mut file = platform::owner_only(options.write(true).create_new(true)).open(path)?;
-    writeln!(file, "{}", key.expose())?;
-    file.sync_all()
-}
-
-fn temporary(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".{}", std::process::id()));
-    name.into()
 }
 
 #[cfg(test)]
