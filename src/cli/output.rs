@@ -1,5 +1,9 @@
 //! Output of commands: results on standard output, notices and progress on standard error.
+//!
+//! Names, labels and texts come from other users, and control characters in them could take over a
+//! terminal. So messages escape them as in JSON. Data is exact unless it goes to a terminal.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -11,23 +15,63 @@ use super::error::CliError;
 /// Moves the cursor of a terminal to the beginning of its line, and clears the line.
 const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// Prints bytes as they are.
+/// Prints data: exactly, or on a terminal with escapes.
 pub fn raw(bytes: &[u8]) -> Result<(), CliError> {
-    let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(|source| CliError::Output { source })
+    if io::stdout().is_terminal() {
+        return print(escaped_lines(&String::from_utf8_lossy(bytes)).as_bytes());
+    }
+    print(bytes)
 }
 
 /// Prints a text, with a line break at the end if it has none.
 pub fn line(text: &str) -> Result<(), CliError> {
-    let end = if text.ends_with('\n') { "" } else { "\n" };
-    raw(format!("{text}{end}").as_bytes())
+    styled_line(&escaped_lines(text))
 }
 
-/// Prints a scroll unchanged, but on a terminal with a line break at the end.
+/// Prints a line with colours. The caller must have escaped all other control characters.
+pub fn styled_line(text: &str) -> Result<(), CliError> {
+    let end = if text.ends_with('\n') { "" } else { "\n" };
+    print(format!("{text}{end}").as_bytes())
+}
+
+fn print(bytes: &[u8]) -> Result<(), CliError> {
+    let mut out = io::stdout().lock();
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(|source| CliError::Output { source })
+}
+
+/// Prints a scroll like [`raw`], but on a terminal with a line break at the end.
 pub fn scroll(text: &[u8]) -> Result<(), CliError> {
     raw(text)?;
     let lacks_newline = !text.is_empty() && !text.ends_with(b"\n");
     if lacks_newline && io::stdout().is_terminal() { raw(b"\n") } else { Ok(()) }
+}
+
+/// Escapes all control characters, for a text that must stay within its line or column.
+pub fn escaped(text: &str) -> Cow<'_, str> {
+    escape_unless(text, |_| false)
+}
+
+/// Escapes control characters other than tabs and line breaks.
+fn escaped_lines(text: &str) -> Cow<'_, str> {
+    escape_unless(text, |rest| rest.starts_with(['\t', '\n']) || rest.starts_with("\r\n"))
+}
+
+/// Escapes each control character, unless `is_kept` accepts the text that begins with it.
+fn escape_unless(text: &str, is_kept: impl Fn(&str) -> bool) -> Cow<'_, str> {
+    let (mut escaped, mut end) = (String::new(), 0);
+    for (at, character) in text.char_indices() {
+        if character.is_control() && !is_kept(&text[at..]) {
+            // Writing to a `String` cannot fail.
+            let _ = write!(escaped, "{}\\u{:04x}", &text[end..at], u32::from(character));
+            end = at + character.len_utf8();
+        }
+    }
+    if end == 0 { text.into() } else { (escaped + &text[end..]).into() }
+}
+
+/// Quotes a word of a command that users may paste into a POSIX shell.
+pub fn quoted(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Prints a value as indented JSON.
@@ -49,18 +93,20 @@ pub fn notice(text: &str) {
     let mut err = io::stderr().lock();
     // A progress bar may occupy the line. It is drawn again below the notice.
     let clear = if err.is_terminal() { CLEAR_LINE } else { "" };
-    let _ = writeln!(err, "{clear}{text}");
+    let _ = writeln!(err, "{clear}{}", escaped_lines(text));
 }
 
 /// Formats rows as aligned columns.
 pub fn table(rows: &[Vec<String>]) -> String {
+    let rows: Vec<Vec<_>> =
+        rows.iter().map(|row| row.iter().map(|cell| escaped(cell)).collect()).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()
     };
     let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
     let mut text = String::new();
-    for row in rows {
+    for row in &rows {
         let mut line = String::new();
         for (cell, width) in row.iter().zip(&widths) {
             // Writing to a `String` cannot fail.
@@ -98,7 +144,8 @@ pub fn progress_bytes(total: u64, what: &'static str) -> ProgressBar {
 }
 
 /// A spinner with a text, which is visible only if standard error is a terminal.
-pub fn spinner(text: String) -> ProgressBar {
+pub fn spinner(mut text: String) -> ProgressBar {
+    text.retain(|character| !character.is_control());
     let spinner = ProgressBar::new_spinner().with_message(text);
     spinner.enable_steady_tick(Duration::from_millis(100));
     spinner
@@ -119,5 +166,14 @@ mod tests {
         let text = table(&[row(["id", "name"]), row(["1", "nöde"]), row(["10", ""])]);
         assert_eq!(text, "id  name\n1   nöde\n10\n");
         assert_eq!(table(&[]), "");
+    }
+
+    #[test]
+    fn control_characters_are_escaped() {
+        let text = "ä\x1b[2J\u{9b}\x7f\rb\tc\r\n";
+        assert_eq!(escaped_lines(text), "ä\\u001b[2J\\u009b\\u007f\\u000db\tc\r\n");
+        assert_eq!(table(&[vec!["a\nb".to_owned()]]), "a\\u000ab\n");
+        let json = serde_json::to_string(text).unwrap();
+        assert_eq!(serde_json::from_str::<String>(&escaped_lines(&json)).unwrap(), text);
     }
 }

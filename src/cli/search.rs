@@ -101,7 +101,7 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
         }
         if !args.json {
             for hit in &page.results {
-                output::line(&line(hit, is_coloured()))?;
+                output::styled_line(&line(hit, is_coloured()))?;
             }
         }
         found.results.append(&mut page.results);
@@ -130,7 +130,8 @@ fn is_coloured() -> bool {
 fn line(hit: &Hit, coloured: bool) -> String {
     let code = |code: &'static str| if coloured { code } else { "" };
     let (place, plain) = (code(PLACE), code(PLAIN));
-    let mut line = format!("{place}{} {}{plain}: ", hit.p, hit.coordinate);
+    let (phext, coordinate) = (output::escaped(&hit.p), output::escaped(&hit.coordinate));
+    let mut line = format!("{place}{phext} {coordinate}{plain}: ");
     for (index, part) in hit.parts.iter().enumerate() {
         // Line breaks and other control characters would affect the terminal.
         let part: String = part.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
