@@ -2,6 +2,7 @@
 //! share their chunks, and each can be restored into the same ranch or another one.
 
 mod api;
+mod catalog;
 mod dir;
 mod error;
 mod manifest;
@@ -23,7 +24,7 @@ use serde_json::json;
 pub use error::BackupError;
 
 use super::error::CliError;
-use super::options::AdminArgs;
+use super::options::{AdminArgs, local_path};
 use super::output::{self, human_bytes};
 use super::platform;
 use super::tenant::parse_tenant_id;
@@ -43,11 +44,13 @@ use verify::Verifier;
   ranch backup /mnt/backups --list")]
 pub struct BackupArgs {
     /// Directory of the backups, created if it does not exist.
+    #[arg(value_parser = local_path())]
     dir: PathBuf,
     /// List the backups instead of taking one.
     #[arg(long)]
     list: bool,
-    /// Number of backups to keep: older ones are removed afterwards, except the newest intact one.
+    /// Number of backups of this ranch to keep: older ones are removed afterwards, except the
+    /// newest intact one. Backups of other ranches are never removed.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// Maximum read rate in MB (2^20 bytes) per second. The command then also gives way to other
@@ -71,6 +74,7 @@ pub struct BackupArgs {
   ranch verify /mnt/backups --backup 2026-11-26T22-49-11Z")]
 pub struct VerifyArgs {
     /// Directory of the backups.
+    #[arg(value_parser = local_path())]
     dir: PathBuf,
     /// Check only this backup.
     #[arg(long, value_name = "NAME")]
@@ -88,8 +92,9 @@ pub struct VerifyArgs {
   ranch restore /mnt/backups --tenant will --as old   a copy of a tenant that still exists")]
 pub struct RestoreArgs {
     /// Directory of the backups.
+    #[arg(value_parser = local_path())]
     dir: PathBuf,
-    /// Name of the backup [default: the newest].
+    /// Name of the backup [default: the newest, if all are of one ranch].
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Restore only this tenant; the ranch may have others.
@@ -130,12 +135,17 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
         output::line(&taken.name)?;
         report_backup(&taken);
     }
-    if let Some(PruneResult { backups, chunks, spared }) = pruned? {
+    if let Some(PruneResult { backups, chunks, spared, of_other_clusters }) = pruned? {
         if !args.json {
             output::notice(&format!("removed {backups} old backups and {chunks} chunks"));
         }
         if let Some(name) = spared {
             output::notice(&format!("kept {name}, because no newer backup is intact"));
+        }
+        if of_other_clusters > 0 {
+            output::notice(&format!(
+                "kept {of_other_clusters} backups of other ranches, which --list shows"
+            ));
         }
     }
     if taken.is_damaged {
@@ -164,7 +174,8 @@ async fn run(args: &BackupArgs, api: &Api) -> Result<RunResult, CliError> {
     let damaged = scrubber.damaged();
     taken.repaired_chunks = before.difference(&damaged).count();
     taken.is_damaged = manifest.chunks().any(|chunk| damaged.contains(&chunk.digest));
-    let pruned = args.keep.map(|keep| dir.prune(keep as usize, &damaged)).transpose();
+    let prune = |keep| dir.prune(&manifest.cluster_id, keep as usize, &damaged);
+    let pruned = args.keep.map(prune).transpose();
     if !damaged.is_empty() {
         taken.lost = scrub::losses(&dir, &damaged)?;
     }
@@ -221,8 +232,8 @@ fn report_backup(taken: &BackupSummary) {
 
 fn list(args: &BackupArgs) -> Result<(), CliError> {
     let dir = BackupDir::open(&args.dir)?;
-    let heading = ["BACKUP", "RANCH", "TENANTS", "SCROLLS", "BYTES", "CHUNKS"].map(str::to_owned);
-    let (mut rows, mut listed) = (vec![heading.to_vec()], Vec::new());
+    let heading = ["BACKUP", "RANCH", "TENANTS", "SCROLLS", "BYTES", "CHUNKS", "RANCH ID"];
+    let (mut rows, mut listed) = (vec![heading.map(str::to_owned).to_vec()], Vec::new());
     for name in dir.names()? {
         match dir.read(&name) {
             Ok(StoredBackup { manifest, .. }) => {
@@ -231,10 +242,12 @@ fn list(args: &BackupArgs) -> Result<(), CliError> {
                 listed.push(json!({
                     "backup": name, "ranch": manifest.cluster_name, "tenants": tenants,
                     "scrolls": scrolls, "storage_bytes": bytes, "chunks": chunks,
+                    "cluster_id": manifest.cluster_id,
                 }));
                 let numbers = [tenants as u64, scrolls, bytes, chunks as u64];
                 let cells = [name, manifest.cluster_name].into_iter();
-                rows.push(cells.chain(numbers.map(|number| number.to_string())).collect());
+                let cells = cells.chain(numbers.map(|number| number.to_string()));
+                rows.push(cells.chain([manifest.cluster_id]).collect());
             }
             Err(error) => {
                 output::notice(&format!("ranch: {error}"));

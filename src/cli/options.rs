@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use ranch_proto::api_key::Secret;
 
 use super::error::CliError;
@@ -13,6 +14,8 @@ use super::{key_file, local};
 
 /// Address of a router that has the default settings.
 const DEFAULT_URL: &str = "http://127.0.0.1:1337";
+/// Prefixes with which other backup programs name remote storage, also without `//`.
+const REMOTE_PREFIXES: [&str; 7] = ["s3", "gs", "b2", "azure", "sftp", "rclone", "rest"];
 
 /// Address of the ranch.
 #[derive(Clone, Debug, Default, Args)]
@@ -170,4 +173,23 @@ pub fn parse_secret(text: &str) -> Result<Secret, &'static str> {
         (_, false) => Err("a key consists of ASCII characters without blanks"),
         _ => Ok(Secret::new(text)),
     }
+}
+
+/// Parser for the path of a file or directory. It rejects a URL, which would name a local folder
+/// such as `s3:`.
+pub fn local_path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| {
+        let is_url = path.to_string_lossy().split_once(':').is_some_and(|(scheme, rest)| {
+            // A single letter is a drive of Windows.
+            let is_name = scheme.len() > 1 && !scheme.contains(['/', '\\']);
+            is_name && rest.starts_with('/') || REMOTE_PREFIXES.contains(&scheme)
+        });
+        if is_url {
+            return Err(
+                "URLs are not supported: mount the storage, or copy the files with another \
+                        program. For a local path of this name, begin with ./",
+            );
+        }
+        Ok(path)
+    })
 }

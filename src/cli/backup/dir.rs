@@ -7,10 +7,13 @@
 //! chunks/ab/cdef….copy    second copy of the tenants' records, which every restore needs
 //! checked                 when each chunk was last read, see [`super::scrub`]
 //! backups/NAME/manifest   one backup, see [`super::manifest`]
+//! backups/NAME/sequence   its position among the backups, see [`super::catalog`]
 //! ```
 //!
 //! A chunk gets its name when it is complete, and a manifest when all its chunks are on disk. An
 //! interrupted backup has no manifest; the next run verifies its chunks and uses them.
+//!
+//! File systems and file managers add entries of their own. These are ignored and never removed.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -22,7 +25,8 @@ use std::time::UNIX_EPOCH;
 use ranch_proto::backup::{DIGEST_BYTES, Digest, digest};
 use ranch_proto::hex;
 
-use super::super::platform;
+use super::super::{atomic_file, platform};
+use super::catalog::{self, CatalogEntry, Origin};
 use super::error::BackupError;
 use super::manifest::{ChunkRef, Manifest};
 use super::scrub::CheckedChunks;
@@ -33,11 +37,15 @@ const LOCK_FILE: &str = "lock";
 const CHUNKS: &str = "chunks";
 const BACKUPS: &str = "backups";
 const MANIFEST: &str = "manifest";
+const SEQUENCE: &str = "sequence";
 /// Suffix of incomplete files.
 const PART: &str = ".part";
 /// Extension of second copies.
 const COPY: &str = "copy";
 const CHECKED: &str = "checked";
+/// Entries that systems create in an empty directory, besides those that begin with one of `.@#$`.
+const SYSTEM_ENTRIES: [&str; 4] =
+    ["lost+found", "System Volume Information", "Thumbs.db", "desktop.ini"];
 
 /// A directory of backups.
 pub struct BackupDir {
@@ -56,7 +64,7 @@ pub struct StoredBackup {
 }
 
 /// Result of removing old backups.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub struct PruneResult {
     /// Number of removed backups.
     pub backups: usize,
@@ -64,6 +72,8 @@ pub struct PruneResult {
     pub chunks: usize,
     /// An old backup that was kept, because no newer one is intact.
     pub spared: Option<String>,
+    /// Number of backups that were kept because they belong to other clusters.
+    pub of_other_clusters: usize,
 }
 
 impl BackupDir {
@@ -72,16 +82,13 @@ impl BackupDir {
     pub fn open_or_create(root: &Path) -> Result<Self, BackupError> {
         create_dir(root)?;
         let format = root.join(FORMAT_FILE);
-        if !format.exists() {
-            let mut entries = fs::read_dir(root).map_err(BackupError::file("read", root))?;
-            if entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == LOCK_FILE)) {
-                return Err(BackupError::OtherDirectory { path: root.to_owned() });
-            }
+        let is_harmless = |name: &String| name == LOCK_FILE || is_system_entry(name);
+        if !format.exists() && !entries(root)?.iter().all(is_harmless) {
+            return Err(BackupError::OtherDirectory { path: root.to_owned() });
         }
         let lock = lock(root, File::try_lock)?;
         if !format.exists() {
-            write_synced(&format, FORMAT.as_bytes())
-                .map_err(BackupError::file("write", &format))?;
+            write_file(&format, FORMAT.as_bytes()).map_err(BackupError::file("write", &format))?;
         }
         check_format(root)?;
         create_dir(&root.join(CHUNKS))?;
@@ -98,32 +105,49 @@ impl BackupDir {
 
     /// Names of all backups, oldest first.
     pub fn names(&self) -> Result<Vec<String>, BackupError> {
-        let path = self.root.join(BACKUPS);
-        let entries = fs::read_dir(&path).map_err(BackupError::file("read", &path))?;
-        let mut names = Vec::new();
-        for entry in entries {
-            let entry = entry.map_err(BackupError::file("read", &path))?;
-            names.push(entry.file_name().to_string_lossy().into_owned());
-        }
-        names.retain(|name| !name.ends_with(PART));
-        names.sort_unstable();
+        Ok(self.catalog()?.into_iter().map(|entry| entry.name).collect())
+    }
+
+    fn unsorted_names(&self) -> Result<Vec<String>, BackupError> {
+        let backups = self.root.join(BACKUPS);
+        let mut names = entries(&backups)?;
+        // An operator may have renamed a backup.
+        let is_renamed =
+            |name: &str| !name.ends_with(PART) && backups.join(name).join(MANIFEST).exists();
+        names.retain(|name| catalog::is_generated(name) || is_renamed(name));
         Ok(names)
     }
 
-    /// Reads a backup by name, or the newest one.
+    /// All backups, oldest first.
+    fn catalog(&self) -> Result<Vec<CatalogEntry>, BackupError> {
+        let entries = self.unsorted_names()?.into_iter().map(|name| CatalogEntry {
+            sequence: self.sequence(&name),
+            origin: self.read(&name).ok().map(|stored| Origin::from(&stored.manifest)),
+            name,
+        });
+        Ok(catalog::sorted(entries.collect()))
+    }
+
+    fn sequence(&self, name: &str) -> Option<u64> {
+        let path = self.root.join(BACKUPS).join(name).join(SEQUENCE);
+        fs::read_to_string(path).ok()?.trim().parse().ok()
+    }
+
+    /// Reads a backup by name, or the newest one if all are of one cluster.
     pub fn backup(&self, name: Option<&str>) -> Result<StoredBackup, BackupError> {
-        let names = self.names()?;
-        let name = match name {
-            Some(name) if !names.iter().any(|known| known == name) => {
-                let (name, path) = (name.to_owned(), self.root.clone());
-                return Err(BackupError::NoBackup { name, path });
+        let path = self.root.clone();
+        if let Some(name) = name {
+            if !self.unsorted_names()?.iter().any(|known| known == name) {
+                return Err(BackupError::NoBackup { name: name.to_owned(), path });
             }
-            Some(name) => name,
-            None => names
-                .last()
-                .ok_or_else(|| BackupError::NoCompleteBackup { path: self.root.clone() })?,
-        };
-        self.read(name)
+            return self.read(name);
+        }
+        let catalog = self.catalog()?;
+        let choices = catalog::choices(&catalog);
+        if choices.len() > 1 {
+            return Err(BackupError::SeveralClusters { path, choices });
+        }
+        self.read(&catalog.last().ok_or(BackupError::NoCompleteBackup { path })?.name)
     }
 
     /// Reads a manifest.
@@ -140,7 +164,7 @@ impl BackupDir {
     /// after their chunks, so these chunks were on disk.
     pub fn known(&self) -> Result<HashMap<String, u64>, BackupError> {
         let mut known = HashMap::new();
-        for name in self.names()? {
+        for name in self.unsorted_names()? {
             // A damaged manifest proves nothing.
             let Ok(stored) = self.read(&name) else { continue };
             let chunks = stored.manifest.chunks();
@@ -224,11 +248,9 @@ impl BackupDir {
     /// Replaces the file `checked`.
     pub fn write_checked(&self, log: &CheckedChunks) -> Result<(), BackupError> {
         let path = self.root.join(CHECKED);
-        let part = path.with_extension(&PART[1..]);
         let written = serde_json::to_vec(log).map_err(io::Error::from).and_then(|mut json| {
             json.insert(0, b'\n');
-            write_synced(&part, &[hex::encode(&digest(&json)).as_bytes(), &json].concat())?;
-            fs::rename(&part, &path)
+            write_file(&path, &[hex::encode(&digest(&json)).as_bytes(), &json].concat())
         });
         written.map_err(BackupError::file("write", &path))
     }
@@ -261,7 +283,8 @@ impl BackupDir {
     pub fn finish(&self, wanted: &str, manifest: &Manifest) -> Result<String, BackupError> {
         let backups = self.root.join(BACKUPS);
         platform::finish_sync(&self.root).map_err(BackupError::file("sync", &self.root))?;
-        let names = self.names()?;
+        let names = self.unsorted_names()?;
+        let last = names.iter().filter_map(|name| self.sequence(name)).max().unwrap_or(0);
         let mut name = wanted.to_owned();
         let mut again = 1;
         while names.contains(&name) {
@@ -272,8 +295,8 @@ impl BackupDir {
         create_dir(&part)?;
         let stored = manifest.encode().map_err(io::Error::from);
         let written = stored.and_then(|stored| {
-            write_synced(&part.join(MANIFEST), &stored)?;
-            platform::sync_dir(&part)?;
+            write_file(&part.join(SEQUENCE), format!("{}\n", last.saturating_add(1)).as_bytes())?;
+            write_file(&part.join(MANIFEST), &stored)?;
             fs::rename(&part, backups.join(&name))?;
             platform::sync_dir(&backups)
         });
@@ -281,21 +304,27 @@ impl BackupDir {
         Ok(name)
     }
 
-    /// Removes all backups but the newest `keep`, and all chunks that no backup needs any more. If
-    /// each of the newest needs one of the `damaged` chunks, the newest intact backup is kept as
-    /// well.
+    /// Removes the backups of a cluster except the newest `keep`, and all chunks that no backup
+    /// needs any more. If each of the newest needs one of the `damaged` chunks, the newest intact
+    /// backup is kept as well. Backups that an operator has renamed stay.
     pub fn prune(
         &self,
+        cluster_id: &str,
         keep: usize,
         damaged: &HashSet<String>,
     ) -> Result<PruneResult, BackupError> {
-        let names = self.names()?;
-        let (old, stay) = names.split_at(names.len().saturating_sub(keep));
-        // The manifests of all remaining backups must be readable, or their chunks would be
-        // removed.
-        for name in stay {
-            self.read(name)?;
+        let (backups, catalog) = (self.root.join(BACKUPS), self.catalog()?);
+        if let Some(unreadable) = catalog.iter().find(|entry| entry.origin.is_none()) {
+            return Err(BackupError::NotPruned { path: backups.join(&unreadable.name) });
         }
+        let (mut own, others): (Vec<_>, Vec<_>) =
+            catalog.into_iter().partition(|entry| entry.is_of(cluster_id));
+        // The backup just taken stays, even if one without a sequence number seems to be newer.
+        let last = own.iter().filter_map(|entry| entry.sequence).max();
+        own.sort_by_key(|entry| entry.sequence == last);
+        let names = own.into_iter().map(|entry| entry.name);
+        let names: Vec<_> = names.filter(|name| catalog::is_generated(name)).collect();
+        let old = &names[..names.len().saturating_sub(keep)];
         let is_whole = |name: &&String| {
             self.read(name).is_ok_and(|stored| {
                 !stored.manifest.chunks().any(|chunk| damaged.contains(&chunk.digest))
@@ -303,38 +332,74 @@ impl BackupDir {
         };
         let spared = names.iter().rev().find(is_whole).filter(|name| old.contains(name));
         let old: Vec<&String> = old.iter().filter(|name| Some(*name) != spared).collect();
-        let backups = self.root.join(BACKUPS);
         for name in &old {
             let path = backups.join(name);
             let gone = backups.join(format!("{name}{PART}"));
             fs::rename(&path, &gone).map_err(BackupError::file("remove", &path))?;
-            fs::remove_dir_all(&gone).map_err(BackupError::file("remove", &gone))?;
         }
         platform::sync_dir(&backups).map_err(BackupError::file("sync", &backups))?;
-        let (backups, chunks) = (old.len(), self.remove_unknown()?);
-        Ok(PruneResult { backups, chunks, spared: spared.cloned() })
+        self.remove_incomplete()?;
+        Ok(PruneResult {
+            backups: old.len(),
+            chunks: self.remove_unknown()?,
+            spared: spared.cloned(),
+            of_other_clusters: others.len(),
+        })
+    }
+
+    /// Removes the remains of backups that were pruned or interrupted.
+    fn remove_incomplete(&self) -> Result<(), BackupError> {
+        let backups = self.root.join(BACKUPS);
+        for name in entries(&backups)? {
+            if !name.strip_suffix(PART).is_some_and(catalog::is_generated) {
+                continue;
+            }
+            let dir = backups.join(name);
+            for path in [MANIFEST, SEQUENCE].map(|file| dir.join(file)) {
+                if path.exists() {
+                    fs::remove_file(&path).map_err(BackupError::file("remove", &path))?;
+                }
+            }
+            // The directory stays if it has files of others.
+            let _ = fs::remove_dir(&dir);
+        }
+        Ok(())
     }
 
     /// Removes chunks that no backup needs.
     fn remove_unknown(&self) -> Result<usize, BackupError> {
-        let known = self.known()?;
+        let mut needed = HashSet::new();
+        for name in self.unsorted_names()? {
+            needed.extend(self.read(&name)?.manifest.chunks().map(|chunk| chunk.digest.clone()));
+        }
         let chunks = self.root.join(CHUNKS);
         let mut removed = 0;
         for first in entries(&chunks)? {
-            for rest in entries(&chunks.join(&first))? {
-                let (digest, is_copy) = match rest.strip_suffix(".copy") {
-                    Some(digest) => (digest, true),
-                    None => (rest.as_str(), false),
-                };
-                if !known.contains_key(&format!("{first}{digest}")) {
-                    let path = chunks.join(&first).join(&rest);
+            if !is_hex(&first, 2) || !chunks.join(&first).is_dir() {
+                continue;
+            }
+            for file in entries(&chunks.join(&first))? {
+                let (rest, extension) = file.split_once('.').unwrap_or((&file, ""));
+                let is_part = extension.ends_with(PART);
+                let is_own = is_hex(rest, 2 * DIGEST_BYTES - 2)
+                    && (is_part || ["", COPY].contains(&extension));
+                if is_own && (is_part || !needed.contains(&format!("{first}{rest}"))) {
+                    let path = chunks.join(&first).join(&file);
                     fs::remove_file(&path).map_err(BackupError::file("remove", &path))?;
-                    removed += usize::from(!is_copy);
+                    removed += usize::from(extension != COPY);
                 }
             }
         }
         Ok(removed)
     }
+}
+
+fn is_hex(name: &str, digits: usize) -> bool {
+    name.len() == digits && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+fn is_system_entry(name: &str) -> bool {
+    name.starts_with(['.', '@', '#', '$']) || SYSTEM_ENTRIES.contains(&name)
 }
 
 /// Reads a chunk from a file and verifies its digest.
@@ -394,10 +459,8 @@ fn create_file(path: &Path) -> io::Result<File> {
     platform::owner_only(OpenOptions::new().write(true).create(true).truncate(true)).open(path)
 }
 
-fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = create_file(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
+fn write_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    atomic_file::write(path, bytes, atomic_file::PRIVATE)
 }
 
 #[cfg(test)]
@@ -419,6 +482,11 @@ mod tests {
         }
     }
 
+    /// The name of a backup of this year.
+    fn year(year: u32) -> String {
+        catalog::name_of(&format!("{year}-01-01T00:00:00Z"))
+    }
+
     fn stored(dir: &BackupDir, text: &[u8]) -> ChunkRef {
         let chunk = ChunkRef::new(&digest(text), text.len() as u64);
         dir.store(&chunk, text).unwrap();
@@ -430,17 +498,18 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let dir = BackupDir::open_or_create(&place.path().join("b")).unwrap();
         let [both, old, new] = [&b"both"[..], b"old", b"new"].map(|text| stored(&dir, text));
-        assert_eq!(dir.finish("t", &manifest(&[&both, &old])).unwrap(), "t");
-        assert_eq!(dir.finish("t", &manifest(&[&both, &new])).unwrap(), "t-2");
+        let (first, second) = (year(2026), format!("{}-2", year(2026)));
+        assert_eq!(dir.finish(&first, &manifest(&[&both, &old])).unwrap(), first);
+        assert_eq!(dir.finish(&first, &manifest(&[&both, &new])).unwrap(), second);
         stored(&dir, b"cut short");
         let none = HashSet::new();
-        let removed = |backups, chunks| PruneResult { backups, chunks, spared: None };
-        assert_eq!(dir.prune(2, &none).unwrap(), removed(0, 1));
-        assert_eq!(dir.prune(1, &none).unwrap(), removed(1, 1));
-        assert_eq!(dir.names().unwrap(), ["t-2"]);
+        let removed = |backups, chunks| PruneResult { backups, chunks, ..PruneResult::default() };
+        assert_eq!(dir.prune("", 2, &none).unwrap(), removed(0, 1));
+        assert_eq!(dir.prune("", 1, &none).unwrap(), removed(1, 1));
+        assert_eq!(dir.names().unwrap(), [second.as_str()]);
         assert!(dir.has(&both) && dir.has(&new) && !dir.has(&old));
         assert_eq!(dir.chunk(&new).unwrap(), b"new");
-        assert_eq!(dir.backup(None).unwrap().name, "t-2");
+        assert_eq!(dir.backup(None).unwrap().name, second);
     }
 
     #[test]
@@ -448,20 +517,23 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let dir = BackupDir::open_or_create(place.path()).unwrap();
         let [a, b, bad] = [&b"a"[..], b"b", b"bad"].map(|text| stored(&dir, text));
-        for (name, chunk) in [("1", &a), ("2", &b), ("3", &bad), ("4", &bad)] {
-            dir.finish(name, &manifest(&[chunk])).unwrap();
+        for (name, chunk) in [(2001, &a), (2002, &b), (2003, &bad), (2004, &bad)] {
+            dir.finish(&year(name), &manifest(&[chunk])).unwrap();
         }
         let damaged = HashSet::from([bad.digest.clone()]);
-        let spared = Some("2".to_owned());
-        assert_eq!(dir.prune(1, &damaged).unwrap(), PruneResult { backups: 2, chunks: 1, spared });
-        assert_eq!(dir.names().unwrap(), ["2", "4"]);
-        assert!(dir.has(&b) && !dir.has(&a));
-        dir.finish("5", &manifest(&[&a])).unwrap();
+        let spared = Some(year(2002));
         assert_eq!(
-            dir.prune(2, &damaged).unwrap(),
-            PruneResult { backups: 1, chunks: 1, spared: None }
+            dir.prune("", 1, &damaged).unwrap(),
+            PruneResult { backups: 2, chunks: 1, spared, of_other_clusters: 0 }
         );
-        assert_eq!(dir.names().unwrap(), ["4", "5"]);
+        assert_eq!(dir.names().unwrap(), [2002, 2004].map(year));
+        assert!(dir.has(&b) && !dir.has(&a));
+        dir.finish(&year(2005), &manifest(&[&a])).unwrap();
+        assert_eq!(
+            dir.prune("", 2, &damaged).unwrap(),
+            PruneResult { backups: 1, chunks: 1, ..PruneResult::default() }
+        );
+        assert_eq!(dir.names().unwrap(), [2004, 2005].map(year));
     }
 
     #[test]
@@ -477,7 +549,7 @@ mod tests {
             dir.check(&chunk).unwrap();
             assert_eq!(fs::read(&path).unwrap(), b"hay", "the intact copy replaces it");
         }
-        assert_eq!(dir.prune(1, &HashSet::new()).unwrap().chunks, 0);
+        assert_eq!(dir.prune("", 1, &HashSet::new()).unwrap().chunks, 0);
         assert!(dir.copy_of(&chunk.digest).exists());
         fs::remove_file(dir.path_of(&chunk.digest)).unwrap();
         fs::write(dir.copy_of(&chunk.digest), b"hey").unwrap();
@@ -519,7 +591,7 @@ mod tests {
         fs::write(&file, &text[..text.len() / 2]).unwrap();
         assert!(matches!(dir.backup(None), Err(BackupError::Manifest { .. })));
         assert!(
-            dir.prune(1, &HashSet::new()).is_err(),
+            dir.prune("", 1, &HashSet::new()).is_err(),
             "nothing is removed while a remaining manifest is unreadable"
         );
         assert!(matches!(dir.backup(Some("x")), Err(BackupError::NoBackup { .. })));
@@ -542,5 +614,58 @@ mod tests {
         drop(readers);
         fs::write(path.join("ranch-backup"), "ranch-backup 2\n").unwrap();
         assert!(matches!(BackupDir::open(&path), Err(BackupError::Format { .. })));
+    }
+
+    #[test]
+    fn a_wrong_clock_does_not_change_the_order() {
+        let place = tempfile::tempdir().unwrap();
+        let dir = BackupDir::open_or_create(place.path()).unwrap();
+        let chunk = stored(&dir, b"hay");
+        for taken in [2099, 2026, 1970] {
+            dir.finish(&year(taken), &manifest(&[&chunk])).unwrap();
+        }
+        dir.prune("", 2, &HashSet::new()).unwrap();
+        assert_eq!(dir.names().unwrap(), [2026, 1970].map(year));
+        assert_eq!(dir.backup(None).unwrap().name, year(1970));
+    }
+
+    #[test]
+    fn unreadable_and_renamed_backups_keep_their_chunks() {
+        let place = tempfile::tempdir().unwrap();
+        let dir = BackupDir::open_or_create(place.path()).unwrap();
+        let [old, new] = [b"old", b"new"].map(|text| stored(&dir, text));
+        dir.finish(&year(2025), &manifest(&[&old])).unwrap();
+        dir.finish(&year(2026), &manifest(&[&new])).unwrap();
+        let backup = place.path().join(BACKUPS).join(year(2025));
+        let whole = fs::read(backup.join(MANIFEST)).unwrap();
+        fs::write(backup.join(MANIFEST), "ranch-backup 2 x\n").unwrap();
+        let pruned = dir.prune("", 1, &HashSet::new());
+        assert!(matches!(pruned, Err(BackupError::NotPruned { path }) if path == backup));
+        fs::write(backup.join(MANIFEST), whole).unwrap();
+        fs::rename(&backup, backup.with_file_name("before-upgrade")).unwrap();
+        assert_eq!(dir.prune("", 1, &HashSet::new()).unwrap(), PruneResult::default());
+        assert!(dir.has(&old));
+    }
+
+    #[test]
+    fn foreign_entries_are_ignored_and_kept() {
+        let place = tempfile::tempdir().unwrap();
+        fs::create_dir(place.path().join("lost+found")).unwrap();
+        fs::write(place.path().join(".DS_Store"), "").unwrap();
+        let dir = BackupDir::open_or_create(place.path()).unwrap();
+        let [old, new] = [b"old", b"new"].map(|text| stored(&dir, text));
+        dir.finish(&year(2025), &manifest(&[&old])).unwrap();
+        dir.finish(&year(2026), &manifest(&[&new])).unwrap();
+        let folder = format!("chunks/{}", &old.digest[..2]);
+        let strays = ["backups", "backups/@eaDir", "chunks", "chunks/@eaDir", &folder];
+        let strays = strays.map(|folder| place.path().join(folder).join("Thumbs.db"));
+        for stray in &strays {
+            fs::create_dir_all(stray.parent().unwrap()).unwrap();
+            fs::write(stray, "").unwrap();
+        }
+        let pruned = dir.prune("", 1, &HashSet::new()).unwrap();
+        assert_eq!((pruned.backups, pruned.chunks), (1, 1));
+        assert_eq!(dir.names().unwrap(), [year(2026)]);
+        assert!(strays.iter().all(|stray| stray.exists()));
     }
 }

@@ -34,6 +34,17 @@ pub enum BackupError {
     InUse { path: PathBuf },
     #[error("no complete backup in {}: create one with `ranch backup`", path.display())]
     NoCompleteBackup { path: PathBuf },
+    #[error(
+        "{} has backups of several ranches. Choose one; these are the newest:\n  {}",
+        path.display(), choices.join("\n  ")
+    )]
+    SeveralClusters { path: PathBuf, choices: Vec<String> },
+    #[error(
+        "no old backup was removed, because {} cannot be read and may need any chunk: restore this \
+         directory from a copy, or delete it",
+        path.display()
+    )]
+    NotPruned { path: PathBuf },
     #[error("no backup {name} in {}: `ranch backup --list` lists them", path.display())]
     NoBackup { name: String, path: PathBuf },
     #[error(

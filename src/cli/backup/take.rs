@@ -20,6 +20,7 @@ use super::super::error::CliError;
 use super::super::http::ClientError;
 use super::super::output;
 use super::api::Api;
+use super::catalog::name_of;
 use super::dir::BackupDir;
 use super::error::BackupError;
 use super::manifest::{ChunkRef, Manifest, StoredShard, StoredTenant};
@@ -135,11 +136,6 @@ pub async fn take(
     };
     let name = dir.finish(&name_of(&info.now), &manifest)?;
     Ok((run.summary(name, &manifest, started), manifest))
-}
-
-/// Name of a backup that was begun at `moment`, which is in RFC 3339 format.
-fn name_of(moment: &str) -> String {
-    format!("{}Z", moment.chars().take(19).collect::<String>().replace(':', "-"))
 }
 
 /// Combines the current tenants with their exported data. It leaves out data of tenants that were
@@ -353,10 +349,5 @@ mod tests {
         };
         let tenants = tenants(&records, vec![shard]);
         assert_eq!(tenants, [copied("a", 3, 5), copied("again", 8, 0), copied("new", 9, 0)]);
-    }
-
-    #[test]
-    fn backups_are_named_after_their_start() {
-        assert_eq!(name_of("2026-11-26T22:49:11.123Z"), "2026-11-26T22-49-11Z");
     }
 }

@@ -1,0 +1,136 @@
+//! The order of the backups in a directory, and the clusters that they belong to. Pure.
+//!
+//! A backup is named after the cluster's clock, which may be wrong, so names do not determine the
+//! order. Each backup has a sequence number instead. Backups of versions up to 0.2.0 lack it, and
+//! are ordered by the positions of their cluster's logs.
+
+use std::collections::BTreeMap;
+
+use super::manifest::Manifest;
+
+/// The beginning of each name that `ranch backup` chooses; `0` stands for any digit.
+const NAME_FORM: &str = "0000-00-00T00-00-00Z";
+
+/// One backup of a directory.
+#[derive(Clone, Debug)]
+pub struct CatalogEntry {
+    pub name: String,
+    /// Higher than that of every backup that the directory had before.
+    pub sequence: Option<u64>,
+    /// `None` if the manifest cannot be read.
+    pub origin: Option<Origin>,
+}
+
+/// What a manifest says about the cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Origin {
+    pub cluster_id: String,
+    pub cluster_name: String,
+    /// Sum of the log indexes of all shards, which never falls within a cluster.
+    pub applied: u64,
+    pub tenants: usize,
+    pub scrolls: u64,
+}
+
+impl From<&Manifest> for Origin {
+    fn from(manifest: &Manifest) -> Self {
+        Self {
+            cluster_id: manifest.cluster_id.clone(),
+            cluster_name: manifest.cluster_name.clone(),
+            applied: manifest.shards.iter().map(|shard| shard.applied).sum(),
+            tenants: manifest.tenants.len(),
+            scrolls: manifest.totals().0,
+        }
+    }
+}
+
+impl CatalogEntry {
+    pub fn is_of(&self, cluster_id: &str) -> bool {
+        self.origin.as_ref().is_some_and(|origin| origin.cluster_id == cluster_id)
+    }
+}
+
+/// Name of a backup that was begun at `moment`, which is in RFC 3339 format.
+pub fn name_of(moment: &str) -> String {
+    format!("{}Z", moment.chars().take(19).collect::<String>().replace(':', "-"))
+}
+
+/// Whether `ranch backup` may have chosen this name. Backups of the same second end with `-N`.
+pub fn is_generated(name: &str) -> bool {
+    let Some((time, rest)) = name.split_at_checked(NAME_FORM.len()) else { return false };
+    let fits = |(found, form): (u8, u8)| found == form || form == b'0' && found.is_ascii_digit();
+    time.bytes().zip(NAME_FORM.bytes()).all(fits)
+        && (rest.is_empty() || rest.strip_prefix('-').is_some_and(|n| n.parse::<u32>().is_ok()))
+}
+
+/// Sorts backups, oldest first.
+pub fn sorted(mut entries: Vec<CatalogEntry>) -> Vec<CatalogEntry> {
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    let numbered = entries.iter().filter_map(|entry| entry.sequence.zip(entry.origin.clone()));
+    let numbered: Vec<_> = numbered.collect();
+    let mut origin = Origin::default();
+    let mut keyed = Vec::new();
+    for entry in entries {
+        // A backup with a damaged manifest stays behind the one whose name precedes its own.
+        if let Some(own) = &entry.origin {
+            origin.clone_from(own);
+        }
+        let sequence = entry.sequence.or_else(|| {
+            let earlier = numbered.iter().filter(|(_, other)| {
+                other.cluster_id == origin.cluster_id && other.applied < origin.applied
+            });
+            earlier.map(|(sequence, _)| *sequence).max()
+        });
+        let key = (sequence, entry.sequence.is_none(), origin.cluster_id.clone(), origin.applied);
+        keyed.push((key, entry));
+    }
+    keyed.sort_by(|one, other| one.0.cmp(&other.0));
+    keyed.into_iter().map(|(_, entry)| entry).collect()
+}
+
+/// Describes the newest backup of each cluster in a sorted catalog.
+pub fn choices(catalog: &[CatalogEntry]) -> Vec<String> {
+    let mut newest = BTreeMap::new();
+    for CatalogEntry { name, origin, .. } in catalog {
+        let Some(Origin { cluster_id, cluster_name, tenants, scrolls, .. }) = origin else {
+            continue;
+        };
+        let choice = format!(
+            "--backup {name} (ranch {cluster_name:?} with id {cluster_id}: {tenants} tenants, \
+             {scrolls} scrolls)"
+        );
+        newest.insert(cluster_id, choice);
+    }
+    let mut choices: Vec<_> = newest.into_values().collect();
+    choices.sort();
+    choices
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backups_are_named_after_their_start() {
+        let name = name_of("2026-11-26T22:49:11.123Z");
+        assert_eq!(name, "2026-11-26T22-49-11Z");
+        assert!(is_generated(&name) && is_generated(&format!("{name}-12")));
+        for other in ["@eaDir", "2026-11-26T22-49-11Z.part", "2026-11-26T22-49-11Z copy"] {
+            assert!(!is_generated(other), "{other}");
+        }
+    }
+
+    #[test]
+    fn backups_without_a_sequence_number_are_ordered_by_their_logs() {
+        // The clock runs backwards. `b` was taken after a rollback to an earlier version.
+        let taken = [("e", None, 5), ("d", None, 6), ("c", Some(1), 6), ("b", None, 8)];
+        let taken = taken.into_iter().chain([("a", Some(2), 9)]);
+        let entries = taken.map(|(name, sequence, applied)| CatalogEntry {
+            name: name.to_owned(),
+            sequence,
+            origin: Some(Origin { applied, ..Origin::default() }),
+        });
+        let names: String = sorted(entries.collect()).into_iter().map(|entry| entry.name).collect();
+        assert_eq!(names, "edcba");
+    }
+}
