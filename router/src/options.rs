@@ -21,6 +21,8 @@ pub struct Options {
     pub cors_origins: Vec<String>,
     /// A tenants file to follow.
     pub tenants_file: Option<PathBuf>,
+    /// The router is not ready while this file exists.
+    pub startup_file: Option<PathBuf>,
     /// Tenant of requests without a key from this machine.
     pub open_tenant: Option<String>,
     /// Whether each request is logged, without keys and texts.
@@ -77,6 +79,7 @@ impl Options {
             certificates: Vec::new(),
             cors_origins: router.cors_origins.clone(),
             tenants_file: router.tenants.clone(),
+            startup_file: None,
             open_tenant: router.open_tenant.clone(),
             log_requests: router.log_requests,
             scroll_max_bytes: limits.scroll_max_bytes,

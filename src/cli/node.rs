@@ -139,7 +139,7 @@ impl EmbeddedRouter {
         let task = tokio::spawn(async move {
             // Dropping the sender has the same effect as sending.
             let stopped = async { drop(stopped.await) };
-            router::serve(listener, shards, &config, router_tls, stopped).await
+            router::serve(listener, shards, &config, router_tls, None, stopped).await
         });
         Ok(Self { task: Some(task), stop })
     }

@@ -14,7 +14,7 @@ use ranch_router::{Options, tenants_file};
 use tokio::net::TcpListener;
 
 use super::error::CliError;
-use super::local::LocalConfig;
+use super::local::{LocalConfig, NEW_DEMO_KEY_FILE};
 use super::options::LocalArgs;
 use super::server::ServerError;
 use super::shutdown::StopSignals;
@@ -53,7 +53,7 @@ pub struct RouterArgs {
 
 /// Runs a router until it is asked to stop.
 pub async fn run(args: RouterArgs) -> Result<(), CliError> {
-    let mut config = LocalConfig::load(&args.local)?.config;
+    let LocalConfig { mut config, root, .. } = LocalConfig::load(&args.local)?;
     let key = if args.listen.is_some() { "--listen" } else { "[router] listen" };
     apply_flags(&mut config, args.listen, args.tenants, args.open_tenant)?;
     let _log = logging::start(&config.log);
@@ -80,7 +80,8 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     if args.inherit {
         socket_passing::notify_serving();
     }
-    serve(listener, shards, &config, router_tls, stopped).await?;
+    let startup_file = args.inherit.then(|| root.join(NEW_DEMO_KEY_FILE));
+    serve(listener, shards, &config, router_tls, startup_file, stopped).await?;
     tracing::info!("the router has stopped");
     Ok(())
 }
@@ -106,6 +107,7 @@ pub async fn serve<S: Shards>(
     shards: Arc<S>,
     config: &Config,
     router_tls: RouterTls,
+    startup_file: Option<PathBuf>,
     stopped: impl Future<Output = ()> + Send,
 ) -> Result<(), ServerError> {
     if let Some(path) = &config.router.tenants {
@@ -117,7 +119,7 @@ pub async fn serve<S: Shards>(
     }
     let RouterTls { https, certificates } = router_tls;
     let options = Options::from_config(&config.router, &config.limits);
-    let options = Options { https, certificates, ..options };
+    let options = Options { https, certificates, startup_file, ..options };
     Ok(ranch_router::serve(listener, shards, options, stopped).await?)
 }
 

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use http_body_util::BodyExt as _;
 use tokio::sync::oneshot;
 
 use super::error::CliError;
@@ -86,6 +87,7 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
     plan.check_ports()?;
     plan.prepare()?;
     let admin_key = plan.admin_key()?;
+    welcome::prepare(&plan)?;
     let listener = plan.listen()?;
     let _url_file = plan.publish_url()?;
     let mut children = Supervisor::start(plan.children(&admin_key, listener)?);
@@ -172,7 +174,6 @@ async fn wait_until_ready(
     let spinner = output::spinner(format!("starting {}", plan.describe()));
     let started = Instant::now();
     let mut last_notice = started;
-    let question = Call::get("/health/ready", "checking the readiness of the ranch");
     loop {
         tokio::select! {
             event = children.next() => match event {
@@ -187,8 +188,7 @@ async fn wait_until_ready(
         }
         // Errors are expected until the router has started. Its socket exists before it does, so a
         // response may take long.
-        let asked = tokio::time::timeout(READY_ANSWER_MAX, http.send(&question)).await;
-        if asked.is_ok_and(|answered| answered.is_ok_and(|answer| answer.status().is_success())) {
+        if tokio::time::timeout(READY_ANSWER_MAX, has_leaders(http)).await == Ok(true) {
             spinner.finish_and_clear();
             return Ok(());
         }
@@ -201,4 +201,14 @@ async fn wait_until_ready(
             output::notice("waiting for the other machines of the ranch");
         }
     }
+}
+
+/// Whether all shards accept writes. The router reports itself as ready only later, when the demo
+/// tenant exists.
+async fn has_leaders(http: &Http) -> bool {
+    let call = Call::get("/health", "checking the readiness of the ranch");
+    let Ok(response) = http.send(&call).await else { return false };
+    let Ok(body) = response.into_body().collect().await else { return false };
+    let health = serde_json::from_slice::<serde_json::Value>(&body.to_bytes());
+    health.is_ok_and(|health| matches!(health["status"].as_str(), Some("ok" | "degraded")))
 }

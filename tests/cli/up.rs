@@ -130,9 +130,13 @@ async fn options_of_up_are_used() {
     let args = ["--listen", &listen_text, "--admin-key", admin_key, "--tenants", &tenants_file];
     let mut up = up(&deployment, &args);
     up.start().unwrap();
+    let mut admin = Client::new(listen, Some(admin_key));
+    let is_ready = async || admin.get("/health/ready").await.ok().filter(|got| got.status == 200);
+    until("the router to be ready", LIMIT, is_ready).await.unwrap();
+    let demo_key = deployment.dir.path().join("data/demo.key");
+    assert!(demo_key.exists(), "the router is ready before the tenant demo exists");
     ready(&mut up, 1).await;
     assert!(!up.log().contains(admin_key), "a key that was given is not printed");
-    let mut admin = Client::new(listen, Some(admin_key));
     let tenants = admin.get("/api/v2/admin/tenants").await.unwrap().text();
     assert!(tenants.contains("\"will\"") && tenants.contains("\"demo\""), "{tenants}");
     let mut will = Client::new(listen, Some(of_will));

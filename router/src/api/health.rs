@@ -54,7 +54,8 @@ pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
         return response::json(StatusCode::OK, &State { status: "ok" });
     }
     let cluster = app.recent_cluster().await;
-    let ready = cluster.is_ready();
+    let is_starting = app.options.startup_file.as_ref().is_some_and(|file| file.exists());
+    let ready = cluster.is_ready() && !is_starting;
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if endpoint == Endpoint::Ready {
         return response::json(

@@ -119,6 +119,20 @@ async fn the_cluster_status_has_nodes_shards_and_problems() {
 }
 
 #[tokio::test]
+async fn a_router_is_not_ready_while_its_startup_file_exists() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut options = Router::options();
+    options.startup_file = Some(file.path().to_owned());
+    let router = Router::with(options).await;
+    let anyone = router.client("");
+    anyone.get("/health/ready").await.is(503, "{\"status\":\"not ready\"}");
+    let health = anyone.get("/health").await;
+    assert_eq!((health.status.as_u16(), &health.json()["status"]), (503, &"ok".into()));
+    drop(file);
+    anyone.get("/health/ready").await.is(200, "{\"status\":\"ready\"}");
+}
+
+#[tokio::test]
 async fn health_needs_no_key_and_follows_the_leaders() {
     let healthy = Router::start().await;
     let anyone = healthy.client("");

@@ -9,7 +9,9 @@ use ranch_proto::api_key::Secret;
 use super::super::api::{self, NewTenant};
 use super::super::error::CliError;
 use super::super::http::{ClientError, Http};
-use super::super::{key_file, output};
+use super::super::key_file;
+use super::super::local::NEW_DEMO_KEY_FILE;
+use super::super::output::{self, quoted};
 use super::plan::Plan;
 
 /// The tenant that is created at the first start.
@@ -30,6 +32,21 @@ enum Demo {
     Unknown(String),
 }
 
+/// Creates the key of the demo tenant under a temporary name, unless the tenant has one. While this
+/// file exists, the router is not ready. A crash does not lose the key of a tenant that was added.
+pub fn prepare(plan: &Plan) -> Result<(), CliError> {
+    let aside = plan.root().join(NEW_DEMO_KEY_FILE);
+    if key_file::read(&plan.demo_key_file())?.is_none() {
+        return key_file::read_or_create(&aside).map(drop);
+    }
+    if aside.exists() { discard(&aside) } else { Ok(()) }
+}
+
+/// Removes a key that no tenant has got.
+fn discard(aside: &Path) -> Result<(), CliError> {
+    std::fs::remove_file(aside).map_err(CliError::file("remove", aside))
+}
+
 /// Creates the demo tenant if necessary, and prints how to use the ranch.
 pub async fn print(plan: &Plan, http: &Http) -> Result<(), CliError> {
     let demo = demo(plan, http).await?;
@@ -41,8 +58,7 @@ async fn demo(plan: &Plan, http: &Http) -> Result<Demo, CliError> {
     if let Some(key) = key_file::read(&file)? {
         return Ok(Demo::Kept(key));
     }
-    // The key has a temporary name until the tenant exists, so that it is not lost in a crash.
-    let aside = file.with_extension("key.new");
+    let aside = plan.root().join(NEW_DEMO_KEY_FILE);
     let key = key_file::read_or_create(&aside)?;
     let tenant = NewTenant {
         tenant_id: DEMO.to_owned(),
@@ -58,6 +74,7 @@ async fn demo(plan: &Plan, http: &Http) -> Result<Demo, CliError> {
             adopt(plan, &aside, key).await
         }
         Err(ClientError::Refused { status, .. }) if matches!(status.as_u16(), 401 | 403) => {
+            discard(&aside)?;
             Ok(Demo::Unknown(
                 "no demo tenant was created, because the ranch does not accept this machine's \
                  admin key yet: use the admin key of the machine on which the ranch was created"
@@ -94,14 +111,18 @@ fn may_retry(error: &ClientError) -> bool {
 /// Handles an existing tenant. An earlier start may have created it with this key, and exited
 /// before it could report it.
 async fn adopt(plan: &Plan, aside: &std::path::Path, key: Secret) -> Result<Demo, CliError> {
-    let http = Http::new(&plan.url(), &plan.trust(), Some(&key))?;
+    let http = Http::new(&plan.url(), &plan.trust(), Some(&key))?.with_retries();
     let mine = http.ask_bytes(&super::Call::get("/api/v2/version", "checking the demo key")).await;
-    if mine.is_ok() {
-        let file = plan.demo_key_file();
-        key_file::rename(aside, &file)?;
-        return Ok(Demo::Made(key));
+    match mine {
+        Ok(_) => {
+            key_file::rename(aside, &plan.demo_key_file())?;
+            return Ok(Demo::Made(key));
+        }
+        // The file may be the only copy of the tenant's key.
+        Err(error) if error.is_transient() => return Err(error.into()),
+        Err(_) => {}
     }
-    std::fs::remove_file(aside).map_err(CliError::file("remove", aside))?;
+    discard(aside)?;
     Ok(Demo::Unknown("the tenant demo exists, but its key is not in this directory".to_owned()))
 }
 
@@ -152,11 +173,6 @@ fn curl(url: &str, cert: Option<&Path>, key: &Secret) -> String {
     let with =
         |more: &str, verb: &str| format!("curl -sS{cert} -w '\\n' -H {header}{more} {}", at(verb));
     format!("{} && {}", with(" -d 'Hello, ranch!'", "write"), with("", "read"))
-}
-
-/// Quotes a word for a shell.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
