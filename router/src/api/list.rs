@@ -7,7 +7,7 @@ use ranch_proto::{Coordinate, Pattern, Shards};
 use serde::Serialize;
 
 use crate::api::pages::{self, Pages, Render};
-use crate::api::{Call, scroll_counts, scrolls};
+use crate::api::{Call, scroll_counts, scrolls, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -20,6 +20,7 @@ pub async fn respond<S: Shards>(
     caller: &Caller,
     prefix: &str,
 ) -> Result<Response, ApiError> {
+    versions::reject_moment(call.query)?;
     let pattern = Pattern::parse(prefix)?;
     let exact_paths = scrolls::has_exact_paths(call);
     if !exact_paths && !pattern.is_legacy_syntax() {

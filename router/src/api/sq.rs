@@ -11,7 +11,7 @@ use crate::api::describe::{
     S, SCROLL, STALE, operation, query, reply, text,
 };
 use crate::api::scrolls::{self, ScrollAddress, UploadBody};
-use crate::api::{Call, Methods, coordinate_for_text};
+use crate::api::{Call, Methods, coordinate_for_text, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::http::body::Incoming;
@@ -91,6 +91,7 @@ pub async fn respond<S: Shards>(
 }
 
 async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
+    versions::reject_moment(call.query)?;
     let address = ScrollAddress::of_query(call.query)?;
     let printed = (caller.profile == Profile::Memory).then(|| address.coordinate.to_string());
     let phext = address.phext.clone();

@@ -212,6 +212,19 @@ fn check_version<S: Shards>(call: &Call<'_, S>, endpoint: &'static str) -> Resul
     Err(ApiError::NotImplemented { endpoint, meaning })
 }
 
+/// Rejects `at` at an endpoint that returns only the present state. Such endpoints ignore other
+/// unknown parameters, but with this one the client would take the response for an earlier state.
+///
+/// # Errors
+/// [`ApiError::BadParameter`].
+pub fn reject_moment(query: &Query<'_>) -> Result<(), ApiError> {
+    if query.get("at").is_none_or(str::is_empty) {
+        return Ok(());
+    }
+    let expected = "omitted here: only read/COORDINATE?at= returns an earlier text";
+    Err(ApiError::BadParameter { field: "at", expected })
+}
+
 /// The requested revision or time.
 fn moment(query: &Query<'_>) -> Result<At, ApiError> {
     let expected = "a revision, like 17, or a time, like 2026-01-02T03:04:05Z";

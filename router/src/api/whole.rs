@@ -20,7 +20,7 @@ use crate::api::describe::{
     query as parameter, reply, text as plain,
 };
 use crate::api::pages::{self, Pages, Render};
-use crate::api::{Call, Methods, scrolls};
+use crate::api::{Call, Methods, scrolls, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -87,6 +87,10 @@ pub async fn respond<S: Shards>(
     body: Incoming,
 ) -> Result<Response, ApiError> {
     let phext = scrolls::phext(call.query)?;
+    // For the modes of `toc`, `at` is a part of a coordinate.
+    if endpoint != Endpoint::Toc || call.query.get("mode").is_none() {
+        versions::reject_moment(call.query)?;
+    }
     match endpoint {
         Endpoint::Get => get(call, caller, phext).await,
         Endpoint::Checksum => checksum(call, caller, phext).await,

@@ -98,3 +98,16 @@ async fn versions_that_do_not_exist_are_refused_with_the_reason() {
     let read_only = router.client(READER).post("/api/v2/restore/notes/todo?at=3", "").await;
     assert_eq!(read_only.status.as_u16(), 403);
 }
+
+#[tokio::test]
+async fn endpoints_without_earlier_versions_reject_at() {
+    let router = edited().await;
+    let client = router.client(WILL);
+    for endpoint in ["select", "get", "json-export", "checksum", "toc", "list", "list/notes"] {
+        let reply = client.get(&format!("/api/v2/{endpoint}?at=2026-03-01T12:00:00Z")).await;
+        assert_eq!(reply.status.as_u16(), 400, "{endpoint}");
+        assert!(reply.text().contains("read/COORDINATE?at="), "{endpoint}: {}", reply.text());
+        let blank = client.get(&format!("/api/v2/{endpoint}?at=")).await;
+        assert_eq!(blank.status.as_u16(), 200, "{endpoint}");
+    }
+}
