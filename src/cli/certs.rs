@@ -191,6 +191,12 @@ pub enum CertsError {
         path.display()
     )]
     StillNeeded { path: PathBuf },
+    #[error(
+        "{} is for {found}, but the configuration says {expected}: pass the ranch.toml of that \
+         ranch with --config, or overwrite the certificate with `ranch certs issue --force`",
+        path.display()
+    )]
+    OtherIdentity { path: PathBuf, found: String, expected: String },
     #[error("{name} is not a valid host name or IP address for --san")]
     Name { name: String },
     #[error(
@@ -307,6 +313,9 @@ fn rotate(args: &RotateArgs) -> Result<(), CliError> {
     subjects.retain(|subject| !args.names.is_empty() || certs.cert(subject.stem()).exists());
     if subjects.is_empty() {
         return Err(CertsError::NoCertificates { dir: certs.dir().to_owned() }.into());
+    }
+    for subject in &subjects {
+        authority::check_identity(&certs, &config, subject)?;
     }
     let authority = Authority::open(&certs)?;
     let replaced = revoke::advice(&certs, &subjects);

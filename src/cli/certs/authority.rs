@@ -153,6 +153,22 @@ pub fn existing_names(certs: &CertFiles, subject: &Subject) -> Vec<String> {
     read.ok().and_then(|all| all.into_iter().next()).map(|leaf| leaf.names).unwrap_or_default()
 }
 
+/// Checks that a renewal would not replace the certificate of another ranch or node.
+pub fn check_identity(
+    certs: &CertFiles,
+    config: &Config,
+    subject: &Subject,
+) -> Result<(), CertsError> {
+    let (path, expected) = (certs.cert(subject.stem()), subject.identity(config));
+    match read(&path).ok().and_then(|all| all.into_iter().next()?.identity) {
+        Some(found) if found != expected => {
+            let (found, expected) = (found.to_string(), expected.to_string());
+            Err(CertsError::OtherIdentity { path, found, expected })
+        }
+        _ => Ok(()),
+    }
+}
+
 fn read(path: &Path) -> Result<Vec<Certificate>, CertsError> {
     let text = fs::read(path).map_err(|source| match source.kind() {
         ErrorKind::NotFound => TlsError::Missing { path: path.to_owned() },

@@ -140,6 +140,22 @@ fn certificates_and_the_ca_are_renewed() {
     assert!(refused.contains("is not of a CA in"), "{refused}");
 }
 
+#[test]
+fn certificates_of_another_ranch_are_not_renewed() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    say(dir, &["init"]).unwrap();
+    let made = all(dir);
+    let (other, certs) = (dir.join("other.toml"), dir.join("certs"));
+    fs::write(&other, "[cluster]\nname = 'other'\n").unwrap();
+    let (other, certs) = (other.to_str().unwrap(), certs.to_str().unwrap());
+    let words = Words::parse_from(["certs", "rotate", "--config", other, "--dir", certs]);
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let refused = runtime.block_on(run(&words.command)).unwrap_err().to_string();
+    assert!(refused.contains("is for ranch://the%20farm/node/1"), "{refused}");
+    assert_eq!(all(dir), made);
+}
+
 /// Nodes that join by token are not in `ranch.toml` and known only by their certificates.
 #[test]
 fn an_unlisted_node_needs_an_unused_id() {
