@@ -72,3 +72,14 @@ fn a_binary_that_cannot_run_here_is_explained() {
     assert!(!dir.path().join("installed").exists());
     stdout(&script("check-binary").arg(BINARY).output().unwrap());
 }
+
+#[test]
+fn units_name_the_installed_binary_whatever_its_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut install = script("install");
+    install.env("RANCH_BINARY", program(dir.path(), "ranch", "")).env("DESTDIR", dir.path());
+    stdout(&install.env("PREFIX", "/opt/r&d|1").output().unwrap());
+    let unit = dir.path().join("opt/r&d|1/lib/systemd/system/ranch-node.service");
+    let unit = fs::read_to_string(unit).unwrap();
+    assert!(unit.contains("ExecStart=/opt/r&d|1/bin/ranch "), "{unit}");
+}
