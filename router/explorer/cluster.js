@@ -19,7 +19,7 @@ export class ClusterView {
   #timer = 0;
   /** @type {Tenant[]} */
   #tenants = [];
-  /** Only tenants whose id contains this are listed. */
+  /** A part of the ids of the listed tenants. */
   #filter = '';
   /** @type {Map<string, any>} */
   #usage = new Map();
@@ -66,18 +66,16 @@ export class ClusterView {
 
   /** @param {{ name: string, status: string, nodes: Node_[], meta: Shard | null, shards: Shard[], problems: string[], notes: string[] }} cluster */
   #drawCluster({ name, status, nodes, meta, shards, problems, notes }) {
-    const heads = nodes.map((node) => {
-      const { state, duty } = node;
-      const words = duty === 'serving' ? state : `${state}, ${duty}`;
-      return h(
+    const heads = nodes.map(({ name, addr, state, duty, version }) =>
+      h(
         'th',
         { scope: 'col', class: state },
-        node.name,
-        h('small', {}, words),
-        h('small', {}, node.addr),
-        h('small', {}, `version ${node.version}`),
-      );
-    });
+        name,
+        h('small', {}, duty === 'serving' ? state : `${state}, ${duty}`),
+        h('small', {}, addr),
+        h('small', {}, `version ${version}`),
+      ),
+    );
     const rows = [...(meta ? [meta] : []), ...shards].map((shard) => {
       const cells = nodes.map(({ id, state }) => {
         const leads = shard.leader === id;
@@ -88,15 +86,18 @@ export class ClusterView {
           leads ? 'leader' : has ? 'copy' : '–',
         );
       });
-      const lag =
-        shard.lag === null ? 'no leader' : shard.lag ? `${count(shard.lag)} behind` : 'in step';
-      const title = shard.id ? `Shard ${shard.id}` : 'Meta group';
+      const down = nodes.filter(({ id, state }) => state !== 'up' && shard.replicas.includes(id));
+      const faults = [
+        shard.lag === null && 'no leader',
+        down.length && `${down.length} unavailable`,
+        shard.lag && `${count(shard.lag)} behind`,
+      ];
       return h(
         'tr',
         {},
-        h('th', { scope: 'row' }, title),
+        h('th', { scope: 'row' }, shard.id ? `Shard ${shard.id}` : 'Meta group'),
         ...cells,
-        h('td', {}, lag),
+        h('td', {}, faults.filter(Boolean).join(', ') || 'in step'),
         h('td', { class: 'number' }, shard.term),
       );
     });
@@ -128,7 +129,6 @@ export class ClusterView {
     if (this.#tenants.length) this.#drawTenants();
   }
 
-  /** Puts the focus on the first tenant. */
   focus() {
     this.tenants.querySelector('a')?.focus();
   }

@@ -95,7 +95,6 @@ export class Reader {
     this.element = h('article', {}, this.tools, this.history, this.body);
   }
 
-  /** Editors with text that is not saved. */
   get unsaved() {
     return [...this.#editors.values()].filter((editor) => editor.isChanged);
   }
@@ -208,12 +207,12 @@ export class Reader {
       revision > 0 && h('span', {}, `revision ${revision}`),
       modified && time(modified),
     );
-    const download = tool('Download', 'Save the text as a file', () => this.download());
+    const download = () => this.download(isOld ? revision : null);
     const buttons = [
       !isCut && !isOld && tool(revision ? 'Edit' : 'Write', 'Key: e', () => this.edit()),
       !isCut && revision > 0 && tool('Copy', 'Copy the text', () => this.copy(text)),
       tool('History', 'Earlier versions', () => this.openHistory()),
-      revision > 0 && download,
+      revision > 0 && tool('Download', 'Save the text as a file', download),
     ];
     replace(this.tools, facts, ...buttons);
     if (!revision) {
@@ -230,7 +229,7 @@ export class Reader {
     });
     const pre = h('pre', {}, ...parts);
     const cut = `These are the first ${bytes(SHOWN_BYTES_MAX)} of ${bytes(size)}. `;
-    const whole = tool('Download all of it', '', () => this.download());
+    const whole = tool('Download all of it', '', download);
     replace(this.body, isCut && h('p', { class: 'cut' }, cut, whole), pre);
     this.#mark(pre);
   }
@@ -299,7 +298,6 @@ export class Reader {
     (editor.conflict.hidden ? editor.area : editor.conflict.querySelector('button'))?.focus();
   }
 
-  /** Puts the text in the place of an editor. */
   #showText() {
     this.element.replaceChildren(this.tools, this.history, this.body);
   }
@@ -317,12 +315,15 @@ export class Reader {
     }
   }
 
-  /** Saves the whole text as a file. A plain link could not send the key. */
-  async download() {
+  /**
+   * A plain link could not send the key.
+   * @param {number | null} at
+   */
+  async download(at) {
     const name = `${this.#p}-${this.#address.replace(/[/\\]/g, '-')}`;
     this.#say('Downloading …');
     try {
-      const params = { p: this.#p };
+      const params = { p: this.#p, at };
       const response = await this.#client.request(`read/${encode(this.#address)}`, { params });
       const href = URL.createObjectURL(await response.blob());
       h('a', { href, download: /\.\w+$/.test(name) ? name : `${name}.txt` }).click();

@@ -1,7 +1,7 @@
 // What the address bar says after '#': PHEXT/ADDRESS, with parameters behind '?'. A phext's name
 // and the words of a path are escaped, so that '?' and '/' keep their meaning. Keys never appear.
 
-import { encode } from './address.js';
+import { encode, numbers } from './address.js';
 
 /**
  * @typedef {object} Route
@@ -31,7 +31,8 @@ export function parse(hash) {
   const params = Object.fromEntries(new URLSearchParams(mark < 0 ? '' : text.slice(mark + 1)));
   const slash = path.indexOf('/');
   const p = decode(slash < 0 ? path : path.slice(0, slash));
-  const address = slash < 0 ? '' : decode(path.slice(slash + 1)).replaceAll(';', '/');
+  const given = slash < 0 ? '' : decode(path.slice(slash + 1));
+  const address = numbers(given) ? given.replaceAll(';', '/') : given;
   if (p) return { view: 'phext', p, address, params };
   if ('q' in params) return { view: 'search', p, address, params };
   return { view: params.view === 'cluster' ? 'cluster' : 'start', p, address, params };

@@ -155,7 +155,6 @@ export class SearchView {
     return h('li', {}, h('a', { href }, place, h('span', { class: 'snippet' }, ...text)));
   }
 
-  /** Puts the focus on the first result. */
   focus() {
     this.results.querySelector('a')?.focus();
   }

@@ -374,6 +374,9 @@ test('earlier versions come back, also of a deleted scroll', async () => {
   await page.getByRole('button', { name: 'History' }).click();
   await page.getByRole('slider').press('Home');
   await text(page).getByText('the first text').waitFor();
+  const download = page.waitForEvent('download');
+  await page.getByRole('button', { name: 'Download' }).click();
+  assert.equal(await readFile(await (await download).path(), 'utf8'), 'the first text');
   await page.getByRole('button', { name: 'Restore' }).click();
   await page.getByText('Restored revision').waitFor();
   assert.equal(mock.phexts.get('plain')?.newest(ORIGIN)?.text, 'the first text');
@@ -442,6 +445,8 @@ test('the admin key opens the cluster and its tenants', async () => {
   await page.fill('#key', mock.keys.admin);
   await page.keyboard.press('Enter');
   await page.getByText('node 3 (node3) does not answer').waitFor();
+  await page.getByRole('cell', { name: '1 unavailable, 1,204 behind' }).waitFor();
+  assert.equal(await page.getByText('in step').count(), 0);
   await page.getByRole('link', { name: 'will' }).waitFor();
   await page.keyboard.type('ali');
   await page.getByText('1 of 4 tenants').waitFor();

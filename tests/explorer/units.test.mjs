@@ -96,6 +96,7 @@ test('a route survives the address bar', () => {
     assert.deepEqual(parse(url.hash), route);
   }
   assert.equal(parse('#notes/1.1.1;1.1.1;1.1.1').address, '1.1.1/1.1.1/1.1.1');
+  for (const hash of ['#notes/a;b/c', '#notes/a%3Bb/c']) assert.equal(parse(hash).address, 'a;b/c');
   assert.equal(parse('#50%').p, '50%');
 });
 
