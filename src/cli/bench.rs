@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
 
 use super::error::CliError;
@@ -152,6 +153,11 @@ pub enum BenchError {
         "{tenants} tenants need at least {tenants} clients: raise --clients, which is {clients}"
     )]
     TooManyTenants { tenants: u32, clients: u32 },
+    #[error(
+        "the benchmark would overwrite the phext bench of this tenant, which has other data, such \
+         as {at}: use another tenant, or a temporary one without --key and RANCH_KEY"
+    )]
+    PhextInUse { at: Coordinate },
     #[error("every request failed, most often with: {reason}")]
     NothingSucceeded { reason: String },
     #[error("interrupted before anything was measured")]

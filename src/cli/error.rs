@@ -58,6 +58,13 @@ pub enum CliError {
     SlowSearch,
     #[error("no scroll at {at} in {phext}")]
     NoScroll { at: Coordinate, phext: String },
+    #[error(
+        "{path} is a folder or a pattern, not a scroll, and nothing was deleted: find the scrolls \
+         with `ranch list`, and delete each by its name"
+    )]
+    NotOneScroll { path: String },
+    #[error("standard input is empty, so {at} was not changed: `ranch delete` deletes a scroll")]
+    EmptyInput { at: Coordinate },
     #[error("no phext {phext:?}: {}", known_phexts(known))]
     NoPhext { phext: String, known: Vec<String> },
     #[error("cannot {action} {}: {source}", path.display())]

@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use indicatif::ProgressBar;
 use ranch_proto::Coordinate;
-use ranch_proto::phext::{DELIMITERS, delimiters_between};
+use ranch_proto::phext::{DEFAULT_PHEXT, DELIMITERS, delimiters_between};
 
 use super::api::{Entry, Op, PhextClient};
 use super::download::Destination;
 use super::error::CliError;
 use super::import::has_chain_byte;
 use super::jsonl::{self, Line};
-use super::options::ClientArgs;
+use super::options::{ClientArgs, local_path};
 use super::output;
 use super::scroll::check_phext;
 use folder::FolderExport;
@@ -49,7 +49,7 @@ to journal.named-scrolls.jsonl beside it, and `ranch import journal.phext` reads
 pub struct ExportArgs {
     /// Output file, folder (with a `/` at the end), or `-` for standard output. A regular file is
     /// replaced once the export is complete. Pipes, devices and symlinks are written through.
-    #[arg(default_value = "-")]
+    #[arg(default_value = "-", value_parser = local_path())]
     file: PathBuf,
     /// Export only the scrolls below this path, to a folder.
     #[arg(long, value_name = "PATH", conflicts_with = "format")]
@@ -58,6 +58,12 @@ pub struct ExportArgs {
     /// *.jsonl].
     #[arg(long)]
     format: Option<Format>,
+    /// Also replace files of a folder that have been edited there.
+    #[arg(long)]
+    overwrite: bool,
+    /// Export even if there are no scrolls, and replace an earlier export by an empty one.
+    #[arg(long)]
+    allow_empty: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -84,8 +90,32 @@ pub enum ExportError {
          the name is hidden or too long. Export to a *.jsonl file to include all"
     )]
     NoFile { count: usize, first: Coordinate },
+    #[error(
+        "kept {count} file(s) that have been edited or were not exported from here, see above: \
+         `ranch import --update` uploads them, `ranch export --overwrite` replaces them"
+    )]
+    Edited { count: usize },
     #[error("{}: --at needs a folder, and --format a file", path.display())]
     Folder { path: PathBuf },
+    #[error("{source}. If all its scrolls were deleted, add --allow-empty")]
+    NoPhext { source: Box<CliError> },
+    #[error(
+        "{phext} has no scrolls, so the earlier export in {} was kept: check the key and the \
+         address, or add --allow-empty",
+        path.display()
+    )]
+    Empty { phext: String, path: PathBuf },
+    #[error(
+        "{phext} has no scroll below {below}: --at takes a path that `ranch list` shows. For the \
+         text of an earlier time, use `ranch read COORDINATE --at TIME`"
+    )]
+    NothingBelow { phext: String, below: String },
+    #[error(
+        "{} belongs to another export, and this one would replace it: choose another name, or add \
+         --overwrite",
+        path.display()
+    )]
+    SecondFileExists { path: PathBuf },
     /// A scroll never had the size that the ranch listed.
     #[error(
         "{at} of {phext} was cut off in transit or changes all the time; the export was not \
@@ -104,25 +134,30 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         return Err(ExportError::Folder { path: args.file }.into());
     }
     let mut reader = ScrollReader::new(&scrolls);
-    if reader.is_empty().await? {
-        match check_phext(&scrolls).await {
-            // The name may be misspelt, or all scrolls have been deleted. An earlier export stays.
-            Err(error @ CliError::NoPhext { .. }) if !has_content(&args.file) => {
-                output::notice(&error.to_string());
-            }
-            checked => checked?,
-        }
+    if !args.allow_empty && reader.is_empty().await? {
+        check_empty_source(&scrolls, &args.file).await?;
     }
     if args.file != Path::new("-") {
         reader.progress = output::spinner(String::new());
     }
     if is_folder {
         let below = args.at.as_deref().unwrap_or_default();
-        let mut export = FolderExport::new(&args.file, below)?;
+        let mut export = FolderExport::new(&args.file, &scrolls, below, args.overwrite)?;
         reader.read_all(|at, text| export.scroll(at, text)).await?;
-        return export.finish(&name);
+        if export.is_empty() && !below.is_empty() && !args.allow_empty {
+            return Err(ExportError::NothingBelow { phext: name, below: below.to_owned() }.into());
+        }
+        export.update_outdated().await?;
+        return export.finish();
     }
     let mut export = Export::new(&args.file, args.format)?;
+    // `copy` and `copy.phext` have the same second file.
+    if let Some(path) = export.beside.clone().filter(|beside| beside.exists())
+        && !args.file.exists()
+        && !args.overwrite
+    {
+        return Err(ExportError::SecondFileExists { path }.into());
+    }
     reader.read_all(|at, text| export.scroll(at, text)).await?;
     let needs_format_flag = export.main.is_file() && export.format == Format::Phext;
     let Summary { count, bytes, beside, left_out } = export.finish()?;
@@ -148,6 +183,22 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
             Ok(())
         }
     }
+}
+
+/// Checks that a phext without scrolls is not a mistake: its name may be misspelt, or the key or
+/// the address may be those of another tenant or ranch.
+async fn check_empty_source(scrolls: &PhextClient, file: &Path) -> Result<(), CliError> {
+    if scrolls.phext.as_deref() != Some(DEFAULT_PHEXT) {
+        check_phext(scrolls).await.map_err(|error| match error {
+            CliError::NoPhext { .. } => ExportError::NoPhext { source: Box::new(error) }.into(),
+            error => error,
+        })?;
+    }
+    let is_file = file != Path::new("-") && !folder::is_folder(file);
+    if is_file && (has_content(file) || has_content(&jsonl::second_file(file))) {
+        return Err(ExportError::Empty { phext: scrolls.name(), path: file.to_owned() }.into());
+    }
+    Ok(())
 }
 
 /// Whether a file exists and is not empty.
@@ -277,6 +328,7 @@ impl Export {
             // The file belongs to the previous export: an import would bring back scrolls that have
             // been deleted.
             fs::remove_file(&beside).map_err(CliError::file("remove", &beside))?;
+            output::notice(&format!("removed {} of the earlier export", beside.display()));
         }
         let beside = has_others.then_some((self.other_count, beside));
         Ok(Summary { count: self.count, bytes, beside, left_out: 0 })

@@ -2,8 +2,9 @@
 //! installation with its tenants.
 //!
 //! All files are read before anything is stored, so an invalid file changes nothing. Existing
-//! scrolls are replaced only with `--replace`. Afterwards the import compares the scrolls that the
-//! ranch lists with the files: stored scrolls must be listed, and additional ones are reported.
+//! scrolls are replaced only with `--update` or `--replace`. Afterwards the import compares the
+//! scrolls that the ranch lists with the files: stored scrolls must be listed, and additional ones
+//! are reported, or deleted with `--replace`. A dry run takes the same steps without writing.
 
 mod chain;
 mod find;
@@ -21,7 +22,7 @@ use ranch_proto::Coordinate;
 use ranch_proto::phext::PhextReadError;
 
 use super::error::CliError;
-use super::http::ClientError;
+use super::http::{Call, ClientError, Http};
 use super::options::{AdminArgs, AdminKeyArg, ClientArgs, LocalArgs};
 use super::output;
 pub use chain::has_chain_byte;
@@ -33,8 +34,10 @@ use migrate::Migration;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples. With a tenant's key, scrolls go to that tenant:
   ranch import journal.phext --phext journal
-  ranch import journal.phext --phext journal --replace
-                                 also replace and delete scrolls that differ
+  ranch import journal.phext --phext journal --update
+                                 also replace scrolls that differ
+  ranch import journal.phext --phext journal --replace --dry-run
+                                 show what --replace would change and delete
   ranch import phexts/           every *.phext, each into a phext of its name
   ranch import will.tar          everything that `ranch tenant archive will` wrote
   ranch import todo.md --at notes/todo
@@ -60,13 +63,8 @@ pub struct ImportArgs {
     /// Format of the file [default: by its name; phext for standard input].
     #[arg(long)]
     format: Option<Format>,
-    /// Replace scrolls that differ, and delete scrolls that the file lacks. Without this flag, both
-    /// are kept and reported.
-    #[arg(long)]
-    replace: bool,
-    /// Show what would be imported, and what could not be.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    policy: Policy,
     /// Number of concurrent requests, each with up to 2,000 scrolls.
     #[arg(long, value_name = "N", default_value_t = 4,
           value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -77,6 +75,31 @@ pub struct ImportArgs {
     admin_key: AdminKeyArg,
     #[command(flatten)]
     local: LocalArgs,
+}
+
+/// What an import may change.
+#[derive(Clone, Copy, Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+struct Policy {
+    /// Replace scrolls that differ, and delete none. Without this flag or --replace, they are kept
+    /// and reported.
+    #[arg(long, conflicts_with = "replace")]
+    update: bool,
+    /// Replace scrolls that differ, and delete scrolls that the files lack.
+    #[arg(long)]
+    replace: bool,
+    /// Let --replace delete the scrolls of a phext whose files are empty.
+    #[arg(long, requires = "replace")]
+    allow_empty: bool,
+    /// Show what would be stored, changed and deleted, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Policy {
+    fn overwrites(self) -> bool {
+        self.update || self.replace
+    }
 }
 
 /// Format of a file of scrolls.
@@ -178,21 +201,43 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
         }
     };
     for remark in &installation.remarks {
-        output::notice(remark);
+        output::notice(&output::escaped(remark));
     }
-    if args.dry_run {
-        return migrate::dry_run(&installation);
+    let ImportArgs { path, client, admin_key, local, in_flight, policy, .. } = args;
+    if policy.dry_run {
+        migrate::show_files(&installation)?;
     }
     if installation.tenants.iter().all(|tenant| tenant.files.is_empty()) {
         migrate::report_problems(&installation.problems)?;
     }
-    let ImportArgs { path, client, admin_key, local, in_flight, replace, .. } = args;
-    let http = if installation.needs_admin() {
-        AdminArgs { url: client.url, key: admin_key, local }.http()?.0
-    } else {
-        client.http_with(&local)?
+    let migrated = async {
+        let http = if installation.needs_admin() {
+            AdminArgs { url: client.url, key: admin_key, local }.http()?.0
+        } else {
+            client.http_with(&local)?
+        };
+        if policy.dry_run && !installation.needs_admin() {
+            check_connection(&http).await?;
+        }
+        Migration::new(http, in_flight.into(), policy).run(&path, &installation).await
     };
-    Migration::new(http, in_flight.into(), replace).run(&path, installation).await
+    let problems = match migrated.await {
+        // The files can be checked without a ranch, if the import would only add scrolls.
+        Err(error) if policy.dry_run && !policy.overwrites() => {
+            output::notice(&format!("the files were not compared with the ranch: {error}"));
+            Vec::new()
+        }
+        problems => problems?,
+    };
+    migrate::report_problems(&[installation.problems, problems].concat())
+}
+
+/// Fails at once if there is no ranch, for which an import would wait.
+async fn check_connection(http: &Http) -> Result<(), ClientError> {
+    match http.ask_bytes(&Call::get("/api/v2/version", "checking the key")).await {
+        Err(error @ ClientError::Refused { .. }) if error.is_transient() => Ok(()),
+        checked => checked.map(drop),
+    }
 }
 
 /// Checks a coordinate, or a path that ends with `/`.

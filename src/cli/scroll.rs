@@ -9,6 +9,10 @@ use super::api::{PAGE, Page, PhextClient, Precondition};
 use super::error::CliError;
 use super::options::ClientArgs;
 use super::output;
+use super::versions::revert_command;
+
+/// Response to the deletion of a scroll that does not exist.
+const NOTHING_REMOVED: &[u8] = b"Removed 0 bytes";
 
 /// Arguments of `ranch read`.
 #[derive(Debug, Args)]
@@ -36,8 +40,8 @@ pub struct WriteArgs {
     /// Coordinate or path of the scroll.
     #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
     at: Coordinate,
-    /// New text, or `-` for standard input [default: -]. An empty text deletes the scroll. A text
-    /// that begins with `-` must follow `--`.
+    /// New text, or `-` for standard input [default: -]. An empty argument deletes the scroll,
+    /// but empty standard input does not. A text that begins with `-` must follow `--`.
     text: Option<String>,
     /// Write only if the scroll does not exist.
     #[arg(long, conflicts_with = "if_revision")]
@@ -111,10 +115,24 @@ pub async fn read(args: ReadArgs) -> Result<(), CliError> {
 
 /// Replaces one scroll.
 pub async fn write(args: WriteArgs) -> Result<(), CliError> {
+    let asks_to_delete = args.text.as_deref() == Some("");
     let text = read_text(args.text).await?;
     let absent = args.if_absent.then_some(Precondition::Absent);
     let only_if = absent.or(args.if_revision.map(Precondition::Revision));
-    print_response(&phext_client(args.client)?.write(&args.at, text, only_if).await?)
+    let (client, at) = (phext_client(args.client)?, args.at);
+    if text.is_empty() && !asks_to_delete {
+        // The input is also empty if the command that should provide it has failed.
+        return match client.write(&at, text, Some(Precondition::Absent)).await {
+            Err(error) if error.is_precondition() => Err(CliError::EmptyInput { at }),
+            response => print_response(&response?),
+        };
+    }
+    let deletes = asks_to_delete && client.read(&at).await?.is_some();
+    print_response(&client.write(&at, text, only_if).await?)?;
+    if deletes {
+        report_deletion(&client, &at).await;
+    }
+    Ok(())
 }
 
 /// Appends to one scroll.
@@ -126,7 +144,45 @@ pub async fn append(args: AppendArgs) -> Result<(), CliError> {
 
 /// Deletes one scroll.
 pub async fn delete(args: DeleteArgs) -> Result<(), CliError> {
-    print_response(&phext_client(args.client)?.delete(&args.at).await?)
+    let (client, at) = (phext_client(args.client)?, args.at);
+    let response = client.delete(&at).await?;
+    if response.trim_ascii() != NOTHING_REMOVED {
+        print_response(&response)?;
+        report_deletion(&client, &at).await;
+        return Ok(());
+    }
+    if let Some(path) = at.path()
+        && (path.contains('*') || is_folder(&client, &path).await?)
+    {
+        return Err(CliError::NotOneScroll { path: path.into_owned() });
+    }
+    // A repeated deletion succeeds.
+    let absent = CliError::NoScroll { at, phext: client.name() };
+    let reason = check_phext(&client).await.err().unwrap_or(absent);
+    output::notice(&format!("nothing was deleted: {reason}"));
+    print_response(&response)
+}
+
+/// Whether there are scrolls below a path without `*`.
+async fn is_folder(client: &PhextClient, path: &str) -> Result<bool, CliError> {
+    let Ok(below) = Pattern::parse(&format!("{path}/")) else { return Ok(false) };
+    Ok(!client.list(&below, &Page { limit: 1, ..Page::default() }).await?.is_empty())
+}
+
+/// Says that a scroll was deleted, and how to undo it.
+async fn report_deletion(client: &PhextClient, at: &Coordinate) {
+    // The deletion has succeeded, whether or not the history can be read.
+    let versions = client.history(at, 2, None).await.unwrap_or_default().results;
+    let undo = match &versions[..] {
+        [last, before] if last.op == "delete" => {
+            format!(
+                "to undo this, run: {}",
+                revert_command(client, &at.to_string(), before.revision)
+            )
+        }
+        _ => "`ranch history` lists the versions that can be restored".to_owned(),
+    };
+    output::notice(&format!("deleted {at}; {undo}"));
 }
 
 /// Prints coordinates, page by page.

@@ -10,7 +10,12 @@ use std::io;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use ranch_proto::Coordinate;
+use unicode_normalization::UnicodeNormalization;
 
+/// File in which an export records what it has written to a folder.
+pub const DIGESTS_FILE: &str = ".ranch-export";
+/// Folder in the root of a file system, which only the superuser can read.
+const LOST_AND_FOUND: &str = "lost+found";
 /// Extensions of files that people write. A folder without phexts is imported if it has any.
 const DOCUMENTS: [&str; 8] = ["md", "markdown", "mdx", "txt", "text", "rst", "org", "adoc"];
 
@@ -26,7 +31,7 @@ pub struct Scope {
 impl Scope {
     /// Scrolls below the path `below`, or all scrolls if it is empty.
     pub fn new(below: &str, any_name: bool) -> Self {
-        let below = below.trim_matches('/');
+        let below = normalized(below.trim_matches('/'));
         let slash = if below.is_empty() { "" } else { "/" };
         Self { below: format!("{below}{slash}"), any_name }
     }
@@ -55,6 +60,11 @@ impl Scope {
     }
 }
 
+/// A name with accents in the form that the paths of scrolls have. macOS often uses another one.
+pub fn normalized(name: &str) -> String {
+    name.nfc().collect()
+}
+
 /// Whether the extension of a file is one that people write texts with.
 pub fn is_document(name: &str) -> bool {
     let extension = Path::new(name).extension().and_then(|extension| extension.to_str());
@@ -71,8 +81,8 @@ pub struct FolderEntry {
     pub path: PathBuf,
     /// Its path within the folder, with `/`; `None` if that is not UTF-8.
     pub name: Option<String>,
-    /// Whether it is a regular file. Folders are listed only if they are skipped: hidden ones, and
-    /// links, which may lead in circles.
+    /// Whether it is a regular file. Folders are listed only if they are skipped: hidden ones,
+    /// `lost+found`, and links, which may lead in circles.
     pub is_file: bool,
 }
 
@@ -84,8 +94,11 @@ pub fn list(folder: &Path) -> io::Result<Vec<FolderEntry>> {
             let entry = entry?;
             let path = entry.path();
             let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-            if entry.file_type()?.is_dir() && !is_hidden {
+            if entry.file_type()?.is_dir() && !is_hidden && entry.file_name() != LOST_AND_FOUND {
                 folders.push(path);
+                continue;
+            }
+            if entry.file_name() == DIGESTS_FILE {
                 continue;
             }
             let name = path.strip_prefix(folder).ok().and_then(Path::to_str);

@@ -2,8 +2,9 @@
 
 use clap::Args;
 use ranch_proto::Coordinate;
+use ranch_proto::phext::DEFAULT_PHEXT;
 
-use super::api::VersionPage;
+use super::api::{PhextClient, VersionPage};
 use super::error::CliError;
 use super::options::ClientArgs;
 use super::output;
@@ -78,4 +79,12 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
 /// Writes an earlier version of a scroll again.
 pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
     print_response(&phext_client(args.client)?.restore(&args.at, &args.moment).await?)
+}
+
+/// The shell command that restores a revision of the scroll at `at`.
+pub fn revert_command(client: &PhextClient, at: &str, revision: u64) -> String {
+    let phext = client.phext.as_deref().filter(|phext| *phext != DEFAULT_PHEXT);
+    let phext = phext.map(|phext| format!(" --phext={}", output::quoted(phext)));
+    let end = if at.starts_with('-') { " --" } else { "" };
+    format!("ranch revert --at {revision}{}{end} {}", phext.unwrap_or_default(), output::quoted(at))
 }

@@ -5,6 +5,7 @@
 
 mod bench;
 mod containers;
+mod data_loss;
 mod doctor;
 mod formats;
 mod migration;

@@ -123,11 +123,17 @@ async fn round_trip(ranch: &Ranch, case: usize, scrolls: &[Scroll]) {
     for phext in &phexts {
         let file = dir.join(format!("{phext}.phext"));
         let phext = format!("--phext={phext}");
-        stdout(&cli(ranch, &from_key, ["export", file.to_str().unwrap(), &phext]).await);
+        stdout(
+            &cli(ranch, &from_key, ["export", file.to_str().unwrap(), &phext, "--allow-empty"])
+                .await,
+        );
     }
     let mut to = ranch.client(Some(&export_key));
     write_obsolete(&mut to, &phexts, &["1.1.1/1.1.1/1.1.2"]).await;
-    stdout(&cli(ranch, &export_key, ["import", dir.to_str().unwrap(), "--replace"]).await);
+    stdout(
+        &cli(ranch, &export_key, ["import", dir.to_str().unwrap(), "--replace", "--allow-empty"])
+            .await,
+    );
     assert_same(&mut from, &mut to, &phexts, "exports").await;
     assert_eq!(contents(&mut to, EMPTIED).await, json!([]));
 }

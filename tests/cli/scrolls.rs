@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::{cli, ranch_with, refusal, stdout, text};
+use crate::support::{cli, ranch_with, refusal, stdout};
 
 #[tokio::test]
 async fn scrolls_from_the_shell() {
@@ -20,8 +20,7 @@ async fn scrolls_from_the_shell() {
     assert!(misspelt.contains("no phext \"fram\": the tenant has farm, index"), "{misspelt}");
     let file = ranch.dir().join("farm.phext");
     let export = run(&["export", &file.to_string_lossy(), "--phext", "fram"]).await;
-    assert!(text(&export.stderr).contains("no phext \"fram\": the tenant has farm, index"));
-    stdout(&export);
+    assert!(refusal(&export).contains("no phext \"fram\": the tenant has farm, index"));
     std::fs::write(&file, "hay").unwrap();
     let export = run(&["export", &file.to_string_lossy(), "--phext", "fram"]).await;
     assert!(refusal(&export).contains("no phext \"fram\""));

@@ -44,15 +44,19 @@ pub struct Plan {
     pub(super) rate: Option<u32>,
 }
 
+/// The texts that benchmarks of this size write. They are the same in every run.
+pub fn texts(size: usize) -> impl Iterator<Item = Bytes> {
+    let mut random = fastrand::Rng::with_seed(0x72_61_6e_63_68);
+    (0..TEXTS).map(move |_| (0..size).map(|_| random.alphanumeric()).collect::<String>().into())
+}
+
 impl Plan {
     pub fn new(args: &BenchArgs) -> Self {
-        let mut random = fastrand::Rng::with_seed(0x72_61_6e_63_68);
-        let text = |_| (0..args.size).map(|_| random.alphanumeric()).collect::<String>().into();
         Self {
             mode: args.mode,
             read_percent: args.read_percent,
             keys: args.keys.div_ceil(args.tenants.unwrap_or(1)),
-            texts: (0..TEXTS).map(text).collect(),
+            texts: texts(args.size as usize).collect(),
             warmup: Duration::from_secs(args.warmup_seconds),
             measured: Duration::from_secs(args.seconds),
             interval: Duration::from_secs(args.interval.unwrap_or(args.seconds)),

@@ -11,18 +11,21 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use ranch_proto::api_key::Secret;
 use ranch_proto::tls::Stream;
+use ranch_proto::{Coordinate, Pattern};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use super::super::api;
+use super::super::api::{self, Page, PhextClient};
 use super::super::error::CliError;
 use super::super::http::authorization;
-use super::load::Target;
+use super::load::{self, Target};
 use super::{BenchArgs, BenchError};
 
 /// The phext with the scrolls.
 const PHEXT: &str = "bench";
+/// Scrolls of that phext that are checked before it is overwritten.
+const CHECKED_SCROLLS: u64 = 10;
 /// Maximum time for a response.
 const ANSWER_MAX: Duration = Duration::from_mins(1);
 /// Maximum addresses that are built in advance for each endpoint. Each takes about 200 bytes.
@@ -94,14 +97,23 @@ pub async fn clients(args: &BenchArgs, keys: &[Secret]) -> Result<Vec<RanchClien
     for key in keys {
         // Reports a wrong key as an error, instead of many failed requests.
         let http = args.admin.url.http(Some(key))?;
-        http.ask_bytes(&api_call()).await?;
+        check_phext(&PhextClient { http, phext: Some(PHEXT.to_owned()), tenant: None }).await?;
     }
     Ok(clients)
 }
 
-fn api_call() -> super::super::http::Call {
-    let path = api::endpoint_path("list/*", Some(PHEXT), &[("limit", "1")]);
-    super::super::http::Call::get(path, "checking the key")
+/// Checks that the first scrolls of the phext, if it has any, are those of a benchmark.
+async fn check_phext(scrolls: &PhextClient) -> Result<(), CliError> {
+    let page = Page { limit: CHECKED_SCROLLS, ..Page::default() };
+    let listed = scrolls.list(&Pattern::ALL, &page).await?;
+    for at in String::from_utf8_lossy(&listed).lines().flat_map(Coordinate::parse) {
+        if let Some(text) = scrolls.read(&at).await?
+            && !load::texts(text.len()).any(|known| known == text)
+        {
+            return Err(BenchError::PhextInUse { at }.into());
+        }
+    }
+    Ok(())
 }
 
 impl Shared {

@@ -1,33 +1,64 @@
 //! Exports the scrolls of a phext to a folder, each as a file at its path. `ranch import` reads the
 //! folder back.
+//!
+//! A file with another text is replaced only if nobody has edited it: if it is what an earlier
+//! export wrote, or an earlier version of its scroll. The folder has a hidden file with the digests
+//! of the exported texts, because the history may be too short.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path};
 
-use ranch_proto::Coordinate;
+use ranch_proto::phext::DEFAULT_PHEXT;
+use ranch_proto::{Coordinate, backup, hex, text_file};
 
+use super::super::api::PhextClient;
 use super::super::download::Destination;
 use super::super::error::CliError;
-use super::super::output;
-use super::super::text_folder::{self, Scope, is_document, is_hidden};
+use super::super::text_folder::{self, DIGESTS_FILE, FolderEntry, Scope, is_document, is_hidden};
+use super::super::{atomic_file, output};
 use super::ExportError;
 
 /// Begins a text with the byte order mark, which editors use to mark UTF-8.
 const MARK: char = '\u{feff}';
+/// Maximum versions of a scroll that are listed, and that are read, to recognize a file.
+const LISTED_VERSIONS_MAX: u64 = 1_000;
+const READ_VERSIONS_MAX: usize = 16;
 
 /// An export to a folder.
 pub struct FolderExport<'a> {
     folder: &'a Path,
+    scrolls: &'a PhextClient,
     scope: Scope,
+    /// Whether edited files are replaced, too.
+    overwrite: bool,
+    /// Files whose names differ from the paths of their scrolls, such as in the form of accents.
+    spellings: HashMap<Coordinate, String>,
+    /// By file, the digest of the text that was last exported to it.
+    digests: BTreeMap<String, String>,
     /// Files that were written, or already had the right text.
-    files: BTreeSet<PathBuf>,
+    files: BTreeSet<String>,
     bytes: u64,
     /// Scrolls for which there cannot be a file.
     left_out: Vec<Coordinate>,
-    /// Whether some files have names that an import skips without `--texts`.
-    has_other_names: bool,
+    /// Files that were not replaced.
+    kept: BTreeMap<String, KeptFile>,
+}
+
+struct KeptFile {
+    at: Coordinate,
+    /// Whether the scroll may have changed since the last export, so that the file may be an
+    /// earlier version of it.
+    may_be_outdated: bool,
+}
+
+/// What is at the path of a file.
+enum Local {
+    NoFile,
+    /// The text as an import would read it.
+    Text(String),
+    Unreadable,
 }
 
 /// Whether an argument names a folder. It need not exist if the argument ends with `/`.
@@ -36,19 +67,38 @@ pub fn is_folder(path: &Path) -> bool {
 }
 
 impl<'a> FolderExport<'a> {
-    /// Prepares to export the scrolls below the path `below` to `folder`, which is created.
+    /// Prepares to export the scrolls below the path `below` to `folder`.
     ///
     /// # Errors
-    /// When the folder cannot be created.
-    pub fn new(folder: &'a Path, below: &str) -> Result<Self, CliError> {
-        fs::create_dir_all(folder).map_err(CliError::file("create", folder))?;
+    /// When the folder cannot be read.
+    pub fn new(
+        folder: &'a Path,
+        scrolls: &'a PhextClient,
+        below: &str,
+        overwrite: bool,
+    ) -> Result<Self, CliError> {
+        let scope = Scope::new(below, true);
+        let entries = if folder.exists() { list(folder)? } else { Vec::new() };
+        let spelling = |entry: FolderEntry| {
+            let name = entry.name.filter(|_| entry.is_file)?;
+            let at = scope.coordinate(&name).ok()?;
+            let usual = scope.file_of(&at)?;
+            (usual != name && !folder.join(usual).exists()).then_some((at, name))
+        };
+        let spellings = entries.into_iter().filter_map(spelling).collect();
+        // Without digests, more files count as edited.
+        let digests = fs::read(folder.join(DIGESTS_FILE)).unwrap_or_default();
         Ok(Self {
             folder,
-            scope: Scope::new(below, true),
+            scrolls,
+            scope,
+            overwrite,
+            spellings,
+            digests: serde_json::from_slice(&digests).unwrap_or_default(),
             files: BTreeSet::new(),
             bytes: 0,
             left_out: Vec::new(),
-            has_other_names: false,
+            kept: BTreeMap::new(),
         })
     }
 
@@ -58,67 +108,165 @@ impl<'a> FolderExport<'a> {
     /// When the disk is full or does not allow it.
     pub fn scroll(&mut self, at: &Coordinate, text: &str) -> Result<(), CliError> {
         let Some(name) = self.scope.file_of(at) else { return Ok(()) };
-        let path = self.folder.join(&name);
-        if is_hidden(&name) || !write(&path, text)? {
+        let name = self.spellings.get(at).cloned().unwrap_or(name);
+        if is_hidden(&name) || !stays_in_folder(&name) {
             self.left_out.push(at.clone());
             return Ok(());
         }
-        self.bytes += text.len() as u64;
-        self.has_other_names |= !is_document(&name);
-        self.files.insert(path);
+        let (path, digest) = (self.folder.join(&name), self.digest(at, text));
+        let exported = self.digests.get(&name);
+        let is_written = match read(&path) {
+            Local::Text(local) if local == text => true,
+            Local::Text(local) if exported == Some(&self.digest(at, &local)) => write(&path, text)?,
+            Local::Text(_) | Local::Unreadable if !self.overwrite => {
+                let may_be_outdated = exported != Some(&digest);
+                self.kept.insert(name, KeptFile { at: at.clone(), may_be_outdated });
+                return Ok(());
+            }
+            _ => write(&path, text)?,
+        };
+        if is_written {
+            self.bytes += text.len() as u64;
+            self.digests.insert(name.clone(), digest);
+            self.files.insert(name);
+        } else {
+            self.left_out.push(at.clone());
+        }
         Ok(())
     }
 
-    /// Reports the result, and the files that no scroll has.
+    /// The digest includes the address, so that another phext does not replace the file.
+    fn digest(&self, at: &Coordinate, text: &str) -> String {
+        let phext = self.scrolls.phext.as_deref().unwrap_or(DEFAULT_PHEXT);
+        let text = hex::encode(&backup::digest(text.as_bytes()));
+        hex::encode(&backup::digest(format!("{phext}\n{at}\n{text}").as_bytes()))
+    }
+
+    /// Whether no scroll belongs to the folder.
+    pub fn is_empty(&self) -> bool {
+        self.files.is_empty() && self.kept.is_empty() && self.left_out.is_empty()
+    }
+
+    /// Replaces the kept files that are earlier versions of their scrolls.
     ///
     /// # Errors
-    /// [`ExportError::NoFile`] if scrolls were left out.
-    pub fn finish(self, phext: &str) -> Result<(), CliError> {
-        let folder = self.folder.display();
+    /// When a scroll cannot be read or written.
+    pub async fn update_outdated(&mut self) -> Result<(), CliError> {
+        let outdated = self.kept.iter().filter(|(_, file)| file.may_be_outdated);
+        let outdated: Vec<_> =
+            outdated.map(|(name, file)| (name.clone(), file.at.clone())).collect();
+        for (name, at) in outdated {
+            if let Local::Text(local) = read(&self.folder.join(&name))
+                && is_in_history(self.scrolls, &at, &local).await
+                && let Some(text) = self.scrolls.read(&at).await?
+                && let Ok(text) = str::from_utf8(&text)
+            {
+                self.kept.remove(&name);
+                self.digests.insert(name, self.digest(&at, &local));
+                self.scroll(&at, text)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the digests, and reports the result and the files that no scroll has.
+    ///
+    /// # Errors
+    /// [`ExportError::Edited`] if files were kept, [`ExportError::NoFile`] if scrolls were left
+    /// out.
+    pub fn finish(mut self) -> Result<(), CliError> {
+        fs::create_dir_all(self.folder).map_err(CliError::file("create", self.folder))?;
+        let present = list(self.folder)?.into_iter().filter(|entry| entry.is_file);
+        let present: BTreeSet<_> = present.filter_map(|entry| entry.name).collect();
+        self.digests.retain(|name, _| present.contains(name) || self.files.contains(name));
+        self.store_digests()?;
+        let (folder, phext) = (self.folder.display(), self.scrolls.name());
         let (count, bytes) = (self.files.len(), output::human_bytes(self.bytes));
-        let hint = if self.has_other_names { "; import it with --texts" } else { "" };
+        let are_documents = self.files.iter().all(|name| is_document(name));
+        let hint = if are_documents { "" } else { "; import it with --texts" };
         output::notice(&format!(
             "exported {count} scroll(s) of {phext} to {folder} ({bytes}){hint}"
         ));
-        let entries =
-            text_folder::list(self.folder).map_err(CliError::file("read", self.folder))?;
-        let others = entries.iter().filter(|entry| {
-            let is_hidden = entry.name.as_deref().is_none_or(is_hidden);
-            entry.is_file && !is_hidden && !self.files.contains(&entry.path)
-        });
-        let others: Vec<_> = others.collect();
-        if let Some(first) = others.first() {
+        let mut others = present.difference(&self.files);
+        let is_other = |name: &&String| !is_hidden(name) && !self.kept.contains_key(*name);
+        if let Some(first) = others.find(is_other) {
             output::notice(&format!(
                 "{} other file(s) in {folder} are not scrolls of {phext}, such as {}; delete them \
                  if their scrolls were deleted",
-                others.len(),
-                first.path.display()
+                1 + others.filter(is_other).count(),
+                self.folder.join(first).display()
             ));
         }
-        match self.left_out.first() {
-            None => Ok(()),
-            Some(first) => {
-                let (count, first) = (self.left_out.len(), first.clone());
-                Err(ExportError::NoFile { count, first }.into())
-            }
+        for (name, KeptFile { at, .. }) in &self.kept {
+            let path = self.folder.join(name);
+            output::notice(&format!("kept: {} differs from the scroll {at}", path.display()));
         }
+        if let Some(first) = self.left_out.first() {
+            let (count, first) = (self.left_out.len(), first.clone());
+            return Err(ExportError::NoFile { count, first }.into());
+        }
+        match self.kept.len() {
+            0 => Ok(()),
+            count => Err(ExportError::Edited { count }.into()),
+        }
+    }
+
+    fn store_digests(&self) -> Result<(), CliError> {
+        let path = self.folder.join(DIGESTS_FILE);
+        let stored = serde_json::to_vec(&self.digests).map_err(io::Error::from).and_then(|json| {
+            let is_stored = fs::read(&path).map_or(self.digests.is_empty(), |old| old == json);
+            if is_stored { Ok(()) } else { atomic_file::write(&path, &json, atomic_file::SHARED) }
+        });
+        stored.map_err(CliError::file("write", &path))
     }
 }
 
-/// Writes a file, unless it has this text already. Returns false if there cannot be such a file,
-/// for example because another scroll needs a folder of its name.
+fn list(folder: &Path) -> Result<Vec<FolderEntry>, CliError> {
+    text_folder::list(folder).map_err(CliError::file("read", folder))
+}
+
+/// On Windows, a word of a path may contain `\..\` or begin with a drive.
+fn stays_in_folder(name: &str) -> bool {
+    Path::new(name).components().all(|part| matches!(part, Component::Normal(_)))
+}
+
+/// Whether the history is known to have this text as a version of a scroll.
+async fn is_in_history(scrolls: &PhextClient, at: &Coordinate, text: &str) -> bool {
+    let Ok(page) = scrolls.history(at, LISTED_VERSIONS_MAX, None).await else { return false };
+    let candidates = page.results.iter().filter(|version| version.bytes == text.len() as u64);
+    for version in candidates.take(READ_VERSIONS_MAX) {
+        let found = scrolls.read_version(at, &version.revision.to_string()).await;
+        if found.is_ok_and(|found| found == text.as_bytes()) {
+            return true;
+        }
+    }
+    false
+}
+
+fn read(path: &Path) -> Local {
+    match fs::metadata(path) {
+        Ok(found) if found.is_file() => {
+            let bytes = fs::read(path).ok();
+            let text = bytes.as_deref().and_then(|bytes| text_file::decode_marked(bytes).ok());
+            text.map_or(Local::Unreadable, |text| Local::Text(text.into_owned()))
+        }
+        Ok(found) if !found.is_dir() => Local::Unreadable,
+        // If something is in the way, the write fails and names the cause.
+        _ => Local::NoFile,
+    }
+}
+
+/// Writes a file. Returns false if there cannot be such a file, for example because another scroll
+/// needs a folder of its name.
 fn write(path: &Path, text: &str) -> Result<bool, CliError> {
     // An import removes one mark.
     let mark = if text.starts_with(MARK) { MARK.to_string() } else { String::new() };
-    let text = [mark.as_bytes(), text.as_bytes()].concat();
-    if fs::read(path).is_ok_and(|found| found == text) {
-        return Ok(true);
-    }
-    let parent = path.parent().unwrap_or(path);
+    let parent = atomic_file::parent(path);
     let written = fs::create_dir_all(parent).map_err(CliError::file("create", parent));
     let written = written.and_then(|()| {
         let mut file = Destination::open(path)?;
-        file.write(&text)?;
+        file.write(mark.as_bytes())?;
+        file.write(text.as_bytes())?;
         file.finish()
     });
     match written {
@@ -140,28 +288,49 @@ fn is_about_name(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::super::super::test_server;
     use super::*;
 
-    #[test]
-    fn every_scroll_below_a_path_becomes_a_file() {
+    /// Exports scrolls below `notes/` from a ranch that has no history.
+    async fn export(folder: &Path, phext: &str, texts: &[(&str, &str)]) -> Result<(), String> {
+        let http = test_server::start(Vec::new()).await;
+        let scrolls = PhextClient { http, phext: Some(phext.to_owned()), tenant: None };
+        let mut export = FolderExport::new(folder, &scrolls, "notes/", false).unwrap();
+        for (at, text) in texts {
+            export.scroll(&Coordinate::parse(at).unwrap(), text).unwrap();
+        }
+        export.finish().map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn every_scroll_below_a_path_becomes_a_file() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("out");
-        let mut export = FolderExport::new(&folder, "notes/").unwrap();
-        for (at, text) in [
+        let texts = [
             ("1.1.1/1.1.1/1.1.1", "elsewhere"),
             ("notes/todo", "hay"),
             ("notes/todo/later", "a file is in the way"),
             ("notes/2026/plan.md", "\u{feff}marked"),
             ("notes/.git/hooks/post-commit", "dangerous"),
-        ] {
-            export.scroll(&Coordinate::parse(at).unwrap(), text).unwrap();
-        }
-        let error = export.finish("phext p").unwrap_err().to_string();
+        ];
+        let error = export(&folder, "p", &texts).await.unwrap_err();
         assert!(error.contains("2 scroll(s)") && error.contains("notes/todo/later"), "{error}");
         assert_eq!(fs::read_to_string(folder.join("todo")).unwrap(), "hay");
         let marked = fs::read_to_string(folder.join("2026/plan.md")).unwrap();
         assert_eq!(marked, "\u{feff}\u{feff}marked");
         assert_eq!(text_folder::list(&folder).unwrap().len(), 2);
         assert!(!folder.join(".git").exists());
+    }
+
+    #[tokio::test]
+    async fn only_unedited_files_of_the_same_phext_are_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = |name| fs::read_to_string(dir.path().join(name)).unwrap();
+        export(dir.path(), "p", &[("notes/a", "one"), ("notes/b", "one")]).await.unwrap();
+        fs::write(dir.path().join("b"), "edited").unwrap();
+        let changed = export(dir.path(), "p", &[("notes/a", "two"), ("notes/b", "two")]).await;
+        assert!(changed.unwrap_err().contains("1 file(s)"));
+        export(dir.path(), "other", &[("notes/a", "three")]).await.unwrap_err();
+        assert_eq!([read("a"), read("b")], ["two", "edited"]);
     }
 }

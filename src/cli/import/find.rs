@@ -208,9 +208,10 @@ pub fn in_directory(dir: &Path) -> Result<FoundFiles, CliError> {
         };
         if path.is_file() {
             found.add(file, shown, Input::file(path.clone()), is_archive);
+        } else if path.is_dir() {
+            found.skipped.push(format!("{shown}: a directory"));
         } else {
-            let what = if path.is_dir() { "a directory" } else { "not a regular file" };
-            found.skipped.push(format!("{shown}: {what}"));
+            found.skip_irregular(file, &shown);
         }
     }
     found.separate_phexts();
@@ -246,7 +247,7 @@ fn in_archive(name: &str, input: &Input) -> Result<FoundFiles, CliError> {
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let shown = format!("{name}: {path}");
         if !kind.is_file() {
-            found.skipped.push(format!("{shown}: not a regular file"));
+            found.skip_irregular(&path, &shown);
             continue;
         }
         let (parent, file) = path.rsplit_once('/').unwrap_or(("", &path));
@@ -270,6 +271,15 @@ fn not_archive(name: &str, reason: String) -> CliError {
 }
 
 impl FoundFiles {
+    /// Skips an entry such as a broken link. If it is named like a file of scrolls, these are
+    /// missing.
+    fn skip_irregular(&mut self, file: &str, shown: &str) {
+        let is_named = |suffix| jsonl::without_suffix(file.as_bytes(), suffix).is_some();
+        let has_scrolls = is_named(jsonl::PHEXT_SUFFIX) || is_named(jsonl::ARCHIVE_FILE);
+        let list = if has_scrolls { &mut self.problems } else { &mut self.skipped };
+        list.push(format!("{shown}: not a regular file"));
+    }
+
     fn add(&mut self, file: &str, shown: String, input: Input, is_archive: bool) {
         let without = |suffix: &str| {
             let stem = jsonl::without_suffix(file.as_bytes(), suffix)?;
@@ -436,6 +446,14 @@ mod tests {
         let one_phext = Selection { phext: Some("p"), ..Selection::default() };
         assert!(in_path(dir.path(), one_phext).is_err());
         assert!(one(&dir.path().join("none")).is_err());
+    }
+
+    #[test]
+    fn a_broken_link_to_a_phext_is_a_problem() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("unmounted/a.phext", dir.path().join("a.phext")).unwrap();
+        let found = in_directory(dir.path()).unwrap();
+        assert!(found.problems.join("\n").contains("a.phext: not a regular file"));
     }
 
     #[test]

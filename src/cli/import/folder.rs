@@ -1,27 +1,52 @@
 //! Finds the texts of a folder, each of which is the scroll at its path.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use ranch_proto::Coordinate;
 use ranch_proto::phext::{SCROLL_BYTES_MAX, is_delimiter};
-use ranch_proto::text_file;
+use ranch_proto::text_file::{self, Utf16};
 
 use super::super::error::CliError;
 use super::super::text_folder::{self, FolderEntry, Scope};
 use super::find::FoundFiles;
 use super::source::{Input, Source, SourceFormat};
 
-/// Maximum skipped files that are named.
-const NAMED_MAX: usize = 20;
+/// Bytes at the beginning of a skipped file that show whether it may be a text.
+const SAMPLE_BYTES: u64 = 4 << 10;
+/// Maximum size of a file that a scroll may be able to hold: in UTF-16, with a byte order mark.
+const FILE_BYTES_MAX: u64 = 2 * SCROLL_BYTES_MAX as u64 + 2;
+const TOO_LARGE: &str = "it is larger than 64 MiB";
 
 /// The texts of a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TextFolder {
-    pub scope: Scope,
+    pub coverage: Coverage,
     /// The files, in the order of their names.
     pub files: Vec<(Coordinate, PathBuf)>,
+}
+
+/// The scrolls that a folder describes. If it has no file for one of them, that file was deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Coverage {
+    pub scope: Scope,
+    /// Entries that were not imported. Nothing is known about their scrolls and those below them.
+    skipped: BTreeSet<String>,
+}
+
+impl Coverage {
+    pub fn new(scope: Scope) -> Self {
+        Self { scope, skipped: BTreeSet::new() }
+    }
+
+    pub fn contains(&self, at: &Coordinate) -> bool {
+        let Some(file) = self.scope.file_of(at) else { return false };
+        let folders = file.match_indices('/').map(|(end, _)| &file[..end]);
+        !text_folder::is_hidden(&file)
+            && !folders.chain([file.as_str()]).any(|name| self.skipped.contains(name))
+    }
 }
 
 /// Finds the texts of a folder. Other files are skipped and named.
@@ -31,9 +56,14 @@ pub struct TextFolder {
 pub fn find(folder: &Path, phext: Option<&str>, scope: Scope) -> Result<FoundFiles, CliError> {
     let entries = text_folder::list(folder).map_err(CliError::file("read", folder))?;
     let (mut found, mut files) = (FoundFiles::default(), BTreeMap::new());
+    let mut coverage = Coverage::new(scope);
     for entry in entries {
         let shown = entry.path.display().to_string();
-        match check(&entry, &scope) {
+        let checked = check(&entry, &coverage.scope);
+        if checked.is_err() {
+            coverage.skipped.extend(entry.name.as_deref().map(text_folder::normalized));
+        }
+        match checked {
             Ok(at) => {
                 if at.path().is_none() && !at.is_numeric() {
                     found.remarks.push(format!("{shown} is stored at {at}"));
@@ -47,13 +77,9 @@ pub fn find(folder: &Path, phext: Option<&str>, scope: Scope) -> Result<FoundFil
             Err(Skip::Problem(reason)) => found.problems.push(format!("{shown}: {reason}")),
         }
     }
-    let others = found.skipped.len().saturating_sub(NAMED_MAX);
-    if others > 0 {
-        found.skipped.truncate(NAMED_MAX);
-        found.skipped.push(format!("{others} more files of {}", folder.display()));
-    }
     if !files.is_empty() {
-        let form = SourceFormat::Folder(TextFolder { scope, files: files.into_iter().collect() });
+        let form =
+            SourceFormat::Folder(TextFolder { coverage, files: files.into_iter().collect() });
         let (name, phext) = (folder.display().to_string(), phext.map(str::to_owned));
         found.sources.push(Source::new(name, phext, form, Input::file(folder.to_owned())));
     }
@@ -78,9 +104,16 @@ fn check(entry: &FolderEntry, scope: &Scope) -> Result<Coordinate, Skip> {
         return other("not a regular file");
     }
     if !scope.has_file(name) {
-        return other("not named *.md, *.txt or like another document; --texts includes it");
+        let hint = if may_be_text(&entry.path) { "; --texts includes it" } else { "" };
+        return other(&format!("not named *.md, *.txt or like another document{hint}"));
     }
-    match check_text(&entry.path) {
+    let unreadable = |error: std::io::Error| Skip::Problem(error.to_string());
+    let checked = if fs::metadata(&entry.path).map_err(unreadable)?.len() > FILE_BYTES_MAX {
+        Err(TOO_LARGE.to_owned())
+    } else {
+        check_text(&fs::read(&entry.path).map_err(unreadable)?)
+    };
+    match checked {
         Ok(true) => {}
         Ok(false) => return other("empty"),
         Err(reason) if text_folder::is_document(name) => return Err(Skip::Problem(reason)),
@@ -89,12 +122,21 @@ fn check(entry: &FolderEntry, scope: &Scope) -> Result<Coordinate, Skip> {
     scope.coordinate(name).map_err(Skip::Problem)
 }
 
+/// Whether a file begins like a text that a scroll can hold.
+fn may_be_text(path: &Path) -> bool {
+    let mut sample = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(SAMPLE_BYTES).read_to_end(&mut sample));
+    // The sample may end within a character.
+    let is_utf8 = str::from_utf8(&sample).err().is_none_or(|error| error.error_len().is_none());
+    let is_plain = is_utf8 && !sample.iter().any(|&byte| is_delimiter(byte));
+    read.is_ok_and(|length| length > 0) && (is_plain || Utf16::marked(&sample).is_some())
+}
+
 /// Checks whether a scroll can hold the contents of a file. Returns false if the file is empty.
-fn check_text(path: &Path) -> Result<bool, String> {
-    let text = fs::read(path).map_err(|error| error.to_string())?;
-    let text = text_file::decode_marked(&text).map_err(|error| error.to_string())?;
+fn check_text(contents: &[u8]) -> Result<bool, String> {
+    let text = text_file::decode_marked(contents).map_err(|error| error.to_string())?;
     if text.len() > SCROLL_BYTES_MAX {
-        return Err("it is larger than 64 MiB".to_owned());
+        return Err(TOO_LARGE.to_owned());
     }
     if text.bytes().any(is_delimiter) {
         return Err("it contains a phext delimiter; import it by itself as phext text".to_owned());
@@ -133,5 +175,17 @@ mod tests {
         assert!(found.problems.join("\n").contains("bad.md: it contains a phext delimiter"));
         assert!(found.skipped.join("\n").contains("keys.toml") && found.skipped.len() == 3);
         assert_eq!(scrolls(true).0.len(), 3);
+    }
+
+    #[test]
+    fn all_skipped_files_are_named_and_only_texts_are_offered() {
+        let dir = tempfile::tempdir().unwrap();
+        for number in 0..25 {
+            fs::write(dir.path().join(format!("{number}.png")), b"\x89PNG\r\n").unwrap();
+        }
+        fs::write(dir.path().join("keys.toml"), "token = 1").unwrap();
+        let skipped = find(dir.path(), None, Scope::new("", false)).unwrap().skipped;
+        assert_eq!(skipped.len(), 26);
+        assert!(skipped.iter().all(|file| file.contains("--texts") == file.contains("keys.toml")));
     }
 }

@@ -3,7 +3,10 @@
 //!
 //! An interrupted import can be repeated: an existing tenant keeps its settings, a phext whose
 //! checksum is the same is skipped, and a scroll that has another text by now keeps it unless
-//! `--replace` is given.
+//! `--update` or `--replace` is given.
+//!
+//! `--replace` deletes a scroll only if the files were read completely, are not empty, and all
+//! their scrolls were stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,15 +19,16 @@ use ranch_proto::api_key::CHOSEN_KEY_MIN;
 use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
 use serde_json::Value;
 
-use super::super::api::{self, NewTenant, PhextClient};
+use super::super::api::{self, Entry, NewTenant, PhextClient};
 use super::super::error::CliError;
 use super::super::http::{Call, ClientError, Http};
 use super::super::output;
+use super::super::versions::revert_command;
 use super::installation::{Installation, TenantData};
 use super::reconcile::{self, Differences, FileContents};
 use super::source::{Source, SourceFormat};
 use super::upload::{Outcome, Upload};
-use super::{ImportError, Problem, Totals};
+use super::{ImportError, Policy, Problem, Totals};
 
 /// Maximum rejected scrolls of a file that are reported individually.
 const NAMED_MAX: usize = 20;
@@ -35,18 +39,25 @@ const TICK: Duration = Duration::from_millis(200);
 pub struct Migration {
     http: Http,
     in_flight: usize,
-    replace: bool,
+    policy: Policy,
     problems: Vec<Problem>,
-    imported: Totals,
-    /// Number of phexts whose checksum was the same before.
-    unchanged: u64,
+    counts: Counts,
 }
 
-/// Shows what would be imported, and the problems.
-///
-/// # Errors
-/// [`ImportError::Problems`] if there are any.
-pub fn dry_run(installation: &Installation) -> Result<(), CliError> {
+/// What an import has done, or in a dry run would do.
+#[derive(Default)]
+struct Counts {
+    new: u64,
+    changed: u64,
+    deleted: u64,
+    /// Bytes of the new and the changed scrolls.
+    bytes: u64,
+    /// Number of phexts whose checksum was the same before.
+    unchanged_phexts: u64,
+}
+
+/// Shows the totals of all files.
+pub fn show_files(installation: &Installation) -> Result<(), CliError> {
     let mut rows = vec![["tenant", "phext", "scrolls", "size"].map(str::to_owned).to_vec()];
     for tenant in &installation.tenants {
         for (source, extent) in &tenant.files {
@@ -58,35 +69,43 @@ pub fn dry_run(installation: &Installation) -> Result<(), CliError> {
             ]);
         }
     }
-    output::line(&output::table(&rows))?;
-    report_problems(&installation.problems)
+    output::line(&output::table(&rows))
 }
 
 impl Migration {
-    /// Creates an import that sends up to `in_flight` requests concurrently. With `replace`, phexts
-    /// become identical to their files.
-    pub fn new(http: Http, in_flight: usize, replace: bool) -> Self {
-        let (problems, imported) = (Vec::new(), Totals::default());
-        Self { http, in_flight, replace, problems, imported, unchanged: 0 }
+    /// Creates an import that sends up to `in_flight` requests concurrently.
+    pub(super) fn new(http: Http, in_flight: usize, policy: Policy) -> Self {
+        Self { http, in_flight, policy, problems: Vec::new(), counts: Counts::default() }
     }
 
-    /// Stores everything that can be imported.
+    /// Stores everything that can be imported. Returns the problems, other than those of the files.
     ///
     /// # Errors
-    /// When the ranch cannot be reached or rejects the key; in the end [`ImportError::Problems`] if
-    /// there are any.
-    pub async fn run(mut self, path: &Path, installation: Installation) -> Result<(), CliError> {
+    /// When the ranch cannot be reached or rejects the key.
+    pub async fn run(
+        mut self,
+        path: &Path,
+        installation: &Installation,
+    ) -> Result<Vec<Problem>, CliError> {
         let started = Instant::now();
         let adds_tenants = installation.needs_admin();
         let known = if adds_tenants { self.tenants().await? } else { BTreeSet::new() };
         let bar = output::progress(installation.extent().scrolls, "importing");
         // Shows that the import goes on while a request waits.
         bar.enable_steady_tick(TICK);
-        self.problems = installation.problems;
         for tenant in &installation.tenants {
             self.tenant(tenant, &known, &bar).await?;
         }
         bar.finish_and_clear();
+        let Counts { new, changed, deleted, bytes, unchanged_phexts } = self.counts;
+        let counts = format!("{new} new, {changed} changed, {deleted} deleted");
+        if self.policy.dry_run {
+            for problem in &self.problems {
+                output::notice(&format!("would not be imported: {problem}"));
+            }
+            output::line(&format!("scrolls: {counts}; this was a dry run, nothing was written"))?;
+            return Ok(Vec::new());
+        }
         let (imported, from) = if adds_tenants {
             ("moved", format!("{} tenants", installation.tenants.len()))
         } else if path == Path::new("-") {
@@ -95,13 +114,16 @@ impl Migration {
             ("imported", path.display().to_string())
         };
         output::notice(&format!(
-            "{imported} {} scrolls ({}) of {from} in {:.1} s; phexts that were up to date: {}",
-            self.imported.scrolls,
-            output::human_bytes(self.imported.bytes),
+            "{imported} {} scrolls ({}) of {from} in {:.1} s; phexts that were up to date: \
+             {unchanged_phexts}",
+            new + changed,
+            output::human_bytes(bytes),
             started.elapsed().as_secs_f64(),
-            self.unchanged,
         ));
-        report_problems(&self.problems)
+        if changed + deleted > 0 {
+            output::notice(&format!("scrolls: {counts}; `ranch history` lists earlier texts"));
+        }
+        Ok(self.problems)
     }
 
     /// Ids of the tenants in the ranch.
@@ -119,6 +141,11 @@ impl Migration {
         bar: &ProgressBar,
     ) -> Result<(), CliError> {
         match &tenant.new {
+            Some(new) if !known.contains(&new.tenant_id) && self.policy.dry_run => {
+                let scrolls = tenant.files.iter().map(|(_, totals)| totals.scrolls);
+                self.counts.new += scrolls.sum::<u64>();
+                return Ok(());
+            }
             Some(new) if !known.contains(&new.tenant_id) => self.add(new, tenant).await?,
             // In another ranch, the same id may belong to a different tenant.
             Some(new) if tenant.complete => output::notice(&format!(
@@ -144,6 +171,7 @@ impl Migration {
         if let Some(id) = tenant.id()
             && !tenant.enabled
             && !is_settled
+            && !self.policy.dry_run
         {
             let path = format!("/api/v2/admin/tenants/{id}");
             let what = format!("disabling tenant {id}");
@@ -203,18 +231,27 @@ impl Migration {
             let contents = phexts.entry(phext.unwrap_or(DEFAULT_PHEXT).into()).or_default();
             contents.numeric = false;
             bar.inc(extent.scrolls);
-            self.unchanged += 1;
+            self.counts.unchanged_phexts += 1;
             return Ok(());
         }
-        let (mut refused, mut kept, mut imported) = (Vec::new(), Vec::new(), Totals::default());
+        let is_one = matches!(source.form, SourceFormat::Text(_));
+        if is_one && extent.scrolls == 0 && self.policy.overwrites() {
+            self.problems.push(format!("{name} is empty; `ranch delete` deletes a scroll"));
+        }
+        let (scrolls, policy) = (self.scrolls(tenant, None), self.policy);
+        let (mut refused, mut kept, counts) = (Vec::new(), Vec::new(), &mut self.counts);
         let done = |scroll: super::source::Scroll, outcome| {
+            let is_refused = matches!(outcome, Outcome::Refused(_));
             // A single acknowledged scroll is not worth listing its whole phext.
-            let is_one = matches!(source.form, SourceFormat::Text(_));
-            let is_stored = !is_one && !matches!(outcome, Outcome::Refused(_));
+            let is_stored = !is_one && !is_refused && !policy.dry_run;
             match outcome {
                 Outcome::Stored => {
-                    imported.scrolls += 1;
-                    imported.bytes += scroll.text.len() as u64;
+                    counts.new += 1;
+                    counts.bytes += scroll.text.len() as u64;
+                }
+                Outcome::Replaced => {
+                    counts.changed += 1;
+                    counts.bytes += scroll.text.len() as u64;
                 }
                 Outcome::Same => {}
                 Outcome::Kept => kept.push(scroll.at.clone()),
@@ -226,12 +263,11 @@ impl Migration {
                 contents.file.clone_from(name);
                 (contents.numeric, contents.named) = (tenant.complete, tenant.complete);
             }
+            contents.has_refused |= is_refused;
             contents.add(scroll.at, is_stored);
         };
-        let scrolls = self.scrolls(tenant, None);
-        Upload::new(&scrolls, source, bar, self.replace).run(self.in_flight, done).await?;
-        self.imported.scrolls += imported.scrolls;
-        self.imported.bytes += imported.bytes;
+        let upload = Upload::new(&scrolls, source, bar, policy.overwrites());
+        upload.dry_run(policy.dry_run).run(self.in_flight, done).await?;
         if !refused.is_empty() {
             let count = refused.len();
             bar.suspend(|| report(&refused));
@@ -240,7 +276,7 @@ impl Migration {
         if let Some(first) = kept.first() {
             self.problems.push(format!(
                 "{name}: {} scroll(s) have another text in the ranch and were kept, such as \
-                 {first}; --replace stores those of the file",
+                 {first}; --update stores those of the file",
                 kept.len()
             ));
         }
@@ -260,6 +296,17 @@ impl Migration {
         }
         let scrolls = self.scrolls(tenant, Some(phext));
         let name = contents.file.clone();
+        // An archive has an end mark, so it is not empty by accident.
+        let may_be_empty = tenant.complete || self.policy.allow_empty;
+        let obstacle = if !tenant.is_whole {
+            Some("they may be in other files, which could not be read")
+        } else if contents.has_refused {
+            Some("refused scrolls may replace them")
+        } else if contents.is_empty() && !may_be_empty {
+            Some("it is empty; add --allow-empty if that is intended")
+        } else {
+            None
+        };
         let Differences { missing, others } = contents.compare(&scrolls).await?;
         if let Some(first) = missing.first() {
             let (missing, first) = (missing.len(), first.clone());
@@ -267,12 +314,12 @@ impl Migration {
         }
         let Some(first) = others.first() else { return Ok(()) };
         let (count, first) = (others.len(), &first.coordinate);
-        if !self.replace {
+        if !self.policy.replace {
             let others = format!(
                 "phext {phext} has {count} scroll(s) that {name} lacks, such as {first}; --replace \
                  deletes them"
             );
-            if tenant.new.is_none() {
+            if tenant.new.is_none() || self.policy.update {
                 output::notice(&others);
             } else {
                 // A tenant that was moved should be identical.
@@ -284,25 +331,46 @@ impl Migration {
             }
             return Ok(());
         }
-        if !tenant.is_whole {
+        let (left, reason) = match obstacle {
+            Some(obstacle) => (count, obstacle),
+            None => (self.delete(&scrolls, &name, &others).await?, "they have just changed"),
+        };
+        if left > 0 {
             self.problems.push(format!(
-                "phext {phext}: {count} scroll(s) that {name} lacks were not deleted, because they \
-                 may be in other files, which could not be read"
-            ));
-            return Ok(());
-        }
-        let changed = reconcile::delete(&scrolls, &others).await?;
-        output::notice(&format!(
-            "deleted {} scroll(s) of phext {phext} that {name} lacks",
-            count - changed
-        ));
-        if changed > 0 {
-            self.problems.push(format!(
-                "phext {phext}: {changed} scroll(s) that {name} lacks were not deleted, because \
-                 they have just changed"
+                "phext {phext}: {left} scroll(s) that {name} lacks were not deleted, because \
+                 {reason}"
             ));
         }
         Ok(())
+    }
+
+    /// Deletes and names the scrolls that `file` lacks. Returns how many have changed meanwhile.
+    async fn delete(
+        &mut self,
+        scrolls: &PhextClient,
+        file: &str,
+        entries: &[Entry],
+    ) -> Result<usize, CliError> {
+        let (phext, mut count, mut first) = (scrolls.name(), 0, None);
+        let verb = if self.policy.dry_run { "would delete" } else { "deleted" };
+        let mut report = |Entry { coordinate, revision, .. }: &Entry| {
+            output::notice(&format!("{verb}: {coordinate} (revision {revision})"));
+            first.get_or_insert_with(|| revert_command(scrolls, coordinate, *revision));
+            count += 1;
+        };
+        if self.policy.dry_run {
+            entries.iter().for_each(&mut report);
+        } else {
+            reconcile::delete(scrolls, entries, &mut report).await?;
+        }
+        output::notice(&format!("{verb} {count} scroll(s) of {phext} that {file} lacks"));
+        if let Some(command) = first.filter(|_| !self.policy.dry_run) {
+            output::notice(&format!(
+                "while the history has them, restore each like this: {command}"
+            ));
+        }
+        self.counts.deleted += count as u64;
+        Ok(entries.len() - count)
     }
 }
 
@@ -323,13 +391,16 @@ fn described_phexts(tenant: &TenantData) -> BTreeMap<Arc<str>, FileContents> {
         if let SourceFormat::Folder(folder) = &source.form {
             let contents = phexts.entry(phext.into()).or_default();
             contents.file.clone_from(&source.name);
-            (contents.numeric, contents.named) = (folder.scope.has_numeric(), true);
-            contents.folder = Some(folder.scope.clone());
+            (contents.numeric, contents.named) = (folder.coverage.scope.has_numeric(), true);
+            contents.folder = Some(folder.coverage.clone());
         }
     }
-    for (phext, _) in files().filter(|(_, source)| source.form == SourceFormat::Lines) {
-        // This file has the scrolls that phext text cannot hold.
-        if let Some(contents) = phexts.get_mut(phext) {
+    for (source, totals) in &tenant.files {
+        // This file has the scrolls that phext text cannot hold. An export never writes it empty.
+        if source.form == SourceFormat::Lines
+            && totals.scrolls > 0
+            && let Some(contents) = phexts.get_mut(source.phext.as_deref().unwrap_or(DEFAULT_PHEXT))
+        {
             contents.named = true;
         }
     }
@@ -355,7 +426,7 @@ fn report(refused: &[ClientError]) {
 /// [`ImportError::Problems`].
 pub fn report_problems(problems: &[Problem]) -> Result<(), CliError> {
     for problem in problems {
-        output::notice(&format!("not imported: {problem}"));
+        output::notice(&format!("not imported: {}", output::escaped(problem)));
     }
     match problems.len() {
         0 => Ok(()),

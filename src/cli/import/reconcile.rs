@@ -5,7 +5,7 @@ use ranch_proto::Coordinate;
 
 use super::super::api::{Entry, Op, PhextClient};
 use super::super::http::ClientError;
-use super::super::text_folder::{Scope, is_hidden};
+use super::folder::Coverage;
 
 /// The last numeric coordinate. Only scrolls at names are listed after it.
 const LAST_NUMERIC: Coordinate = Coordinate::Numeric([u32::MAX; 9]);
@@ -23,8 +23,10 @@ pub struct FileContents {
     pub numeric: bool,
     /// Whether the files contain all scrolls at names.
     pub named: bool,
-    /// If the files are a folder of texts, the scrolls that belong to it.
-    pub folder: Option<Scope>,
+    /// If the files are a folder of texts, the scrolls that it describes.
+    pub folder: Option<Coverage>,
+    /// Whether the ranch has rejected a scroll, which may replace one that the files lack.
+    pub has_refused: bool,
 }
 
 /// Differences between a phext and its files.
@@ -47,11 +49,15 @@ impl FileContents {
         self.numeric || self.named || self.scrolls.iter().any(|(_, is_stored)| *is_stored)
     }
 
+    /// Whether the files have no scroll.
+    pub fn is_empty(&self) -> bool {
+        self.scrolls.is_empty()
+    }
+
     /// Whether the files would contain a scroll at this coordinate.
     fn covers(&self, at: &Coordinate) -> bool {
-        let file = self.folder.as_ref().map(|folder| folder.file_of(at));
         (if at.is_numeric() { self.numeric } else { self.named })
-            && file.is_none_or(|file| file.is_some_and(|file| !is_hidden(&file)))
+            && self.folder.as_ref().is_none_or(|folder| folder.contains(at))
     }
 
     /// Compares the files with the scrolls that the ranch lists.
@@ -108,12 +114,15 @@ impl Comparison {
     }
 }
 
-/// Deletes scrolls unless they have changed since they were listed. Returns how many have changed.
+/// Deletes scrolls unless they have changed since they were listed, and calls `deleted` for each.
 ///
 /// # Errors
 /// When the ranch refuses.
-pub async fn delete(scrolls: &PhextClient, entries: &[Entry]) -> Result<usize, ClientError> {
-    let mut changed = 0;
+pub async fn delete(
+    scrolls: &PhextClient,
+    entries: &[Entry],
+    mut deleted: impl FnMut(&Entry),
+) -> Result<(), ClientError> {
     for entries in entries.chunks(DELETED_AT_ONCE) {
         let ops = entries.iter().map(|entry| {
             let (c, if_rev) = (entry.coordinate.clone(), Some(entry.revision));
@@ -121,13 +130,18 @@ pub async fn delete(scrolls: &PhextClient, entries: &[Entry]) -> Result<usize, C
         });
         let ops: Vec<_> = ops.collect();
         let results = scrolls.batch(&ops, "deleting scrolls".to_owned()).await?;
-        changed += results.iter().filter(|result| result.status != 200).count();
+        for (entry, result) in entries.iter().zip(results) {
+            if result.status == 200 {
+                deleted(entry);
+            }
+        }
     }
-    Ok(changed)
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::super::text_folder::Scope;
     use super::*;
 
     fn at(last: u32) -> Coordinate {
@@ -159,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_folder_lacks_only_scrolls_that_belong_to_it() {
-        let folder = Some(Scope::new("notes/", false));
+        let folder = Some(Coverage::new(Scope::new("notes/", false)));
         let contents = FileContents { named: true, folder, ..FileContents::default() };
         let covers = |at: &str| contents.covers(&Coordinate::parse(at).unwrap());
         assert!(covers("notes/2026/todo.md"));

@@ -27,8 +27,10 @@ const UNIT_BYTES: usize = 64 << 10;
 /// Result for one scroll.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It was stored.
+    /// It was new, and was stored.
     Stored,
+    /// The ranch had another text, which was replaced.
+    Replaced,
     /// The ranch already had the same text.
     Same,
     /// The ranch has another text, which was kept.
@@ -42,6 +44,7 @@ pub struct Upload<'a> {
     source: &'a Source,
     bar: &'a ProgressBar,
     replace: bool,
+    dry_run: bool,
 }
 
 /// A request failed for a reason that does not concern a single scroll.
@@ -68,7 +71,12 @@ impl<'a> Upload<'a> {
         bar: &'a ProgressBar,
         replace: bool,
     ) -> Self {
-        Self { scrolls, source, bar, replace }
+        Self { scrolls, source, bar, replace, dry_run: false }
+    }
+
+    /// With `dry_run`, the upload only compares, and reports the results that it would have.
+    pub fn dry_run(self, dry_run: bool) -> Self {
+        Self { dry_run, ..self }
     }
 
     /// Sends all scrolls and calls `done` with the result of each. A rejected scroll does not stop
@@ -101,7 +109,8 @@ impl<'a> Upload<'a> {
                 Ok(outcomes) => {
                     self.bar.inc(batch.len() as u64);
                     for (scroll, outcome) in batch.into_iter().zip(outcomes) {
-                        stored += u64::from(matches!(outcome, Outcome::Stored));
+                        let is_stored = matches!(outcome, Outcome::Stored | Outcome::Replaced);
+                        stored += u64::from(is_stored && !self.dry_run);
                         done(scroll, outcome);
                     }
                 }
@@ -117,6 +126,15 @@ impl<'a> Upload<'a> {
 
     async fn send(&self, batch: &[Scroll]) -> Result<Vec<Outcome>, RequestFailure> {
         let all: Vec<_> = batch.iter().enumerate().collect();
+        if self.dry_run {
+            let outcome = |is_same| match is_same {
+                None => Outcome::Stored,
+                Some(true) => Outcome::Same,
+                Some(false) if self.replace => Outcome::Replaced,
+                Some(false) => Outcome::Kept,
+            };
+            return Ok(self.compare(&all).await?.into_iter().map(outcome).collect());
+        }
         let written = self.write(&all, true).await?;
         let is_taken = |(_, written): &(_, &WriteResult)| matches!(written, WriteResult::Exists);
         let taken = all.iter().zip(&written).filter(is_taken).map(|(scroll, _)| *scroll);
@@ -128,7 +146,7 @@ impl<'a> Upload<'a> {
         let same = self.compare(&taken).await?;
         let mut others = Vec::new();
         for (scroll, same) in taken.into_iter().zip(same) {
-            if same {
+            if same == Some(true) {
                 outcomes[scroll.0] = Outcome::Same;
             } else {
                 others.push(scroll);
@@ -137,7 +155,10 @@ impl<'a> Upload<'a> {
         if self.replace && !others.is_empty() {
             let written = self.write(&others, false).await?;
             for ((index, _), written) in others.into_iter().zip(written) {
-                outcomes[index] = written.into();
+                outcomes[index] = match written {
+                    WriteResult::Stored => Outcome::Replaced,
+                    written => written.into(),
+                };
             }
         }
         Ok(outcomes)
@@ -193,18 +214,22 @@ impl<'a> Upload<'a> {
         }
     }
 
-    /// Compares the texts of scrolls with those in the ranch.
-    async fn compare(&self, batch: &[(usize, &Scroll)]) -> Result<Vec<bool>, RequestFailure> {
+    /// Compares the texts of scrolls with those in the ranch; `None` where it has no scroll.
+    async fn compare(
+        &self,
+        batch: &[(usize, &Scroll)],
+    ) -> Result<Vec<Option<bool>>, RequestFailure> {
         let failed = |error| RequestFailure { index: batch[0].0, error };
         if let [(_, scroll)] = batch {
             let found = self.in_phext(scroll).read(&scroll.at).await.map_err(failed)?;
-            return Ok(vec![found.is_some_and(|found| found == scroll.text.as_bytes())]);
+            return Ok(vec![found.map(|found| found == scroll.text.as_bytes())]);
         }
         let ops: Vec<_> = batch.iter().map(|(_, scroll)| op("read", scroll)).collect();
         match self.scrolls.batch(&ops, "comparing scrolls".to_owned()).await {
             Ok(results) => {
                 let same = |((_, scroll), result): (&(usize, &Scroll), OpResult)| {
-                    result.text.is_some_and(|text| text == scroll.text)
+                    (result.status != 404)
+                        .then(|| result.text.is_some_and(|text| text == scroll.text))
                 };
                 Ok(batch.iter().zip(results).map(same).collect())
             }
@@ -350,7 +375,7 @@ mod tests {
         let kept = upload(vec![BUSY, first, texts], false).await.unwrap();
         assert_eq!(outcomes(&kept), ["Same", "Kept"]);
         let done = upload(vec![first, texts, replaced], true).await.unwrap();
-        assert_eq!(outcomes(&done), ["Same", "Stored"]);
+        assert_eq!(outcomes(&done), ["Same", "Replaced"]);
     }
 
     #[tokio::test]

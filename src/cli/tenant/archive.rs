@@ -1,5 +1,7 @@
 //! `ranch tenant archive` downloads all data of a tenant.
 
+use std::fs::File;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -7,7 +9,7 @@ use clap::Args;
 use super::super::download::Destination;
 use super::super::error::CliError;
 use super::super::http::{Call, Http};
-use super::super::options::AdminArgs;
+use super::super::options::{AdminArgs, local_path};
 use super::super::output;
 use super::parse_tenant_id;
 
@@ -23,7 +25,11 @@ pub struct ArchiveArgs {
     id: String,
     /// Output file, or `-` for standard output [default: ID.tar]. Pipes, devices and symlinks are
     /// written through.
+    #[arg(value_parser = local_path())]
     file: Option<PathBuf>,
+    /// Replace an archive that has scrolls even if the tenant has none.
+    #[arg(long)]
+    allow_empty: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -36,6 +42,12 @@ pub enum ArchiveError {
          machine and the ranch, then try again"
     )]
     Cut { id: String, bytes: u64 },
+    #[error(
+        "tenant {id} has no scrolls, so the earlier archive {} was kept: choose another file, or \
+         add --allow-empty",
+        path.display()
+    )]
+    Empty { id: String, path: PathBuf },
 }
 
 /// Downloads the archive. An existing file is replaced once the archive is complete.
@@ -43,7 +55,11 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
     let file = args.file.unwrap_or_else(|| PathBuf::from(format!("{}.tar", args.id)));
     let mut to = Destination::open(&file)?;
-    let bytes = download(&http, &args.id, &mut to).await?;
+    let has_scrolls = download(&http, &args.id, &mut to).await?;
+    if !has_scrolls && !args.allow_empty && to.is_file() && file_has_scrolls(&file) {
+        return Err(ArchiveError::Empty { id: args.id, path: file }.into());
+    }
+    let bytes = to.bytes();
     to.finish()?;
     if file != Path::new("-") {
         let (id, file) = (&args.id, file.display());
@@ -53,7 +69,8 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn download(http: &Http, id: &str, to: &mut Destination) -> Result<u64, CliError> {
+/// Returns whether the archive has scrolls.
+async fn download(http: &Http, id: &str, to: &mut Destination) -> Result<bool, CliError> {
     let path = format!("/api/v2/admin/tenants/{id}/archive");
     let call = Call::get(path, format!("archiving tenant {id}"));
     let mut body = http.ask(&call).await?.into_body();
@@ -64,10 +81,24 @@ async fn download(http: &Http, id: &str, to: &mut Destination) -> Result<u64, Cl
     }
     let bytes = to.bytes();
     if end.is_reached() {
-        Ok(bytes)
+        Ok(end.has_scrolls)
     } else {
         Err(ArchiveError::Cut { id: id.into(), bytes }.into())
     }
+}
+
+/// Whether a file is an archive with scrolls.
+fn file_has_scrolls(path: &Path) -> bool {
+    let Ok(mut file) = File::open(path).map(BufReader::new) else { return path.exists() };
+    let mut end = TarEnd::default();
+    while let Ok(piece @ [_, ..]) = file.fill_buf()
+        && !end.has_scrolls
+    {
+        let length = piece.len();
+        end.read(piece);
+        file.consume(length);
+    }
+    end.has_scrolls
 }
 
 /// Detects the end of a tar while it is received, by following its headers.
@@ -82,6 +113,8 @@ struct TarEnd {
     contents: u64,
     /// Number of zero blocks since the last file; two of them end a tar.
     zeros: u8,
+    /// Whether a file of scrolls was not empty.
+    has_scrolls: bool,
 }
 
 impl TarEnd {
@@ -107,7 +140,10 @@ impl TarEnd {
             self.zeros += 1;
         } else {
             // A header with an invalid size is damaged, so the end is never reached.
-            let size = tar::Header::from_byte_slice(&self.block).entry_size();
+            let header = tar::Header::from_byte_slice(&self.block);
+            let size = header.entry_size();
+            let is_settings = header.path_bytes().ends_with(b"/tenant.json");
+            self.has_scrolls |= !is_settings && size.as_ref().is_ok_and(|size| *size > 0);
             let size = size.ok().and_then(|size| size.checked_next_multiple_of(Self::BLOCK as u64));
             self.contents = size.unwrap_or(u64::MAX);
             self.zeros = 0;

@@ -1,0 +1,240 @@
+//! R15: commands delete and overwrite only what the user has named, and exit with 0 only if the job
+//! is done.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::{Output, Stdio};
+
+use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::{Layout, Ranch};
+use tokio::process::Command;
+
+use crate::support::{BINARY, launch, refusal, stdout, text};
+
+/// A user with an empty working directory and a tenant.
+struct Shell {
+    ranch: Ranch,
+    key: String,
+    dir: PathBuf,
+}
+
+impl Shell {
+    async fn start() -> Self {
+        let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
+        let (ranch, key) = launch(&layout, "will").await;
+        let dir = ranch.dir().join("home");
+        fs::create_dir(&dir).unwrap();
+        Self { ranch, key, dir }
+    }
+
+    /// A shell command, in which `ranch` is the tested binary. Its standard input is empty.
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("ranch() {{ \"$0\" \"$@\"; }}; {line}"), BINARY]);
+        command.env("RANCH_URL", self.ranch.url()).env("RANCH_ADMIN_KEY", ADMIN_KEY);
+        command.env("RANCH_KEY", &self.key).current_dir(&self.dir);
+        command.stdin(Stdio::null()).kill_on_drop(true);
+        command
+    }
+
+    async fn run(&self, line: &str) -> Output {
+        self.command(line).output().await.unwrap()
+    }
+
+    /// Standard output of a command that must succeed.
+    async fn out(&self, line: &str) -> String {
+        stdout(&self.run(line).await)
+    }
+
+    /// Standard error of a command that must succeed.
+    async fn notices(&self, line: &str) -> String {
+        let output = self.run(line).await;
+        stdout(&output);
+        text(&output.stderr)
+    }
+
+    async fn fails(&self, line: &str, expected: &str) {
+        let message = refusal(&self.run(line).await);
+        assert!(message.contains(expected), "{line}: {message}");
+    }
+
+    /// Runs the first `ranch revert` that a message suggests.
+    async fn undo(&self, message: &str) {
+        let command = &message[message.find("ranch revert").expect(message)..];
+        self.out(command.lines().next().unwrap()).await;
+    }
+
+    fn save(&self, file: &str, contents: impl AsRef<[u8]>) {
+        let path = self.dir.join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, contents).unwrap();
+    }
+
+    fn file(&self, file: &str) -> String {
+        fs::read_to_string(self.dir.join(file)).unwrap()
+    }
+}
+
+#[tokio::test]
+async fn an_empty_or_misspelt_source_replaces_no_export() {
+    let shell = Shell::start().await;
+    shell.out("ranch write notes/todo hay --phext diary").await;
+    shell.out("ranch export copy.phext --phext diary && ranch tenant archive will").await;
+    for (line, expected) in [
+        ("ranch export copy.phext --phext dairy", "the tenant has diary"),
+        ("ranch export out/ --phext dairy", "the tenant has diary"),
+        ("ranch export copy.phext", "the default phext has no scrolls"),
+        ("ranch export copy --phext diary", "belongs to another export"),
+        ("ranch export out/ --phext diary --at 2026-01-02T03:04:05Z", "ranch read COORDINATE --at"),
+        ("ranch tenant add ann; ranch tenant archive ann will.tar", "ann has no scrolls"),
+    ] {
+        shell.fails(line, expected).await;
+        assert!(shell.file("copy.named-scrolls.jsonl").contains("hay"), "{line}");
+        assert!(shell.file("will.tar").contains("hay") && !shell.dir.join("out").exists());
+    }
+    shell.out("ranch tenant archive ann && ranch tenant archive ann").await;
+    shell.out("ranch tenant archive ann will.tar --allow-empty").await;
+    let notices = shell.notices("ranch export copy.phext --allow-empty").await;
+    assert!(notices.contains("removed copy.named-scrolls.jsonl"), "{notices}");
+}
+
+#[tokio::test]
+async fn an_export_to_a_folder_keeps_edited_files() {
+    let shell = Shell::start().await;
+    let (longest, decomposed) = (format!("{}.md", "x".repeat(252)), "n/cafe\u{301}.md");
+    for file in ["n/edited.md", "n/outdated.md", decomposed, &format!("n/{longest}")] {
+        shell.save(file, "one");
+    }
+    shell.out("ranch import n/ --at notes/ && ranch export copy/ --at notes/").await;
+    assert_eq!(shell.file(&format!("copy/{longest}")), "one");
+    shell.save("n/edited.md", "the work of an afternoon");
+    shell.out("ranch write notes/outdated.md two && ranch write notes/caf\u{e9}.md two").await;
+
+    shell.fails("ranch export n/ --at notes/", "kept: n/edited.md").await;
+    let files = ["n/edited.md", "n/outdated.md", decomposed].map(|file| shell.file(file));
+    assert_eq!(files, ["the work of an afternoon", "two", "two"]);
+    assert!(!shell.dir.join("n/caf\u{e9}.md").exists(), "one scroll has two files");
+    shell.out("ranch export n/ --at notes/ --overwrite").await;
+    assert_eq!(shell.file("n/edited.md"), "one");
+}
+
+#[tokio::test]
+async fn a_dry_run_shows_what_an_import_changes_and_deletes() {
+    let shell = Shell::start().await;
+    shell.out("for name in same changed \"it's\"; do ranch write \"$name.md\" one; done").await;
+    for (file, contents) in [("n/same.md", "one"), ("n/changed.md", "two"), ("n/new.md", "two")] {
+        shell.save(file, contents);
+    }
+    let before = shell.out("ranch export --format jsonl").await;
+    for (flag, counts) in [
+        ("", "1 new, 0 changed, 0 deleted"),
+        ("--update", "1 new, 1 changed, 0 deleted"),
+        ("--replace", "1 new, 1 changed, 1 deleted"),
+    ] {
+        let preview = shell.out(&format!("ranch import n/ --dry-run {flag} 2>&1")).await;
+        assert!(preview.contains(counts), "{preview}");
+        assert_eq!(preview.contains("would delete: it's.md"), flag == "--replace", "{preview}");
+    }
+    assert_eq!(shell.out("ranch export --format jsonl").await, before);
+    let unknown_key = "ranch import n/ --dry-run --key pmb-v1-unknown";
+    assert!(shell.notices(unknown_key).await.contains("not compared"));
+    shell.fails(&format!("{unknown_key} --replace"), "401").await;
+
+    shell.fails("ranch import n/", "--update stores").await;
+    shell.out("ranch import n/ --update").await;
+    assert_eq!(shell.out("ranch read changed.md && ranch read \"it's.md\"").await, "twoone");
+    let notices = shell.notices("ranch import n/ --replace").await;
+    shell.fails("ranch read \"it's.md\"", "no scroll").await;
+    shell.undo(&notices).await;
+    assert_eq!(shell.out("ranch read \"it's.md\"").await, "one");
+}
+
+#[tokio::test]
+async fn replace_keeps_the_scrolls_of_skipped_and_empty_files() {
+    let shell = Shell::start().await;
+    let names = "1.1.1/1.1.1/1.1.1 n/binary n/broken.md n/empty.md n/linked/a.md n/read.md";
+    shell.out(&format!("for name in {names} n/deleted.md; do ranch write $name one; done")).await;
+    shell.save("n/read.md", "one");
+    shell.save("n/empty.md", "");
+    shell.save("n/binary", b"\xff");
+    shell.save("elsewhere/a.md", "one");
+    symlink("../elsewhere", shell.dir.join("n/linked")).unwrap();
+    symlink("unmounted", shell.dir.join("n/broken.md")).unwrap();
+    shell.out("ranch import n/ --at n/ --texts --replace").await;
+    shell.fails("ranch import - --replace", "--allow-empty").await;
+    shell.fails("ranch import n/empty.md --at n/read.md --update", "is empty").await;
+    shell.save("cut.phext", "one");
+    shell.save("cut.named-scrolls.jsonl", "");
+    shell.out("ranch import cut.phext --replace").await;
+    assert_eq!(shell.out("ranch list").await, names.replace(' ', "\n") + "\n");
+    shell.out("ranch import - --replace --allow-empty").await;
+    shell.fails("ranch read 1.1.1/1.1.1/1.1.1", "no scroll").await;
+}
+
+#[tokio::test]
+async fn a_scroll_is_deleted_only_by_its_name_and_can_be_restored() {
+    let shell = Shell::start().await;
+    shell.out("ranch write notes/todo hay --phext 'a b'").await;
+    for (line, expected) in [
+        ("ranch delete notes", "`ranch list`"),
+        ("ranch delete 'notes/*'", "`ranch list`"),
+        ("ranch read notes/tpyo | ranch write notes/todo", "standard input is empty"),
+    ] {
+        shell.fails(&format!("{line} --phext 'a b'"), expected).await;
+    }
+    for line in ["ranch delete notes/todo", "ranch write notes/todo ''"] {
+        let notices = shell.notices(&format!("{line} --phext 'a b'")).await;
+        assert!(notices.starts_with("deleted notes/todo"), "{notices}");
+        shell.undo(&notices).await;
+        assert_eq!(shell.out("ranch read notes/todo --phext 'a b'").await, "hay");
+    }
+    assert!(shell.notices("ranch delete notes/tpyo").await.contains("nothing was deleted"));
+    assert_eq!(shell.out("ranch write notes/absent").await, "Updated 0 bytes\n");
+}
+
+#[tokio::test]
+async fn a_benchmark_overwrites_only_its_own_scrolls() {
+    let shell = Shell::start().await;
+    let bench = "ranch bench --clients 1 --keys 3 --seconds 1 --warmup-seconds 0 --rate 20";
+    shell.out(&format!("{bench} --size 9 && {bench} --size 20")).await;
+    shell.out("ranch write 1.1.1/1.1.1/1.1.2 carpentry --phext bench").await;
+    shell.fails(bench, "which has other data").await;
+    assert_eq!(shell.out("ranch read 1.1.1/1.1.1/1.1.2 --phext bench").await, "carpentry");
+}
+
+#[tokio::test]
+async fn backups_of_another_cluster_are_not_pruned() {
+    let (old, new) = (Shell::start().await, Shell::start().await);
+    old.out("ranch write notes/todo hay").await;
+    let dir = old.dir.join("backups").display().to_string();
+    let name = old.out(&format!("ranch backup '{dir}' --keep 1")).await;
+    let name = name.trim();
+    for _ in 0..2 {
+        let notices = new.notices(&format!("ranch backup '{dir}' --keep 1")).await;
+        assert!(notices.contains("kept 1 backups of other ranches"), "{notices}");
+    }
+    assert_eq!(new.out(&format!("ranch verify '{dir}'")).await.lines().count(), 2);
+    let restore = format!("ranch restore '{dir}' --tenant will --as old");
+    new.fails(&restore, &format!("--backup {name} (")).await;
+    new.out(&format!("{restore} --backup {name}")).await;
+    assert_eq!(new.out(&format!("ranch read notes/todo --key {}", old.key)).await, "hay");
+
+    // Nobody reads the output, so the check ends after the first backup.
+    let (reader, closed) = std::io::pipe().unwrap();
+    drop(reader);
+    let verified = new.command(&format!("ranch verify '{dir}'")).stdout(closed).status().await;
+    assert!(!verified.unwrap().success());
+}
+
+#[tokio::test]
+async fn control_characters_are_escaped_except_in_data() {
+    let shell = Shell::start().await;
+    shell.save("n/a.md", "\u{1b}[2J");
+    shell.save("n/\u{1b}[2J\n.png", "");
+    let notices = shell.notices("ranch import n/").await;
+    assert!(notices.contains("n/\\u001b[2J\\u000a.png"), "{notices:?}");
+    assert_eq!(shell.out("ranch read a.md").await, "\u{1b}[2J");
+    let on_terminal = shell.out("script -qec \"'$0' read a.md\" /dev/null").await;
+    assert_eq!(on_terminal.trim_end(), "\\u001b[2J");
+}
