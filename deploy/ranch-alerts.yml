@@ -56,6 +56,15 @@ groups:
           remedy: "ranch status names its node; run ranch doctor there to check disk and network"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=23"
 
+      - alert: RanchReplicaAppliesLate
+        # A replica may apply late for a while after a restart.
+        expr: max by (node, group) (ranch_raft_apply_late_seconds) > 300
+        labels: { severity: ticket }
+        annotations:
+          summary: "Node {{ $labels.node }} applies the log of group {{ $labels.group }} late"
+          remedy: "run ranch doctor there to check disk and processors; see ranch tenant top"
+          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=27"
+
       - alert: RanchElections
         # One after a restart is normal. More mean that heartbeats arrive too late.
         expr: max by (group) (increase(ranch_raft_elections_total[15m])) > 5
@@ -155,6 +164,16 @@ groups:
           summary: "Tenant {{ $labels.tenant }} uses {{ $value | humanizePercentage }} of its quota"
           remedy: "raise it with ranch tenant quota {{ $labels.tenant }} MB, or inform the tenant"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=50"
+
+      - alert: RanchTenantOverloaded
+        # Bursts are normal. Other tenants are not affected.
+        expr: sum by (tenant) (rate(ranch_router_tenant_rejections_total[5m])) > 1
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} keeps sending more than its share"
+          remedy: "see ranch tenant top; raise its weight, add a machine, or inform the tenant"
+          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=55"
 
       - alert: RanchTenantsFileBroken
         expr: increase(ranch_tenants_file_errors_total[10m]) > 0

@@ -11,6 +11,7 @@ use ranch_proto::link::{
     KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LinkOptions, Links, MESSAGE_BYTES_MAX,
 };
 use ranch_proto::schema::ranch_server::RanchServer;
+use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 use ranch_raft::group::{self, Timers};
@@ -246,6 +247,7 @@ fn request_handler(
         feed: MetaFeed::new(SharedDirectory::default()),
         leaders: LeaderTracker::new(),
         raft_config,
+        tenant_load: TenantLoad::default(),
         queue_max: config.limits.max_queue as usize,
         scroll_max_bytes: config.limits.scroll_max_bytes,
         damage: data.damage,

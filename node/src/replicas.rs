@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock};
 use ranch_proto::config::NodeConfig;
 use ranch_proto::link::Links;
+use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};
 use ranch_raft::log::LogStore;
@@ -45,6 +46,7 @@ pub(crate) struct NodeContext {
     pub(crate) feed: Arc<MetaFeed>,
     pub(crate) leaders: LeaderTracker,
     pub(crate) raft_config: Arc<openraft::Config>,
+    pub(crate) tenant_load: TenantLoad,
     /// Maximum requests in the queue of a group.
     pub(crate) queue_max: usize,
     /// Maximum size of a scroll after an operation.
@@ -239,6 +241,7 @@ impl Replicas {
             config: Arc::clone(&self.context.raft_config),
             queue: self.context.queue_max,
             version: self.context.feed.version().clone(),
+            tenant_load: self.context.tenant_load.clone(),
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod backup;
 mod cluster;
+mod load;
 mod nodes;
 mod verify;
 
@@ -14,9 +15,10 @@ pub use backup::{
     ExpectedTotals, ExportPiece, ExportedTenant, FinishRestoreResponse, ShardExport,
 };
 pub use cluster::{
-    Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, TenantShard,
+    Backlog, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, TenantShard,
     Versions, build_name, split_build_name,
 };
+pub use load::{LoadResponse, TenantRates};
 pub use nodes::{
     FinishUpgradeResponse, NodeResponse, TokenRequest, TokenResponse, TransferResponse,
 };

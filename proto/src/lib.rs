@@ -30,6 +30,7 @@ pub mod scroll_counts;
 pub mod shards;
 pub mod shares;
 pub mod stage;
+pub mod tenant_load;
 pub mod text_file;
 mod ticker;
 pub mod tls;

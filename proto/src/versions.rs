@@ -74,6 +74,8 @@ pub enum Feature {
     /// Shards store a long text once and append to it in chunks. They limit what an entry loads,
     /// count long names towards the quota, and let earlier versions expire without writes.
     TextRows,
+    /// Tenants have weights.
+    TenantWeights,
 }
 
 impl Feature {
@@ -92,7 +94,7 @@ impl Feature {
             | Self::ScrollCounts
             | Self::MetricsKeys
             | Self::LogSegments => 3,
-            Self::Revocations | Self::TextRows => 4,
+            Self::Revocations | Self::TextRows | Self::TenantWeights => 4,
         }
     }
 }

@@ -164,6 +164,9 @@ fn shard(
             cluster.problems.push(format!("node {node}'s replica of {name} is catching up"));
         }
     }
+    let backlog: Vec<_> = statuses().filter_map(backlog::of_replica).collect();
+    let in_place = backlog.iter().filter(|backlog| backlog.node != ReplicaId(adding).node().0);
+    cluster.problems.extend(in_place.filter_map(|backlog| backlog::problem(&name, backlog)));
     if let Some((_, status)) = leader
         && id != GroupId::META
     {
@@ -178,6 +181,7 @@ fn shard(
         moving: record.and_then(|shard| moves::moving(shard, leader.map(|(_, status)| status))),
         term,
         lag,
+        backlog,
     }
 }
 
@@ -205,6 +209,7 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
     lags.chain(all).max().or(Some(0))
 }
 
+mod backlog;
 pub mod backup;
 mod moves;
 mod settings;

@@ -34,6 +34,7 @@ mod paths;
 mod pending_calls;
 mod request_log;
 mod spool;
+mod tenant_loads;
 mod tenant_records;
 mod wait_for_directory;
 

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use ranch_proto::calls::METHODS;
 use ranch_proto::process;
 use ranch_proto::schema::{CallMethod, MetricFamily};
+use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{ShardError, metrics::Label};
 
 /// Upper bounds of the request histogram, in microseconds.
@@ -31,6 +32,8 @@ pub struct Endpoint(usize);
 /// The counters of one router.
 #[derive(Debug)]
 pub struct Metrics {
+    /// Work, waiting time and rejections of tenants in this router.
+    pub tenants: TenantLoad,
     started: Instant,
     requests: Box<[[Distribution; CLASSES.len()]; ENDPOINTS]>,
     errors: Mutex<BTreeMap<&'static str, u64>>,
@@ -73,6 +76,7 @@ impl Endpoint {
 impl Default for Metrics {
     fn default() -> Self {
         Self {
+            tenants: TenantLoad::default(),
             started: Instant::now(),
             requests: Box::new(std::array::from_fn(|_| std::array::from_fn(|_| <_>::default()))),
             errors: Mutex::default(),

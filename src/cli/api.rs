@@ -242,6 +242,8 @@ pub struct NewTenant {
     pub rate_per_s: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calls_per_day: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weight: Option<u32>,
     /// `sq` or `memory`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub profile: Option<&'static str>,

@@ -123,10 +123,20 @@ fn shard_rows(ClusterResponse { cluster, tenants, .. }: &ClusterResponse) -> Vec
             shard.term.to_string(),
             or_dash(shard.lag),
             tenants.iter().filter(|tenant| tenant.shard == shard.id).count().to_string(),
+            backlog_cell(shard),
         ]
     };
-    let heading = ["SHARD", "LEADER", "REPLICAS", "TERM", "LAG", "TENANTS"];
+    let heading = ["SHARD", "LEADER", "REPLICAS", "TERM", "LAG", "TENANTS", "BACKLOG"];
     with_heading(&heading, cluster.shards.iter().map(row))
+}
+
+/// The unapplied entries of each replica, in the order of the column of replicas.
+fn backlog_cell(shard: &Shard) -> String {
+    let entries = |node: &u32| {
+        let backlog = shard.backlog.iter().find(|backlog| backlog.node == *node);
+        or_dash(backlog.map(|backlog| backlog.entries))
+    };
+    shard.replicas.iter().map(entries).collect::<Vec<_>>().join(",")
 }
 
 /// The state, with the duty only if it is unusual.
@@ -200,7 +210,8 @@ mod tests {
                  "duty": "leaving", "version": "0.1.0"},
             ],
             "shards": [
-                {"id": 1, "leader": 1, "replicas": [1, 2], "term": 3, "lag": 7},
+                {"id": 1, "leader": 1, "replicas": [1, 2], "term": 3, "lag": 7,
+                 "backlog": [{"node": 1, "entries": 88, "late_ms": 0}]},
                 {"id": 2, "leader": null, "replicas": [2], "term": 4, "lag": null},
             ],
             "routers": [
@@ -229,8 +240,8 @@ mod tests {
             "2     b     127.0.0.1:7102  -    down, leaving  0.1.0    0",
             "[#########################-----] 31 of 36 replicas in place",
             "moving: 2 replicas, 3 waiting, 2.00 KiB to go, about 7 s at this rate",
-            "1      a       a,b       3     7    1",
-            "2      none    b         4     -    0",
+            "1      a       a,b       3     7    1        88,-",
+            "2      none    b         4     -    0        -",
             "10.0.0.7  0.3.0+1cc1e75   ab",
             "10.0.0.8  0.2.0 or older  -",
             "cluster version 2",

@@ -3,6 +3,7 @@
 mod archive;
 mod change;
 mod keys;
+mod top;
 
 pub use archive::ArchiveError;
 use bytes::Bytes;
@@ -28,7 +29,7 @@ pub enum TenantCommand {
     List(ListArgs),
     /// Show state, limits, profile and number of keys of a tenant.
     Show(TenantArgs),
-    /// Change limits, profile or contact of a tenant.
+    /// Change limits, weight, profile or contact of a tenant.
     Set(change::SetArgs),
     /// Set the storage quota of a tenant.
     Quota(change::QuotaArgs),
@@ -43,6 +44,8 @@ pub enum TenantCommand {
     Key(keys::KeyCommand),
     /// Show storage and usage of a tenant.
     Stats(TenantArgs),
+    /// Show which tenants load the cluster at the moment, loudest first.
+    Top(top::TopArgs),
     /// Download all data of a tenant as a tar file.
     Archive(archive::ArchiveArgs),
 }
@@ -70,6 +73,9 @@ pub struct AddArgs {
     /// Maximum requests per day [default: unlimited].
     #[arg(long, value_name = "N")]
     calls_per_day: Option<u64>,
+    /// Share of a busy node relative to other tenants, from 1 to 1000 [default: 1].
+    #[arg(long, value_name = "N")]
+    weight: Option<u32>,
     /// Behaviour of `insert` and `select`.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
@@ -138,6 +144,7 @@ pub async fn run(command: TenantCommand) -> Result<(), CliError> {
         TenantCommand::Stats(args) => {
             execute_simple(args, Method::GET, "/stats", "measuring").await
         }
+        TenantCommand::Top(args) => top::run(args).await,
         TenantCommand::Archive(args) => archive::run(args).await,
     }
 }
@@ -197,6 +204,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         key: args.tenant_key.map(|key| key.expose().to_owned()),
         rate_per_s: args.rate_per_s,
         calls_per_day: args.calls_per_day,
+        weight: args.weight,
         profile: args.profile.map(Profile::name),
     };
     let added = api::add_tenant(&http, &tenant).await?;
@@ -222,7 +230,7 @@ async fn list(args: ListArgs) -> Result<(), CliError> {
 }
 
 /// Columns of the list of tenants.
-const COLUMNS: [&str; 9] = [
+const COLUMNS: [&str; 10] = [
     "tenant_id",
     "status",
     "shard",
@@ -232,6 +240,7 @@ const COLUMNS: [&str; 9] = [
     "profile",
     "keys",
     "created",
+    "weight",
 ];
 
 /// Builds a table of some fields of objects, with a heading.

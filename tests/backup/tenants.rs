@@ -14,6 +14,7 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     let other = ranch.add_tenant("other").await.unwrap();
     fill(&ranch, &key, 0..300, 1_000).await;
     fill(&ranch, &other, 0..50, 1_000).await;
+    out(&ranch, &["tenant", "set", "will", "--weight", "5"]).await;
     let dir = backups(&ranch);
     back_up(&ranch, &dir).await;
     let before = tenant_data(&ranch, "will", &["barn"]).await;
@@ -26,6 +27,7 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     let new = out(&ranch, &["restore", path(&dir), "--tenant", "will", "--as", "old"]).await;
     assert!(new.starts_with("pmb-v1-"), "{new}");
     assert_eq!(tenant_data(&ranch, "old", &["barn"]).await, before);
+    assert_eq!(admin(&ranch, Method::GET, "tenants/old", Value::Null).await.1["weight"], 5);
     let read = ranch.client(Some(&new)).read("barn", &crate::at(1)).await.unwrap();
     assert!(read.status == 200 && read.text().starts_with("1 hay"), "{}", read.text());
     let read = ranch.client(Some(&key)).read("barn", &crate::at(1)).await.unwrap();

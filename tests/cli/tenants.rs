@@ -14,7 +14,7 @@ async fn a_tenant_from_creation_to_purge() {
     let (ranch, _) = ranch_with("other").await;
     let run = async |line: &str| cli(&ranch, "", line.split_whitespace()).await;
     let out = async |line: &str| stdout(&run(line).await);
-    let key = out("tenant add will --quota-mb 1").await.trim().to_owned();
+    let key = out("tenant add will --quota-mb 1 --weight 3").await.trim().to_owned();
     assert!(key.starts_with("pmb-v1-"), "{key}");
     assert!(out("tenant list").await.contains("will"));
 
@@ -23,6 +23,11 @@ async fn a_tenant_from_creation_to_purge() {
     let set = object(&out("tenant set will --quota-mb none --rate-per-s 50 --json").await);
     assert_eq!((&set["quota_mb"], &set["rate_per_s"]), (&Value::Null, &Value::from(50.0)));
     assert!(out("tenant show will").await.contains("rate_per_s"));
+    assert_eq!(set["weight"], 3);
+    assert_eq!(object(&out("tenant set will --weight 7 --json").await)["weight"], 7);
+    assert!(refusal(&run("tenant set will --weight 0").await).contains("from 1 to 1000"));
+    let top = object(&out("tenant top --seconds 1 --json").await);
+    assert_eq!(top["nodes_missing"], serde_json::json!([]));
 
     let reader = out("tenant key add will --role ro --label backup").await.trim().to_owned();
     let keys = object(&out("tenant key list will --json").await);

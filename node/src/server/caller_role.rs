@@ -129,6 +129,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
         | Body::Read(_)
         | Body::Meta(_)
         | Body::PendingCalls(_)
+        | Body::TenantLoads(_)
         | Body::TransferLeadership(_)
         // Backups ask the leader of the meta group for the epoch of its directory.
         | Body::Members(_)
@@ -273,6 +274,8 @@ mod tests {
             Body::Command(Command::default()),
             Body::Read(ReadRequest::default()),
             Body::PendingCalls(PendingCalls::default()),
+            // Metrics and `ranch tenant top`.
+            Body::TenantLoads(true),
             // `ranch node drain`, `ranch verify-state`, `ranch backup`.
             Body::TransferLeadership(TransferLeadership::default()),
             Body::Verify(VerifyRows::default()),

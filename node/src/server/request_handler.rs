@@ -175,6 +175,9 @@ impl RequestHandler {
         // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
+            request::Body::TenantLoads(_) => {
+                Ok(reply::Body::TenantLoads(replicas.context.tenant_load.snapshot()))
+            }
             request::Body::Gossip(gossip) => {
                 Ok(reply::Body::Gossip(exchange::receive(replicas, &gossip)))
             }

@@ -30,6 +30,9 @@ impl<'a> TenantRef<'a> {
 pub(crate) struct TenantAdmission {
     pub(crate) quota_bytes: Option<u64>,
     pub(crate) limits: CallLimits,
+    /// The tenant's share of a busy node, relative to other tenants. At least 1.
+    #[expect(dead_code, reason = "for admission by work")]
+    pub(crate) weight: u32,
     pub(crate) generation: u64,
     /// The tenant is being restored from a backup that is not complete here yet.
     pub(crate) restoring: bool,
@@ -65,6 +68,7 @@ pub(crate) fn admit(
         _ => Ok(TenantAdmission {
             quota_bytes: record.quota_bytes,
             limits: CallLimits::of(record),
+            weight: record.effective_weight(),
             generation,
             restoring: record.restored.as_ref().is_some_and(|backup| !backup.complete),
         }),

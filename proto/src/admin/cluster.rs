@@ -202,6 +202,20 @@ pub struct Shard {
     pub term: u64,
     /// Entries that the slowest replica lacks; absent without a leader.
     pub lag: Option<u64>,
+    /// The backlog of each replica whose node reports it.
+    #[serde(default)]
+    pub backlog: Vec<Backlog>,
+}
+
+/// The entries that a replica has not applied yet, although it knows that they are committed.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Backlog {
+    /// The node with the replica.
+    pub node: u32,
+    /// Number of entries.
+    pub entries: u64,
+    /// For how long the replica has been applying entries late; 0 if it keeps up.
+    pub late_ms: u64,
 }
 
 /// Progress of all moves of replicas.
@@ -307,7 +321,7 @@ mod tests {
             "shards": [{
                 "id": 1, "leader": 1, "replicas": [1, 2], "voters": ["1.1", "2.1"],
                 "moving": {"to": 1, "from": null, "sent_bytes": 3, "total_bytes": 9},
-                "term": 4, "lag": null,
+                "term": 4, "lag": null, "backlog": [{"node": 1, "entries": 88, "late_ms": 4_000}],
             }],
             "cluster_version": 3,
             "next_version": null,

@@ -12,7 +12,8 @@ const LAG_MAX: Duration = Duration::from_secs(1);
 pub(super) struct ApplyLag {
     /// An index that is not applied yet, and since when it is known to be committed.
     awaited: Option<(u64, Instant)>,
-    is_lagging: bool,
+    /// While the replica lags, when the first entry that it applied late was committed.
+    lagging_since: Option<Instant>,
 }
 
 impl ApplyLag {
@@ -20,16 +21,27 @@ impl ApplyLag {
     pub(super) fn update(&mut self, committed: u64, applied: u64, now: Instant) {
         match self.awaited {
             _ if applied >= committed => *self = Self::default(),
-            Some((index, since)) if applied < index => self.is_lagging |= now - since > LAG_MAX,
+            Some((index, since)) if applied < index => {
+                if now - since > LAG_MAX {
+                    self.lagging_since.get_or_insert(since);
+                }
+            }
             reached => {
-                self.is_lagging &= reached.is_some_and(|(_, since)| now - since > LAG_MAX);
+                if reached.is_none_or(|(_, since)| now - since <= LAG_MAX) {
+                    self.lagging_since = None;
+                }
                 self.awaited = Some((committed, now));
             }
         }
     }
 
     pub(super) fn is_lagging(&self) -> bool {
-        self.is_lagging
+        self.lagging_since.is_some()
+    }
+
+    /// For how long the replica has been applying entries late.
+    pub(super) fn late_for(&self, now: Instant) -> Duration {
+        self.lagging_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 }
 
@@ -49,5 +61,16 @@ mod tests {
         assert!(lags(9_000, 190, 100) && lags(9_200, 192, 102), "it is as far behind as before");
         assert!(!lags(9_900, 200, 190));
         assert!(lags(11_000, 210, 191) && !lags(12_000, 210, 210));
+    }
+
+    #[test]
+    fn lateness_counts_from_the_first_late_entry() {
+        let (mut lag, start) = (ApplyLag::default(), Instant::now());
+        let steps = [(0, 10, 0, 0), (2, 20, 5, 2), (4, 30, 10, 4), (6, 40, 20, 6), (7, 40, 40, 0)];
+        for (second, committed, applied, late_s) in steps {
+            let now = start + Duration::from_secs(second);
+            lag.update(committed, applied, now);
+            assert_eq!(lag.late_for(now).as_secs(), late_s, "at {second} s");
+        }
     }
 }

@@ -336,6 +336,8 @@ impl GroupCore {
                 replica: *replica,
                 matched: matched.as_ref().map_or(0, |id| id.index),
             });
+        let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index);
+        let committed = metrics.local_committed.as_ref().map_or(0, |id| id.index);
         GroupStatus {
             group: self.group.0,
             replica: self.replica.0,
@@ -343,7 +345,9 @@ impl GroupCore {
             term: metrics.current_term,
             leader: metrics.current_leader.map_or(0, |id| ReplicaId(id).node().0),
             last_index: metrics.last_log_index.unwrap_or(0),
-            applied: metrics.last_applied.as_ref().map_or(0, |id| id.index),
+            applied,
+            backlog: Some(committed.saturating_sub(applied)),
+            late_ms: self.apply_lag.lock().late_for(Instant::now()).as_millis() as u64,
             purged: metrics.purged.as_ref().map_or(0, |id| id.index),
             voters: members.voter_ids().collect(),
             learners: members.learner_ids().collect(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
+use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ReplicaId};
 
@@ -31,6 +32,8 @@ pub struct GroupOptions {
     pub queue: usize,
     /// The cluster version, which decides the format of new entries.
     pub version: ClusterVersion,
+    /// The node's counters of work, waiting time and rejections.
+    pub tenant_load: TenantLoad,
 }
 
 /// openraft's configuration, the same for all groups of a node.

@@ -30,6 +30,8 @@ pub enum Endpoint<'a> {
     /// One admin key, by its id.
     AdminKey(&'a str),
     Tenants,
+    /// Work, waiting time and rejections of tenants.
+    Load,
     AddTenant,
     /// Shows, changes, disables or deletes a tenant.
     Tenant(&'a str),
@@ -72,6 +74,7 @@ impl<'a> Endpoint<'a> {
             None if path == "restore" => Some(Self::Restore(restore::Endpoint::List)),
             None if path == "cluster" => Some(Self::Cluster),
             None if path == "tenants" => Some(Self::Tenants),
+            None if path == "load" => Some(Self::Load),
             None | Some("") => None,
             Some("add") => Some(Self::AddTenant),
             Some(tenant) => match tenant.split_once('/') {
@@ -93,6 +96,7 @@ impl<'a> Endpoint<'a> {
             Self::Cluster
             | Self::Metrics
             | Self::Tenants
+            | Self::Load
             | Self::TenantStats(_)
             | Self::Archive(_) => Methods::READ,
             Self::Lifecycle(_) => lifecycle::Endpoint::METHODS,
@@ -126,6 +130,7 @@ pub async fn respond<S: Shards>(
         Endpoint::AdminKeys => Ok(admin_keys::list(call)),
         Endpoint::AdminKey(key) => admin_keys::revoke(call, key).await,
         Endpoint::Tenants => Ok(tenants::show::list(call)),
+        Endpoint::Load => tenants::load::respond(call).await,
         Endpoint::AddTenant => {
             let body = read(call, body).await?;
             tenants::add::add(call, &body).await

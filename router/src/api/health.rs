@@ -3,6 +3,7 @@
 
 use http::StatusCode;
 use ranch_proto::Shards;
+use ranch_proto::admin::{Backlog, Cluster};
 use serde::Serialize;
 
 use crate::api::describe::{self, HttpMethod, Operation, operation, reply};
@@ -30,6 +31,16 @@ struct Summary {
     scrolls: u64,
     last_write: Option<String>,
     version: &'static str,
+    /// The replicas that have a backlog.
+    backlog: Vec<ReplicaBacklog>,
+}
+
+#[derive(Serialize)]
+struct ReplicaBacklog {
+    /// 0 is the meta group.
+    shard: u32,
+    #[serde(flatten)]
+    backlog: Backlog,
 }
 
 #[derive(Serialize)]
@@ -72,8 +83,16 @@ pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
         scrolls: cluster.scrolls,
         last_write: (cluster.last_write_ms > 0).then(|| date::rfc3339(cluster.last_write_ms)),
         version: env!("CARGO_PKG_VERSION"),
+        backlog: backlogs(&cluster),
     };
     response::json(status, &summary)
+}
+
+fn backlogs(cluster: &Cluster) -> Vec<ReplicaBacklog> {
+    let all = cluster.meta.iter().chain(&cluster.shards).flat_map(|shard| {
+        shard.backlog.iter().map(|&backlog| ReplicaBacklog { shard: shard.id, backlog })
+    });
+    all.filter(|replica| replica.backlog.entries > 0).collect()
 }
 
 const SUMMARY_SCHEMA: &str = r#"{

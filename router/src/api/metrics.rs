@@ -1,6 +1,7 @@
 //! `metrics`: the metrics of the whole cluster for Prometheus, from any router. Metrics of tenants
 //! come from the leaders of their shards, the others from each node and from this router.
 
+mod load;
 mod tenants;
 
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use crate::cluster::backup;
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::metrics::text::Page;
+use crate::tenant_loads;
 
 const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
@@ -22,11 +24,16 @@ const CONTENT_TYPE: HeaderValue =
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
-    let (families, nodes) = futures_util::join!(tenants::families(call.app), nodes(call));
+    let (families, loads, nodes) = futures_util::join!(
+        tenants::families(call.app),
+        tenant_loads::sample(call.app),
+        nodes(call)
+    );
     let mut page = Page::default();
     for family in families {
         page.add(family);
     }
+    load::add_to(&mut page, &loads, call.app.options.metrics_max_tenants as usize);
     let mut up =
         MetricFamily::gauge("ranch_up", "1 for a node that answers, 0 for one that does not.");
     for (node, status) in &nodes {
@@ -108,8 +115,16 @@ fn groups(groups: &[GroupStatus]) -> Vec<MetricFamily> {
     let mut acked = MetricFamily::gauge("ranch_raft_quorum_ack_age_seconds", help);
     let help = "Leader changes that a replica has seen since its process started.";
     let mut elections = MetricFamily::counter("ranch_raft_elections_total", help);
+    let help = "Committed entries that a replica has not applied yet.";
+    let mut backlog = MetricFamily::gauge("ranch_raft_backlog_entries", help);
+    let help = "For how long a replica has been applying entries late; 0 if it keeps up.";
+    let mut late = MetricFamily::gauge("ranch_raft_apply_late_seconds", help);
     for group in groups {
         let label = group.group.to_string();
+        if let Some(entries) = group.backlog {
+            backlog.push(&[("group", &label)], entries as f64);
+            late.push(&[("group", &label)], group.late_ms as f64 / 1e3);
+        }
         elections.push(&[("group", &label)], group.elections as f64);
         if let Some(ms) = group.acked_ms_ago {
             acked.push(&[("group", &label)], ms as f64 / 1e3);
@@ -119,6 +134,6 @@ fn groups(groups: &[GroupStatus]) -> Vec<MetricFamily> {
             behind.push(&[("group", &label)], lag as f64);
         }
     }
-    all.extend([behind, acked, elections]);
+    all.extend([behind, acked, elections, backlog, late]);
     all
 }

@@ -6,6 +6,7 @@ pub(crate) mod archive;
 pub(crate) mod change;
 pub(crate) mod input;
 pub(crate) mod keys;
+pub(crate) mod load;
 pub(crate) mod operations;
 pub(crate) mod purge;
 pub(crate) mod restore;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use ranch_proto::schema::{
     MetaCommand, MetaResult, MetaStatus, Record, TenantRecord, meta_command::Action, record,
 };
+use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId, Shards};
 
 use crate::api::Call;
@@ -86,6 +88,21 @@ fn find_tenant<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<TenantRecord, 
     let directory = call.app.shards.directory().read();
     let tenant = directory.tenants.get(id).cloned();
     tenant.ok_or_else(|| ApiError::NoTenant { tenant: id.to_owned() })
+}
+
+/// Whether records may have weights yet. If not, a record with a weight is an error.
+fn check_weight<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<bool, ApiError> {
+    let directory = call.app.shards.directory().read();
+    let allowed = directory.allows(Feature::TenantWeights);
+    if allowed || tenant.weight == 0 {
+        return Ok(allowed);
+    }
+    let (at, from) = (directory.version(), Feature::TenantWeights.since());
+    let reason = format!(
+        "a weight other than 1 needs cluster version {from}, and the cluster is at {at}; upgrade \
+         all nodes, see `ranch status`"
+    );
+    Err(ApiError::NotNow { reason })
 }
 
 /// The location of a tenant's data, as the API shows it.

@@ -79,6 +79,27 @@ fn a_healthy_ranch_is_ok() {
 }
 
 #[test]
+fn a_lasting_backlog_is_a_problem() {
+    let cluster = |late_ms| {
+        let late = GroupStatus { backlog: Some(88), late_ms, ..group(1, 3, "follower", 4) };
+        let leader = GroupStatus { backlog: Some(0), ..leading(1, 2, 4, 100) };
+        let replies = StatusReplies::from([
+            follower_reply(1),
+            status_reply(2, vec![leading(0, 2, 4, 100), leader]),
+            status_reply(3, vec![late]),
+        ]);
+        summarize(&directory(), &replies)
+    };
+    let brief = cluster(1_500);
+    let backlog: Vec<_> = brief.shards[0].backlog.iter().map(|of| (of.node, of.entries)).collect();
+    assert_eq!((brief.status(), backlog), ("ok", vec![(2, 0), (3, 88)]));
+    let lasting = cluster(7_200);
+    let expected = "node 3 has been applying the log of shard 1 late for 7 s, with a backlog of 88";
+    assert_eq!((lasting.status(), lasting.problems.len()), ("degraded", 1));
+    assert!(lasting.problems[0].starts_with(expected), "{:?}", lasting.problems);
+}
+
+#[test]
 fn a_replica_that_does_not_vote_yet_is_a_problem() {
     let mut directory = directory();
     let replicas = vec![replica(1), replica(2), ReplicaId::new(NodeId(3), 2).0];

@@ -102,9 +102,11 @@ async fn the_cluster_status_has_nodes_shards_and_problems() {
         "protocols": {"min": 1, "max": 1},
     });
     assert_eq!(cluster["nodes"][0], node);
+    let backlog =
+        [1, 2, 3].map(|node| serde_json::json!({"node": node, "entries": 0, "late_ms": 0}));
     let shard = serde_json::json!({
         "id": 1, "leader": 1, "replicas": [1, 2, 3], "voters": ["1.1", "2.1", "3.1"],
-        "moving": null, "term": 1, "lag": 0,
+        "moving": null, "term": 1, "lag": 0, "backlog": backlog,
     });
     assert_eq!(cluster["shards"][0], shard);
     assert_eq!(cluster["shards"].as_array().unwrap().len(), 2);

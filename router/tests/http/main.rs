@@ -27,6 +27,7 @@ mod rest;
 mod revocation;
 mod search;
 mod sq;
+mod tenant_load;
 mod tenants;
 mod tenants_file;
 mod unsupported_requests;

@@ -94,6 +94,19 @@ async fn a_node_that_is_down_is_shown_and_delays_nothing() {
 }
 
 #[tokio::test]
+async fn the_backlog_of_a_replica_is_in_metrics_and_health() {
+    let router = Router::start().await;
+    *router.shards.backlog.lock() = 88;
+    let metrics = router.client(ADMIN).get("/api/v2/metrics").await;
+    for (node, entries) in [(1, 0.0), (2, 88.0)] {
+        let metric = format!("ranch_raft_backlog_entries{{node=\"{node}\",group=\"1\"}}");
+        assert_eq!(value(metrics.text(), &metric), Some(entries));
+    }
+    let expected = serde_json::json!([{"shard": 1, "node": 2, "entries": 88, "late_ms": 0}]);
+    assert_eq!(router.client("").get("/health").await.json()["backlog"], expected);
+}
+
+#[tokio::test]
 async fn only_administrators_see_metrics() {
     let router = Router::start().await;
     router.client(WILL).get("/api/v2/metrics").await.is(

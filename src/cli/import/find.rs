@@ -87,6 +87,7 @@ pub struct TenantSettings {
     quota_mb: Option<f64>,
     rate_per_s: Option<f64>,
     calls_per_day: Option<u64>,
+    weight: Option<u32>,
     profile: Option<String>,
     admin_email: Option<String>,
 }
@@ -106,6 +107,8 @@ impl TenantSettings {
             key: None,
             rate_per_s: self.rate_per_s,
             calls_per_day: self.calls_per_day,
+            // Older routers reject the field.
+            weight: self.weight.filter(|weight| *weight != 1),
             profile: (self.profile.as_deref() == Some("memory")).then_some("memory"),
         }
     }

@@ -382,14 +382,17 @@ mod tests {
     fn an_archived_tenant_keeps_its_settings() {
         let dir = tempfile::tempdir().unwrap();
         let settings = br#"{"tenant_id":"will","status":"disabled","shard":2,"quota_mb":1.5,
-                         "rate_per_s":null,"calls_per_day":7,"profile":"memory","keys":1}"#;
+                         "rate_per_s":null,"calls_per_day":7,"profile":"memory","weight":3}"#;
         write(dir.path().join("tenant.json"), settings);
         let found = find::in_directory(dir.path()).unwrap();
         let found = Installation::of_archive(dir.path(), found).unwrap();
         let tenant = &found.tenants[0];
         let new = tenant.new.as_ref().unwrap();
         assert_eq!((new.tenant_id.as_str(), new.quota_mb), ("will", Some(1.5)));
-        assert_eq!((new.calls_per_day, new.profile), (Some(7), Some("memory")));
+        assert_eq!(
+            (new.calls_per_day, new.profile, new.weight),
+            (Some(7), Some("memory"), Some(3))
+        );
         assert!(!tenant.enabled);
     }
 

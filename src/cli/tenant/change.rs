@@ -1,4 +1,4 @@
-//! Changes limits, profile and contact of a tenant, or purges it.
+//! Changes limits, weight, profile and contact of a tenant, or purges it.
 
 use std::str::FromStr;
 
@@ -15,7 +15,7 @@ use super::{Profile, TenantRequest, ask, parse_tenant_id, print};
 #[command(after_help = "Examples:
   ranch tenant set will --rate-per-s 50 --calls-per-day 100000
   ranch tenant set will --calls-per-day none --email will@example.org
-  ranch tenant set will --profile memory")]
+  ranch tenant set will --profile memory --weight 4")]
 pub struct SetArgs {
     /// Id of the tenant.
     #[arg(value_parser = parse_tenant_id)]
@@ -29,6 +29,9 @@ pub struct SetArgs {
     /// Maximum requests per day, or `none` for no limit.
     #[arg(long, value_name = "N|none")]
     calls_per_day: Option<Limit<u64>>,
+    /// Share of a busy node relative to other tenants, from 1 to 1000.
+    #[arg(long, value_name = "N")]
+    weight: Option<u32>,
     /// Behaviour of `insert` and `select`.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
@@ -112,6 +115,7 @@ pub async fn set(args: SetArgs) -> Result<(), CliError> {
     put("quota_mb", args.quota_mb.map(Value::from));
     put("rate_per_s", args.rate_per_s.map(Value::from));
     put("calls_per_day", args.calls_per_day.map(Value::from));
+    put("weight", args.weight.map(Value::from));
     put("profile", args.profile.map(|profile| profile.name().into()));
     put("admin_email", args.email.map(Value::from));
     patch(&args.id, Value::Object(body), args.json, &args.admin).await

@@ -14,7 +14,7 @@ use ranch_proto::{GroupId, Shards};
 use crate::app::App;
 use crate::forward::{ForwardError, TenantLocation};
 
-const OTHER: &str = "_other";
+pub(super) const OTHER: &str = "_other";
 /// Maximum wait for the usage of a shard's tenants. After it, they are left out, and
 /// `ranch_metrics_shards_missing` counts the shard.
 const SHARD_MAX: Duration = Duration::from_secs(3);

@@ -8,7 +8,7 @@ use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::{Deserialize, Serialize};
 
 use super::input::{self, ProfileName};
-use super::{data_dir, keys, propose_for_tenant, status};
+use super::{check_weight, data_dir, keys, propose_for_tenant, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::date;
@@ -24,6 +24,7 @@ struct NewTenant {
     key: Option<String>,
     rate_per_s: Option<f64>,
     calls_per_day: Option<u64>,
+    weight: Option<u64>,
     profile: Option<ProfileName>,
 }
 
@@ -40,6 +41,7 @@ pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Response
     let id = new.tenant_id.clone();
     let secret = keys::secret(new.key.as_deref())?;
     let tenant = new.record()?;
+    check_weight(call, &tenant)?;
     if call.app.shards.directory().read().tenants.contains_key(&id) {
         return Err(ApiError::TenantTaken { tenant: id });
     }
@@ -66,6 +68,7 @@ impl NewTenant {
             admin_email: self.admin_email.unwrap_or_default(),
             rate_per_s: self.rate_per_s.map(input::rate).transpose()?,
             calls_per_day: self.calls_per_day,
+            weight: input::weight(self.weight)?,
             created_ms: date::now_ms(),
             ..TenantRecord::default()
         };

@@ -9,7 +9,7 @@ use ranch_proto::schema::{PatchTenant, TenantRecord, meta_command::Action};
 use serde::{Deserialize, Serialize};
 
 use super::input::{self, PatchField, ProfileName};
-use super::{propose_for_tenant, show, status};
+use super::{check_weight, propose_for_tenant, show, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::response::{self, Response};
@@ -21,6 +21,7 @@ struct Changes {
     quota_mb: PatchField<f64>,
     rate_per_s: PatchField<f64>,
     calls_per_day: PatchField<u64>,
+    weight: PatchField<u64>,
     profile: PatchField<ProfileName>,
     enabled: PatchField<bool>,
     admin_email: PatchField<String>,
@@ -39,8 +40,12 @@ pub async fn patch<S: Shards>(
     body: &Bytes,
 ) -> Result<Response, ApiError> {
     let changes: Changes = input::json(body)?;
-    let action = Action::PatchTenant(changes.patch(id)?);
-    let tenant = propose_for_tenant(call, action, "change tenant", id).await?;
+    let mut patch = changes.patch(id)?;
+    if !check_weight(call, patch.values.get_or_insert_default())? {
+        // Every tenant has the default weight, and older nodes would reject the field.
+        patch.fields.retain(|field| *field != i32::from(Field::Weight));
+    }
+    let tenant = propose_for_tenant(call, Action::PatchTenant(patch), "change tenant", id).await?;
     let keys = call.app.shards.directory().read().keys_of(id).count();
     Ok(response::json(StatusCode::OK, &show::tenant_info(&tenant, keys)))
 }
@@ -73,6 +78,10 @@ impl Changes {
         if self.calls_per_day.is_present() {
             values.calls_per_day = self.calls_per_day.value();
             fields.push(Field::CallsPerDay);
+        }
+        if self.weight.is_present() {
+            values.weight = input::weight(self.weight.value())?;
+            fields.push(Field::Weight);
         }
         if self.profile.is_present() {
             values.set_profile(self.profile.value().unwrap_or(ProfileName::Sq).into());

@@ -1,6 +1,7 @@
 //! Validates JSON bodies from administrators. No message quotes a value, because it may be a key.
 
 use ranch_proto::schema::Profile;
+use ranch_proto::tenant_load::WEIGHT_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -94,6 +95,18 @@ pub(super) fn rate(per_s: f64) -> Result<f64, ApiError> {
         return Ok(per_s);
     }
     Err(ApiError::BadParameter { field: "rate_per_s", expected: "a number above 0" })
+}
+
+/// Validates a weight, and converts it to its stored form, in which the default is 0.
+pub(super) fn weight(weight: Option<u64>) -> Result<u32, ApiError> {
+    match weight.map(u32::try_from) {
+        None | Some(Ok(1)) => Ok(0),
+        Some(Ok(weight @ 2..=WEIGHT_MAX)) => Ok(weight),
+        Some(_) => Err(ApiError::BadParameter {
+            field: "weight",
+            expected: "a whole number from 1 to 1000",
+        }),
+    }
 }
 
 /// Bytes as megabytes.

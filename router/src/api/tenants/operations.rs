@@ -4,7 +4,7 @@ use crate::api::describe::{
     self, HttpMethod, Operation, Parameter, Reply, argument, json_body, operation, query, reply,
 };
 use crate::api::tenants::schemas::{
-    ADDED, ADDED_KEY, CHANGES, KEYS, NEW, NEW_KEY, REVOKED, STATE, STATS, TENANT, TENANTS,
+    ADDED, ADDED_KEY, CHANGES, KEYS, LOAD, NEW, NEW_KEY, REVOKED, STATE, STATS, TENANT, TENANTS,
 };
 
 const TAR: &str = r#"{"type":"string","format":"binary"}"#;
@@ -12,12 +12,18 @@ const ID: Parameter = argument("id", describe::STRING, "The tenant's id.");
 const KEY_ID: Parameter = argument("key_id", describe::STRING, "The key's id.");
 const PURGE: Parameter =
     query("purge", describe::FLAG, "Delete the tenant and all its data permanently.");
+const SECONDS: Parameter = query(
+    "seconds",
+    r#"{"type":"integer","minimum":1,"maximum":30}"#,
+    "Length of the measurement; 2 if absent.",
+);
 const JSON: &str = "application/json";
 const SHOWN: &[Reply] = &[reply(200, &[(JSON, TENANT)], "The tenant.")];
 const LISTED: &[Reply] = &[reply(200, &[(JSON, TENANTS)], "All tenants.")];
 const TENANT_CREATED: &[Reply] = &[reply(201, &[(JSON, ADDED)], "The tenant and its key.")];
 const ENABLED: &[Reply] = &[reply(200, &[(JSON, STATE)], "Enabled.")];
 const STORED: &[Reply] = &[reply(200, &[(JSON, STATS)], "Storage and calls.")];
+const RATES: &[Reply] = &[reply(200, &[(JSON, LOAD)], "The active tenants, loudest first.")];
 const KEY_LIST: &[Reply] = &[reply(200, &[(JSON, KEYS)], "The keys, without their secrets.")];
 const KEY_CREATED: &[Reply] =
     &[reply(201, &[(JSON, ADDED_KEY)], "The key, which is shown only once.")];
@@ -30,6 +36,7 @@ const ARCHIVE: &[Reply] = &[reply(200, &[("application/x-tar", TAR)], "All data,
 
 pub static OPERATIONS: &[Operation] = &[
     operation(HttpMethod::Get, "admin/tenants", "List all tenants", &[], LISTED),
+    operation(HttpMethod::Get, "admin/load", "Measure the load of tenants", &[SECONDS], RATES),
     operation(
         HttpMethod::Post,
         "admin/tenants/add",

@@ -23,7 +23,7 @@ use ranch_proto::{RequestId, Shards, hex};
 
 pub use operations::OPERATIONS;
 
-use super::{find_tenant, input, keys, propose, propose_for_tenant, status};
+use super::{check_weight, find_tenant, input, keys, propose, propose_for_tenant, status};
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
@@ -124,9 +124,10 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, A
     let malformed = |reason: &str| ApiError::Refused { reason: reason.to_owned() };
     let request = RestoreTenant::decode(body)
         .map_err(|_| malformed("the body is not a tenant from a backup"))?;
-    let id = request.tenant.as_ref().map(|tenant| tenant.id.clone());
-    let id = id.ok_or_else(|| malformed("the body has no tenant id"))?;
+    let tenant = request.tenant.as_ref().ok_or_else(|| malformed("the body has no tenant id"))?;
+    let id = tenant.id.clone();
     check_version(call)?;
+    check_weight(call, tenant)?;
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
     let response = BeginRestoreResponse {

@@ -10,7 +10,7 @@ const TENANT_FORM: &str = r#"{
     "additionalProperties": false,
     "required": [
         "tenant_id", "status", "shard", "data_dir", "quota_mb", "rate_per_s", "calls_per_day",
-        "profile", "admin_email", "created", "keys"
+        "profile", "admin_email", "created", "keys", "weight"
     ],
     "properties": {
         "tenant_id": {"type": "string"},
@@ -23,7 +23,8 @@ const TENANT_FORM: &str = r#"{
         "profile": {"type": "string", "enum": ["sq", "memory"]},
         "admin_email": {"type": ["string", "null"]},
         "created": {"type": "string", "format": "date-time"},
-        "keys": {"type": "integer", "minimum": 0}
+        "keys": {"type": "integer", "minimum": 0},
+        "weight": {"type": "integer", "minimum": 1}
     }
 }"#;
 const KEY_FORM: &str = r#"{
@@ -93,6 +94,29 @@ pub const STATS: &str = r#"{
     }
 }"#;
 
+pub const LOAD: &str = r#"{
+    "type": "object",
+    "required": ["seconds", "tenants", "nodes_missing"],
+    "properties": {
+        "seconds": {"type": "number"},
+        "tenants": {"type": "array", "items": {
+            "type": "object",
+            "required": [
+                "tenant_id", "shard", "weight", "work_ms_per_s", "wait_ms_per_s", "rejections_per_s"
+            ],
+            "properties": {
+                "tenant_id": {"type": "string"},
+                "shard": {"type": "integer"},
+                "weight": {"type": "integer"},
+                "work_ms_per_s": {"type": "number"},
+                "wait_ms_per_s": {"type": "number"},
+                "rejections_per_s": {"type": "number"}
+            }
+        }},
+        "nodes_missing": {"type": "array", "items": {"type": "integer"}}
+    }
+}"#;
+
 pub const KEYS: &str = r##"{
     "type": "object",
     "additionalProperties": false,
@@ -139,6 +163,7 @@ pub const NEW: &str = r#"{
         "key": {"type": ["string", "null"], "minLength": 16},
         "rate_per_s": {"type": ["number", "null"], "exclusiveMinimum": 0},
         "calls_per_day": {"type": ["integer", "null"], "minimum": 1},
+        "weight": {"type": ["integer", "null"], "minimum": 1, "maximum": 1000},
         "profile": {"type": ["string", "null"], "enum": ["sq", "memory", null]}
     }
 }"#;
@@ -151,6 +176,7 @@ pub const CHANGES: &str = r#"{
         "quota_mb": {"type": ["number", "null"], "minimum": 0},
         "rate_per_s": {"type": ["number", "null"], "exclusiveMinimum": 0},
         "calls_per_day": {"type": ["integer", "null"], "minimum": 0},
+        "weight": {"type": ["integer", "null"], "minimum": 1, "maximum": 1000},
         "profile": {"type": ["string", "null"], "enum": ["sq", "memory", null]},
         "enabled": {"type": "boolean"},
         "admin_email": {"type": ["string", "null"]}

@@ -32,6 +32,7 @@ pub(super) struct TenantInfo {
     admin_email: Option<String>,
     created: String,
     keys: usize,
+    weight: u32,
 }
 
 #[derive(Serialize)]
@@ -73,6 +74,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
         admin_email: (!tenant.admin_email.is_empty()).then(|| tenant.admin_email.clone()),
         created: date::rfc3339(tenant.created_ms),
         keys,
+        weight: tenant.effective_weight(),
     }
 }
 

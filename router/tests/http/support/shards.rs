@@ -16,6 +16,7 @@ use ranch_proto::schema::{
     verify_result::Verdict,
 };
 use ranch_proto::shards::LeaderTable;
+use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{NodeId, ReplicaId, ShardError, Shards};
 use tokio::sync::watch;
 
@@ -73,6 +74,10 @@ pub struct MemoryShards {
     /// Commands of the meta group reach the directory only after their replies.
     pub directory_lags: Mutex<bool>,
     pub uploads: Mutex<Uploads>,
+    /// The counters of node 1. The other nodes are idle.
+    pub tenant_load: TenantLoad,
+    /// Unapplied entries of shard 1 on node 2.
+    pub backlog: Mutex<u64>,
 }
 
 /// Faults of uploads and of large texts.
@@ -103,6 +108,8 @@ impl MemoryShards {
             pages_until_silence: Mutex::default(),
             directory_lags: Mutex::default(),
             uploads: Mutex::default(),
+            tenant_load: TenantLoad::default(),
+            backlog: Mutex::default(),
         })
     }
 
@@ -337,6 +344,11 @@ impl Shards for MemoryShards {
             request::Body::Meta(command) => command.request_id.clone(),
             _ => Bytes::new(),
         };
+        if matches!(body, request::Body::TenantLoads(_)) {
+            self.node_status(node, deadline).await?;
+            let loads = if node.0 == 1 { self.tenant_load.snapshot() } else { <_>::default() };
+            return Ok(Reply { body: Some(reply::Body::TenantLoads(loads)) });
+        }
         self.calls.lock().push(RecordedCall { node: node.0, group, request_id, relay });
         let detail = || "scripted".to_owned();
         if self.is_silenced(&body) {
@@ -392,6 +404,7 @@ impl Shards for MemoryShards {
             state: if leads { "leader" } else { "follower" }.to_owned(),
             term: 1,
             last_index: 10,
+            backlog: Some(if (node.0, group) == (2, 1) { *self.backlog.lock() } else { 0 }),
             voters: (1..=3).map(replica).collect(),
             progress: if leads { (1..=3).map(matched).collect() } else { Vec::new() },
             ..GroupStatus::default()
