@@ -1,0 +1,142 @@
+#!/usr/bin/env python3
+"""Measure the bytes that an append writes, and the rate of an import that runs alone.
+
+Each figure is given for the binary in RANCH and for a baseline, such as the last release. Each
+measurement has a new cluster of three nodes. Imports alternate between the binaries.
+"""
+
+import argparse
+import os
+import random
+import subprocess
+import time
+from pathlib import Path
+from statistics import median
+from tempfile import TemporaryDirectory
+
+from cluster import BINARY, Client, Ranch, request, row, start_ranch
+
+SMALL_BYTES, LARGE_BYTES, APPEND_BYTES = 10_000, 900_000, 100
+# Each scroll is appended to once in a round, and the state is flushed between rounds. Otherwise
+# only the last of several rewritten texts would reach the disk.
+SCROLLS = 20
+FLUSH_INTERVAL_S = 0.2
+NOTE_BYTES, NOTES_IN_SECTION = 200, 500
+SCROLL_BREAK, SECTION_BREAK = "\x17", "\x18"
+GENERATOR = random.Random(1)
+
+
+def random_text(size: int) -> str:
+    """Make a text that compresses to about half of its size."""
+    return GENERATOR.randbytes(size // 2).hex()
+
+
+def written_bytes(ranch: Ranch) -> int:
+    """Sum the bytes that all processes have written to files, in whole pages."""
+    counters = [(process / "io").read_text() for process in ranch.processes()]
+    return sum(int(text.split("\nwrite_bytes:")[1].split()[0]) for text in counters)
+
+
+def settled_bytes(ranch: Ranch) -> int:
+    """Wait until flushes and compactions have ended, and return the bytes written."""
+    for _ in range(100):
+        before = written_bytes(ranch)
+        time.sleep(3 * FLUSH_INTERVAL_S)
+        if (after := written_bytes(ranch)) == before:
+            return after
+    raise RuntimeError("the nodes do not stop writing")
+
+
+def bytes_per_append(binary: str, scroll_bytes: int, rounds: int) -> float:
+    """Return the bytes that three nodes write for one append to a scroll of this size."""
+    flushes = f"[storage]\nflush_interval_ms = {round(FLUSH_INTERVAL_S * 1000)}\n"
+    with start_ranch(3, binary, flushes) as ranch:
+        key, client = ranch.add_tenant("logs"), Client(ranch.port)
+
+        def send_to_each_scroll(verb: str, size: int) -> None:
+            for scroll in range(1, SCROLLS + 1):
+                path = f"{verb}?c=1.1.1/1.1.1/1.1.{scroll}"
+                # The quotes of JSON are part of the text.
+                client.socket.sendall(request(key, path, random_text(size - 2)))
+                client.receive()
+
+        send_to_each_scroll("update", scroll_bytes)
+        before = settled_bytes(ranch)
+        client = Client(ranch.port)
+        for _ in range(rounds):
+            send_to_each_scroll("insert", APPEND_BYTES)
+            time.sleep(1.5 * FLUSH_INTERVAL_S)
+        return (settled_bytes(ranch) - before) / (rounds * SCROLLS)
+
+
+def scrolls_per_second(binary: str, file: Path, scrolls: int) -> float:
+    """Import a file with the binary's own command, and return the rate."""
+    with start_ranch(3, binary) as ranch:
+        key = ranch.add_tenant("notes")
+        environment = {"RANCH_URL": f"http://127.0.0.1:{ranch.port}", "RANCH_KEY": key}
+        # Data of the previous round must not be written meanwhile.
+        os.sync()
+        began = time.monotonic()
+        command = [binary, "import", str(file)]
+        subprocess.run(command, env=environment, check=True, capture_output=True)
+        seconds = time.monotonic() - began
+        stored = Client(ranch.port).call(ranch.admin_key, "admin/tenants/notes/stats")["scrolls"]
+        if stored != scrolls:
+            message = f"{binary} imported {stored} of {scrolls} scrolls"
+            raise RuntimeError(message)
+        return scrolls / seconds
+
+
+def compare_appends(baseline: str, rounds: int) -> None:
+    """Print the bytes for an append to a small and to a large scroll."""
+    row("bytes written for an append of 100 bytes", "to 10 KB", "to 900 KB", "ratio")
+    for name, binary in [("this binary", BINARY), ("baseline", baseline)]:
+        small = bytes_per_append(binary, SMALL_BYTES, rounds)
+        large = bytes_per_append(binary, LARGE_BYTES, rounds)
+        row(name, round(small), round(large), large / small)
+
+
+def compare_imports(baseline: str, rounds: int, sections: int) -> None:
+    """Print the rates of each round, and the median of their ratios."""
+    scrolls, ratios = sections * NOTES_IN_SECTION, []
+    row(f"import of {scrolls} scrolls, per second", "this binary", "baseline", "ratio")
+    with TemporaryDirectory() as directory:
+        file = Path(directory, "notes.phext")
+        texts = (
+            SCROLL_BREAK.join(random_text(NOTE_BYTES) for _ in range(NOTES_IN_SECTION))
+            for _ in range(sections)
+        )
+        file.write_text(SECTION_BREAK.join(texts))
+        for number in range(1, rounds + 1):
+            # Each binary is the first in every other round.
+            step = 1 if number % 2 else -1
+            binaries = [BINARY, baseline][::step]
+            ours, theirs = [scrolls_per_second(one, file, scrolls) for one in binaries][::step]
+            ratios.append(ours / theirs)
+            row(f"round {number}", round(ours), round(theirs), ratios[-1])
+    row("median", "", "", median(ratios))
+
+
+def positive(text: str) -> int:
+    """Parse a whole number above 0."""
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
+def main() -> None:
+    """Measure the figures that the arguments select."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("baseline", help="the binary to compare with")
+    parser.add_argument("--only", choices=["appends", "imports"])
+    parser.add_argument("--rounds", type=positive, default=4, help="of each measurement")
+    parser.add_argument("--sections", type=positive, default=200, help="of 500 imported scrolls")
+    arguments = parser.parse_args()
+    if arguments.only != "imports":
+        compare_appends(arguments.baseline, arguments.rounds)
+    if arguments.only != "appends":
+        compare_imports(arguments.baseline, arguments.rounds, arguments.sections)
+
+
+if __name__ == "__main__":
+    main()
