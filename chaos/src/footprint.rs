@@ -1,4 +1,5 @@
-//! Resource usage of processes before and after the faults, to find leaks (R10).
+//! Resource usage of processes before and after the faults, to find leaks (R10), and their peak
+//! memory (R14).
 
 use std::fmt;
 use std::fs;
@@ -37,10 +38,7 @@ impl Footprint {
 
     fn of_one(pid: u32) -> Option<Self> {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-        let value = |name: &str| {
-            let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-            line.split_whitespace().next()?.parse().ok()
-        };
+        let value = |name| status_value(&status, name);
         let files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count() as u64;
         Some(Self { memory_kib: value("VmRSS:")?, threads: value("Threads:")?, files })
     }
@@ -76,6 +74,22 @@ impl Footprint {
     }
 }
 
+/// The highest resident memory of a process since [`reset_peak`]; `None` if it has ended.
+pub(crate) fn peak_kib(pid: u32) -> Option<u64> {
+    status_value(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?, "VmHWM:")
+}
+
+/// Lowers the peak of a process to its current resident memory, see `proc_pid_clear_refs(5)`.
+pub(crate) fn reset_peak(pid: u32) {
+    // After an error, the peak is that since the start, which hides nothing.
+    let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
+}
+
+fn status_value(status: &str, name: &str) -> Option<u64> {
+    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
 impl fmt::Display for Footprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { memory_kib, threads, files } = self;
@@ -93,6 +107,15 @@ mod tests {
         assert!(this.memory_kib > 100 && this.threads > 0 && this.files > 0, "{this:?}");
         let _more = std::fs::File::open("/proc/self/status").unwrap();
         assert!(Footprint::of([std::process::id()]).files > this.files);
+    }
+
+    #[test]
+    fn the_peak_includes_freed_memory_until_it_is_reset() {
+        let this = std::process::id();
+        drop(std::hint::black_box(vec![1_u8; 64 << 20]));
+        let peak = peak_kib(this).unwrap();
+        reset_peak(this);
+        assert!(peak > 60 << 10 && peak_kib(this).unwrap() < peak - (32 << 10), "{peak}");
     }
 
     #[test]

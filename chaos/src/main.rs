@@ -64,6 +64,9 @@ struct RunArgs {
     /// Duration of the faults; that of the scenario if omitted.
     #[arg(long)]
     minutes: Option<f64>,
+    /// Use only these kinds of faults, or loads of the loud tenant: `kill`, `import,watches`.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    only: Vec<String>,
     /// `ranch` binary to test; the one beside this program if omitted.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
@@ -102,7 +105,7 @@ fn code(good: bool) -> ExitCode {
 }
 
 fn run_scenario(args: RunArgs) -> Result<ExitCode, HarnessError> {
-    let scenario = Scenario::find(&args.scenario)?;
+    let scenario = Scenario::find(&args.scenario)?.restrict(args.only)?;
     if scenario.ranch.topology == Topology::Namespaces && args.world.is_none() {
         return World::enter();
     }

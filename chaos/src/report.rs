@@ -9,7 +9,7 @@ use crate::plot;
 use crate::run::{Outcome, Plan};
 use crate::scenario::Promise;
 use crate::states::States;
-use crate::verdict::latency;
+use crate::verdict::{isolation, latency};
 
 /// The verdict as text, with its figures and the command that repeats the run.
 #[must_use]
@@ -24,6 +24,7 @@ pub fn text(plan: &Plan, outcome: &Outcome) -> String {
             None => writeln!(text, "  {promise:<4?} not judged here"),
         };
     }
+    text += &isolation::table(&outcome.turns, &outcome.history);
     for (kind, times) in &outcome.recovery {
         let kind = kind.map_or_else(|| "several at once".to_owned(), |kind| format!("{kind:?}"));
         let _ = writeln!(text, "  time without an acknowledged write, {kind}: {times}");
@@ -60,7 +61,9 @@ pub fn text(plan: &Plan, outcome: &Outcome) -> String {
 pub fn command(plan: &Plan) -> String {
     let minutes = plan.duration.as_secs_f64() / 60.0;
     let Plan { scenario, seed, .. } = plan;
-    format!("ranch-chaos run {} --seed {seed} --minutes {minutes:.2}", scenario.name)
+    let only = if scenario.only.is_empty() { "" } else { " --only " };
+    let (name, names) = (&scenario.name, scenario.only.join(","));
+    format!("ranch-chaos run {name} --seed {seed} --minutes {minutes:.2}{only}{names}")
 }
 
 /// Saves history, faults, picture, verdict and logs in a directory.

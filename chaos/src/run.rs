@@ -12,6 +12,7 @@ use crate::fault::{FaultKind, Need};
 use crate::footprint::Footprint;
 use crate::history::Operation;
 use crate::layout::Layout;
+use crate::neighbour::{self, Turn};
 use crate::nemesis::{Nemesis, RECOVERY_WAIT};
 use crate::ranch::{ADMIN_KEY, OLD_BACKUP, Ranch};
 use crate::scenario::{Promise, RanchShape, Scenario};
@@ -50,6 +51,8 @@ pub struct Outcome {
     pub history: Vec<Operation>,
     /// The faults.
     pub faults: Vec<FaultRecord>,
+    /// The turns of a loud tenant.
+    pub turns: Vec<Turn>,
     /// A verdict on each promise of the scenario.
     pub verdicts: Vec<(Promise, Verdict)>,
     /// The result of the search for an order.
@@ -83,11 +86,7 @@ impl Outcome {
 /// When the harness itself fails: the ranch cannot be started, or does not serve at the end.
 pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessError> {
     let Scenario { workload: load, .. } = &plan.scenario;
-    let mut ranch = if plan.scenario.ranch.released_data {
-        Ranch::launch_released(&plan.binary, &layout(plan)).await?
-    } else {
-        Ranch::launch(&plan.binary, &layout(plan)).await?
-    };
+    let mut ranch = launch(plan).await?;
     if plan.scenario.faults.iter().any(|fault| fault.kind == FaultKind::Upgrade) {
         ranch.provide_other_binary(plan.other_binary.as_deref())?;
     }
@@ -122,10 +121,16 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         ballast_bytes,
         canary: false,
     };
-    let first_tenant = workload.tenants[0].0.clone();
+    let (first_tenant, first_key) = workload.tenants[0].clone();
     let running = workload.start();
     running.progress(FIRST_WRITES, RECOVERY_WAIT).await?;
+    running.wait_for_flood(RECOVERY_WAIT).await?;
     let before = Footprint::of(ranch.node_pids());
+    let mut turns = Vec::new();
+    if let Some(neighbour) = &plan.scenario.neighbour {
+        let quiet = (&running, first_key.as_str());
+        turns = neighbour::run(neighbour, &mut ranch, quiet, plan.duration, &say).await?;
+    }
     let rng = Rng::with_seed(plan.seed);
     let mut nemesis = Nemesis::new(ranch, running, rng, first_tenant);
     nemesis.run(plan, say).await?;
@@ -136,7 +141,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     let (snapshots, backups_detected) = (ranch.snapshots_sent(), ranch.restarted_empty(OLD_BACKUP));
     let logs = ranch.logs();
     drop(ranch);
-    let mut outcome = judge(plan, history, faults, backups_detected, states);
+    let mut outcome = judge(plan, history, faults, turns, backups_detected, states);
     outcome.logs = logs;
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
@@ -148,6 +153,19 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         outcome.ineffective.push(few);
     }
     Ok(outcome)
+}
+
+async fn launch(plan: &Plan) -> Result<Ranch, HarnessError> {
+    if plan.scenario.ranch.released_data {
+        return Ranch::launch_released(&plan.binary, &layout(plan)).await;
+    }
+    let mut ranch = Ranch::prepare(&plan.binary, &layout(plan))?;
+    if let Some(neighbour) = &plan.scenario.neighbour {
+        neighbour.configure(&mut ranch)?;
+    }
+    ranch.start_all()?;
+    ranch.wait_ready().await?;
+    Ok(ranch)
 }
 
 /// Stores this many MiB for a tenant before the load begins. Returns the usage that they add.
@@ -193,6 +211,7 @@ fn judge(
     plan: &Plan,
     history: Vec<Operation>,
     faults: Vec<FaultRecord>,
+    turns: Vec<Turn>,
     backups_detected: usize,
     states: States,
 ) -> Outcome {
@@ -206,6 +225,7 @@ fn judge(
         history: &history,
         violations: &violations,
         faults: &faults,
+        turns: &turns,
         backups_detected,
         states: &states,
         slack: plan.slack,
@@ -215,5 +235,16 @@ fn judge(
     let ineffective = evidence.ineffective();
     let unsupported = plan.scenario.unsupported(plan.world);
     let logs = Vec::new();
-    Outcome { history, faults, verdicts, sample, recovery, states, ineffective, unsupported, logs }
+    Outcome {
+        history,
+        faults,
+        turns,
+        verdicts,
+        sample,
+        recovery,
+        states,
+        ineffective,
+        unsupported,
+        logs,
+    }
 }

@@ -1,19 +1,21 @@
 //! Scenario files (`scenarios/*.toml`): the ranch, the load, the faults, and the promises that must
 //! hold.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, FaultSpec, Need, Target, clock};
+use crate::neighbour::Neighbour;
 use crate::workload::Mix;
 use crate::world::World;
 use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 36] = [
+const CATALOG: [(&str, &str); 37] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -49,6 +51,7 @@ const CATALOG: [(&str, &str); 36] = [
     ("quota-edge", include_str!("../scenarios/quota-edge.toml")),
     ("overload", include_str!("../scenarios/overload.toml")),
     ("flood", include_str!("../scenarios/flood.toml")),
+    ("noisy-neighbour", include_str!("../scenarios/noisy-neighbour.toml")),
     ("mixed", include_str!("../scenarios/mixed.toml")),
 ];
 
@@ -79,11 +82,13 @@ pub enum Promise {
     R10,
     /// Malformed requests and overload get an error status, and change nothing.
     R11,
+    /// No tenant makes a request of another one fail, or takes a process beyond its memory limit.
+    R14,
 }
 
 impl Promise {
     /// All of them, in order.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::R1,
         Self::R2,
         Self::R3,
@@ -95,6 +100,7 @@ impl Promise {
         Self::R9,
         Self::R10,
         Self::R11,
+        Self::R14,
     ];
 }
 
@@ -120,8 +126,13 @@ pub struct Scenario {
     #[serde(default = "one")]
     pub overlap: u32,
     /// The faults to choose from.
-    #[serde(rename = "fault")]
+    #[serde(default, rename = "fault")]
     pub faults: Vec<FaultSpec>,
+    /// A loud tenant, instead of faults.
+    pub neighbour: Option<Neighbour>,
+    /// The names given to [`Self::restrict`].
+    #[serde(skip)]
+    pub only: Vec<String>,
 }
 
 /// The ranch to build.
@@ -276,6 +287,35 @@ impl Scenario {
         CATALOG.iter().map(|(name, text)| Self::parse(name, text)).collect()
     }
 
+    /// Keeps only the kinds of faults or the loads with these names; all without names. Turns keep
+    /// their length, so the scenario gets shorter with fewer loads.
+    ///
+    /// # Errors
+    /// When the scenario has no fault or load of one of the names.
+    pub fn restrict(mut self, names: Vec<String>) -> Result<Self, HarnessError> {
+        if names.is_empty() {
+            return Ok(self);
+        }
+        let kind = |fault: &FaultSpec| {
+            serde_json::json!(fault.kind).as_str().unwrap_or_default().to_owned()
+        };
+        let loads = self.neighbour.iter().flat_map(|neighbour| &neighbour.loads);
+        let loads = loads.map(|load| load.name().to_owned());
+        let known: BTreeSet<String> = self.faults.iter().map(kind).chain(loads).collect();
+        if let Some(unknown) = names.iter().find(|name| !known.contains(*name)) {
+            let known = known.into_iter().collect::<Vec<_>>().join(", ");
+            let reason = format!("it has no fault or load {unknown}; use one of {known}");
+            return Err(HarnessError::Scenario { name: self.name, reason });
+        }
+        self.faults.retain(|fault| names.contains(&kind(fault)));
+        if let Some(neighbour) = &mut self.neighbour {
+            let turn_minutes = self.minutes / f64::from(neighbour.turns());
+            neighbour.loads.retain(|load| names.iter().any(|name| name == load.name()));
+            self.minutes = turn_minutes * f64::from(neighbour.turns());
+        }
+        Ok(Self { only: names, ..self })
+    }
+
     fn parse(name: &str, text: &str) -> Result<Self, HarnessError> {
         let wrong = |reason: String| HarnessError::Scenario { name: name.to_owned(), reason };
         let scenario: Self = toml::from_str(text).map_err(|error| wrong(error.to_string()))?;
@@ -283,8 +323,13 @@ impl Scenario {
         if ranges.into_iter().any(|[low, high]| low > high) {
             return Err(wrong("hold_ms and pause_ms are [shortest, longest]".to_owned()));
         }
-        if scenario.faults.iter().map(|fault| fault.weight).sum::<u32>() == 0 {
-            return Err(wrong("it has no fault".to_owned()));
+        let has_faults = scenario.faults.iter().any(|fault| fault.weight > 0);
+        match &scenario.neighbour {
+            None if !has_faults => return Err(wrong("it has no fault".to_owned())),
+            Some(neighbour) if has_faults || neighbour.loads.is_empty() => {
+                return Err(wrong("[neighbour] needs loads, and excludes faults".to_owned()));
+            }
+            _ => {}
         }
         if scenario.promises.is_empty() || scenario.minutes <= 0.0 || scenario.overlap == 0 {
             return Err(wrong("it must name promises, minutes and overlap above 0".to_owned()));
@@ -405,6 +450,17 @@ mod tests {
         let text = "name = \"x\"\nwhy = \"\"\npromises = [\"R1\"]\nminutes = 1\nfault = []";
         assert!(Scenario::parse("x", text).unwrap_err().to_string().contains("no fault"));
         assert!(Scenario::parse("x", "nodes = 3").is_err());
+    }
+
+    #[test]
+    fn a_scenario_can_be_restricted_to_some_faults_or_loads() {
+        let only = |name, one: &str| Scenario::find(name).unwrap().restrict(vec![one.to_owned()]);
+        let kinds: Vec<_> = only("flood", "kill").unwrap().faults.iter().map(|f| f.kind).collect();
+        assert_eq!(kinds, [FaultKind::Kill]);
+        let watches = only("noisy-neighbour", "watches").unwrap();
+        assert!(watches.minutes < 0.5 && watches.neighbour.unwrap().loads.len() == 1);
+        let error = only("flood", "watches").unwrap_err().to_string();
+        assert!(error.ends_with("use one of kill, pause"), "{error}");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! of its scenario fails.
 
 mod disks;
+pub mod isolation;
 mod outage;
 mod write_requests;
 
@@ -17,6 +18,7 @@ use self::write_requests::WriteRequests;
 use crate::check::{QUOTA_EXCEEDED, Violation};
 use crate::fault::{FaultKind, Target};
 use crate::history::{Action, Operation, Outcome};
+use crate::neighbour::Turn;
 use crate::scenario::{Promise, Scenario};
 use crate::states::States;
 
@@ -101,6 +103,8 @@ pub struct Evidence<'a> {
     pub violations: &'a [Violation],
     /// The faults.
     pub faults: &'a [FaultRecord],
+    /// The turns of a loud tenant.
+    pub turns: &'a [Turn],
     /// How often nodes detected an old backup, set it aside and started empty.
     pub backups_detected: usize,
     /// The result of comparing all replicas at the end.
@@ -118,7 +122,7 @@ impl Evidence<'_> {
     }
 
     fn verdict(&self, promise: Promise) -> Verdict {
-        if self.faults.is_empty() {
+        if self.faults.is_empty() && self.turns.is_empty() {
             return Verdict::NotShown("there was no fault".to_owned());
         }
         match promise {
@@ -130,6 +134,10 @@ impl Evidence<'_> {
             Promise::R9 => self.judge_damaged_data(),
             Promise::R10 => self.judge_convergence(),
             Promise::R11 => self.judge_bad_input(),
+            Promise::R14 => match &self.scenario.neighbour {
+                Some(neighbour) => isolation::judge(neighbour, self.turns, self.history),
+                None => Verdict::NotShown("there was no loud tenant".to_owned()),
+            },
         }
     }
 

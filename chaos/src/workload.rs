@@ -140,6 +140,8 @@ struct Shared {
     stop: AtomicBool,
     acked: AtomicU64,
     failed: AtomicU64,
+    /// Number of batches of the flood that were answered or have failed.
+    flood_batches: AtomicU64,
     /// The time of the last acknowledged write of each tenant, in microseconds.
     last_acked_us: Mutex<BTreeMap<String, u64>>,
 }
@@ -204,6 +206,14 @@ impl RunningWorkload {
         let goal = self.acked() + more;
         let what = format!("{more} more acknowledged writes");
         until(&what, limit, async || (self.acked() >= goal).then_some(())).await
+    }
+
+    /// Waits until the flood has reached its full strength: until about as many batches have been
+    /// answered as it has clients.
+    pub(crate) async fn wait_for_flood(&self, limit: Duration) -> Result<(), HarnessError> {
+        let clients = u64::from(self.workload.flood);
+        let is_full = async || (self.shared.flood_batches.load(Relaxed) >= clients).then_some(());
+        until("the first batches of the flood", limit, is_full).await
     }
 
     /// Stops the load, reads every scroll once more, and returns the history, which ends with these

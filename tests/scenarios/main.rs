@@ -23,11 +23,14 @@ const FAULTS: Duration = Duration::from_secs(20);
 
 /// Runs a scenario, and fails unless each of its promises was tested and kept.
 async fn check_promises(name: &str, seed: u64) {
-    let scenario = Scenario::find(name).expect("it is in the catalogue");
+    check_scenario(Scenario::find(name).expect("it is in the catalogue"), seed, FAULTS).await;
+}
+
+async fn check_scenario(scenario: Scenario, seed: u64, duration: Duration) {
     let plan = Plan {
         scenario,
         seed,
-        duration: FAULTS,
+        duration,
         binary: BINARY.into(),
         other_binary: None,
         slack: SLACK,
@@ -36,7 +39,7 @@ async fn check_promises(name: &str, seed: u64) {
     let outcome = run(&plan, |line| println!("{line}")).await.expect("the ranch can be run");
     println!("{}", report::text(&plan, &outcome));
     if !outcome.is_good() {
-        let kept = std::env::temp_dir().join(format!("ranch-failed-{name}"));
+        let kept = std::env::temp_dir().join(format!("ranch-failed-{}", plan.scenario.name));
         report::save(&kept, &plan, &outcome).expect("the history can be kept");
         panic!("history and logs are kept in {}", kept.display());
     }
@@ -64,6 +67,14 @@ async fn tenants_near_their_quota() {
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_and_leaving_nodes() {
     check_promises("grow-shrink", 4).await;
+}
+
+/// R1, R2, R3, R4, R14, with the loads that need no stored data.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_loud_tenant() {
+    let loads = vec!["batches".to_owned(), "watches".to_owned()];
+    let scenario = Scenario::find("noisy-neighbour").unwrap().restrict(loads).unwrap();
+    check_scenario(scenario, 5, Duration::from_secs(12)).await;
 }
 
 /// A client deletes scrolls without recording it, like a ranch that loses writes.

@@ -50,6 +50,7 @@ fn judged(promise: Promise, history: &[Operation], faults: &[FaultRecord]) -> Ve
         history,
         violations: &[],
         faults,
+        turns: &[],
         backups_detected: 0,
         states: &identical(),
         slack: 1.0,
@@ -122,6 +123,7 @@ fn a_violation_breaks_the_promise_it_is_about() {
         history: &history,
         violations: &[lost],
         faults: &faults,
+        turns: &[],
         backups_detected: 0,
         states: &identical(),
         slack: 1.0,
@@ -149,8 +151,17 @@ fn faults_that_do_nothing_fail_a_run_unless_they_are_few() {
         let (history, violations) = (&[][..], &[][..]);
         let scenario = &scenario;
         let (faults, states) = (&faults, &identical());
-        Evidence { scenario, history, violations, faults, backups_detected: 0, states, slack: 1.0 }
-            .ineffective()
+        Evidence {
+            scenario,
+            history,
+            violations,
+            faults,
+            turns: &[],
+            backups_detected: 0,
+            states,
+            slack: 1.0,
+        }
+        .ineffective()
     };
     assert_eq!(of(&[Some(0)]), ["Partition, 1 of 1"]);
     assert!(of(&[Some(1)]).is_empty() && of(&[None]).is_empty());
@@ -175,6 +186,7 @@ fn overlapping_faults_are_judged_together() {
         history: &history,
         violations: &[],
         faults,
+        turns: &[],
         backups_detected: 0,
         states: &identical(),
         slack: 1.0,
@@ -250,6 +262,7 @@ fn every_restored_backup_must_be_detected() {
             history: &history,
             violations,
             faults: &faults,
+            turns: &[],
             backups_detected,
             states,
             slack: 1.0,

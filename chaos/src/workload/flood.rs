@@ -35,6 +35,7 @@ pub(super) async fn run(workload: Arc<Workload>, number: u32, shared: Arc<Shared
     let json = [("content-type", "application/json")];
     while !shared.stop.load(Relaxed) {
         let answer = client.send(Method::POST, "/api/v2/batch", &json, body.clone()).await;
+        shared.flood_batches.fetch_add(1, Relaxed);
         if !answer.is_ok_and(|answer| answer.status == 200) {
             tokio::time::sleep(AFTER_REFUSAL).await;
         }

@@ -1,0 +1,186 @@
+//! Sends the requests of a load, and counts what the loud tenant achieves. Its clients ignore
+//! `Retry-After`, as a careless program does.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::Method;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use super::loads::{LoudTenant, TENANT};
+use crate::client::{Client, Response};
+use crate::ranch::ADMIN_KEY;
+use crate::wait::until;
+
+/// Pause after a request that failed.
+const AFTER_FAILURE: Duration = Duration::from_millis(50);
+/// Maximum time by which a turn is extended until the first request succeeds.
+const FIRST_SUCCESS_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of clients that open streams at the same time.
+const OPENERS_MAX: u64 = 300;
+
+/// What the loud tenant achieved with a load.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Achieved {
+    /// A rate, or a number of open streams, see [`LoudLoad::unit`](super::LoudLoad::unit).
+    pub amount: f64,
+    /// Number of requests that failed or were rejected, which R14 allows.
+    pub failures: u64,
+    /// The status or error of the first of them.
+    pub first_failure: Option<String>,
+}
+
+/// A request that a client repeats.
+pub(super) struct Request {
+    pub method: Method,
+    pub target: String,
+    pub body: Bytes,
+    /// What a successful response counts as.
+    pub amount: fn(&Response) -> u64,
+}
+
+impl Request {
+    pub fn get(target: &str) -> Self {
+        Self { method: Method::GET, target: target.to_owned(), body: Bytes::new(), amount: |_| 1 }
+    }
+
+    pub fn batch(ops: &[Value], atomic: bool) -> Self {
+        Self {
+            method: Method::POST,
+            target: "/api/v2/batch".to_owned(),
+            body: json!({"atomic": atomic, "ops": ops}).to_string().into(),
+            // Operations of a batch that is not atomic can fail one by one.
+            amount: |response| response.text().matches("\"status\":200").count() as u64,
+        }
+    }
+}
+
+/// The clients of a load.
+pub(super) enum Traffic {
+    /// Imports the file of notes into one new phext after the other.
+    Import,
+    /// A client for each request, which repeats it as soon as it has a response.
+    Repeat(Vec<Request>),
+    /// Opens up to `count` responses, and does not read their bodies.
+    Hold { target: &'static str, count: u64 },
+}
+
+#[derive(Default)]
+struct Tally {
+    amount: AtomicU64,
+    failures: AtomicU64,
+    first_failure: OnceLock<String>,
+}
+
+impl Tally {
+    async fn fail(&self, reason: String) {
+        self.failures.fetch_add(1, Relaxed);
+        self.first_failure.get_or_init(|| reason);
+        tokio::time::sleep(AFTER_FAILURE).await;
+    }
+}
+
+impl Traffic {
+    /// Runs the clients for `length`, or until one has succeeded if that takes longer.
+    pub async fn run(self, tenant: &LoudTenant, length: Duration) -> Achieved {
+        let tally = Arc::<Tally>::default();
+        let is_rate = !matches!(self, Self::Hold { .. });
+        let mut clients = JoinSet::new();
+        let began = Instant::now();
+        match self {
+            Self::Import => {
+                clients.spawn(count_scrolls(tenant.clone(), Arc::clone(&tally)));
+                clients.spawn(import(tenant.clone(), Arc::clone(&tally)));
+            }
+            Self::Repeat(requests) => {
+                for request in requests {
+                    clients.spawn(repeat(tenant.client(), request, Arc::clone(&tally)));
+                }
+            }
+            Self::Hold { target, count } => {
+                let openers = count.min(OPENERS_MAX);
+                for _ in 0..openers {
+                    clients.spawn(hold(
+                        tenant.client(),
+                        target,
+                        count / openers,
+                        Arc::clone(&tally),
+                    ));
+                }
+            }
+        }
+        tokio::time::sleep(length).await;
+        if tally.amount.load(Relaxed) == 0 {
+            let success = async || (tally.amount.load(Relaxed) > 0).then_some(());
+            // The verdict reports a load that has achieved nothing.
+            let _ = until("a success of the loud tenant", FIRST_SUCCESS_TIMEOUT, success).await;
+            // Concurrent requests take turns, so they finish at about the same time.
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        let divisor = if is_rate { began.elapsed().as_secs_f64() } else { 1.0 };
+        Achieved {
+            amount: tally.amount.load(Relaxed) as f64 / divisor,
+            failures: tally.failures.load(Relaxed),
+            first_failure: tally.first_failure.get().cloned(),
+        }
+    }
+}
+
+async fn import(tenant: LoudTenant, tally: Arc<Tally>) {
+    for number in 1_u64..=u64::MAX {
+        if let Err(error) = tenant.import(&format!("import-{number}")).await {
+            tally.fail(error.to_string()).await;
+        }
+    }
+}
+
+/// Follows the number of scrolls that imports add, because the last import does not finish.
+async fn count_scrolls(tenant: LoudTenant, tally: Arc<Tally>) {
+    let mut admin = Client::new(tenant.router, Some(ADMIN_KEY));
+    let target = format!("/api/v2/admin/tenants/{TENANT}/stats");
+    let mut first = None;
+    loop {
+        if let Ok(response) = admin.get(&target).await
+            && let Ok(stats) = serde_json::from_slice::<Value>(&response.body)
+            && let Some(scrolls) = stats["scrolls"].as_u64()
+        {
+            tally.amount.store(scrolls.saturating_sub(*first.get_or_insert(scrolls)), Relaxed);
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn repeat(mut client: Client, request: Request, tally: Arc<Tally>) {
+    let Request { method, target, body, amount } = request;
+    loop {
+        match client.send(method.clone(), &target, &[], body.clone()).await {
+            Ok(response) if response.status == 200 => {
+                tally.amount.fetch_add(amount(&response), Relaxed);
+            }
+            Ok(response) => tally.fail(response.status.to_string()).await,
+            Err(error) => tally.fail(error.to_string()).await,
+        }
+    }
+}
+
+async fn hold(client: Client, target: &str, count: u64, tally: Arc<Tally>) {
+    let mut streams = Vec::new();
+    while (streams.len() as u64) < count {
+        let failure = match client.events(target, &[]).await {
+            Ok(stream) if stream.status == 200 => {
+                tally.amount.fetch_add(1, Relaxed);
+                streams.push(stream);
+                continue;
+            }
+            Ok(stream) => stream.status.to_string(),
+            Err(error) => error.to_string(),
+        };
+        tally.fail(failure).await;
+        // Hundreds of clients that reconnect without this pause would measure the kernel.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    std::future::pending::<()>().await;
+}
