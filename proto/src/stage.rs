@@ -5,12 +5,15 @@
 //! repeated and arrive in any order. The commit has the request id of the original command, so
 //! retries return the first result.
 
+use std::mem::take;
+
 use bytes::Bytes;
 use prost::Message;
-use xxhash_rust::xxh3::xxh3_128;
+use prost::encoding::{WireType, encode_key, encode_varint};
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::ids::RequestId;
-use crate::schema::{Command, StageCommit, StagePart, TenantGeneration};
+use crate::schema::{Command, Op, StageCommit, StagePart, TenantGeneration};
 
 /// Maximum size of a command that is not staged, in bytes. A log entry with two such commands does
 /// not exceed 1 MiB.
@@ -30,45 +33,50 @@ pub struct CommandParts {
     request_id: Bytes,
     tenant: String,
     generation: Option<TenantGeneration>,
-    /// The encoded command.
-    encoded: Bytes,
+    /// The encoded command, in which large texts are segments of their own.
+    segments: Vec<Bytes>,
+    length: usize,
     hash: Bytes,
 }
 
 impl CommandParts {
-    /// Encodes a command. Parts share the encoded bytes.
+    /// Encodes a command without copying its large texts.
     #[must_use]
     pub fn new(command: Command) -> Self {
-        let encoded = Bytes::from(command.encode_to_vec());
-        let hash = Bytes::copy_from_slice(&xxh3_128(&encoded).to_be_bytes());
-        let Command { request_id, tenant, generation, .. } = command;
-        Self { request_id, tenant, generation, encoded, hash }
+        let (request_id, tenant) = (command.request_id.clone(), command.tenant.clone());
+        let generation = command.generation;
+        let segments = encode(command);
+        let mut hasher = Xxh3::new();
+        for segment in &segments {
+            hasher.update(segment);
+        }
+        let hash = Bytes::copy_from_slice(&hasher.digest128().to_be_bytes());
+        let length = segments.iter().map(Bytes::len).sum();
+        Self { request_id, tenant, generation, segments, length, hash }
     }
 
     /// The number of parts.
     #[must_use]
     pub fn parts(&self) -> u32 {
         // Fits, because 2^32 parts would be 2 PiB.
-        self.encoded.len().div_ceil(STAGE_PART_BYTES) as u32
+        self.length.div_ceil(STAGE_PART_BYTES) as u32
     }
 
     /// The size of the encoded command, in bytes.
     #[must_use]
     pub fn length(&self) -> u64 {
-        self.encoded.len() as u64
+        self.length as u64
     }
 
     /// The command that stages a part, under a request id of its own.
     #[must_use]
     pub fn part(&self, part: u32) -> Command {
-        let start = (part as usize * STAGE_PART_BYTES).min(self.encoded.len());
-        let end = (start + STAGE_PART_BYTES).min(self.encoded.len());
         let stage = StagePart {
             upload: self.request_id.clone(),
             part,
             parts: self.parts(),
             length: self.length(),
-            bytes: self.encoded.slice(start..end),
+            bytes: self.bytes_of(part),
         };
         Command {
             request_id: Bytes::copy_from_slice(&RequestId::random().0),
@@ -77,6 +85,19 @@ impl CommandParts {
             stage: Some(stage),
             ..Command::default()
         }
+    }
+
+    fn bytes_of(&self, part: u32) -> Bytes {
+        let (mut skip, mut bytes) = (part as usize * STAGE_PART_BYTES, Vec::new());
+        for segment in &self.segments {
+            let rest = segment.get(skip..).unwrap_or_default();
+            if bytes.is_empty() && rest.len() >= STAGE_PART_BYTES {
+                return segment.slice(skip..skip + STAGE_PART_BYTES);
+            }
+            skip = skip.saturating_sub(segment.len());
+            bytes.extend_from_slice(&rest[..rest.len().min(STAGE_PART_BYTES - bytes.len())]);
+        }
+        bytes.into()
     }
 
     /// The command that executes the staged command.
@@ -98,15 +119,51 @@ impl CommandParts {
     }
 }
 
+/// The bytes of `command.encode_to_vec()`, in segments. Fields are encoded in the order of their
+/// numbers, so a message can be encoded in three steps: before, at and after one field.
+fn encode(mut command: Command) -> Vec<Bytes> {
+    const OPS_FIELD: u32 = 3;
+    const TEXT_FIELD: u32 = 4;
+    let begin_field = |field, length: usize, out: &mut Vec<u8>| {
+        encode_key(field, WireType::LengthDelimited, out);
+        encode_varint(length as u64, out);
+    };
+    let (request_id, tenant) = (take(&mut command.request_id), take(&mut command.tenant));
+    let mut out = Command { request_id, tenant, ..Command::default() }.encode_to_vec();
+    let mut segments = Vec::new();
+    for mut op in take(&mut command.ops) {
+        begin_field(OPS_FIELD, op.encoded_len(), &mut out);
+        if op.text.len() >= STAGE_PART_BYTES {
+            let (phext, coordinate) = (take(&mut op.phext), take(&mut op.coordinate));
+            let address = Op { kind: take(&mut op.kind), phext, coordinate, ..Op::default() };
+            out.extend(address.encode_to_vec());
+            begin_field(TEXT_FIELD, op.text.len(), &mut out);
+            segments.extend([take(&mut out).into(), take(&mut op.text)]);
+        }
+        out.extend(op.encode_to_vec());
+    }
+    out.extend(command.encode_to_vec());
+    segments.push(out.into());
+    segments
+}
+
 #[cfg(test)]
 mod tests {
+    use xxhash_rust::xxh3::xxh3_128;
+
     use super::*;
-    use crate::schema::Op;
 
     fn command(bytes: usize) -> Command {
-        let op = Op { text: vec![b'x'; bytes].into(), ..Op::default() };
+        let text = vec![b'x'; bytes].into();
+        let op = Op { kind: 2, phext: "p".into(), text, if_revision: Some(0), ..Op::default() };
         let request_id = Bytes::from_static(&[7; 16]);
-        Command { request_id, tenant: "t".repeat(63), ops: vec![op], ..Command::default() }
+        Command {
+            request_id,
+            tenant: "t".repeat(63),
+            ops: vec![op],
+            independent: true,
+            ..Command::default()
+        }
     }
 
     #[test]
@@ -121,7 +178,7 @@ mod tests {
                 assert_eq!((stage.part, stage.parts), (part, cut.parts()));
                 whole.extend_from_slice(&stage.bytes);
             }
-            assert_eq!(Command::decode(&whole[..]).unwrap(), command(bytes));
+            assert_eq!(whole, command(bytes).encode_to_vec());
             let commit = cut.commit().commit.unwrap();
             assert_eq!(commit.length, whole.len() as u64);
             assert_eq!(commit.hash, xxh3_128(&whole).to_be_bytes().to_vec());

@@ -42,7 +42,9 @@ impl<S: Shards> Forward<S> {
         if let Some(refusal) = self.try_out(location, &command).await? {
             return Ok(refusal);
         }
-        let cut = CommandParts::new(command);
+        // Encoding and hashing take milliseconds.
+        let cut = tokio::task::spawn_blocking(|| CommandParts::new(command)).await;
+        let cut = cut.map_err(|_| ForwardError::Unavailable)?;
         if cut.length() > STAGED_BYTES_MAX {
             return Err(ForwardError::Invalid);
         }
