@@ -2,9 +2,9 @@
 //! node that waits for swapped memory appears dead to others.
 
 use std::fs;
-use std::path::Path;
 
 use ranch_proto::config::Config;
+use ranch_proto::memory::{self, MEMORY_MB_MIN, cgroup_limit, proc_bytes};
 
 use super::finding::Finding;
 use crate::cli::output::human_bytes;
@@ -30,28 +30,51 @@ pub struct Memory {
     pub limit: Option<u64>,
 }
 
-/// Judges the memory for a number of nodes.
+/// Judges the memory for the nodes of this machine.
 pub fn judge(memory: &Memory, config: &Config, nodes: usize) -> Finding {
-    let storage = &config.storage;
-    let each = ((storage.block_cache_mb + storage.write_buffer_mb) << 20) + NODE_BYTES;
-    let needed = each * nodes.max(1) as u64;
     let Some(available) = memory.available else {
         return Finding::ok(CHECK, "the available memory is unknown");
     };
-    let all = memory.limit.unwrap_or(u64::MAX).min(available + memory.occupied);
-    let says = format!("{} available, up to {} needed", human_bytes(all), human_bytes(needed));
-    let remedy = "stop other processes, use a larger machine, raise the limit (MemoryMax= of the \
-                  unit), or lower block_cache_mb and write_buffer_mb";
+    let limits = &config.limits;
+    // The default limit is that of the nodes' control group, which may differ from this one.
+    let limit = match memory.limit {
+        Some(limit) if limits.memory_mb == 0 => limit.max(MEMORY_MB_MIN << 20),
+        _ => memory::process_bytes(limits),
+    };
+    let (all, count) = (available + memory.occupied, nodes.max(1) as u64);
+    let says = format!(
+        "{} available, up to {} needed: {} for each node",
+        human_bytes(all),
+        human_bytes(limit * count),
+        human_bytes(limit)
+    );
+    let remedy = "stop other processes, use a larger machine, or lower [limits] memory_mb";
+    if let Some(enforced) = memory.limit.filter(|enforced| *enforced < limit) {
+        let (enforced, limit) = (human_bytes(enforced), human_bytes(limit));
+        let says = format!("the control group allows {enforced}, but a node may use {limit}");
+        let remedy = "raise its limit (MemoryMax= of the unit), or lower [limits] memory_mb";
+        return Finding::problem(CHECK, says, remedy);
+    }
     if memory.swapped > SWAPPED_MAX {
         let says = format!("{} of the nodes' memory is swapped out", human_bytes(memory.swapped));
         let remedy = "add memory, or set MemorySwapMax=0 in the unit: a node that waits for swap \
             looks dead to the others";
         return Finding::warning(CHECK, says, remedy);
     }
-    if all < needed {
+    let storage = &config.storage;
+    let minimum = ((storage.block_cache_mb + storage.write_buffer_mb) << 20) + NODE_BYTES;
+    if limit < minimum {
+        let (limit, minimum) = (human_bytes(limit), human_bytes(minimum));
+        let says = format!("a node may use {limit}, but needs {minimum} with its caches");
+        let remedy = "raise [limits] memory_mb, or lower block_cache_mb and write_buffer_mb";
         return Finding::problem(CHECK, says, remedy);
     }
-    if all < needed * 2 {
+    if all < minimum * count {
+        return Finding::problem(CHECK, says, remedy);
+    }
+    // A limit that follows the size of the machine is only reached under the heaviest load.
+    let wanted = if limits.memory_mb > 0 { limit } else { 2 * minimum };
+    if all < wanted * count {
         return Finding::warning(CHECK, says, remedy);
     }
     Finding::ok(CHECK, says)
@@ -61,31 +84,18 @@ pub fn judge(memory: &Memory, config: &Config, nodes: usize) -> Finding {
 pub fn inspect(pids: &[u32]) -> Memory {
     let read = |path: String| fs::read_to_string(path).unwrap_or_default();
     let mut memory = Memory {
-        available: kib(&read("/proc/meminfo".to_owned()), "MemAvailable:"),
+        available: proc_bytes(&read("/proc/meminfo".to_owned()), "MemAvailable:"),
         ..Memory::default()
     };
     for pid in pids {
         let status = read(format!("/proc/{pid}/status"));
-        memory.occupied += kib(&status, "VmRSS:").unwrap_or(0);
-        memory.swapped += kib(&status, "VmSwap:").unwrap_or(0);
+        memory.occupied += proc_bytes(&status, "VmRSS:").unwrap_or(0);
+        memory.swapped += proc_bytes(&status, "VmSwap:").unwrap_or(0);
     }
     let own = [std::process::id()];
     let grouped = if pids.is_empty() { &own[..] } else { pids };
-    let limits = grouped.iter().filter_map(|pid| {
-        let groups = read(format!("/proc/{pid}/cgroup"));
-        let group = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
-        let max = Path::new("/sys/fs/cgroup").join(group).join("memory.max");
-        fs::read_to_string(max).ok()?.trim().parse().ok()
-    });
-    memory.limit = limits.min();
+    memory.limit = grouped.iter().filter_map(|pid| cgroup_limit(*pid)).min();
     memory
-}
-
-/// Parses a line such as `VmRSS:  12 kB`, and returns bytes.
-fn kib(text: &str, name: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kib << 10)
 }
 
 #[cfg(test)]
@@ -94,12 +104,14 @@ mod tests {
     use super::*;
 
     fn level(memory: &Memory, nodes: usize) -> Level {
-        judge(memory, &Config::default(), nodes).level
+        let mut config = Config::default();
+        config.limits.memory_mb = 512;
+        judge(memory, &config, nodes).level
     }
 
     #[test]
     fn memory_of_running_nodes_counts_as_available() {
-        // One node needs 256 MiB.
+        // One node needs at least 256 MiB.
         let memory = Memory { available: Some(256 << 20), ..Memory::default() };
         assert_eq!(level(&memory, 1), Level::Warning);
         assert_eq!(level(&memory, 2), Level::Problem);
@@ -115,16 +127,22 @@ mod tests {
     }
 
     #[test]
+    fn the_limit_must_have_room_for_the_caches() {
+        let memory = Memory { available: Some(8 << 30), limit: Some(1 << 30), ..Memory::default() };
+        let mut config = Config::default();
+        assert_eq!(judge(&memory, &config, 1).level, Level::Ok);
+        config.storage.block_cache_mb = 1_000;
+        assert_eq!(judge(&memory, &config, 1).level, Level::Problem);
+    }
+
+    #[test]
     fn swapped_nodes_are_a_warning() {
         let memory = Memory { available: Some(8 << 30), swapped: 64 << 20, ..Memory::default() };
         assert_eq!(level(&memory, 1), Level::Warning);
     }
 
     #[test]
-    fn parses_sizes_in_proc() {
-        let text = "MemTotal: 16 kB\nMemAvailable:    8 kB\n";
-        assert_eq!(kib(text, "MemAvailable:"), Some(8 << 10));
-        assert_eq!(kib(text, "VmRSS:"), None);
+    fn reads_the_memory_of_processes() {
         assert!(inspect(&[std::process::id()]).occupied > 0);
     }
 }
