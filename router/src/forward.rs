@@ -6,7 +6,8 @@
 //! and later ones after short, growing, jittered waits, until the request's deadline. So a client
 //! does not notice an election. If only the connection to the leader is broken, a node that can
 //! reach the leader relays the request. Once an attempt to write got no answer, the outcome is
-//! unknown, whatever later attempts return. If time runs out then, the error says so.
+//! unknown, whatever later attempts return. If time runs out then, the error says so. A request
+//! that an overloaded node rejects waits here, and is sent again after growing pauses.
 
 mod applied;
 mod error;
@@ -156,20 +157,28 @@ impl<S: Shards> Forward<S> {
         read: ReadRequest,
     ) -> Result<ReadReply, ForwardError> {
         let kind = if read.stale { RequestKind::StaleRead } else { RequestKind::Read };
-        if read.stale
-            && let Some(call) = call_token::take_if_limited()
-        {
-            match Box::pin(self.record_call(location.shard, &read.tenant, call)).await {
-                Err(error) if error.is_over_limit() => return Err(error),
-                // Without a leader, a stale read is still possible.
-                Err(_) => call_token::defer(),
-                Ok(()) => {}
-            }
+        if read.stale {
+            Box::pin(self.check_limits(location.shard, &read.tenant)).await?;
         }
         match self.send(location, request::Body::Read(read), kind, self.deadline).await? {
             reply::Body::Read(reply) => Ok(reply),
             _ => Err(invalid_reply(location.shard)),
         }
+    }
+
+    /// Has the leader record the current call at once if its tenant has limits.
+    ///
+    /// # Errors
+    /// [`ForwardError::RateLimited`] and [`ForwardError::CallsExhausted`].
+    pub async fn check_limits(&self, shard: GroupId, tenant: &str) -> Result<(), ForwardError> {
+        let Some(call) = call_token::take_if_limited() else { return Ok(()) };
+        match self.record_call(shard, tenant, call).await {
+            Err(error) if error.is_over_limit() => return Err(error),
+            // Without a leader, a stale read is still possible.
+            Err(_) => call_token::defer(),
+            Ok(()) => {}
+        }
+        Ok(())
     }
 
     /// Executes a command of the meta group.
@@ -330,11 +339,21 @@ impl<S: Shards> Forward<S> {
                 },
                 None => ShardError::Unavailable { detail: "no replica is known".to_owned() },
             };
-            if matches!(error, ShardError::Unknown { .. }) {
+            let is_overloaded = matches!(error, ShardError::Overloaded { .. });
+            if is_overloaded || matches!(error, ShardError::Unknown { .. }) {
                 // This attempt may have recorded the call, and once is enough.
                 request.record_call = None;
             }
-            let next = policy.after(asked, &error);
+            let next = match policy.after(asked, &error) {
+                Next::AfterWait(wait) if is_overloaded => {
+                    let wait = wait + retry_policy::resend_wait(request.encoded_len());
+                    // An attempt that the deadline interrupts would leave the outcome unknown.
+                    let is_late =
+                        Instant::now() + wait + FIRST_ATTEMPT_MAX.min(limit / 4) > deadline;
+                    if is_late { Next::Stop(policy.timeout_error()) } else { Next::AfterWait(wait) }
+                }
+                next => next,
+            };
             if !matches!(next, Next::Stop(_)) {
                 self.metrics.retry(&error);
             }

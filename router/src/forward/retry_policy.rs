@@ -9,6 +9,10 @@ use super::ForwardError;
 /// Minimum and maximum wait between attempts.
 const WAIT_MIN: Duration = Duration::from_millis(5);
 const WAIT_MAX: Duration = Duration::from_millis(50);
+/// Maximum wait after an overloaded node has rejected a request without a payload.
+const OVERLOAD_WAIT_MAX: Duration = Duration::from_millis(200);
+/// Additional wait for each KiB of such a request, which limits the rate at which it is resent.
+const OVERLOAD_WAIT_PER_KIB: Duration = Duration::from_micros(500);
 /// Failures after which the next attempt starts at once.
 const FREE_ATTEMPTS: u32 = 1;
 /// Redirections that are followed at once. More mean that two replicas point at each other.
@@ -26,6 +30,8 @@ pub(super) struct RetryPolicy {
     failed: Option<NodeId>,
     /// Since the last wait, a node was asked to relay the request.
     relayed: bool,
+    /// Consecutive attempts that were rejected because of overload.
+    overloads: u32,
 }
 
 /// The node to ask next.
@@ -47,8 +53,16 @@ pub(super) enum Next {
 impl RetryPolicy {
     /// A new search. `writes` if a missing answer leaves the outcome unknown.
     pub fn new(writes: bool) -> Self {
-        let (outcome_unknown, relayed) = (false, false);
-        Self { writes, outcome_unknown, failures: 0, hops: 0, target: None, failed: None, relayed }
+        Self {
+            writes,
+            outcome_unknown: false,
+            failures: 0,
+            hops: 0,
+            target: None,
+            failed: None,
+            relayed: false,
+            overloads: 0,
+        }
     }
 
     /// Continues a write that was sent before. An earlier attempt may still be in progress.
@@ -75,11 +89,15 @@ impl RetryPolicy {
 
     /// The error when the deadline passes.
     pub fn timeout_error(&self) -> ForwardError {
-        self.unless_outcome_unknown(ForwardError::Unavailable)
+        let error =
+            if self.overloads > 0 { ForwardError::Overloaded } else { ForwardError::Unavailable };
+        self.unless_outcome_unknown(error)
     }
 
     /// What to do after `node` failed with `error`. `None` if no node was known.
     pub fn after(&mut self, node: Option<NodeId>, error: &ShardError) -> Next {
+        let is_overloaded = matches!(error, ShardError::Overloaded { .. });
+        self.overloads = if is_overloaded { self.overloads + 1 } else { 0 };
         match error {
             ShardError::NotLeader { leader: Some(leader), .. }
                 if Some(*leader) != node && !self.has_failed(*leader) =>
@@ -107,7 +125,7 @@ impl RetryPolicy {
                 self.outcome_unknown |= self.writes;
                 self.fail(node)
             }
-            ShardError::Overloaded { .. } => self.stop(ForwardError::Overloaded),
+            ShardError::Overloaded { .. } => self.back_off(),
             ShardError::DiskFull { node } => self.stop(ForwardError::DiskFull { node: node.0 }),
             ShardError::Invalid { .. } => self.stop(ForwardError::Invalid),
             ShardError::RateLimited { retry_after_ms } => {
@@ -128,6 +146,12 @@ impl RetryPolicy {
         self.wait()
     }
 
+    fn back_off(&mut self) -> Next {
+        // If the leader can only be reached through a relay, the next attempt needs one, too.
+        self.relayed = false;
+        Next::AfterWait(OVERLOAD_WAIT_MAX.min(WAIT_MIN * 2_u32.pow(self.overloads.min(6))))
+    }
+
     fn wait(&mut self) -> Next {
         self.failures += 1;
         self.relayed = false;
@@ -144,6 +168,11 @@ impl RetryPolicy {
     fn unless_outcome_unknown(&self, verdict: ForwardError) -> ForwardError {
         if self.outcome_unknown { ForwardError::OutcomeUnknown } else { verdict }
     }
+}
+
+/// The additional wait before a request of this size is sent to an overloaded node again.
+pub(super) fn resend_wait(request_bytes: usize) -> Duration {
+    OVERLOAD_WAIT_PER_KIB * (request_bytes >> 10) as u32
 }
 
 #[cfg(test)]
@@ -216,8 +245,8 @@ mod tests {
         policy.after(A, &unknown());
         policy.after(B, &not_leader(None));
         assert_eq!(policy.timeout_error(), ForwardError::OutcomeUnknown);
-        let overloaded = ShardError::Overloaded { detail: String::new() };
-        assert_eq!(policy.after(A, &overloaded), Next::Stop(ForwardError::OutcomeUnknown));
+        policy.after(A, &ShardError::Overloaded { detail: String::new() });
+        assert_eq!(policy.timeout_error(), ForwardError::OutcomeUnknown);
     }
 
     #[test]

@@ -124,8 +124,10 @@ async fn an_unknown_outcome_is_never_success() {
     let json = client.with("accept", "application/json").with("idempotency-key", "k");
     router.shards.script.lock().clear();
     router.shards.leaders().learn(GroupId(1), 9, Some(NodeId(1)));
-    router.shards.fail_next(&[Fault::LostAnswer, Fault::Overloaded]);
+    router.shards.fail_next(&[Fault::LostAnswer]);
+    router.shards.fail_next(&[Fault::Overloaded; 1_000]);
     let reply = json.post("/api/v2/insert", "again").await;
+    router.shards.script.lock().clear();
     assert_eq!(reply.status.as_u16(), 503, "refusing a retry says nothing of the first attempt");
     assert_eq!(reply.json()["outcome"], "unknown");
     assert!(reply.json()["detail"].as_str().unwrap().contains("outcome: unknown"));
@@ -151,13 +153,30 @@ async fn a_write_that_is_too_old_is_sent_again_only_if_that_is_safe() {
 }
 
 #[tokio::test]
+async fn an_overloaded_node_gets_a_request_again_after_growing_pauses() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    router.learn_leaders().await;
+    router.shards.fail_next(&[Fault::Overloaded; 3]);
+    client.post("/api/v2/insert", "once").await.is(200, "Inserted 4 bytes");
+    router.shards.fail_next(&[Fault::Overloaded; 3]);
+    client.get("/api/v2/select").await.is(200, "once");
+    router.shards.take_calls();
+    router.shards.fail_next(&[Fault::Overloaded; 1_000]);
+    let rejected = client.post("/api/v2/insert", "x".repeat(500_000)).await;
+    assert_eq!((rejected.status.as_u16(), rejected.header("retry-after")), (503, "1"));
+    assert!(rejected.text().contains("nothing was done"), "{}", rejected.text());
+    assert!(router.shards.take_calls().len() < 20);
+}
+
+#[tokio::test]
 async fn errors_say_that_nothing_was_done() {
     let router = Router::with(short_deadline()).await;
     let client = router.client(WILL);
     let unavailable = "the ranch cannot answer at the moment; nothing was done, try again";
     for (faults, status, text) in [
         (
-            &[Fault::Overloaded][..],
+            &[Fault::Overloaded; 1_000][..],
             503,
             "too many requests are waiting; nothing was done, try again in a moment",
         ),
