@@ -76,6 +76,8 @@ pub enum Feature {
     TextRows,
     /// Tenants have weights.
     TenantWeights,
+    /// Nodes limit lists of phexts and replies about many scrolls by their bytes.
+    PagedReplies,
 }
 
 impl Feature {
@@ -94,7 +96,7 @@ impl Feature {
             | Self::ScrollCounts
             | Self::MetricsKeys
             | Self::LogSegments => 3,
-            Self::Revocations | Self::TextRows | Self::TenantWeights => 4,
+            Self::Revocations | Self::TextRows | Self::TenantWeights | Self::PagedReplies => 4,
         }
     }
 }

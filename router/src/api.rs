@@ -33,6 +33,7 @@ use std::sync::Arc;
 use http::{HeaderMap, Method};
 
 use crate::app::App;
+use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
 use crate::http::params::Query;
 use crate::mcp;
@@ -241,6 +242,22 @@ impl<'a> Route<'a> {
             Self::Reload => Methods::POST.usage(method),
             Self::Mcp => mcp::METHODS.usage(method),
             Self::Explorer(_) | Self::WellKnown | Self::Nothing => Err(ApiError::NotFound),
+        }
+    }
+
+    /// Memory for the replies of shards and the responses made of them, in bytes. Batches, watches
+    /// and MCP take theirs when they know what they read.
+    pub fn page_memory_bytes(&self, query: &Query<'_>) -> u64 {
+        use rest::Endpoint::{History, List, Read, Restore};
+        match self {
+            Self::Whole(
+                whole::Endpoint::Delta | whole::Endpoint::Fetch | whole::Endpoint::Query,
+            )
+            | Self::Admin(admin::Endpoint::Archive(_)) => 2 * PAGE_MEMORY_BYTES,
+            Self::Whole(_) | Self::Phexts | Self::Rest(List | Restore, _) => PAGE_MEMORY_BYTES,
+            Self::Rest(Read, _) if query.get("at").is_some() => PAGE_MEMORY_BYTES,
+            Self::Search | Self::Rest(History, _) => PAGE_MEMORY_BYTES / 8,
+            _ => 0,
         }
     }
 

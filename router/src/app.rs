@@ -1,18 +1,17 @@
 //! The state that all requests of a router share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use ranch_proto::Shards;
 use ranch_proto::admin::Cluster;
 
+use crate::budget::Budget;
 use crate::change_feeds::ChangeFeeds;
 use crate::cluster;
 use crate::forward::Forward;
 use crate::http::cors::{Cors, OriginError};
-use crate::http::known_length::SpoolLimit;
-use crate::large::Budget;
 use crate::mcp::Sessions;
 use crate::metrics::Metrics;
 use crate::options::Options;
@@ -41,13 +40,9 @@ pub struct App<S> {
     pub metrics: Arc<Metrics>,
     /// The tenants file this router follows.
     pub tenants_file: Option<TenantsFile>,
-    /// Memory for large texts.
     pub budget: Budget,
-    /// Temporary space for responses to HTTP/1.0 clients.
-    pub spooled: SpoolLimit,
     /// The router accepts no new connections, and existing ones close after their next response.
     pub ending: AtomicBool,
-    connections: AtomicU64,
     health: tokio::sync::Mutex<Option<(Instant, Arc<Cluster>)>>,
 }
 
@@ -70,19 +65,12 @@ impl<S: Shards> App<S> {
                 .tenants_file
                 .clone()
                 .map(|path| TenantsFile::start(Arc::clone(&shards), path)),
-            budget: Budget::new(options.large_bytes_max, options.request_deadline),
-            spooled: SpoolLimit::default(),
+            budget: Budget::new(&options),
             shards,
             options,
             ending: AtomicBool::new(false),
-            connections: AtomicU64::new(0),
             health: tokio::sync::Mutex::new(None),
         })
-    }
-
-    /// The number of a new connection, from 1.
-    pub fn next_connection(&self) -> u64 {
-        self.connections.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// The status of the cluster, including problems of this router.

@@ -5,6 +5,7 @@ use http::HeaderMap;
 use http::header::{AUTHORIZATION, HeaderName};
 use ranch_proto::Directory;
 use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
+use ranch_proto::shares::Owner;
 
 use crate::error::ApiError;
 use crate::forward::{ForwardError, TenantLocation};
@@ -28,6 +29,13 @@ pub struct Caller {
     pub counted: bool,
     /// Whether its calls are limited.
     pub limited: bool,
+}
+
+impl Caller {
+    /// The party that its shares of the router are counted for.
+    pub fn owner(&self) -> Owner {
+        Owner::tenant(&self.tenant)
+    }
 }
 
 /// The owner of a valid key.

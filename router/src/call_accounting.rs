@@ -40,6 +40,12 @@ pub async fn counted<S: Shards>(
     outcome
 }
 
+/// Counts the current call of a limited tenant at once, so that no work is done for a call that the
+/// leader would reject.
+pub async fn check_limits<S: Shards>(app: &App<S>, caller: &Caller) -> Result<(), ForwardError> {
+    app.forward.check_limits(caller.shard.shard, &caller.tenant).await
+}
+
 /// Counts a call of a limited tenant that reached no leader. If the tenant is over its limits, the
 /// error replaces the response. If the leader cannot be reached, the response is sent anyway.
 async fn record_now<S: Shards>(

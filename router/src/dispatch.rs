@@ -6,13 +6,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, ORIGIN};
+use http::header::{
+    CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderValue, ORIGIN,
+};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, Version};
 use ranch_proto::schema::CallMethod;
+use ranch_proto::shares::Owner;
 use ranch_proto::{Directory, Shards};
 
 use crate::access::Access;
+use crate::admission::Admission;
 use crate::api::describe::Operation;
 use crate::api::{self, Audience, Call, DataAccess, Route, admin, openapi};
 use crate::app::App;
@@ -20,7 +24,9 @@ use crate::audit;
 use crate::auth::{self, Caller, Identity};
 use crate::call_accounting;
 use crate::error::ApiError;
+use crate::forward::ForwardError;
 use crate::http::body::Incoming;
+use crate::http::connection_limit::Slot;
 use crate::http::params::Query;
 use crate::http::response::{Response, ResponseBody};
 use crate::http::{cors, known_length, negotiate};
@@ -48,6 +54,7 @@ pub struct Peer {
 pub async fn respond<S: Shards>(
     app: &Arc<App<S>>,
     peer: Peer,
+    slot: &Slot,
     request: Request<Incoming>,
 ) -> Response {
     let started = Instant::now();
@@ -55,20 +62,29 @@ pub async fn respond<S: Shards>(
     let (parts, body) = request.into_parts();
     let target = Route::find(parts.uri.path());
     let mut caller = None;
+    let mut admission = Admission::new(slot);
     let outcome = if parts.method == Method::OPTIONS {
         Ok(cors::preflight())
     } else {
-        route(app, peer, &parts, body, &target, &mut caller).await
+        route(app, peer, &parts, body, &target, &mut caller, &mut admission).await
     };
     let mut response = outcome.unwrap_or_else(|error| {
         app.metrics.error(error.kind());
+        if let (ApiError::Forward(ForwardError::Overloaded), Some(caller)) = (&error, &caller) {
+            app.metrics.tenants.reject(&caller.tenant);
+        }
         let json =
             target.speaks_json(parts.uri.query()) || negotiate::asks_for_json(&parts.headers);
-        error.respond(json)
+        let mut response = error.respond(json);
+        if error == ApiError::TooManyConnections && parts.version <= Version::HTTP_11 {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     });
     if parts.method == Method::HEAD {
         without_body(&mut response);
     }
+    response.body_mut().admission = admission.finish();
     let headers = response.headers_mut();
     app.cors.mark(parts.headers.get(ORIGIN), headers);
     headers.insert(REQUEST_ID, id.clone());
@@ -92,9 +108,14 @@ async fn route<S: Shards>(
     body: Incoming,
     target: &Route<'_>,
     seen: &mut Option<Caller>,
+    admission: &mut Admission<'_>,
 ) -> Result<Response, ApiError> {
     if let Route::Health(endpoint) = target {
         target.usage(&parts.method)?;
+        // The other checks wait for the nodes.
+        if *endpoint != api::health::Endpoint::Live {
+            admission.admit(app, None, parts, &body)?;
+        }
         return Ok(Box::pin(api::health::respond(app, *endpoint)).await);
     }
     if let Route::Explorer(file) = target
@@ -109,6 +130,7 @@ async fn route<S: Shards>(
         Err(ApiError::Unauthorized) => open_tenant::identify(app, peer, parts)?,
         identified => identified?,
     };
+    admission.admit(app, Some(&identity), parts, &body)?;
     if identity == Identity::Metrics && *target != Route::Admin(admin::Endpoint::Metrics) {
         return Err(ApiError::MetricsKey);
     }
@@ -189,7 +211,12 @@ async fn serve<S: Shards>(
         audit::act_for_tenant(&call, &caller.tenant, paths::verb(parts.uri.path()));
     }
     // Rare or large futures are boxed, so that the future of a plain read or write stays small.
-    let response = match (target, caller) {
+    let owner = || caller.map_or(Owner::Admin, Caller::owner);
+    let pages = match target.page_memory_bytes(&query) {
+        0 => None,
+        bytes => Some(Box::pin(app.budget.pages(owner(), bytes)).await?),
+    };
+    let mut response = match (target, caller) {
         (Route::Sq(endpoint), Some(caller)) => {
             api::sq::respond(&call, caller, *endpoint, body).await
         }
@@ -209,7 +236,10 @@ async fn serve<S: Shards>(
         _ => Err(ApiError::NotFound),
     }?;
     if parts.version < Version::HTTP_11 && parts.method != Method::HEAD {
-        return Box::pin(known_length::add(response, &app.spooled)).await;
+        response = Box::pin(known_length::add(response, &app.budget, owner())).await?;
+    }
+    if let Some(pages) = pages {
+        response.body_mut().hold(pages);
     }
     Ok(response)
 }

@@ -9,8 +9,8 @@ use ranch_proto::coordinate::CoordinateError;
 use ranch_proto::pattern::PatternError;
 use ranch_proto::phext::PhextNameError;
 
+use crate::budget::BudgetExhausted;
 use crate::forward::ForwardError;
-use crate::large::BudgetExhausted;
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -128,6 +128,12 @@ pub enum ApiError {
     #[error("the batch has more than the {limit} operations one may have")]
     TooManyOps {
         /// Maximum operations.
+        limit: usize,
+    },
+    /// A list of coordinates that would take too much memory.
+    #[error("the list has more than the {limit} coordinates allowed here; send it in parts")]
+    ListTooLong {
+        /// Maximum coordinates.
         limit: usize,
     },
     /// A batch that reads more text than a response may contain.

@@ -4,12 +4,15 @@
 pub(crate) mod body;
 pub(crate) mod client_timeouts;
 pub(crate) mod connection;
+pub(crate) mod connection_limit;
 pub(crate) mod cors;
 pub(crate) mod date;
+pub(crate) mod departure;
 pub(crate) mod https;
 pub(crate) mod known_length;
 pub(crate) mod linger;
 pub(crate) mod negotiate;
+pub(crate) mod output;
 pub(crate) mod params;
 pub(crate) mod preconditions;
 pub(crate) mod response;

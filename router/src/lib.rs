@@ -7,7 +7,7 @@
 //! - the tenant of a request is determined by its key only;
 //! - a write succeeds only if its shard says so, and is retried under one request id, so that it is
 //!   applied once;
-//! - everything in memory has a limit: bodies, whole phexts and waiting requests;
+//! - everything in memory counts for a tenant's share of one budget;
 //! - the status and the message of every error come from one table, [`error`].
 
 pub mod error;
@@ -16,17 +16,18 @@ pub mod options;
 pub mod tenants_file;
 
 mod access;
+mod admission;
 mod api;
 mod app;
 mod audit;
 mod auth;
+mod budget;
 mod call_accounting;
 mod call_token;
 mod change_feeds;
 mod cluster;
 mod dispatch;
 mod http;
-mod large;
 mod mcp;
 mod metrics;
 mod open_tenant;
@@ -36,6 +37,7 @@ mod request_log;
 mod spool;
 mod tenant_loads;
 mod tenant_records;
+mod truncate;
 mod wait_for_directory;
 
 pub use http::https::{Https, HttpsFiles};

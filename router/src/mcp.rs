@@ -29,10 +29,12 @@ use serde_json::Value;
 
 use crate::api::{Call, Methods};
 use crate::auth::Caller;
+use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::params::Query;
 use crate::http::response::{self, Response};
+use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
 use protocol::{Era, Message, Request};
 
@@ -42,8 +44,11 @@ pub use subscriptions::Sessions;
 pub const METHODS: Methods =
     Methods { read: &[Method::GET, Method::POST], write: &[], names: "GET, POST" };
 
-/// Maximum size of a message, in bytes.
-const BODY_MAX: u64 = 16 << 20;
+/// A text in a message is copied when it is unescaped, parsed and encoded for a shard.
+const LIMIT: BodyLimit = BodyLimit {
+    bytes: 16 << 20,
+    memory: |length| 4 * length + (length / 2).min(protocol::VALUES_MAX) * protocol::VALUE_BYTES,
+};
 /// Maximum bytes of scroll texts or of a list in one answer. Agents pay for each of them.
 const ANSWER_MAX: usize = 40_000;
 /// Time for which clients may cache results that do not depend on scrolls, in milliseconds.
@@ -81,16 +86,24 @@ pub async fn respond<S: Shards>(
     if call.method == Method::GET {
         return subscriptions::open(call, caller);
     }
-    let options = &call.app.options;
-    let read = body::read_large(body, BODY_MAX, options.body_timeout, &call.app.budget);
-    // Held until the end: the message contains the body's texts.
-    let (body, _share) = read.await?;
-    let request = match Message::parse(&body) {
+    let body = body::read(call, Some(caller), body, LIMIT).await?;
+    let (message, share) = body.parse(call, |body| Message::parse(&body)).await?;
+    let mut response = respond_to(call, caller, message).await?;
+    // A response repeats the id of its request, and a stream keeps its subscriptions.
+    response.body_mut().hold(share);
+    Ok(response)
+}
+
+async fn respond_to<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    message: Message,
+) -> Result<Response, ApiError> {
+    let request = match message {
         Message::Request(request) => request,
         Message::OneWay => return Ok(response::empty(StatusCode::ACCEPTED)),
         Message::Invalid(id, error) => return Ok(refuse(StatusCode::BAD_REQUEST, id, error)),
     };
-    drop(body);
     let era = match protocol::era(&request, call.headers) {
         Ok(era) => era,
         Err(error) => return Ok(refuse(StatusCode::BAD_REQUEST, Some(request.id), error)),
@@ -103,6 +116,11 @@ pub async fn respond<S: Shards>(
         let opened = subscriptions::listen(&call, caller, &id, &params).await;
         return Ok(opened.unwrap_or_else(|error| refuse(StatusCode::OK, Some(id), error)));
     }
+    let _pages = if matches!(method.as_str(), "resources/list" | "resources/read") {
+        Some(call.app.budget.pages(caller.owner(), PAGE_MEMORY_BYTES).await?)
+    } else {
+        None
+    };
     Ok(match result(&call, caller, era, &method, params).await {
         Ok(result) => {
             let result = JsonRpcResponse {
@@ -197,6 +215,7 @@ fn for_era(mut result: JsonObject, era: Era) -> JsonObject {
     result
 }
 
-fn refuse(status: StatusCode, id: Option<RequestId>, error: ErrorData) -> Response {
+fn refuse(status: StatusCode, id: Option<RequestId>, mut error: ErrorData) -> Response {
+    error.message = truncate(&error.message, MESSAGE_BYTES_MAX).into_owned().into();
     response::json(status, &JsonRpcError::new(id, error))
 }

@@ -125,10 +125,14 @@ impl Metrics {
     }
 
     /// Counts a connection as open until the result is dropped.
-    pub fn connection(&self, turned_away: bool) -> ConnectionGuard<'_> {
+    pub fn connection(&self) -> ConnectionGuard<'_> {
         self.connections.fetch_add(1, Relaxed);
-        self.turned_away.fetch_add(turned_away.into(), Relaxed);
         ConnectionGuard(self)
+    }
+
+    /// Records a connection whose sender has too many.
+    pub fn turned_away(&self) {
+        self.turned_away.fetch_add(1, Relaxed);
     }
 
     /// Records a failed TLS handshake.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::config::{LimitsConfig, RouterConfig};
+use ranch_proto::memory;
 use ranch_proto::tls::CertificateHealth;
 
 use crate::http::https::HttpsFiles;
@@ -29,13 +30,13 @@ pub struct Options {
     pub log_requests: bool,
     /// Maximum size of a scroll, in bytes of UTF-8.
     pub scroll_max_bytes: u64,
-    /// Maximum bytes of large texts in memory.
-    pub large_bytes_max: u64,
+    /// Maximum memory of the router, in bytes.
+    pub memory_bytes: u64,
     /// Maximum size of a phext text in one response, in bytes.
     pub export_max_bytes: u64,
     /// Maximum time for a request, elections included.
     pub request_deadline: Duration,
-    /// Maximum connections that are served at once. More get a 503.
+    /// Maximum connections of all tenants together. More get a 503.
     pub max_connections: u32,
     /// Maximum tenants with metrics of their own.
     pub metrics_max_tenants: u32,
@@ -83,8 +84,7 @@ impl Options {
             open_tenant: router.open_tenant.clone(),
             log_requests: router.log_requests,
             scroll_max_bytes: limits.scroll_max_bytes,
-            // Four of the largest scrolls.
-            large_bytes_max: 256 << 20,
+            memory_bytes: memory::router_bytes(limits, false),
             export_max_bytes: limits.export_max_bytes,
             request_deadline: Duration::from_millis(limits.request_deadline_ms),
             max_connections: limits.max_connections,

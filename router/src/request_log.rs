@@ -7,6 +7,8 @@ use http::header::HeaderName;
 use http::{HeaderMap, HeaderValue, Method, Uri};
 use ranch_proto::RequestId;
 
+use crate::truncate::truncate;
+
 /// The id of a request, in both directions.
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -15,6 +17,9 @@ pub const TARGET: &str = "request";
 
 /// Maximum length of an id from a client.
 const ID_MAX: usize = 64;
+/// Maximum bytes of the method and of the path in a line.
+const METHOD_BYTES_MAX: usize = 16;
+const PATH_BYTES_MAX: usize = 512;
 /// The prefix of all keys that a cluster creates.
 const KEY_START: &str = "pmb-";
 
@@ -38,11 +43,12 @@ pub struct RequestLine {
 impl Drop for RequestLine {
     fn drop(&mut self) {
         let path = self.uri.path();
+        let path = if holds_key(path) { "(hidden: a key is in it)" } else { path };
         tracing::info!(
             target: TARGET,
             id = self.id.to_str().unwrap_or_default(),
-            method = self.method.as_str(),
-            path = if holds_key(path) { "(hidden: a key is in it)" } else { path },
+            method = &*truncate(self.method.as_str(), METHOD_BYTES_MAX),
+            path = &*truncate(path, PATH_BYTES_MAX),
             status = self.status,
             bytes = self.bytes,
             us = self.started.elapsed().as_micros() as u64,
@@ -82,6 +88,25 @@ fn hex(id: RequestId) -> HeaderValue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_paths_are_truncated() {
+        let lines = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(lines.reopen().unwrap()).finish();
+        let line = RequestLine {
+            id: HeaderValue::from_static("1"),
+            method: "M".repeat(9_000).parse().unwrap(),
+            uri: format!("/{}", "x".repeat(60_000)).parse().unwrap(),
+            status: 401,
+            bytes: 0,
+            tenant: None,
+            connection: 1,
+            started: Instant::now(),
+        };
+        tracing::subscriber::with_default(subscriber, || drop(line));
+        let logged = std::fs::read_to_string(lines.path()).unwrap();
+        assert!(logged.contains("x…x") && logged.len() < 1_000, "{}", logged.len());
+    }
 
     #[test]
     fn keeps_only_short_and_plain_ids_from_clients() {

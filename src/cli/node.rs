@@ -139,7 +139,8 @@ impl EmbeddedRouter {
         let task = tokio::spawn(async move {
             // Dropping the sender has the same effect as sending.
             let stopped = async { drop(stopped.await) };
-            router::serve(listener, shards, &config, router_tls, None, stopped).await
+            let memory_bytes = ranch_proto::memory::router_bytes(&config.limits, true);
+            router::serve(listener, shards, &config, memory_bytes, router_tls, None, stopped).await
         });
         Ok(Self { task: Some(task), stop })
     }

@@ -9,7 +9,7 @@ use clap::Args;
 use ranch_proto::config::Config;
 use ranch_proto::link::{LinkOptions, RemoteShards};
 use ranch_proto::tls::Security;
-use ranch_proto::{GroupId, NodeId, Shards};
+use ranch_proto::{GroupId, NodeId, Shards, memory};
 use ranch_router::{Options, tenants_file};
 use tokio::net::TcpListener;
 
@@ -81,7 +81,8 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
         socket_passing::notify_serving();
     }
     let startup_file = args.inherit.then(|| root.join(NEW_DEMO_KEY_FILE));
-    serve(listener, shards, &config, router_tls, startup_file, stopped).await?;
+    let memory_bytes = memory::router_bytes(&config.limits, false);
+    serve(listener, shards, &config, memory_bytes, router_tls, startup_file, stopped).await?;
     tracing::info!("the router has stopped");
     Ok(())
 }
@@ -106,6 +107,7 @@ pub async fn serve<S: Shards>(
     listener: TcpListener,
     shards: Arc<S>,
     config: &Config,
+    memory_bytes: u64,
     router_tls: RouterTls,
     startup_file: Option<PathBuf>,
     stopped: impl Future<Output = ()> + Send,
@@ -119,7 +121,7 @@ pub async fn serve<S: Shards>(
     }
     let RouterTls { https, certificates } = router_tls;
     let options = Options::from_config(&config.router, &config.limits);
-    let options = Options { https, certificates, startup_file, ..options };
+    let options = Options { https, certificates, memory_bytes, startup_file, ..options };
     Ok(ranch_router::serve(listener, shards, options, stopped).await?)
 }
 

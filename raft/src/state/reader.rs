@@ -7,15 +7,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message as _;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::keys::{self, KeyError, Kind};
 use ranch_proto::pattern::PatternError;
 use ranch_proto::schema::{
     ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
-    GetVersion, ListChanges, ListVersions, ManyReply, PartReply, PhextsReply, ReadReply,
-    ReadRequest, ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls, Usage, VersionReply,
-    VersionsReply, read_reply, read_request,
+    GetVersion, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextsReply,
+    ReadReply, ReadRequest, ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls, Usage,
+    VersionReply, VersionsReply, read_reply, read_request,
 };
 use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
 use ranch_search::{CursorError, QueryError};
@@ -42,8 +43,9 @@ use crate::state::waiters::{Waiter, Waiters};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
 const MANY_BYTES_MAX: u64 = 4 << 20;
-/// Maximum phexts in one answer.
-const PHEXTS_MAX: usize = 100_000;
+/// Maximum bytes of a page of phexts, and of a list that an older router requests in one reply.
+const PHEXT_PAGE_BYTES: usize = 256 << 10;
+const PHEXT_LIST_BYTES_MAX: usize = 7 << 20;
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +72,7 @@ pub enum ReadError {
     #[error("the request is of an unknown kind: upgrade this node")]
     UnknownRequest,
     /// The tenant has more phexts than one answer holds.
-    #[error("more than {PHEXTS_MAX} phexts")]
+    #[error("too many phexts for one reply: upgrade the router")]
     TooManyPhexts,
     /// Some scrolls were stored before changes were recorded, and have no change rows yet.
     #[error("the change feed is being prepared: try again soon")]
@@ -166,7 +168,9 @@ impl ShardReader {
                 read_reply::Kind::Scan(self.scan(tenant, scan)?)
             }
             Some(read_request::Kind::Usage(_)) => read_reply::Kind::Usage(self.usage(tenant)?),
-            Some(read_request::Kind::Phexts(_)) => read_reply::Kind::Phexts(self.phexts(tenant)?),
+            Some(read_request::Kind::Phexts(list)) => {
+                read_reply::Kind::Phexts(self.phext_page(tenant, list)?)
+            }
             Some(read_request::Kind::Usages(list)) => {
                 read_reply::Kind::Usages(usage_page::page(&self.store, self.group(), list)?)
             }
@@ -236,10 +240,16 @@ impl ShardReader {
     /// As [`ShardReader::read`].
     pub fn many(&self, tenant: &str, many: &GetMany) -> Result<ManyReply, ReadError> {
         let view = View::snapshot(&self.store);
-        let mut bytes = 0;
+        // Texts that the request has no room for count as sent.
+        let room = Some(u64::from(many.max_bytes)).filter(|bytes| *bytes > 0);
+        let mut bytes = room.map_or(0, |room| MANY_BYTES_MAX.saturating_sub(room));
         let replies = many.scrolls.iter().map(|get| {
             let key = self.body_key(&view, tenant, &get.phext, &get.coordinate)?;
-            Ok(GetReply { scroll: scroll_reply(&view, &key, get, &mut bytes)? })
+            let mut scroll = scroll_reply(&view, &key, get, &mut bytes)?;
+            if let Some(scroll) = scroll.as_mut().filter(|_| room.is_some()) {
+                scroll.coordinate = Bytes::new();
+            }
+            Ok(GetReply { scroll })
         });
         Ok(ManyReply { scrolls: replies.collect::<Result<_, ReadError>>()? })
     }
@@ -440,19 +450,39 @@ impl ShardReader {
     /// # Errors
     /// As [`ShardReader::read`].
     pub fn phexts(&self, tenant: &str) -> Result<PhextsReply, ReadError> {
+        self.phext_page(tenant, &ListPhexts::default())
+    }
+
+    fn phext_page(&self, tenant: &str, list: &ListPhexts) -> Result<PhextsReply, ReadError> {
         check_names(tenant, None)?;
-        let mut phexts = Vec::new();
-        let bounds = keys::tenant_bounds(Kind::Phext, self.group(), tenant);
+        let key_of = |name| keys::phext(self.group(), tenant, name);
+        let key_after = |name| [key_of(name), vec![0]].concat();
+        let bounds = if list.name.is_empty() {
+            (key_after(&list.after), keys::tenant_bounds(Kind::Phext, self.group(), tenant).1)
+        } else {
+            (key_of(&list.name), key_after(&list.name))
+        };
+        let (limit, bytes_max) = match list.limit {
+            0 => (usize::MAX, PHEXT_LIST_BYTES_MAX),
+            limit => (limit as usize, PHEXT_PAGE_BYTES),
+        };
+        let (mut page, mut bytes) = (PhextsReply::default(), 0);
         self.store.for_each(bounds, |key, value| {
-            let (_, name) = keys::read_phext(key)
-                .map_err(|source| StateError::Key { what: "phext", source })?;
-            phexts.push(PhextRow::decode(value)?.info(name));
-            Ok(phexts.len() <= PHEXTS_MAX)
+            page.more = page.phexts.len() == limit || bytes >= bytes_max;
+            if !page.more {
+                let (_, name) = keys::read_phext(key)
+                    .map_err(|source| StateError::Key { what: "phext", source })?;
+                let info = PhextRow::decode(value)?.info(name);
+                // A key and a length precede each entry.
+                bytes += 3 + info.encoded_len();
+                page.phexts.push(info);
+            }
+            Ok(!page.more)
         })?;
-        if phexts.len() > PHEXTS_MAX {
+        if page.more && list.limit == 0 {
             return Err(ReadError::TooManyPhexts);
         }
-        Ok(PhextsReply { phexts })
+        Ok(page)
     }
 
     fn group(&self) -> GroupId {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::{
-    Command, CountScrolls, GetScroll, ListPhexts, Op, ReadRequest, ScanReply, ScanScrolls,
+    Command, CountScrolls, GetMany, GetScroll, ListPhexts, Op, ReadRequest, ScanReply, ScanScrolls,
     TenantUsage, read_reply, read_request::Kind,
 };
 use ranch_raft::state::ReadError;
@@ -34,6 +34,47 @@ fn filled() -> Replica {
 fn texts(reply: &ScanReply) -> Vec<String> {
     let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
     reply.scrolls.iter().map(|scroll| text(scroll.text.as_ref().unwrap())).collect()
+}
+
+#[test]
+fn phexts_are_listed_in_pages_of_limited_size() {
+    let mut replica = filled();
+    let names: Vec<_> = (0..3_000).map(|number| format!("{number:0200}")).collect();
+    let ops = names.iter().map(|name| Op { phext: name.clone(), ..write(COORDINATES[0], "x") });
+    replica.run(2, Command { tenant: "a-a".into(), ..command(ops.collect()) });
+    let page = |list| {
+        let request =
+            ReadRequest { tenant: "a-a".into(), stale: false, kind: Some(Kind::Phexts(list)) };
+        let Some(read_reply::Kind::Phexts(page)) = replica.reader().read(&request).unwrap().kind
+        else {
+            panic!("not phexts")
+        };
+        (page.phexts.into_iter().map(|info| info.name).collect::<Vec<_>>(), page.more)
+    };
+    let (mut listed, mut more) = (Vec::<String>::new(), true);
+    while more {
+        let after = listed.last().cloned().unwrap_or_default();
+        let found;
+        (found, more) = page(ListPhexts { after, limit: u32::MAX, ..Default::default() });
+        assert!((1..1_400).contains(&found.len()), "{}", found.len());
+        listed.extend(found);
+    }
+    assert_eq!(listed, names);
+    assert_eq!(page(ListPhexts { limit: 2, ..Default::default() }), (names[..2].to_vec(), true));
+    let only = ListPhexts { name: names[7].clone(), limit: 1, ..Default::default() };
+    assert_eq!(page(only), (names[7..8].to_vec(), false));
+    assert_eq!(page(ListPhexts::default()), (names, false), "as older routers ask");
+}
+
+#[test]
+fn a_reply_about_many_scrolls_keeps_to_the_requested_size() {
+    let replica = filled();
+    let get = GetScroll { phext: "a".into(), coordinate: key(COORDINATES[0]).into() };
+    let many = GetMany { scrolls: vec![get; 3], max_bytes: 50 };
+    let replies = replica.reader().many("a", &many).unwrap().scrolls;
+    let scrolls: Vec<_> = replies.into_iter().map(|reply| reply.scroll.unwrap()).collect();
+    assert_eq!(scrolls.iter().map(|scroll| scroll.parts).collect::<Vec<_>>(), [0, 0, 1]);
+    assert!(scrolls.iter().all(|scroll| scroll.coordinate.is_empty() && scroll.length == 21));
 }
 
 #[test]
@@ -118,7 +159,8 @@ fn requests_are_answered_with_the_applied_index() {
         panic!("not usage")
     };
     assert_eq!(usage.phexts, 4);
-    let Some(read_reply::Kind::Phexts(phexts)) = read(Kind::Phexts(ListPhexts {})).kind else {
+    let Some(read_reply::Kind::Phexts(phexts)) = read(Kind::Phexts(ListPhexts::default())).kind
+    else {
         panic!("not phexts")
     };
     assert_eq!(phexts.phexts.len(), 4);

@@ -9,7 +9,7 @@ use crate::api::describe::{self, HttpMethod, Operation, Reply, operation, reply}
 use crate::api::tenants::restore;
 use crate::api::{Call, Methods, admin_keys, backup, lifecycle, metrics, tenants, verify};
 use crate::error::ApiError;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::response::{self, Response};
 
 /// Maximum body of an admin request, in bytes.
@@ -160,7 +160,7 @@ pub async fn respond<S: Shards>(
 }
 
 async fn read<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Bytes, ApiError> {
-    body::read(body, BODY_MAX, call.app.options.body_timeout).await
+    Ok(body::read(call, None, body, BodyLimit::plain(BODY_MAX)).await?.into_bytes())
 }
 
 async fn cluster<S: Shards>(call: &Call<'_, S>) -> Response {

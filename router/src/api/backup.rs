@@ -10,6 +10,7 @@ use ranch_proto::admin::{BackupInfo, ExportPiece, ExportedTenant, ShardExport};
 use ranch_proto::backup::{CHUNK_BYTES_MAX, PART_BYTES, encode_records};
 use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{self, ExportReply, ExportRequest, Record, TenantRecord, record};
+use ranch_proto::shares::Owner;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, Shards, hex};
 
 use crate::api::describe::{
@@ -222,7 +223,7 @@ async fn bytes<S: Shards>(
     if chunk.length > CHUNK_BYTES_MAX {
         return Err(ApiError::InvalidReply);
     }
-    let share = call.app.budget.take(chunk.length).await?;
+    let share = call.app.budget.text(Owner::Admin, chunk.length).await?;
     let mut whole = BytesMut::with_capacity(chunk.length as usize);
     while (whole.len() as u64) < chunk.length {
         let offset = Some(whole.len() as u64);
@@ -232,9 +233,7 @@ async fn bytes<S: Shards>(
             _ => return Err(ApiError::InvalidReply),
         }
     }
-    let mut response = response::of(BYTES, whole.freeze());
-    response.body_mut().share = Some(share);
-    Ok(response)
+    Ok(response::of(BYTES, share.attach(whole.freeze())))
 }
 
 /// The requested part of a chunk: offset and maximum length in bytes; `None` for the whole chunk.
@@ -257,16 +256,14 @@ async fn part_of_bytes<S: Shards>(
     offset: u64,
     length: u64,
 ) -> Result<Response, ApiError> {
-    let share = call.app.budget.take(length).await?;
+    let share = call.app.budget.text(Owner::Admin, length).await?;
     let request = ExportRequest { piece, offset: Some(offset), length, ..ExportRequest::default() };
     let Some(Content::Bytes(mut part)) = export.request(call, request).await?.content else {
         return Err(ApiError::InvalidReply);
     };
     // A node of an earlier version sends as much as fits.
     part.truncate(length as usize);
-    let mut response = response::of(BYTES, part);
-    response.body_mut().share = Some(share);
-    Ok(response)
+    Ok(response::of(BYTES, share.attach(part)))
 }
 
 fn export_name(name: &str) -> Result<ExportName, ApiError> {

@@ -1,16 +1,15 @@
-//! `batch`: many operations in one request. A batch that only reads is one consistent read of its
-//! shard. Any other batch is one command, applied in one step. Both take one round trip.
+//! `batch`: many operations in one request. A batch that only reads is a consistent read of its
+//! shard. An atomic batch is one command, applied in one step. Others may be [`split`].
 
+mod reads;
 mod request;
 mod results;
+mod split;
 
 use bytes::Bytes;
-use prost::Message as _;
 use ranch_proto::phext::PhextName;
-use ranch_proto::schema::{
-    Command, CommandResult, GetMany, GetScroll, Op, OpResult, OpStatus, Scroll, op::Kind,
-    read_reply, read_request,
-};
+use ranch_proto::schema::{Command, GetScroll, Op, OpResult, OpStatus, Scroll, op::Kind};
+use ranch_proto::shares::Share;
 use ranch_proto::{Coordinate, RequestId, Shards};
 
 use crate::api::describe::{
@@ -20,25 +19,25 @@ use crate::api::scrolls::{self, content_of, delimiter_in, hash};
 use crate::api::source::Source;
 use crate::api::{Call, Methods};
 use crate::auth::Caller;
+use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
-use crate::forward::ForwardError;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::response::Response;
-use crate::large::{SMALL_BYTES, Share};
 
 use request::{Request, RequestedOp};
 use results::{Item, Results};
 
-/// Maximum body, in bytes.
-const BODY_MAX: u64 = 16 << 20;
 /// Maximum operations.
 const OPS_MAX: usize = 10_000;
-/// Maximum bytes of texts in the response to a batch that only reads.
-const READ_MAX: u64 = 16 << 20;
-/// Maximum bytes of addresses in one read, so that it fits into a message between processes.
-const ADDRESSES_MAX: usize = 6 << 20;
-/// Maximum attempts at a batch of reads whose large texts keep changing.
-const ATTEMPTS: u32 = 8;
+/// Minimum bytes of an operation in JSON.
+const OP_JSON_BYTES_MIN: u64 = 14;
+/// Memory of an operation with its copies and its result, besides its strings, in bytes.
+const OP_BYTES: u64 = 800;
+/// A string is in the body, in the parser's buffer if it has escapes, and in its operation.
+const LIMIT: BodyLimit = BodyLimit {
+    bytes: 16 << 20,
+    memory: |length| 3 * length + (length / OP_JSON_BYTES_MIN).min(OPS_MAX as u64) * OP_BYTES,
+};
 
 /// Declared as a read: the operations decide whether the key needs the right to write.
 pub const METHODS: Methods = Methods { read: &[http::Method::POST], write: &[], names: "POST" };
@@ -48,6 +47,8 @@ struct Batch {
     /// Each operation for the shard, or why it is refused.
     ops: Vec<Result<Op, ApiError>>,
     atomic: bool,
+    /// Hash of the operations if there is an idempotency key.
+    content: Bytes,
 }
 
 pub async fn respond<S: Shards>(
@@ -55,42 +56,70 @@ pub async fn respond<S: Shards>(
     caller: &Caller,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let options = &call.app.options;
-    let read = body::read_large(body, BODY_MAX, options.body_timeout, &call.app.budget);
-    // Held until the end: the operations contain the body's texts.
-    let (body, _share) = read.await?;
-    let Request { ops, atomic } = Request::parse(&body, OPS_MAX)?;
-    drop(body);
-    if ops.iter().any(|op| op.kind != Kind::Read) && !caller.may_write {
-        return Err(ApiError::ReadOnlyKey);
-    }
     let checker = Checker {
-        phext: call.query.get("p"),
+        phext: call.query.get("p").map(str::to_owned),
         text_max: call.app.options.scroll_max_bytes,
         exact_paths: scrolls::has_exact_paths(call),
+        may_write: caller.may_write,
+        has_key: scrolls::has_idempotency_key(call),
     };
-    let ops = ops.into_iter().map(|op| checker.op(op)).collect();
-    let batch = Batch { ops, atomic };
-    batch.refuse_if_atomic()?;
-    if batch.sent().all(|op| op.kind() == Kind::Read) {
-        read_all(call, caller, &batch).await
-    } else {
-        execute_writes(call, caller, &batch).await
+    let body = body::read(call, Some(caller), body, LIMIT).await?;
+    let length = body.bytes.len() as u64;
+    let (batch, mut share) = body.parse(call, move |body| checker.batch(body)).await?;
+    let batch = batch?;
+    let held = 2 * length + batch.ops.len() as u64 * OP_BYTES;
+    share.shrink_to(held);
+    let is_read = |op: &Op| op.kind() == Kind::Read;
+    let mut pages = None;
+    if batch.sent().any(is_read) {
+        pages = Some(call.app.budget.pages(caller.owner(), PAGE_MEMORY_BYTES).await?);
     }
+    let mut response = if batch.sent().all(is_read) {
+        read_all(call, caller, &batch, &mut share, held).await?
+    } else {
+        execute_writes(call, caller, &batch).await?
+    };
+    for share in pages.into_iter().chain([share]) {
+        response.body_mut().hold(share);
+    }
+    Ok(response)
 }
 
 /// Validates operations.
-struct Checker<'a> {
+struct Checker {
     /// Phext of operations that name none.
-    phext: Option<&'a str>,
+    phext: Option<String>,
     text_max: u64,
     exact_paths: bool,
+    may_write: bool,
+    has_key: bool,
 }
 
-impl Checker<'_> {
+impl Checker {
+    fn batch(&self, body: Bytes) -> Result<Batch, ApiError> {
+        let Request { ops, atomic } = Request::parse(&body, OPS_MAX)?;
+        drop(body);
+        if ops.iter().any(|op| op.kind != Kind::Read) && !self.may_write {
+            return Err(ApiError::ReadOnlyKey);
+        }
+        let ops = ops.into_iter().map(|op| self.op(op)).collect();
+        let mut batch = Batch { ops, atomic, content: Bytes::new() };
+        batch.refuse_if_atomic()?;
+        if self.has_key {
+            let each: Vec<Bytes> = batch.sent().map(content_of).collect();
+            batch.content = hash([b"batch", &[u8::from(atomic)], &each.concat()]);
+        }
+        Ok(batch)
+    }
+
     fn op(&self, given: RequestedOp) -> Result<Op, ApiError> {
         // A blank name is absent, as in a query.
-        let phext = given.p.as_deref().into_iter().chain(self.phext).find(|name| !name.is_empty());
+        let phext = given
+            .p
+            .as_deref()
+            .into_iter()
+            .chain(self.phext.as_deref())
+            .find(|name| !name.is_empty());
         let phext = phext.map(PhextName::parse).transpose()?;
         let missing = |field| ApiError::BadParameter { field, expected: "given" };
         let coordinate = Coordinate::parse(&given.c.ok_or_else(|| missing("c"))?)?;
@@ -139,11 +168,7 @@ impl Batch {
     }
 
     /// The response, from one outcome for each valid operation.
-    fn respond(
-        &self,
-        outcomes: Vec<Result<OpResult, ApiError>>,
-        share: Option<Share>,
-    ) -> Result<Response, ApiError> {
+    fn respond(&self, outcomes: Vec<Result<OpResult, ApiError>>) -> Result<Response, ApiError> {
         let mut outcomes = outcomes.into_iter();
         let mut results = Results::default();
         for (at, op) in self.ops.iter().enumerate() {
@@ -159,7 +184,7 @@ impl Batch {
             };
             results.add(op.as_ref().ok(), item);
         }
-        Ok(results.respond(share))
+        Ok(results.respond()?)
     }
 }
 
@@ -168,59 +193,20 @@ async fn read_all<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     batch: &Batch,
+    share: &mut Share,
+    held: u64,
 ) -> Result<Response, ApiError> {
     let source = Source::new(call, caller)?;
     let get = |op: &Op| GetScroll { phext: op.phext.clone(), coordinate: op.coordinate.clone() };
-    let many = GetMany { scrolls: batch.sent().map(get).collect() };
-    if many.encoded_len() > ADDRESSES_MAX {
-        let expected = "fewer: their addresses together are too long for one read";
-        return Err(ApiError::BadParameter { field: "ops", expected });
+    let addresses: Vec<_> = batch.sent().map(get).collect();
+    if addresses.is_empty() {
+        return batch.respond(Vec::new());
     }
-    if many.scrolls.is_empty() {
-        return batch.respond(Vec::new(), None);
-    }
-    for _ in 0..ATTEMPTS {
-        let (Some(read_reply::Kind::Many(found)), applied) =
-            source.ask(read_request::Kind::Many(many.clone())).await?
-        else {
-            return Err(ApiError::InvalidReply);
-        };
-        let scrolls: Vec<_> = found.scrolls.into_iter().map(|reply| reply.scroll).collect();
-        let bytes = scrolls.iter().flatten().map(|scroll| scroll.length).sum::<u64>();
-        if bytes > READ_MAX {
-            return Err(ApiError::BatchReadsTooMuch { limit: READ_MAX });
-        }
-        let large = bytes > SMALL_BYTES;
-        let share = if large { Some(call.app.budget.take(bytes).await?) } else { None };
-        if let Some(scrolls) = with_texts(&source, &many, scrolls).await? {
-            let ops = batch.sent().zip(scrolls);
-            let outcomes = ops.map(|(op, scroll)| read_outcome(op, scroll)).collect();
-            let mut response = batch.respond(outcomes, share)?;
-            scrolls::mark_stale(&mut response, applied);
-            return Ok(response);
-        }
-    }
-    Err(ForwardError::Unavailable.into())
-}
-
-/// Completes scrolls whose texts the first reply left out, at the same revisions; `None` if one of
-/// them has changed since.
-async fn with_texts<S: Shards>(
-    source: &Source<S>,
-    asked: &GetMany,
-    mut scrolls: Vec<Option<Scroll>>,
-) -> Result<Option<Vec<Option<Scroll>>>, ApiError> {
-    if scrolls.len() != asked.scrolls.len() {
-        return Err(ApiError::InvalidReply);
-    }
-    for (get, scroll) in asked.scrolls.iter().zip(&mut scrolls) {
-        let Some(scroll) = scroll.as_mut().filter(|scroll| scroll.parts > 0) else { continue };
-        match source.text(&get.phext, scroll).await? {
-            Some(text) => scroll.text = Some(text),
-            None => return Ok(None),
-        }
-    }
-    Ok(Some(scrolls))
+    let snapshot = reads::read(&source, &addresses, share, held).await?;
+    let outcomes = batch.sent().zip(snapshot.scrolls).map(|(op, scroll)| read_outcome(op, scroll));
+    let mut response = batch.respond(outcomes.collect())?;
+    scrolls::mark_stale(&mut response, snapshot.applied);
+    Ok(response)
 }
 
 /// The outcome of a read.
@@ -243,31 +229,27 @@ async fn execute_writes<S: Shards>(
     caller: &Caller,
     batch: &Batch,
 ) -> Result<Response, ApiError> {
-    let ops: Vec<Op> = batch.sent().cloned().collect();
-    let content = || {
-        let each: Vec<Bytes> = ops.iter().map(content_of).collect();
-        hash([b"batch", &[u8::from(batch.atomic)], &each.concat()])
-    };
     let command = Command {
         request_id: Bytes::copy_from_slice(&RequestId::random().0),
         tenant: caller.tenant.clone(),
-        idempotency: scrolls::idempotency(call, &caller.tenant, content)?,
+        idempotency: scrolls::idempotency(call, &caller.tenant, || batch.content.clone())?,
         independent: !batch.atomic,
-        ops,
+        ops: batch.sent().cloned().collect(),
         ..Command::default()
     };
-    let CommandResult { results, repeated_request, .. } =
-        call.app.forward.command(caller.shard, command).await?;
+    let results = split::execute(call.app, caller, command).await?;
     // These statuses refer to the command as a whole.
-    match results.first().map(OpResult::status) {
+    match results.iter().flatten().next().map(OpResult::status) {
         Some(OpStatus::OpKeyReused) => return Err(ApiError::KeyReused),
         Some(OpStatus::OpTenantGone) => return Err(ApiError::Unauthorized),
         _ => {}
     }
     let failed = results
         .iter()
+        .flatten()
         .position(|result| !matches!(result.status(), OpStatus::OpOk | OpStatus::OpAborted));
     let outcomes = batch.sent().zip(results).enumerate().map(|(at, (op, result))| {
+        let result = result?;
         match outcome(op, &result) {
             Ok(()) => Ok(result),
             // The others were aborted because of the one that failed.
@@ -275,11 +257,7 @@ async fn execute_writes<S: Shards>(
             Err(error) => Err(error),
         }
     });
-    let outcomes = outcomes.collect();
-    if repeated_request {
-        tracing::debug!("repeated the response to an earlier batch");
-    }
-    batch.respond(outcomes, None)
+    batch.respond(outcomes.collect())
 }
 
 /// Maps the result of an operation in a command to an error.

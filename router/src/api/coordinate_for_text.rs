@@ -16,32 +16,41 @@ use ranch_proto::{Coordinate, Shards};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::{Call, scrolls};
+use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::response::{self, Response};
 
 /// Default of `limit`, in bytes.
 const LIMIT: u64 = 100;
 
-pub async fn respond<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Response, ApiError> {
+type Algorithm = fn(&[u8], u64) -> [u32; 9];
+
+pub async fn respond<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    body: Incoming,
+) -> Result<Response, ApiError> {
     // `p` has no effect here, but an invalid one is refused.
     scrolls::phext(call.query)?;
     let given = |name| call.query.get(name).filter(|value| !value.is_empty());
     // As in SQ, anything but a number means the default.
     let limit = given("limit").and_then(|limit| limit.parse().ok()).unwrap_or(LIMIT);
-    let limit_bytes = SCROLL_BYTES_MAX as u64;
-    let text = body::read(body, limit_bytes, call.app.options.body_timeout).await?;
-    let text = if text.is_empty() {
-        call.query.get("s").unwrap_or_default()
-    } else {
-        let text = std::str::from_utf8(&text);
-        text.map_err(|error| ApiError::NotUtf8 { at: error.valid_up_to() })?
-    };
-    let (algorithm, coordinate) = match given("algo") {
-        Some("checksum") => ("checksum", by_checksum(text.as_bytes())),
+    let (algorithm, calculate): (_, Algorithm) = match given("algo") {
+        Some("checksum") => ("checksum", |text, _| by_checksum(text)),
         // As in SQ, an unknown algorithm means the default.
-        _ => ("xor", by_xor(text.as_bytes(), limit)),
+        _ => ("xor", by_xor),
     };
+    let body_limit = BodyLimit::plain(SCROLL_BYTES_MAX as u64);
+    let mut text = body::read(call, Some(caller), body, body_limit).await?.into_bytes();
+    if text.is_empty() {
+        text = call.query.get("s").unwrap_or_default().to_owned().into();
+    }
+    let calculated = call.app.budget.compute(caller.owner(), text.len(), move || {
+        std::str::from_utf8(&text).map(|text| calculate(text.as_bytes(), limit))
+    });
+    let coordinate =
+        calculated.await?.map_err(|error| ApiError::NotUtf8 { at: error.valid_up_to() })?;
     let coordinate = Coordinate::Numeric(coordinate.map(|component| component.max(1)));
     Ok(response::text(format!(
         "Calculated coordinate {coordinate} for input (algo={algorithm}, limit={limit})."

@@ -11,6 +11,7 @@ use crate::api::{Call, scroll_counts, scrolls, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
+use crate::http::output::Output;
 use crate::http::response::{JSON, Response, TEXT};
 use crate::http::{date, negotiate};
 
@@ -54,9 +55,9 @@ struct Lines {
 }
 
 impl Render for Lines {
-    fn begin(&mut self, _: &mut Vec<u8>) {}
+    fn begin(&mut self, _: &mut Output) {}
 
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Vec<u8>) -> Result<(), ForwardError> {
+    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
         let coordinate = pages::coordinate(scroll)?;
         let line = if self.long {
             let modified = date::rfc3339(scroll.modified_ms);
@@ -68,7 +69,7 @@ impl Render for Lines {
         Ok(())
     }
 
-    fn end(&mut self, _: bool, _: &mut Vec<u8>) {}
+    fn end(&mut self, _: bool, _: &mut Output) {}
 }
 
 /// `{"results":[…],"next":…}`, where `next` is the value of `after` for the next page, if any.
@@ -85,11 +86,11 @@ struct Item<'a> {
 }
 
 impl Render for JsonList {
-    fn begin(&mut self, out: &mut Vec<u8>) {
+    fn begin(&mut self, out: &mut Output) {
         out.extend_from_slice(b"{\"results\":[");
     }
 
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Vec<u8>) -> Result<(), ForwardError> {
+    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
         let coordinate = pages::coordinate(scroll)?.to_string();
         if self.last.is_some() {
             out.push(b',');
@@ -106,7 +107,7 @@ impl Render for JsonList {
         Ok(())
     }
 
-    fn end(&mut self, cut: bool, out: &mut Vec<u8>) {
+    fn end(&mut self, cut: bool, out: &mut Output) {
         out.extend_from_slice(b"],\"next\":");
         let next = self.last.as_ref().filter(|_| cut);
         out.extend_from_slice(serde_json::json!(next).to_string().as_bytes());

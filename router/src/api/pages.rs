@@ -6,8 +6,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{Stream, stream};
 use http::header::HeaderValue;
 use ranch_proto::schema::{ScanScrolls, Scroll, TenantRecord, read_reply, read_request};
 use ranch_proto::value::parts_of;
@@ -19,8 +18,11 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::response::{self, Pieces, Response};
-use crate::large::Share;
+use crate::http::output::Output;
+use crate::http::response::{self, Response};
+
+/// Bytes of a page unless the scan has a limit. Decoded and rendered, it is several times as large.
+const PAGE_BYTES: u32 = 256 << 10;
 
 /// Reads the scrolls of a scan page by page.
 pub struct Pages<S> {
@@ -33,8 +35,6 @@ pub struct Pages<S> {
     applied: Option<u64>,
     ended: bool,
     cut: bool,
-    /// Memory for the large text of the previous page, released when the next page is requested.
-    share: Option<Share>,
 }
 
 impl<S: Shards> Source<S> {
@@ -48,7 +48,6 @@ impl<S: Shards> Source<S> {
             applied: None,
             ended: limit == Some(0),
             cut: false,
-            share: None,
         }
     }
 }
@@ -69,15 +68,9 @@ impl<S: Shards> Pages<S> {
         Source::of_tenant(app, tenant).pages(scan, None)
     }
 
-    /// The memory of the last page's large text. Keep it as long as the text.
-    pub fn take_share(&mut self) -> Option<Share> {
-        self.share.take()
-    }
-
     /// The next page, which may be empty. After the end, every page is empty and marked as the
     /// last.
     pub async fn next(&mut self) -> Result<Page, ForwardError> {
-        self.share = None;
         if self.rest.as_slice().is_empty() && !self.ended {
             self.fetch().await?;
         }
@@ -94,6 +87,9 @@ impl<S: Shards> Pages<S> {
     async fn fetch(&mut self) -> Result<(), ForwardError> {
         let mut scan = self.scan.clone();
         scan.hashes.get_or_insert(false);
+        if scan.max_bytes == 0 {
+            scan.max_bytes = PAGE_BYTES;
+        }
         scan.limit = self.left.map_or(0, |left| u32::try_from(left).unwrap_or(u32::MAX));
         let (Some(read_reply::Kind::Scan(page)), applied) =
             self.source.ask(read_request::Kind::Scan(scan)).await?
@@ -121,23 +117,21 @@ impl<S: Shards> Pages<S> {
         scroll.line_cut || (self.scan.texts && scroll.text.is_none())
     }
 
-    /// Completes the first scroll; empty if it has been deleted.
+    /// Completes the first scroll; empty if it has been deleted. A long first line becomes its
+    /// `text`, so that it is not copied.
     async fn rest_of_first(&mut self) -> Result<Vec<Scroll>, ForwardError> {
         let Some(scroll) = self.rest.next() else { return Ok(Vec::new()) };
         // A scroll with a truncated line has no number of parts, so it comes from the length.
         let parts = scroll.parts.max(parts_of(scroll.length)).max(1);
         let scroll = Scroll { parts, ..scroll };
-        let Some(whole) = self.source.whole(&self.scan.phext, scroll).await? else {
+        let Some(mut scroll) = self.source.whole(&self.scan.phext, scroll).await? else {
             return Ok(Vec::new());
         };
-        self.share = whole.share;
-        let mut scroll = whole.scroll;
         if !self.scan.texts {
             let text = scroll.text.take().unwrap_or_default();
-            let line = text.split(|&byte| byte == b'\n').next().unwrap_or_default();
-            let line = std::str::from_utf8(line).map_err(|_| ForwardError::InvalidReply)?;
-            scroll.more_lines = line.len() < text.len();
-            line.clone_into(&mut scroll.first_line);
+            let length = text.iter().position(|&byte| byte == b'\n').unwrap_or(text.len());
+            scroll.more_lines = length < text.len();
+            scroll.text = Some(text.slice(..length));
         }
         Ok(vec![scroll])
     }
@@ -157,14 +151,14 @@ pub struct Page {
 /// Formats scrolls for a response.
 pub trait Render: Send + 'static {
     /// Writes the start of the response.
-    fn begin(&mut self, out: &mut Vec<u8>);
+    fn begin(&mut self, out: &mut Output);
     /// Writes one scroll.
     ///
     /// # Errors
     /// If the scroll is malformed. This aborts the response.
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Vec<u8>) -> Result<(), ForwardError>;
+    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError>;
     /// Writes the end of the response. `cut` if the limit left scrolls out.
-    fn end(&mut self, cut: bool, out: &mut Vec<u8>);
+    fn end(&mut self, cut: bool, out: &mut Output);
 }
 
 /// A response that is rendered page by page while it is sent. The first page is read before the
@@ -176,45 +170,43 @@ pub async fn respond<S: Shards>(
 ) -> Result<Response, ApiError> {
     let first = pages.next().await?;
     let applied = first.applied;
-    let mut start = Vec::new();
+    let mut start = Output::default();
     render.begin(&mut start);
     let start = rendered(&mut render, &first, start)?;
     let mut response = if first.last {
-        response::of(content_type, start)
+        start.into_response(content_type)
     } else {
-        response::pieces(content_type, rest(start, pages, render))
+        response::pieces(content_type, start.followed_by(rest(pages, render)))
     };
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
 }
 
-/// The rendered start, followed by one chunk for each page.
-fn rest<S: Shards>(start: Bytes, pages: Pages<S>, render: impl Render) -> Pieces {
-    let state = (Some(start), Some((pages, render)));
-    Box::pin(stream::try_unfold(state, |(start, walk)| async move {
-        if let Some(start) = start {
-            return Ok(Some((start, (None, walk))));
-        }
+/// One output for each further page.
+fn rest<S: Shards>(
+    pages: Pages<S>,
+    render: impl Render,
+) -> impl Stream<Item = Result<Output, ForwardError>> + Send + 'static {
+    stream::try_unfold(Some((pages, render)), |walk| async move {
         let Some((mut pages, mut render)) = walk else { return Ok(None) };
         let page = pages.next().await?;
-        let piece = rendered(&mut render, &page, Vec::new())?;
-        let walk = (!page.last).then_some((pages, render));
-        Ok(Some((piece, (None, walk))))
-    }))
+        let output = rendered(&mut render, &page, Output::default())?;
+        Ok(Some((output, (!page.last).then_some((pages, render)))))
+    })
 }
 
 fn rendered(
     render: &mut impl Render,
     page: &Page,
-    mut out: Vec<u8>,
-) -> Result<Bytes, ForwardError> {
+    mut out: Output,
+) -> Result<Output, ForwardError> {
     for scroll in &page.scrolls {
         render.scroll(scroll, &mut out)?;
     }
     if page.last {
         render.end(page.cut, &mut out);
     }
-    Ok(out.into())
+    Ok(out)
 }
 
 /// Decodes the coordinate of a scroll.

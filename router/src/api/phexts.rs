@@ -1,8 +1,10 @@
 //! `phexts`: the phexts of a tenant, as lines or as JSON, with sizes and last changes.
 
-use http::StatusCode;
+use futures_util::stream;
 use ranch_proto::Shards;
-use ranch_proto::schema::{CountScrolls, ListPhexts, PhextInfo, read_reply, read_request};
+use ranch_proto::schema::{
+    CountScrolls, ListPhexts, PhextInfo, PhextsReply, read_reply, read_request,
+};
 use ranch_proto::value::SCROLL_COST;
 use serde::Serialize;
 
@@ -14,14 +16,9 @@ use crate::api::{Call, scroll_counts, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::response::{self, Response};
+use crate::http::output::Output;
+use crate::http::response::{self, JSON, Response, TEXT};
 use crate::http::{date, negotiate};
-
-#[derive(Serialize)]
-struct Phexts {
-    results: Vec<Phext>,
-    next: Option<String>,
-}
 
 #[derive(Serialize)]
 pub struct Phext {
@@ -35,43 +32,128 @@ pub struct Phext {
 /// `limit` ends the list early, `after` continues after a name.
 pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
     let limit = call.query.number("limit")?;
-    let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-    let after = call.query.get("after").unwrap_or_default();
-    let long = call.query.flag("long")?;
-    let json = negotiate::asks_for_json(call.headers);
-    let source = Source::new(call, caller)?;
-    let (Some(read_reply::Kind::Phexts(list)), applied) =
-        source.ask(read_request::Kind::Phexts(ListPhexts {})).await?
-    else {
-        return Err(ForwardError::InvalidReply.into());
-    };
-    let mut infos = list.phexts;
-    infos.retain(|info| info.name.as_str() > after);
-    let cut = infos.len() > limit;
-    infos.truncate(limit);
-    let next = infos.last().filter(|_| cut).map(|info| info.name.clone());
-    let mut response = if json || long {
-        let mut results = Vec::with_capacity(infos.len());
-        for info in infos {
-            results.push(described(&source, info).await?);
-        }
-        if json {
-            response::json(StatusCode::OK, &Phexts { results, next })
-        } else {
-            let line = |Phext { p, scrolls, bytes, modified, .. }: &Phext| {
-                format!("{p}\t{scrolls}\t{bytes}\t{modified}")
-            };
-            response::text(lines(results.iter().map(line)))
-        }
+    let after = call.query.get("after").unwrap_or_default().to_owned();
+    let is_long = call.query.flag("long")?;
+    let is_json = negotiate::asks_for_json(call.headers);
+    let pages = PhextPages::new(Source::new(call, caller)?, after, limit);
+    let mut list = List { pages, is_long, is_json, last: None };
+    let mut first = Output::default();
+    if is_json {
+        first.extend_from_slice(br#"{"results":["#);
+    }
+    let first = list.add_page(first).await?;
+    let (applied, content_type) = (list.pages.applied, if is_json { JSON } else { TEXT });
+    let mut response = if list.pages.has_ended() {
+        first.into_response(content_type)
     } else {
-        response::text(lines(infos.into_iter().map(|info| info.name)))
+        let rest = stream::try_unfold(list, |mut list| async move {
+            if list.pages.has_ended() {
+                return Ok(None);
+            }
+            Ok(Some((list.add_page(Output::default()).await?, list)))
+        });
+        response::pieces(content_type, first.followed_by(rest))
     };
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
 }
 
-fn lines(lines: impl Iterator<Item = String>) -> String {
-    lines.flat_map(|line| [line, "\n".to_owned()]).collect()
+/// A response that is being sent.
+struct List<S> {
+    pages: PhextPages<S>,
+    is_long: bool,
+    is_json: bool,
+    /// The name of the last phext in JSON.
+    last: Option<String>,
+}
+
+impl<S: Shards> List<S> {
+    async fn add_page(&mut self, mut out: Output) -> Result<Output, ForwardError> {
+        for info in self.pages.next().await? {
+            if self.is_json {
+                if self.last.replace(info.name.clone()).is_some() {
+                    out.push(b',');
+                }
+                let phext = described(&self.pages.source, info).await?;
+                serde_json::to_writer(&mut out, &phext).map_err(|_| ForwardError::InvalidReply)?;
+            } else if self.is_long {
+                let Phext { p, scrolls, bytes, modified, .. } =
+                    described(&self.pages.source, info).await?;
+                out.extend_from_slice(format!("{p}\t{scrolls}\t{bytes}\t{modified}\n").as_bytes());
+            } else {
+                out.extend_from_slice(info.name.as_bytes());
+                out.push(b'\n');
+            }
+        }
+        if self.is_json && self.pages.has_ended() {
+            let next = serde_json::json!(self.last.as_ref().filter(|_| self.pages.more));
+            out.extend_from_slice(format!(r#"],"next":{next}}}"#).as_bytes());
+        }
+        Ok(out)
+    }
+}
+
+/// Reads the phexts of a tenant page by page, ordered by name.
+pub struct PhextPages<S> {
+    source: Source<S>,
+    after: String,
+    /// Maximum phexts still to be returned.
+    left: u64,
+    /// Whether the tenant may have phexts after those returned.
+    more: bool,
+    /// Applied index of a stale read.
+    applied: Option<u64>,
+}
+
+impl<S: Shards> PhextPages<S> {
+    /// At most `limit` phexts whose names come after `after`.
+    pub fn new(source: Source<S>, after: String, limit: Option<u64>) -> Self {
+        Self { source, after, left: limit.unwrap_or(u64::MAX), more: true, applied: None }
+    }
+
+    pub fn has_ended(&self) -> bool {
+        !self.more || self.left == 0
+    }
+
+    /// The next page; empty at the end.
+    pub async fn next(&mut self) -> Result<Vec<PhextInfo>, ForwardError> {
+        if self.has_ended() {
+            return Ok(Vec::new());
+        }
+        let limit = u32::try_from(self.left).unwrap_or(u32::MAX);
+        let request = ListPhexts { after: self.after.clone(), limit, ..ListPhexts::default() };
+        let (page, applied) = self.source.phexts(request).await?;
+        (self.more, self.applied) = (page.more, applied);
+        self.left -= page.phexts.len() as u64;
+        match page.phexts.last() {
+            Some(last) => self.after.clone_from(&last.name),
+            // Without progress, this would never end.
+            None if page.more => return Err(ForwardError::InvalidReply),
+            None => {}
+        }
+        Ok(page.phexts)
+    }
+}
+
+impl<S: Shards> Source<S> {
+    /// A page of phexts, and the applied index of a stale read. `list` must have a limit.
+    pub async fn phexts(
+        &self,
+        list: ListPhexts,
+    ) -> Result<(PhextsReply, Option<u64>), ForwardError> {
+        let (Some(read_reply::Kind::Phexts(mut page)), applied) =
+            self.ask(read_request::Kind::Phexts(list.clone())).await?
+        else {
+            return Err(ForwardError::InvalidReply);
+        };
+        // Older nodes return all phexts.
+        page.phexts.retain(|info| {
+            info.name > list.after && (list.name.is_empty() || info.name == list.name)
+        });
+        page.more |= page.phexts.len() > list.limit as usize;
+        page.phexts.truncate(list.limit as usize);
+        Ok((page, applied))
+    }
 }
 
 /// The properties of a phext. Shards record its last change from cluster version 3 on. For older

@@ -108,9 +108,8 @@ async fn read<S: Shards>(
         response = response::empty(StatusCode::NOT_MODIFIED);
     } else {
         let whole = scrolls::whole(call, caller, &phext, scroll).await?.ok_or_else(none)?;
-        (revision, modified_ms) = (whole.scroll.revision, whole.scroll.modified_ms);
-        response = response::text(whole.scroll.text.unwrap_or_default());
-        response.body_mut().share = whole.share;
+        (revision, modified_ms) = (whole.revision, whole.modified_ms);
+        response = response::text(whole.text.unwrap_or_default());
     }
     let headers = response.headers_mut();
     headers.insert(ETAG, preconditions::etag(revision));

@@ -10,6 +10,7 @@ use ranch_proto::schema::{
     CountScrolls, CountsReply, ScanScrolls, Scroll, ScrollCount, read_reply, read_request,
 };
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
+use ranch_proto::shares::Share;
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, Shards};
 use serde::Serialize;
@@ -17,6 +18,7 @@ use serde::Serialize;
 use crate::api::source::Source;
 use crate::api::{Call, scrolls};
 use crate::auth::Caller;
+use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::response::{self, Response};
@@ -24,15 +26,19 @@ use crate::http::response::{self, Response};
 /// Default and maximum number of groups in a response.
 const GROUPS: u64 = 1_000;
 const GROUPS_MAX: u64 = 10_000;
+/// Memory of a count and of its copies in a response, besides its names, in bytes.
+const COUNT_BYTES: usize = 400;
 
 /// Counts of scrolls, in order.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Counts {
     pub list: Vec<ScrollCount>,
     /// Where the next counts begin, as an encoded coordinate, if the limit left some out.
     pub next: Option<Bytes>,
     /// Applied index of a stale read.
     pub applied: Option<u64>,
+    /// The memory of the counts and of a response made of them.
+    pub share: Share,
 }
 
 #[derive(Serialize)]
@@ -71,7 +77,7 @@ pub async fn respond<S: Shards>(
         components,
         limit: 0,
     };
-    let Counts { list, next, applied } =
+    let Counts { list, next, applied, share } =
         count(&Source::new(call, caller)?, request, limit as usize).await?;
     let next = next.map(|last| Coordinate::from_key(&last)).transpose();
     let next = next.map_err(|_| ForwardError::InvalidReply)?.map(|last| last.to_string());
@@ -82,6 +88,7 @@ pub async fn respond<S: Shards>(
         bytes: count.bytes,
     });
     let mut response = response::json(StatusCode::OK, &Groups { results: results.collect(), next });
+    response.body_mut().hold(share);
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
 }
@@ -92,7 +99,9 @@ pub async fn count<S: Shards>(
     mut request: CountScrolls,
     limit: usize,
 ) -> Result<Counts, ForwardError> {
-    let mut found = Counts::default();
+    let share = source.budget().texts.empty(source.owner());
+    let mut found = Counts { list: Vec::new(), next: None, applied: None, share };
+    let mut memory = 0;
     if limit == 0 {
         return Ok(found);
     }
@@ -102,6 +111,12 @@ pub async fn count<S: Shards>(
     loop {
         let (page, applied) = source.count_page(&request).await?;
         found.applied = applied;
+        let bytes = |count: &ScrollCount| COUNT_BYTES + 2 * (count.name.len() + count.last.len());
+        memory += page.counts.iter().map(bytes).sum::<usize>() as u64;
+        if memory > PAGE_MEMORY_BYTES {
+            let goal = memory.max((limit * COUNT_BYTES) as u64);
+            source.budget().grow(&mut found.share, memory, goal).await?;
+        }
         for count in page.counts {
             match found.list.last_mut() {
                 Some(last) if last.name == count.name => add(last, count),

@@ -14,14 +14,14 @@ use ranch_proto::{Coordinate, RequestId, Shards};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::api::Call;
-use crate::api::source::{CompleteScroll, Source};
+use crate::api::source::Source;
 use crate::auth::Caller;
+use crate::budget::SMALL_BYTES;
 use crate::error::ApiError;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::params::Query;
 use crate::http::preconditions;
 use crate::http::response::{self, Response};
-use crate::large::Share;
 
 /// The revision that a write produced.
 pub const REVISION: HeaderName = HeaderName::from_static("x-ranch-revision");
@@ -46,14 +46,6 @@ pub struct ScrollRead {
     pub scroll: Option<Scroll>,
     /// Applied index of a stale read.
     pub applied: Option<u64>,
-}
-
-/// The text of a write.
-#[derive(Debug)]
-pub struct UploadBody {
-    pub text: Bytes,
-    /// Its memory, held until the text is stored.
-    pub share: Option<Share>,
 }
 
 /// The requested phext, or the default one. SQ treats a blank `p` or `c` as absent.
@@ -129,38 +121,42 @@ pub async fn whole<S: Shards>(
     caller: &Caller,
     phext: &str,
     scroll: Scroll,
-) -> Result<Option<CompleteScroll>, ApiError> {
-    if scroll.parts == 0 {
-        return Ok(Some(CompleteScroll { scroll, share: None }));
+) -> Result<Option<Scroll>, ApiError> {
+    if scroll.parts == 0 && scroll.length <= SMALL_BYTES {
+        return Ok(Some(scroll));
     }
     let source = Source::new(call, caller)?;
     Ok(Box::pin(source.whole(phext, scroll)).await?)
 }
 
 /// The text of a write: the request body, or `s` if the body is empty.
-pub async fn text<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<UploadBody, ApiError> {
-    let options = &call.app.options;
-    let limit = options.scroll_max_bytes;
-    let (mut text, mut share) = (Bytes::new(), None);
+pub async fn text<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    body: Incoming,
+) -> Result<Bytes, ApiError> {
+    let limit = call.app.options.scroll_max_bytes;
+    let mut text = Bytes::new();
     if call.method != http::Method::GET {
-        let read = body::read_large(body, limit, options.body_timeout, &call.app.budget);
-        (text, share) = read.await.map_err(|error| match error {
+        let read = body::read(call, Some(caller), body, BodyLimit::plain(limit)).await;
+        let received = read.map_err(|error| match error {
             ApiError::BodyTooLarge { limit } => ApiError::ScrollTooLarge { limit },
             other => other,
         })?;
+        text = received.into_bytes();
     }
     if text.is_empty() {
         text = Bytes::from(call.query.get("s").unwrap_or_default().to_owned());
         if text.len() as u64 > limit {
             return Err(ApiError::ScrollTooLarge { limit });
         }
-    } else if let Err(error) = std::str::from_utf8(&text) {
-        return Err(ApiError::NotUtf8 { at: error.valid_up_to() });
     }
-    match delimiter_in(&text) {
-        Some(error) => Err(error),
-        None => Ok(UploadBody { text, share }),
-    }
+    call.app.budget.compute(caller.owner(), text.len(), || validate(text)).await?
+}
+
+fn validate(text: Bytes) -> Result<Bytes, ApiError> {
+    std::str::from_utf8(&text).map_err(|error| ApiError::NotUtf8 { at: error.valid_up_to() })?;
+    delimiter_in(&text).map_or(Ok(text), Err)
 }
 
 /// The error for a text that contains a delimiter.
@@ -193,10 +189,16 @@ pub async fn change<S: Shards>(
         if_revision: revisions.pop(),
         ..Op::default()
     };
+    let mut content = Bytes::new();
+    if has_idempotency_key(call) {
+        let op = op.clone();
+        let length = op.text.len();
+        content = call.app.budget.compute(caller.owner(), length, move || content_of(&op)).await?;
+    }
     let mut command = Command {
         request_id: Bytes::copy_from_slice(&RequestId::random().0),
         tenant: caller.tenant.clone(),
-        idempotency: idempotency(call, &caller.tenant, || content_of(&op))?,
+        idempotency: idempotency(call, &caller.tenant, || content)?,
         ops: vec![op],
         ..Command::default()
     };
@@ -246,6 +248,10 @@ pub fn check(result: &OpResult) -> Result<(), ApiError> {
             Err(ApiError::InvalidReply)
         }
     }
+}
+
+pub fn has_idempotency_key<S>(call: &Call<'_, S>) -> bool {
+    call.headers.contains_key(IDEMPOTENCY_KEY)
 }
 
 /// The Idempotency-Key in the form that shards store: a hash of the key, and one of the request.

@@ -18,6 +18,7 @@ use crate::api::describe::{
 use crate::api::source::Source;
 use crate::api::{Call, scrolls};
 use crate::auth::Caller;
+use crate::call_accounting;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::response::{self, Response};
@@ -113,9 +114,10 @@ pub async fn find<S: Shards>(
         let time_ms = time.min(deadline / 2).as_millis() as u32;
         Ok::<_, ApiError>(SearchScrolls { time_ms, ..request })
     };
-    // A large regular expression takes milliseconds to compile.
+    // A regular expression can take a second to compile.
     let request = if is_regex {
-        tokio::task::spawn_blocking(check).await.map_err(|_| ApiError::InvalidReply)??
+        call_accounting::check_limits(call.app, caller).await?;
+        call.app.budget.on_thread(caller.owner(), check).await??
     } else {
         check()?
     };

@@ -1,5 +1,5 @@
 //! Reads scrolls of one tenant, and assembles texts that shards store in parts. All parts are
-//! requested at one revision, so the text is consistent, and within the memory for large texts.
+//! requested at one revision, so the text is consistent, and within the tenant's memory.
 
 use std::sync::Arc;
 
@@ -8,16 +8,18 @@ use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
 use ranch_proto::Shards;
 use ranch_proto::schema::{
-    GetPart, GetScroll, ReadRequest, Scroll, TenantRecord, read_reply, read_request,
+    GetMany, GetPart, GetScroll, ReadRequest, Scroll, TenantRecord, read_reply, read_request,
 };
+use ranch_proto::shares::Owner;
+use ranch_proto::value::PART_BYTES;
 use ranch_proto::versions::Feature;
 
 use crate::api::{Call, scrolls};
 use crate::app::App;
 use crate::auth::Caller;
+use crate::budget::{Budget, SMALL_BYTES};
 use crate::error::ApiError;
 use crate::forward::{ForwardError, TenantLocation};
-use crate::large::Share;
 
 /// Maximum parts requested at once.
 const IN_FLIGHT: usize = 4;
@@ -31,14 +33,6 @@ pub struct Source<S> {
     tenant: String,
     shard: TenantLocation,
     stale: bool,
-}
-
-/// A scroll with all of its text.
-#[derive(Debug)]
-pub struct CompleteScroll {
-    pub scroll: Scroll,
-    /// The memory of a large text.
-    pub share: Option<Share>,
 }
 
 impl<S> Clone for Source<S> {
@@ -63,6 +57,15 @@ impl<S: Shards> Source<S> {
     pub fn of_tenant(app: &Arc<App<S>>, tenant: &TenantRecord) -> Self {
         let (id, shard) = (tenant.id.clone(), TenantLocation::from(tenant));
         Self { app: Arc::clone(app), tenant: id, shard, stale: false }
+    }
+
+    pub fn budget(&self) -> &Budget {
+        &self.app.budget
+    }
+
+    /// The party that memory is counted for.
+    pub fn owner(&self) -> Owner {
+        Owner::tenant(&self.tenant)
     }
 
     /// Whether the cluster version includes a feature.
@@ -93,22 +96,52 @@ impl<S: Shards> Source<S> {
         }
     }
 
-    /// Reads the rest of a large scroll. If it has changed since and the history does not have the
-    /// old text, returns the new version, or `None` if it was deleted.
-    pub async fn whole(
+    /// Reads scrolls as of one moment. Texts beyond `max_bytes` are omitted, or by older nodes
+    /// beyond 4 MiB. The second value is the applied index of a stale read.
+    pub async fn many(
         &self,
-        phext: &str,
-        scroll: Scroll,
-    ) -> Result<Option<CompleteScroll>, ForwardError> {
+        addresses: &[GetScroll],
+        max_bytes: u32,
+    ) -> Result<(Vec<Option<Scroll>>, Option<u64>), ForwardError> {
+        let many = GetMany { scrolls: addresses.to_vec(), max_bytes };
+        match self.ask(read_request::Kind::Many(many)).await? {
+            (Some(read_reply::Kind::Many(found)), applied)
+                if found.scrolls.len() == addresses.len() =>
+            {
+                let scrolls = found.scrolls.into_iter().zip(addresses).map(|(reply, address)| {
+                    Some(Scroll { coordinate: address.coordinate.clone(), ..reply.scroll? })
+                });
+                Ok((scrolls.collect(), applied))
+            }
+            _ => Err(ForwardError::InvalidReply),
+        }
+    }
+
+    /// Reads the rest of a large scroll. If it has changed since and the history does not have the
+    /// old text, returns the new version, or `None` if it was deleted. The text holds its share of
+    /// the memory.
+    pub async fn whole(&self, phext: &str, scroll: Scroll) -> Result<Option<Scroll>, ForwardError> {
         let mut known = scroll;
         for _ in 0..ATTEMPTS {
-            if known.parts == 0 {
-                return Ok(Some(CompleteScroll { scroll: known, share: None }));
+            if known.parts == 0 && known.length <= SMALL_BYTES {
+                return Ok(Some(known));
             }
-            let share = self.app.budget.take(known.length).await?;
-            if let Some(text) = self.text(phext, &known).await? {
-                let scroll = Scroll { text: Some(text), parts: 0, ..known };
-                return Ok(Some(CompleteScroll { scroll, share: Some(share) }));
+            let in_flight = if known.parts == 0 { 0 } else { (IN_FLIGHT * PART_BYTES) as u64 };
+            let bytes = known.length + in_flight.min(known.length);
+            let mut share = if let Some(share) = self.budget().texts.try_take(self.owner(), bytes) {
+                share
+            } else {
+                // A request that waits holds no text. It reads the first part again.
+                known = without_text(known);
+                self.budget().text(self.owner(), bytes).await?
+            };
+            let text = match known.parts {
+                0 => known.text.take(),
+                _ => self.text(phext, &known).await?,
+            };
+            if let Some(text) = text {
+                share.shrink_to(known.length);
+                return Ok(Some(Scroll { text: Some(share.attach(text)), parts: 0, ..known }));
             }
             drop(share);
             let get = GetScroll { phext: phext.to_owned(), coordinate: known.coordinate };
@@ -165,4 +198,10 @@ impl<S: Shards> Source<S> {
             _ => Err(ForwardError::InvalidReply),
         }
     }
+}
+
+/// Drops the text of a scroll, and copies the other bytes, which may refer to the same buffer.
+fn without_text(scroll: Scroll) -> Scroll {
+    let [coordinate, hash] = [&scroll.coordinate, &scroll.hash].map(|bytes| bytes.to_vec().into());
+    Scroll { coordinate, hash, text: None, parts: scroll.parts.max(1), ..scroll }
 }

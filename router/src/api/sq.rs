@@ -10,7 +10,7 @@ use crate::api::describe::{
     self, C, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, Operation, P, Parameter, Reply,
     S, SCROLL, STALE, operation, query, reply, text,
 };
-use crate::api::scrolls::{self, ScrollAddress, UploadBody};
+use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::{Call, Methods, coordinate_for_text, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
@@ -86,7 +86,7 @@ pub async fn respond<S: Shards>(
         Endpoint::Insert => insert(call, caller, body).await,
         Endpoint::Update => update(call, caller, ScrollAddress::of_query(call.query)?, body).await,
         Endpoint::Delete => delete(call, caller, ScrollAddress::of_query(call.query)?).await,
-        Endpoint::Where => Box::pin(coordinate_for_text::respond(call, body)).await,
+        Endpoint::Where => Box::pin(coordinate_for_text::respond(call, caller, body)).await,
     }
 }
 
@@ -100,15 +100,14 @@ async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Respon
         Some(scroll) => scrolls::whole(call, caller, &phext, scroll).await?,
         None => None,
     };
-    let (text, share) = match (whole, printed) {
-        (Some(whole), _) => (whole.scroll.text.unwrap_or_default(), whole.share),
+    let text = match (whole, printed) {
+        (Some(whole), _) => whole.text.unwrap_or_default(),
         (None, Some(coordinate)) => {
             return Err(ApiError::NoScroll { coordinate, applied: found.applied });
         }
-        (None, None) => (Bytes::new(), None),
+        (None, None) => Bytes::new(),
     };
     let mut response = response::text(text);
-    response.body_mut().share = share;
     scrolls::mark_stale(&mut response, found.applied);
     Ok(response)
 }
@@ -119,7 +118,7 @@ async fn insert<S: Shards>(
     body: Incoming,
 ) -> Result<Response, ApiError> {
     let address = ScrollAddress::of_query(call.query)?;
-    let UploadBody { text, share: _share } = scrolls::text(call, body).await?;
+    let text = scrolls::text(call, caller, body).await?;
     let kind = match caller.profile {
         Profile::Sq => Kind::Append,
         Profile::Memory => Kind::Write,
@@ -136,7 +135,7 @@ pub async fn update<S: Shards>(
     address: ScrollAddress,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let UploadBody { text, share: _share } = scrolls::text(call, body).await?;
+    let text = scrolls::text(call, caller, body).await?;
     let length = text.len();
     let sentence = |_| format!("Updated {length} bytes");
     scrolls::change(call, caller, address, Kind::Write, text, sentence).await

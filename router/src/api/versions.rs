@@ -19,7 +19,6 @@ use crate::forward::ForwardError;
 use crate::http::params::Query;
 use crate::http::response::{self, Response};
 use crate::http::{date, preconditions};
-use crate::large::Share;
 
 /// Maximum versions in a response.
 const VERSIONS_MAX: u64 = 1_000;
@@ -63,8 +62,6 @@ pub struct Part {
 struct CompleteVersion {
     version: Change,
     text: Bytes,
-    /// The memory of a large text.
-    share: Option<Share>,
 }
 
 /// Lists the versions of a scroll and its deletions, newest first.
@@ -111,13 +108,12 @@ pub async fn read<S: Shards>(
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let CompleteVersion { version, text, share } = find(call, caller, &address).await?;
+    let CompleteVersion { version, text } = find(call, caller, &address).await?;
     let mut response = if preconditions::is_known(call.headers, version.revision) {
         response::empty(StatusCode::NOT_MODIFIED)
     } else {
         response::text(text)
     };
-    response.body_mut().share = share;
     let headers = response.headers_mut();
     headers.insert(REVISION, HeaderValue::from(version.revision));
     headers.insert(ETAG, preconditions::etag(version.revision));
@@ -133,7 +129,7 @@ pub async fn restore<S: Shards>(
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let CompleteVersion { text, share: _share, .. } = find(call, caller, &address).await?;
+    let CompleteVersion { text, .. } = find(call, caller, &address).await?;
     let length = text.len();
     let sentence = |_| format!("Restored {length} bytes");
     scrolls::change(call, caller, address, Kind::Write, text, sentence).await
@@ -149,10 +145,11 @@ async fn find<S: Shards>(
     let first = part(call, caller, address, at, 0).await?;
     let Part { version, text, parts } = first;
     if parts <= 1 {
-        return Ok(CompleteVersion { version, text, share: None });
+        return Ok(CompleteVersion { version, text });
     }
-    let share = call.app.budget.take(version.length).await?;
-    let mut text = text.to_vec();
+    let share = call.app.budget.text(caller.owner(), version.length).await?;
+    let mut text = Vec::from(text);
+    text.reserve_exact((version.length as usize).saturating_sub(text.len()));
     for number in 1..parts {
         let at = At::Revision(version.revision);
         text.extend_from_slice(&part(call, caller, address, at, number).await?.text);
@@ -160,7 +157,7 @@ async fn find<S: Shards>(
     if text.len() as u64 != version.length {
         return Err(ApiError::InvalidReply);
     }
-    Ok(CompleteVersion { version, text: text.into(), share: Some(share) })
+    Ok(CompleteVersion { version, text: share.attach(text.into()) })
 }
 
 /// A part of the text that a scroll had at a revision or time.

@@ -25,6 +25,7 @@ use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::body::Incoming;
+use crate::http::output::Output;
 use crate::http::response::{self, JSON, Response, TEXT};
 
 use text::Text;
@@ -143,6 +144,8 @@ async fn checksum<S: Shards>(
     let mut checksum = Checksum::new();
     while let Some(piece) = text.next().await? {
         checksum.update(&piece);
+        // Delimiters and large texts need no reads, so nothing else would interrupt this loop.
+        tokio::task::yield_now().await;
     }
     let mut response = response::text(checksum.hex());
     text::mark_omitted(&mut response, text.omitted);
@@ -187,19 +190,24 @@ struct Toc {
 }
 
 impl Render for Toc {
-    fn begin(&mut self, _: &mut Vec<u8>) {}
+    fn begin(&mut self, _: &mut Output) {}
 
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Vec<u8>) -> Result<(), ForwardError> {
+    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
         self.empty = false;
         let coordinate = pages::coordinate(scroll)?;
         let more = if scroll.more_lines { "..." } else { "" };
-        let line = format!("* {coordinate}: {}{more}\n", scroll.first_line);
-        out.extend_from_slice(line.as_bytes());
+        out.extend_from_slice(format!("* {coordinate}: ").as_bytes());
+        match &scroll.text {
+            Some(long_line) => out.text(long_line.clone()),
+            None => out.extend_from_slice(scroll.first_line.as_bytes()),
+        }
+        out.extend_from_slice(more.as_bytes());
+        out.push(b'\n');
         Ok(())
     }
 
     /// SQ shows an empty phext as a single empty scroll.
-    fn end(&mut self, _: bool, out: &mut Vec<u8>) {
+    fn end(&mut self, _: bool, out: &mut Output) {
         if self.empty {
             out.extend_from_slice(format!("* {}: \n", Coordinate::ORIGIN).as_bytes());
         }
@@ -212,24 +220,22 @@ struct JsonExport {
 }
 
 impl Render for JsonExport {
-    fn begin(&mut self, out: &mut Vec<u8>) {
+    fn begin(&mut self, out: &mut Output) {
         out.push(b'[');
     }
 
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Vec<u8>) -> Result<(), ForwardError> {
+    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
         if !std::mem::take(&mut self.empty) {
             out.push(b',');
         }
-        let text = scroll.text.as_deref().unwrap_or_default();
-        let text = std::str::from_utf8(text).map_err(|_| ForwardError::InvalidReply)?;
         let coordinate = serde_json::Value::from(pages::coordinate(scroll)?.to_string());
         out.extend_from_slice(format!("{{\"coord\":{coordinate},\"scroll\":").as_bytes());
-        serde_json::to_writer(&mut *out, text).map_err(|_| ForwardError::InvalidReply)?;
+        out.json_string(scroll.text.as_ref())?;
         out.push(b'}');
         Ok(())
     }
 
-    fn end(&mut self, _: bool, out: &mut Vec<u8>) {
+    fn end(&mut self, _: bool, out: &mut Output) {
         out.push(b']');
     }
 }

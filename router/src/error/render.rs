@@ -9,11 +9,17 @@ use crate::api::scrolls;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::response::{self, Response};
+use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
 impl ApiError {
     /// The HTTP status of this error.
     pub fn status(&self) -> StatusCode {
         self.row().0
+    }
+
+    /// The message for the client, of limited length.
+    pub fn message(&self) -> String {
+        truncate(&self.to_string(), MESSAGE_BYTES_MAX).into_owned()
     }
 
     /// The error as text, or as a problem document if `json`. 401 is always text.
@@ -24,7 +30,7 @@ impl ApiError {
             response.headers_mut().insert(http::header::CONTENT_TYPE, response::PROBLEM);
             response
         } else {
-            response::text(Bytes::from(self.to_string()))
+            response::text(Bytes::from(self.message()))
         };
         *response.status_mut() = status;
         let headers = response.headers_mut();
@@ -57,7 +63,7 @@ impl ApiError {
             kind: format!("urn:ranch:error:{name}"),
             title: status.canonical_reason().unwrap_or("Error"),
             status: status.as_u16(),
-            detail: self.to_string(),
+            detail: self.message(),
             field,
             failed: if let Self::Op { index, .. } = self { Some(*index) } else { None },
             outcome: unknown.then_some("unknown"),

@@ -47,6 +47,7 @@ impl ApiError {
             Self::BrokenBody => (S::BAD_REQUEST, "broken-body", Some("body")),
             Self::SlowBody => (S::REQUEST_TIMEOUT, "slow-body", Some("body")),
             Self::BodyTooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "body-too-large", Some("body")),
+            Self::ListTooLong { .. } => (S::PAYLOAD_TOO_LARGE, "list-too-long", Some("body")),
             Self::TooManyOps { .. } => (S::PAYLOAD_TOO_LARGE, "too-many-ops", Some("ops")),
             Self::BatchReadsTooMuch { .. } => {
                 (S::PAYLOAD_TOO_LARGE, "batch-reads-too-much", Some("ops"))

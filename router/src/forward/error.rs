@@ -1,7 +1,7 @@
 //! Why a request failed, in words for clients.
 
+use crate::budget::BudgetExhausted;
 use crate::http::response::BodyError;
-use crate::large::BudgetExhausted;
 
 /// When to retry after a full disk, in seconds. The disk is checked many times in between.
 const DISK_FULL_S: u32 = 5;

@@ -1,21 +1,32 @@
-//! Reads request bodies within limits of size and time, and handles the unread rest of a body,
-//! because the next request on the connection follows it.
+//! Reads request bodies within limits of size, time and memory, and handles the unread rest of a
+//! body, because the next request on the connection follows it.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
+use ranch_proto::Shards;
+use ranch_proto::shares::{Owner, Share};
 
+use crate::api::Call;
+use crate::auth::Caller;
+use crate::budget::SMALL_BYTES;
+use crate::call_accounting;
 use crate::error::ApiError;
-use crate::large::{Budget, SMALL_BYTES, Share};
 
 /// Minimum average rate of a body after the first timeout, in bytes per second.
 const RATE_MIN: u64 = 1024;
+
+/// Assumed length of a body without `Content-Length` until more has arrived, in bytes.
+const ASSUMED_BYTES: u64 = 1 << 20;
+/// The buffer for all of a body is allocated when this fraction of the body has arrived. It takes
+/// only address space until it is filled.
+const ALLOCATE_AFTER_DIVISOR: u64 = 16;
 
 /// Maximum unread bytes of a body that are discarded so that the connection can be reused.
 const REST_MAX: u64 = 64 << 10;
@@ -120,53 +131,75 @@ impl Rest {
     }
 }
 
-/// Reads a whole body, as [`read`] does, and takes memory from `budget` if it is large.
-///
-/// # Errors
-/// As [`read`]; [`ForwardError::Overloaded`](crate::forward::ForwardError) without memory.
-pub async fn read_large(
-    body: Incoming,
-    limit: u64,
-    wait_max: Duration,
-    budget: &Budget,
-) -> Result<(Bytes, Option<Share>), ApiError> {
-    collect(body, limit, wait_max, Some(budget)).await
+/// The size that an endpoint allows for its body, and the memory that it needs.
+#[derive(Clone, Copy)]
+pub struct BodyLimit {
+    pub bytes: u64,
+    /// Maximum memory of a body of this length together with its parsed form.
+    pub memory: fn(u64) -> u64,
 }
 
-/// Reads a whole body. If it arrives in one piece, as most do, it is not copied.
-///
-/// # Errors
-/// [`ApiError::BodyTooLarge`] as soon as more than `limit` bytes are announced or arrive,
-/// [`ApiError::SlowBody`] if no byte arrives for `wait_max` or the average rate is below
-/// [`RATE_MIN`], [`ApiError::BrokenBody`] if the client stops in the middle.
-pub async fn read(body: Incoming, limit: u64, wait_max: Duration) -> Result<Bytes, ApiError> {
-    Ok(collect(body, limit, wait_max, None).await?.0)
-}
-
-/// Reads a body. With a budget, a large one takes memory from it.
-async fn collect(
-    mut body: Incoming,
-    limit: u64,
-    wait_max: Duration,
-    budget: Option<&Budget>,
-) -> Result<(Bytes, Option<Share>), ApiError> {
-    if body.is_end_stream() {
-        return Ok((Bytes::new(), None));
+impl BodyLimit {
+    /// For a body that is not parsed into other data.
+    pub const fn plain(bytes: u64) -> Self {
+        Self { bytes, memory: |length| length }
     }
-    let announced = body.size_hint();
+}
+
+/// A complete body.
+pub struct Received {
+    pub bytes: Bytes,
+    /// The memory of the body and of its parsed form.
+    pub share: Share,
+}
+
+impl Received {
+    /// The bytes, which hold the share.
+    pub fn into_bytes(self) -> Bytes {
+        if self.bytes.len() as u64 <= SMALL_BYTES {
+            self.bytes
+        } else {
+            self.share.attach(self.bytes)
+        }
+    }
+
+    /// Parses the body, a large one on another thread. Returns the memory of the result, too.
+    pub async fn parse<S, T: Send + 'static>(
+        self,
+        call: &Call<'_, S>,
+        parse: impl FnOnce(Bytes) -> T + Send + 'static,
+    ) -> Result<(T, Share), ApiError> {
+        let Self { bytes, share } = self;
+        let (owner, length) = (share.owner(), bytes.len());
+        Ok(call.app.budget.compute(owner, length, move || (parse(bytes), share)).await?)
+    }
+}
+
+/// Reads a whole body of a tenant, or without a `caller` of an administrator. Takes memory as the
+/// bytes arrive. A body that arrives in one piece, as most do, is not copied.
+///
+/// # Errors
+/// [`ApiError::BodyTooLarge`] as soon as too many bytes are announced or arrive,
+/// [`ApiError::SlowBody`] if no byte arrives in time or the average rate is below [`RATE_MIN`],
+/// [`ApiError::BrokenBody`] if the client stops in the middle. A large body is also rejected if the
+/// tenant is over its limits on calls, or if its share of the memory does not become free.
+pub async fn read<S: Shards>(
+    call: &Call<'_, S>,
+    caller: Option<&Caller>,
+    mut body: Incoming,
+    BodyLimit { bytes: limit, memory }: BodyLimit,
+) -> Result<Received, ApiError> {
+    let (app, announced) = (&**call.app, body.size_hint());
+    let mut share = app.budget.texts.empty(caller.map_or(Owner::Admin, Caller::owner));
+    if body.is_end_stream() {
+        return Ok(Received { bytes: Bytes::new(), share });
+    }
     if announced.lower() > limit {
         return Err(ApiError::BodyTooLarge { limit });
     }
-    let expected = announced.exact().unwrap_or(limit);
-    let mut share = None;
-    if announced.lower() > SMALL_BYTES
-        && let Some(budget) = budget
-    {
-        share = Some(budget.take(expected).await?);
-    }
-    let started = Instant::now();
-    let mut first = Bytes::new();
-    let mut all = BytesMut::new();
+    let wait_max = app.options.body_timeout;
+    let mut started = Instant::now();
+    let (mut first, mut all) = (Bytes::new(), Vec::new());
     loop {
         let frame = tokio::time::timeout(wait_max, body.frame());
         let Some(frame) = frame.await.map_err(|_| ApiError::SlowBody)? else { break };
@@ -178,22 +211,26 @@ async fn collect(
         if started.elapsed() > wait_max + Duration::from_secs(received / RATE_MIN) {
             return Err(ApiError::SlowBody);
         }
-        if received > SMALL_BYTES
-            && share.is_none()
-            && let Some(budget) = budget
-        {
-            share = Some(budget.take(expected).await?);
+        let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
+        let expected = announced.exact().unwrap_or(assumed);
+        if memory(received) > SMALL_BYTES {
+            let paused = Instant::now();
+            if let Some(caller) = caller.filter(|caller| caller.limited && received > SMALL_BYTES) {
+                Box::pin(call_accounting::check_limits(app, caller)).await?;
+            }
+            Box::pin(app.budget.grow(&mut share, memory(received), memory(expected))).await?;
+            // This wait is not the client's fault.
+            started += paused.elapsed();
         }
         if first.is_empty() && all.is_empty() {
             first = data;
             continue;
         }
-        if all.is_empty() {
-            let expected = announced.exact().unwrap_or(received);
-            all.reserve(expected.min(limit) as usize);
-            all.extend_from_slice(&std::mem::take(&mut first));
+        if received >= expected / ALLOCATE_AFTER_DIVISOR {
+            all.reserve_exact(expected as usize - all.len());
         }
+        all.extend_from_slice(&std::mem::take(&mut first));
         all.extend_from_slice(&data);
     }
-    Ok((if all.is_empty() { first } else { all.freeze() }, share))
+    Ok(Received { bytes: if all.is_empty() { first } else { all.into() }, share })
 }

@@ -18,7 +18,12 @@ use hyper_util::rt::TokioIo;
 use ranch_proto::tls::Stream;
 use tokio::time::{Instant, Sleep};
 
+use crate::http::connection_limit::Slot;
+use crate::http::departure::Departure;
 use crate::http::linger::Linger;
+
+/// Free bytes of hyper's read buffer beyond which the buffer counts against the budget.
+const SMALL_BUFFER_BYTES: usize = 32 << 10;
 
 /// The activity that the requests of a connection report to its [`DeadlineStream`].
 #[derive(Debug, Default)]
@@ -27,6 +32,10 @@ pub struct Activity {
     begun: AtomicU64,
     multiplexed: AtomicBool,
     unread: AtomicBool,
+    responded: AtomicBool,
+    probe_requested: AtomicBool,
+    /// The read buffer has grown, and the budget has no room for it.
+    oversized: AtomicBool,
 }
 
 /// Counts as a running request until it is dropped.
@@ -42,12 +51,47 @@ impl Activity {
             self.multiplexed.store(true, Ordering::Relaxed);
         }
         self.unread.store(false, Ordering::Relaxed);
+        self.responded.store(false, Ordering::Relaxed);
         InFlight(Arc::clone(self))
+    }
+
+    /// The number of the running request, unless the connection is idle or multiplexed.
+    pub fn exclusive_request(&self) -> Option<u64> {
+        let is_running = self.running.load(Ordering::Relaxed) > 0;
+        (is_running && !self.multiplexed.load(Ordering::Relaxed))
+            .then(|| self.begun.load(Ordering::Relaxed))
+    }
+
+    /// Whether the response to the last request has begun.
+    pub fn has_responded(&self) -> bool {
+        self.responded.load(Ordering::Relaxed)
+    }
+
+    /// Asks the running response to send something, see [`Departure`].
+    pub fn request_probe(&self) {
+        self.probe_requested.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the connection must end after this response to free its memory.
+    pub fn must_close(&self) -> bool {
+        self.oversized.load(Ordering::Relaxed)
     }
 
     /// Records that a request was answered, perhaps before all of its body was read.
     pub fn leave_unread(&self) {
         self.unread.store(true, Ordering::Relaxed);
+    }
+}
+
+impl InFlight {
+    /// Records that the response begins.
+    pub fn respond(&self) {
+        self.0.responded.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a probe has been requested since the last call.
+    pub fn take_probe_request(&self) -> bool {
+        self.0.probe_requested.swap(false, Ordering::Relaxed)
     }
 }
 
@@ -74,6 +118,8 @@ pub struct Timeouts {
 pub struct DeadlineStream {
     io: TokioIo<Stream>,
     activity: Arc<Activity>,
+    slot: Arc<Slot>,
+    departure: Departure,
     timeouts: Timeouts,
     /// Number of requests when the current quiet period started.
     seen: u64,
@@ -91,11 +137,14 @@ impl DeadlineStream {
         stream: Stream,
         since: Instant,
         activity: Arc<Activity>,
+        slot: Arc<Slot>,
         timeouts: Timeouts,
     ) -> Self {
         Self {
             io: TokioIo::new(stream),
             activity,
+            slot,
+            departure: Departure::new(),
             quiet_timer: Box::pin(tokio::time::sleep_until(since + timeouts.head)),
             timeouts,
             seen: 0,
@@ -104,6 +153,19 @@ impl DeadlineStream {
             stalled: None,
             linger: None,
         }
+    }
+
+    /// Counts a read buffer that has grown. Without room for it, a running request is the last of
+    /// its connection, and an incomplete head is an error.
+    fn count_buffer(&self, free_bytes: usize) -> io::Result<()> {
+        let activity = &self.activity;
+        if free_bytes <= SMALL_BUFFER_BYTES || activity.multiplexed.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let is_counted = self.slot.count_read_buffer();
+        activity.oversized.store(!is_counted, Ordering::Relaxed);
+        let is_in_head = self.head_begun && activity.begun.load(Ordering::Relaxed) == self.seen;
+        if is_in_head && !is_counted { Err(io::ErrorKind::OutOfMemory.into()) } else { Ok(()) }
     }
 
     /// Records that bytes arrived.
@@ -190,6 +252,7 @@ impl Read for DeadlineStream {
         cx: &mut Context<'_>,
         buffer: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
+        self.count_buffer(buffer.remaining())?;
         match Pin::new(&mut self.io).poll_read(cx, buffer) {
             Poll::Pending if self.is_overdue(cx) => self.close_overdue(cx),
             Poll::Pending => Poll::Pending,
@@ -207,6 +270,9 @@ impl Write for DeadlineStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if let sent @ 1.. = self.departure.before_write(bytes.len()) {
+            return Poll::Ready(Ok(sent));
+        }
         let outcome = Pin::new(&mut self.io).poll_write(cx, bytes);
         self.watched(outcome, cx)
     }
@@ -216,6 +282,10 @@ impl Write for DeadlineStream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let length = slices.iter().map(|slice| slice.len()).sum();
+        if let sent @ 1.. = self.departure.before_write(length) {
+            return Poll::Ready(Ok(sent));
+        }
         let outcome = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
         self.watched(outcome, cx)
     }
@@ -225,6 +295,8 @@ impl Write for DeadlineStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Self { io, activity, departure, .. } = &mut *self;
+        departure.check(io.inner_mut(), activity, cx)?;
         let outcome = Pin::new(&mut self.io).poll_flush(cx);
         self.watched(outcome, cx)
     }

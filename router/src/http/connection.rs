@@ -20,22 +20,24 @@ use tokio::time::Instant;
 
 use crate::app::App;
 use crate::dispatch::{self, Peer};
-use crate::error::ApiError;
 use crate::http::body::Incoming;
 use crate::http::client_timeouts::{Activity, DeadlineStream, Timeouts};
+use crate::http::connection_limit::Slot;
 use crate::http::cors::Cors;
 use crate::http::https::HttpsFiles;
-use crate::http::response::Response;
+use crate::http::response;
 use crate::metrics::Metrics;
 use crate::options::Options;
 
 /// Maximum bytes of a request's head, and of a body read at once.
-const BUFFER_MAX: usize = 128 * 1024;
+pub const BUFFER_MAX: usize = 128 * 1024;
 /// Maximum concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 128;
 /// Flow-control windows of a stream and of a connection, in bytes.
-const STREAM_WINDOW: u32 = 1 << 20;
+pub const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
+/// Bytes of a response that wait for an HTTP/2 client before more are produced.
+const SEND_BUFFER_MAX: usize = 64 << 10;
 /// Interval of pings, and maximum wait for the answer, after which an HTTP/2 client counts as gone.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 const PING_ANSWER_MAX: Duration = Duration::from_secs(20);
@@ -69,6 +71,7 @@ impl Protocol {
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_ANSWER_MAX)
+            .max_send_buf_size(SEND_BUFFER_MAX)
             .max_concurrent_streams(STREAMS_MAX)
             .max_header_list_size(BUFFER_MAX as u32)
             .initial_stream_window_size(STREAM_WINDOW)
@@ -105,70 +108,61 @@ impl Protocol {
         }
     }
 
-    /// Serves a connection until it ends, or until `drain` closes it after its running requests. If
-    /// `turned_away`, every request gets a 503.
+    /// Serves a connection until it ends, or until `drain` closes it after its running requests.
     pub async fn serve<S: Shards>(
         &self,
         accepted: AcceptedConnection,
         app: Arc<App<S>>,
-        turned_away: bool,
+        slot: Arc<Slot>,
         drain: Watcher,
     ) {
         let activity = Arc::new(Activity::default());
-        let number = app.next_connection();
+        let number = slot.number;
         let metrics = Arc::clone(&app.metrics);
-        let _open = metrics.connection(turned_away);
+        let _open = metrics.connection();
         let AcceptedConnection { mut stream, since } = accepted;
         let address = stream.tcp().peer_addr().ok().map(|peer| peer.ip().to_canonical());
         let is_local = address.is_some_and(|address| address.is_loopback());
         let peer = Peer { connection: number, address, is_local };
-        let requests = Arc::clone(&activity);
+        let (requests, slot_of_requests) = (Arc::clone(&activity), Arc::clone(&slot));
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let multiplexed = request.version() == Version::HTTP_2;
             let in_flight = requests.begin(multiplexed);
             let (app, activity) = (Arc::clone(&app), Arc::clone(&requests));
+            let slot = Arc::clone(&slot_of_requests);
             async move {
                 // A client that sends `Expect` sends its body only if it is told to.
                 let may_read_rest = !multiplexed && !request.headers().contains_key(EXPECT);
                 let (head, body) = request.into_parts();
                 let (body, rest) = Incoming::new(body);
                 let request = Request::from_parts(head, body);
-                let mut response = if turned_away {
-                    let response = reject_overloaded(&app, &request);
-                    drop(request);
-                    response
-                } else {
-                    dispatch::respond(&app, peer, request).await
-                };
+                let mut response = dispatch::respond(&app, peer, &slot, request).await;
                 let is_read = rest.discard(may_read_rest).await;
                 if !is_read {
                     activity.leave_unread();
                 }
                 // Without this header, a client may send its next request into a connection that
                 // hyper is about to close.
-                if !multiplexed && (!is_read || app.ending.load(Relaxed)) {
+                if !multiplexed && (!is_read || activity.must_close() || app.ending.load(Relaxed)) {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
-                response.body_mut().in_flight = Some(in_flight);
+                response::begin(&mut response, in_flight);
                 Ok::<_, Infallible>(response)
             }
         });
-        let guarded = DeadlineStream::new(stream, since, activity, self.timeouts.clone());
+        let guarded =
+            DeadlineStream::new(stream, since, activity, Arc::clone(&slot), self.timeouts.clone());
         let connection = self.builder.serve_connection(guarded, service).into_owned();
-        if let Err(error) = drain.watch(connection).await {
+        let ended = tokio::select! {
+            biased;
+            ended = drain.watch(connection) => ended,
+            () = slot.evicted() => Ok(()),
+        };
+        if let Err(error) = ended {
             // The client or a deadline ended it; nothing is wrong with the cluster.
             tracing::debug!(number, %error, "a connection ended early");
         }
     }
-}
-
-fn reject_overloaded<S>(app: &App<S>, request: &Request<Incoming>) -> Response {
-    let mut response = ApiError::TooManyConnections.respond(false);
-    app.cors.mark(request.headers().get(http::header::ORIGIN), response.headers_mut());
-    if request.version() <= Version::HTTP_11 {
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    }
-    response
 }
 
 /// The response to a client whose head is too slow. hyper has no request to respond to then.

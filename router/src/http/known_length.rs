@@ -3,12 +3,11 @@
 //! In HTTP/1.0, a response without a length ends when its connection does, so a truncated one would
 //! look complete. Later versions mark the end of a response.
 
-use std::sync::Arc;
-
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
-use tokio::sync::Semaphore;
+use ranch_proto::shares::Owner;
 
+use crate::budget::{Budget, SMALL_BYTES};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::response::{JSON, Pieces, Response, ResponseBody, TEXT};
@@ -16,24 +15,13 @@ use crate::spool::Spool;
 
 /// Maximum bytes of a response that are kept in memory. A longer one goes through a temporary file.
 const IN_MEMORY: usize = 4 << 20;
-/// Maximum responses in temporary files at a time. Slow clients could fill the disk otherwise.
-const FILES_MAX: usize = 8;
-
-/// Limits the temporary files of a router.
-pub struct SpoolLimit(Arc<Semaphore>);
-
-impl Default for SpoolLimit {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(FILES_MAX)))
-    }
-}
 
 /// Reads a text or JSON to its end and adds its length. Archives and event streams stay as they
 /// are: an archive marks its end, and events have none.
 ///
 /// # Errors
 /// When the response cannot be completed, or needs a temporary file beyond the limit.
-pub async fn add(response: Response, limit: &SpoolLimit) -> Result<Response, ApiError> {
+pub async fn add(response: Response, budget: &Budget, owner: Owner) -> Result<Response, ApiError> {
     let content_type = response.headers().get(CONTENT_TYPE);
     if !content_type.is_some_and(|found| *found == TEXT || *found == JSON) {
         return Ok(response);
@@ -44,30 +32,37 @@ pub async fn add(response: Response, limit: &SpoolLimit) -> Result<Response, Api
         Err(body) => return Ok(Response::from_parts(parts, body)),
     };
     let mut spool = Spool::new(IN_MEMORY);
-    let mut permit = None;
+    let (mut memory, mut file) = (budget.texts.empty(owner), None);
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(|error| {
             tracing::debug!(%error, "a response for an HTTP/1.0 client failed");
             ForwardError::Unavailable
         })?;
-        if permit.is_none() && spool.len() as usize + piece.len() > IN_MEMORY {
-            let acquired = Arc::clone(&limit.0).try_acquire_owned();
-            permit = Some(acquired.map_err(|_| ForwardError::Overloaded)?);
+        let length = spool.len() + piece.len() as u64;
+        if file.is_none() && length > IN_MEMORY as u64 {
+            file = Some(budget.files.try_take(owner, 1).ok_or(ForwardError::Overloaded)?);
+        }
+        if length > SMALL_BYTES {
+            budget.grow(&mut memory, length.min(IN_MEMORY as u64), IN_MEMORY as u64).await?;
         }
         spool.write(piece.into()).await?;
     }
     parts.headers.insert(CONTENT_LENGTH, HeaderValue::from(spool.len()));
     let reader = spool.into_reader().await?;
-    let pieces = stream::try_unfold((reader, permit), |(mut reader, permit)| async move {
-        Ok(reader.next().await?.map(|piece| (piece, (reader, permit))))
-    });
+    let pieces =
+        stream::try_unfold((reader, memory, file), |(mut reader, memory, file)| async move {
+            Ok(reader.next().await?.map(|piece| (piece, (reader, memory, file))))
+        });
     let pieces: Pieces = Box::pin(pieces);
     Ok(Response::from_parts(parts, ResponseBody::from(pieces)))
 }
 
 #[cfg(test)]
 mod tests {
+    use ranch_proto::shares::Shares;
+
     use super::*;
+    use crate::Options;
 
     fn text(bytes: usize) -> Response {
         let pieces: Pieces = Box::pin(stream::iter([Ok(vec![b'x'; bytes].into())]));
@@ -76,12 +71,13 @@ mod tests {
 
     #[tokio::test]
     async fn temporary_files_are_limited_until_they_are_sent() {
-        let limit = SpoolLimit(Arc::new(Semaphore::new(1)));
-        let unsent = add(text(IN_MEMORY + 1), &limit).await.unwrap();
-        let refused = add(text(IN_MEMORY + 1), &limit).await.err();
+        let mut budget = Budget::new(&Options::default());
+        budget.files = Shares::new(1, 0, 1);
+        let unsent = add(text(IN_MEMORY + 1), &budget, Owner::Admin).await.unwrap();
+        let refused = add(text(IN_MEMORY + 1), &budget, Owner::Admin).await.err();
         assert_eq!(refused, Some(ForwardError::Overloaded.into()));
-        assert!(add(text(IN_MEMORY), &limit).await.is_ok());
+        assert!(add(text(IN_MEMORY), &budget, Owner::Admin).await.is_ok());
         drop(unsent);
-        assert!(add(text(IN_MEMORY + 1), &limit).await.is_ok());
+        assert!(add(text(IN_MEMORY + 1), &budget, Owner::Admin).await.is_ok());
     }
 }

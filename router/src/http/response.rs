@@ -4,14 +4,15 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures_util::stream::Stream;
+use futures_util::stream::{self, Stream, StreamExt};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use http_body::{Body, Frame, SizeHint};
+use ranch_proto::shares::Share;
 use serde::Serialize;
 
+use crate::budget::SMALL_BYTES;
 use crate::http::client_timeouts::InFlight;
-use crate::large::Share;
 use crate::request_log::RequestLine;
 
 /// The response to one request.
@@ -45,14 +46,18 @@ pub const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+j
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 /// Maximum bytes that a connection receives at once.
 const PIECE_BYTES: usize = 256 << 10;
+/// A server-sent event that clients ignore.
+const COMMENT: Bytes = Bytes::from_static(b":\n\n");
 
 /// The body of a [`Response`]. Its request counts as running until it is sent.
 pub struct ResponseBody {
     content: Content,
-    pub(crate) in_flight: Option<InFlight>,
+    in_flight: Option<InFlight>,
     line: Option<Box<RequestLine>>,
-    /// The memory of a large text, held until it is sent.
-    pub(crate) share: Option<Share>,
+    /// The memory of the request itself.
+    pub(crate) admission: Option<Share>,
+    /// Whether a comment may be sent between two pieces.
+    is_event_stream: bool,
     pub(crate) cutoff: Option<Cutoff>,
 }
 
@@ -62,6 +67,35 @@ enum Content {
 }
 
 impl ResponseBody {
+    fn new(content: Content) -> Self {
+        Self {
+            content,
+            in_flight: None,
+            line: None,
+            admission: None,
+            cutoff: None,
+            is_event_stream: false,
+        }
+    }
+
+    /// Holds the memory from which this body is made until the body has been sent. A complete body
+    /// keeps only as much as its length.
+    pub fn hold(&mut self, mut share: Share) {
+        match &mut self.content {
+            Content::Whole(bytes) if bytes.len() as u64 <= SMALL_BYTES => {}
+            Content::Whole(bytes) => {
+                share.shrink_to(bytes.len() as u64);
+                *bytes = share.attach(std::mem::take(bytes));
+            }
+            Content::Pieces(pieces) => {
+                let rest = std::mem::replace(pieces, Box::pin(stream::empty()));
+                *pieces = Box::pin(rest.inspect(move |_| {
+                    let _held = &share;
+                }));
+            }
+        }
+    }
+
     /// The length in bytes, when it is known before sending.
     pub fn known_length(&self) -> Option<usize> {
         match &self.content {
@@ -98,25 +132,13 @@ impl ResponseBody {
 
 impl From<Bytes> for ResponseBody {
     fn from(bytes: Bytes) -> Self {
-        Self {
-            content: Content::Whole(bytes),
-            in_flight: None,
-            line: None,
-            share: None,
-            cutoff: None,
-        }
+        Self::new(Content::Whole(bytes))
     }
 }
 
 impl From<Pieces> for ResponseBody {
     fn from(pieces: Pieces) -> Self {
-        Self {
-            content: Content::Pieces(pieces),
-            in_flight: None,
-            line: None,
-            share: None,
-            cutoff: None,
-        }
+        Self::new(Content::Pieces(pieces))
     }
 }
 
@@ -144,7 +166,13 @@ impl Body for ResponseBody {
                 Poll::Ready(Some(Ok(Frame::data(bytes.split_to(length)))))
             }
             Content::Pieces(pieces) => {
-                let piece = pieces.as_mut().poll_next(cx);
+                let mut piece = pieces.as_mut().poll_next(cx);
+                if piece.is_pending()
+                    && this.is_event_stream
+                    && this.in_flight.as_ref().is_some_and(InFlight::take_probe_request)
+                {
+                    piece = Poll::Ready(Some(Ok(COMMENT)));
+                }
                 if let (Poll::Ready(Some(Ok(piece))), Some(line)) = (&piece, &mut this.line) {
                     line.bytes += piece.len() as u64;
                 }
@@ -163,6 +191,14 @@ impl Body for ResponseBody {
             Content::Pieces(_) => SizeHint::default(),
         }
     }
+}
+
+/// Prepares a response for its connection. The request counts as running until it is sent.
+pub fn begin(response: &mut Response, in_flight: InFlight) {
+    in_flight.respond();
+    let is_event_stream = response.headers().get(CONTENT_TYPE).is_some_and(|name| *name == EVENTS);
+    let body = response.body_mut();
+    (body.in_flight, body.is_event_stream) = (Some(in_flight), is_event_stream);
 }
 
 /// A 200 with this content type.

@@ -10,17 +10,16 @@ use hyper_util::server::graceful::GracefulShutdown;
 use ranch_proto::Shards;
 use ranch_proto::shards::AnyShards;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::app::App;
 use crate::call_accounting;
 use crate::http::connection::Protocol;
+use crate::http::connection_limit::ConnectionLimit;
 use crate::http::cors::OriginError;
 use crate::options::Options;
 
-/// Maximum connections beyond the limit that get a 503. More wait to be accepted.
-const TURNED_AWAY_MAX: usize = 64;
 /// Wait after a failure to accept, which is usually due to a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -85,34 +84,37 @@ async fn accept_until(
     }
     let app = Arc::new(App::new(Arc::new(shards), options)?);
     let protocol = Arc::new(Protocol::new(&app.options, &app.cors));
-    let limit = ConnectionLimit::new(app.options.max_connections);
+    let limit = ConnectionLimit::new(app.options.max_connections, app.budget.read_buffers.clone());
     let drain = GracefulShutdown::new();
     let mut connections = JoinSet::new();
     let counting = tokio::spawn(call_accounting::run(Arc::clone(&app)));
     let (stopping, stop) = watch::channel(());
+    let mut arrived = None;
     loop {
         tokio::select! {
             biased;
             () = &mut shutdown => break,
-            (stream, slot) = next(&listener, &limit) => {
+            stream = accept(&listener), if arrived.is_none() => arrived = Some(stream),
+            slot = limit.slot(), if arrived.is_some() => {
+                let Some(stream) = arrived.take() else { continue };
                 let (app, protocol) = (Arc::clone(&app), Arc::clone(&protocol));
-                let (watcher, mut stop) = (drain.watcher(), stop.clone());
+                let (watcher, mut stop, slot) = (drain.watcher(), stop.clone(), Arc::new(slot));
                 connections.spawn(async move {
                     let begun = tokio::select! {
                         begun = protocol.begin(stream, &app.metrics) => begun,
                         // The client has sent no request yet.
                         _ = stop.changed() => None,
+                        () = slot.evicted() => None,
                     };
                     if let Some(accepted) = begun {
-                        protocol.serve(accepted, app, slot.turned_away, watcher).await;
+                        protocol.serve(accepted, app, slot, watcher).await;
                     }
-                    drop(slot);
                 });
             }
             Some(ended) = connections.join_next() => report(&ended),
         }
     }
-    drop(listener);
+    drop((listener, arrived));
     drop(stopping);
     // A client that gets `Connection: close` with a response sends its next request elsewhere. If a
     // connection is closed without that, the client may just have sent a request.
@@ -135,57 +137,18 @@ fn report(ended: &Result<(), tokio::task::JoinError>) {
     }
 }
 
-/// The next connection and its slot.
-async fn next(listener: &TcpListener, limit: &ConnectionLimit) -> (TcpStream, ConnectionSlot) {
-    let spare = limit.spare_if_full().await;
+async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
                 // If this fails, responses only take longer.
                 let _ = stream.set_nodelay(true);
-                return (stream, limit.slot(spare));
+                return stream;
             }
             Err(error) => {
                 tracing::warn!(%error, "could not accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
-        }
-    }
-}
-
-/// Limits the number of connections. Only the accepting task takes slots.
-struct ConnectionLimit {
-    served: Arc<Semaphore>,
-    turned_away: Arc<Semaphore>,
-}
-
-/// Held by a connection until it ends.
-struct ConnectionSlot {
-    turned_away: bool,
-    _permit: Option<OwnedSemaphorePermit>,
-}
-
-impl ConnectionLimit {
-    fn new(connections_max: u32) -> Self {
-        Self {
-            served: Arc::new(Semaphore::new(connections_max as usize)),
-            turned_away: Arc::new(Semaphore::new(TURNED_AWAY_MAX)),
-        }
-    }
-
-    /// If no connection can be served, waits for a slot among those that get a 503.
-    async fn spare_if_full(&self) -> Option<OwnedSemaphorePermit> {
-        if self.served.available_permits() > 0 {
-            return None;
-        }
-        Arc::clone(&self.turned_away).acquire_owned().await.ok()
-    }
-
-    /// The slot of a new connection. It is served if that is possible by now.
-    fn slot(&self, spare: Option<OwnedSemaphorePermit>) -> ConnectionSlot {
-        match Arc::clone(&self.served).try_acquire_owned() {
-            Ok(permit) => ConnectionSlot { turned_away: false, _permit: Some(permit) },
-            Err(_) => ConnectionSlot { turned_away: true, _permit: spare },
         }
     }
 }

@@ -20,6 +20,11 @@ const VERSION_HEADER: &str = "mcp-protocol-version";
 const METHOD_HEADER: &str = "mcp-method";
 const NAME_HEADER: &str = "mcp-name";
 
+/// Maximum JSON values and member names in a message.
+pub const VALUES_MAX: u64 = 100_000;
+/// Maximum memory of each of these when it is parsed, in bytes.
+pub const VALUE_BYTES: u64 = 160;
+
 /// A message from a client.
 #[derive(Debug, PartialEq)]
 pub enum Message {
@@ -50,6 +55,12 @@ impl Message {
         let invalid = |id, message: &'static str| {
             Self::Invalid(id, ErrorData::invalid_request(message, None))
         };
+        if count_values(body) > VALUES_MAX {
+            return invalid(
+                None,
+                "the message has too many JSON values; send a text as one string",
+            );
+        }
         let mut members = match serde_json::from_slice(body) {
             Ok(Value::Object(members)) => members,
             Ok(Value::Array(_)) => {
@@ -83,6 +94,21 @@ impl Message {
         };
         id.map_or(Self::OneWay, |id| Self::Request(Request { id, method, params }))
     }
+}
+
+/// The number of values and member names in a JSON text, roughly.
+fn count_values(json: &[u8]) -> u64 {
+    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            b'[' | b'{' | b',' | b':' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 /// The version that a handshake agrees on: the requested one if it has a handshake.

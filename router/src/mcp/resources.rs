@@ -18,6 +18,8 @@ use super::protocol::Era;
 use super::tools::{self, Excerpt, Toc, ToolError};
 use crate::api::Call;
 use crate::api::pages::{self, Pages};
+use crate::api::phexts::PhextPages;
+use crate::api::source::Source;
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::http::params::path_argument;
@@ -55,7 +57,8 @@ pub async fn list<S: Shards>(
 
 async fn first<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Vec<Resource>, ApiError> {
     let (mut phexts, mut scrolls) = (Vec::new(), Vec::new());
-    for info in tools::phexts(call, caller).await?.into_iter().take(LISTED_MAX) {
+    let limit = Some(LISTED_MAX as u64);
+    for info in PhextPages::new(Source::new(call, caller)?, String::new(), limit).next().await? {
         let about = format!("Table of contents of {} scrolls.", info.scrolls);
         let phext = Resource::new(uri(&info.name, ""), &info.name).with_description(about);
         phexts.push(phext.with_mime_type(JSON));

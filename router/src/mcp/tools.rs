@@ -23,12 +23,14 @@ use serde_json::Value;
 use crate::api::Call;
 use crate::api::scrolls::ScrollAddress;
 use crate::auth::Caller;
+use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
+use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
 pub use excerpt::Excerpt;
 pub use list::Items;
-pub use read::{Toc, phexts, toc};
+pub use read::{Toc, toc};
 
 /// What a tool does to scrolls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -265,6 +267,12 @@ pub async fn call<S: Shards>(
     let arguments = arguments::normalize(&tool.input_schema, params.remove("arguments"));
     let outcome = if *effect != Effect::Reads && !caller.may_write {
         Err(ApiError::ReadOnlyKey.into())
+    } else if *effect == Effect::Reads && tool.name != "recent_changes" {
+        // A watcher takes this memory itself, and only while it reads.
+        match call.app.budget.pages(caller.owner(), PAGE_MEMORY_BYTES).await {
+            Ok(_pages) => run(call, caller, &tool.name, arguments).await,
+            Err(error) => Err(ApiError::from(error).into()),
+        }
     } else {
         run(call, caller, &tool.name, arguments).await
     };
@@ -272,7 +280,10 @@ pub async fn call<S: Shards>(
         if let ToolError::Api(error) = &error {
             call.app.metrics.error(error.kind());
         }
-        CallToolResult::error(vec![ContentBlock::text(error.to_string())])
+        CallToolResult::error(vec![ContentBlock::text(truncate(
+            &error.to_string(),
+            MESSAGE_BYTES_MAX,
+        ))])
     }))
 }
 

@@ -1,7 +1,6 @@
 //! Scrolls that are larger than a log entry or a reply: written and read in parts.
 
 use ranch_proto::phext::Checksum;
-use ranch_router::Options;
 use serde_json::json;
 
 use crate::support::{Fault, Router, WILL};
@@ -102,37 +101,19 @@ async fn a_text_that_changes_while_it_is_read_is_read_again() {
 }
 
 #[tokio::test]
-async fn memory_for_large_texts_is_limited() {
-    let request_deadline = std::time::Duration::from_millis(300);
-    let options = Options { large_bytes_max: 3 << 20, request_deadline, ..Router::options() };
-    let router = Router::with(options).await;
+async fn large_texts_are_escaped_piece_by_piece() {
+    let router = Router::start().await;
     let client = router.client(WILL);
-    let path = format!("/api/v2/write/{A}");
-    client.post(&path, text()).await;
-    // A client announces a large text and does not send it.
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nhost: r\r\nauthorization: {WILL}\r\n\
-         content-length: 2500000\r\n\r\n"
-    );
-    let mut slow = tokio::net::TcpStream::connect(router.addr).await.unwrap();
-    tokio::io::AsyncWriteExt::write_all(&mut slow, head.as_bytes()).await.unwrap();
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(10);
-    loop {
-        let reply = client.get(&format!("/api/v2/read/{A}")).await;
-        if reply.status.as_u16() == 503 {
-            assert_eq!(reply.header("retry-after"), "1");
-            break;
-        }
-        assert!(std::time::Instant::now() < deadline, "nobody was turned away");
-    }
-    client.post("/api/v2/update?p=small", "x").await.is(200, "Updated 1 bytes");
-    drop(slow);
-    loop {
-        let reply = client.get(&format!("/api/v2/read/{A}")).await;
-        if reply.status.as_u16() == 200 {
-            break;
-        }
-        assert!(std::time::Instant::now() < deadline, "the share was not given back");
+    let text = "\"€\u{2}\n".repeat(300_000);
+    client.post(&format!("/api/v2/write/{A}"), text.clone()).await;
+    let batch = json!({"ops": [{"op": "read", "c": A}]}).to_string();
+    for (reply, pointer) in [
+        (client.get("/api/v2/json-export").await, "/0/scroll"),
+        (client.get(&format!("/api/v2/query?set={A}")).await, "/0/scroll"),
+        (client.get(&format!("/api/v2/fetch?c={A}")).await, "/scroll"),
+        (client.post("/api/v2/batch", batch).await, "/results/0/text"),
+    ] {
+        assert!(reply.json().pointer(pointer).is_some_and(|found| *found == text), "{pointer}");
     }
 }
 

@@ -26,6 +26,8 @@ mod paths;
 mod rest;
 mod revocation;
 mod search;
+mod shares;
+mod split_batches;
 mod sq;
 mod tenant_load;
 mod tenants;

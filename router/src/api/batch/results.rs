@@ -5,28 +5,25 @@ use http::StatusCode;
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{Op, OpResult, op::Kind};
-use serde::{Serialize, Serializer};
 
 use crate::api::scrolls::REVISION;
 use crate::error::ApiError;
-use crate::http::response::{self, Response};
-use crate::large::Share;
+use crate::forward::ForwardError;
+use crate::http::output::Output;
+use crate::http::response::{JSON, Response};
 
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct Item {
     status: u16,
     revision: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    text: Option<Text>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<Bytes>,
     error: Option<String>,
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default)]
 pub struct Results {
     results: Vec<Item>,
     /// Highest revision among the writes.
-    #[serde(skip)]
     revision: Option<u64>,
 }
 
@@ -34,7 +31,7 @@ impl Item {
     /// The result of a successful operation.
     ///
     /// # Errors
-    /// [`ApiError::InvalidReply`] for a text that is not UTF-8.
+    /// [`ApiError::InvalidReply`] for a malformed coordinate.
     pub fn done(op: &Op, result: OpResult) -> Result<Self, ApiError> {
         if op.kind() == Kind::Read && result.revision == 0 {
             let coordinate =
@@ -44,17 +41,14 @@ impl Item {
             let none = ApiError::NoScroll { coordinate, applied: None };
             return Ok(Self::refused(&none, 0));
         }
-        if result.text.as_ref().is_some_and(|text| std::str::from_utf8(text).is_err()) {
-            return Err(ApiError::InvalidReply);
-        }
         let (status, revision) = (StatusCode::OK.as_u16(), result.revision);
-        Ok(Self { status, revision, text: result.text.map(Text), error: None })
+        Ok(Self { status, revision, text: result.text, error: None })
     }
 
     /// The result of a failed operation. `found` is the scroll's revision if that is the reason.
     pub fn refused(error: &ApiError, found: u64) -> Self {
         let status = error.status().as_u16();
-        Self { status, revision: found, text: None, error: Some(error.to_string()) }
+        Self { status, revision: found, text: None, error: Some(error.message()) }
     }
 }
 
@@ -68,24 +62,30 @@ impl Results {
         self.results.push(item);
     }
 
-    /// The response. `share` covers the memory of its texts.
-    pub fn respond(self, share: Option<Share>) -> Response {
-        let mut response = response::json(StatusCode::OK, &self);
+    pub fn respond(self) -> Result<Response, ForwardError> {
+        let mut out = Output::default();
+        out.extend_from_slice(br#"{"results":["#);
+        for (index, Item { status, revision, text, error }) in self.results.into_iter().enumerate()
+        {
+            let comma = if index > 0 { "," } else { "" };
+            out.extend_from_slice(
+                format!(r#"{comma}{{"status":{status},"revision":{revision}"#).as_bytes(),
+            );
+            if text.is_some() {
+                out.extend_from_slice(br#","text":"#);
+                out.json_string(text.as_ref())?;
+            }
+            if let Some(error) = error {
+                out.extend_from_slice(br#","error":"#);
+                serde_json::to_writer(&mut out, &error).map_err(|_| ForwardError::InvalidReply)?;
+            }
+            out.push(b'}');
+        }
+        out.extend_from_slice(b"]}");
+        let mut response = out.into_response(JSON);
         if let Some(revision) = self.revision {
             response.headers_mut().insert(REVISION, HeaderValue::from(revision));
         }
-        response.body_mut().share = share;
-        response
-    }
-}
-
-/// A text that is valid UTF-8.
-#[derive(Debug)]
-struct Text(Bytes);
-
-impl Serialize for Text {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        // `Item::done` has checked it.
-        to.serialize_str(std::str::from_utf8(&self.0).unwrap_or_default())
+        Ok(response)
     }
 }

@@ -19,19 +19,20 @@ use bytes::Bytes;
 use futures_util::stream;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use ranch_proto::phext::delimiters_between;
-use ranch_proto::schema::{
-    ListPhexts, ReadRequest, ScanScrolls, Scroll, TenantRecord, read_reply, read_request,
-};
+use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll, TenantRecord};
 use ranch_proto::{Coordinate, Shards};
-use serde::Serialize;
+use serde_json::Value;
 
 use super::{find_tenant, show};
 use crate::api::Call;
 use crate::api::pages::{self, Pages};
+use crate::api::phexts::PhextPages;
+use crate::api::source::Source;
 use crate::api::whole::text::Writer;
 use crate::app::App;
 use crate::error::ApiError;
-use crate::forward::{ForwardError, TenantLocation};
+use crate::forward::ForwardError;
+use crate::http::output::Output;
 use crate::http::response::{self, Response};
 use crate::spool::{Spool, SpoolReader};
 
@@ -41,32 +42,21 @@ const TAR: HeaderValue = HeaderValue::from_static("application/x-tar");
 /// The file of scrolls that phext text cannot represent.
 const NAMED: &str = "named-scrolls.jsonl";
 
-/// A line of [`NAMED`], with the fields of a write in `batch`.
-#[derive(Serialize)]
-struct Line<'a> {
-    p: &'a str,
-    c: String,
-    text: &'a str,
-}
-
 /// Streams all data of a tenant, also of a disabled one.
 pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let tenant = find_tenant(call, id)?;
-    let kind = Some(read_request::Kind::Phexts(ListPhexts {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
-    let reply = call.app.forward.read(TenantLocation::from(&tenant), request).await?;
-    let Some(read_reply::Kind::Phexts(list)) = reply.kind else {
-        return Err(ApiError::InvalidReply);
-    };
+    let mut phext_pages =
+        PhextPages::new(Source::of_tenant(call.app, &tenant), String::new(), None);
+    let phexts = phext_pages.next().await?;
     super::audit(call, "archive tenant", id);
     let about = {
         let keys = call.app.shards.directory().read().keys_of(id).count();
         serde_json::to_vec_pretty(&show::tenant_info(&tenant, keys)).unwrap_or_default()
     };
-    let phexts: Vec<String> = list.phexts.into_iter().map(|phext| phext.name).collect();
     let archive = Archive {
         app: Arc::clone(call.app),
         tenant,
+        phext_pages,
         phexts: phexts.into_iter(),
         named: Spool::new(IN_MEMORY),
         step: Step::About(about.into()),
@@ -86,8 +76,9 @@ pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response
 struct Archive<S> {
     app: Arc<App<S>>,
     tenant: TenantRecord,
-    /// Phexts that have not been sent yet.
-    phexts: std::vec::IntoIter<String>,
+    phext_pages: PhextPages<S>,
+    /// Phexts of the last page that have not been sent yet.
+    phexts: std::vec::IntoIter<PhextInfo>,
     /// Lines of [`NAMED`] so far.
     named: Spool,
     step: Step,
@@ -152,7 +143,10 @@ impl<S: Shards> Archive<S> {
 
     /// The next file; `None` if a phext has no file of its own.
     async fn file(&mut self) -> Result<Option<(String, Spool, NextPart)>, ForwardError> {
-        let Some(phext) = self.phexts.next() else {
+        if self.phexts.as_slice().is_empty() {
+            self.phexts = self.phext_pages.next().await?.into_iter();
+        }
+        let Some(PhextInfo { name: phext, .. }) = self.phexts.next() else {
             let named = std::mem::replace(&mut self.named, Spool::new(0));
             return Ok(Some((NAMED.to_owned(), named, NextPart::End)));
         };
@@ -212,18 +206,22 @@ impl<S: Shards> Archive<S> {
         Pages::of_tenant(&self.app, &self.tenant, scan)
     }
 
+    /// Adds a line to [`NAMED`], with the fields of a write in `batch`.
     async fn note(
         &mut self,
         phext: &str,
         coordinate: &Coordinate,
         scroll: &Scroll,
     ) -> Result<(), ForwardError> {
-        let text = scroll.text.as_deref().unwrap_or_default();
-        let text = std::str::from_utf8(text).map_err(|_| ForwardError::InvalidReply)?;
-        let line = Line { p: phext, c: coordinate.to_string(), text };
-        let mut line = serde_json::to_vec(&line).map_err(|_| ForwardError::InvalidReply)?;
-        line.push(b'\n');
-        self.named.write(line).await
+        let (p, c) = (Value::from(phext), Value::from(coordinate.to_string()));
+        let mut line = Output::default();
+        line.extend_from_slice(format!(r#"{{"p":{p},"c":{c},"text":"#).as_bytes());
+        line.json_string(scroll.text.as_ref())?;
+        line.extend_from_slice(b"}\n");
+        for piece in line {
+            self.named.write(piece?.into()).await?;
+        }
+        Ok(())
     }
 
     fn head(&self, name: &str, bytes: u64) -> Result<Vec<u8>, ForwardError> {

@@ -27,7 +27,7 @@ use super::{check_weight, find_tenant, input, keys, propose, propose_for_tenant,
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -85,19 +85,20 @@ pub async fn respond<S: Shards>(
     endpoint: Endpoint<'_>,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let wait_max = call.app.options.body_timeout;
+    // Decoded scrolls refer to the bytes of their chunk.
+    let chunk =
+        BodyLimit { bytes: CHUNK_BYTES_MAX, memory: |length| length + (4 * length).min(16 << 20) };
+    let other = BodyLimit { bytes: BODY_MAX, memory: |length| 4 * length };
     match endpoint {
         Endpoint::List => list(call).await,
-        Endpoint::Begin => begin(call, body::read(body, BODY_MAX, wait_max).await?).await,
+        Endpoint::Begin => {
+            begin(call, body::read(call, None, body, other).await?.into_bytes()).await
+        }
         Endpoint::Scrolls(id) => {
-            let budget = &call.app.budget;
-            let (chunk, share) = body::read_large(body, CHUNK_BYTES_MAX, wait_max, budget).await?;
-            let response = scrolls(call, id, chunk).await;
-            drop(share);
-            response
+            scrolls(call, id, body::read(call, None, body, chunk).await?.into_bytes()).await
         }
         Endpoint::Finish(id) => {
-            finish(call, id, &body::read(body, BODY_MAX, wait_max).await?).await
+            finish(call, id, &body::read(call, None, body, other).await?.into_bytes()).await
         }
     }
 }

@@ -4,18 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
+use prost::Message as _;
 use ranch_proto::schema::{ChangesReply, ListChanges, ReadRequest, read_reply, read_request};
+use ranch_proto::shares::Share;
 use ranch_proto::{Pattern, Shards};
 
 use crate::api::Call;
 use crate::app::App;
 use crate::auth::{self, Caller};
+use crate::budget::PAGE_MEMORY_BYTES;
 use crate::change_feeds::{Feed, FeedKey, Publisher, SharedChange};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 
 /// Maximum changes on a page that is read for one client. The page is in memory while it is sent.
 const PAGE: u32 = 256;
+/// Memory of a page and of its events, as a multiple of its encoded size.
+const RENDERED_FACTOR: u64 = 8;
 /// Maximum time that a reader waits at a shard for the next change.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Interval at which a waiting reader checks whether another node leads the shard.
@@ -39,6 +44,8 @@ pub struct Watcher<S> {
     /// The tenant's revision when the watch began.
     first_revision: Option<u64>,
     feed: Option<Arc<Feed>>,
+    /// The memory of the last page from the shard, until the client asks for more.
+    page: Option<Share>,
 }
 
 impl<S: Shards> Watcher<S> {
@@ -53,6 +60,7 @@ impl<S: Shards> Watcher<S> {
             pattern,
             first_revision: None,
             feed: None,
+            page: None,
         }
     }
 
@@ -88,6 +96,7 @@ impl<S: Shards> Watcher<S> {
     /// # Errors
     /// If the key is not valid any more, if changes may be missing, or if the shard does not reply.
     pub async fn next(&mut self) -> Result<Vec<Arc<SharedChange>>, ApiError> {
+        self.page = None;
         self.check_key()?;
         let recent = self.feed.as_ref().and_then(|feed| feed.after(self.list.after));
         if let Some(recent) = recent
@@ -102,6 +111,7 @@ impl<S: Shards> Watcher<S> {
     /// Waits for further changes of the tenant. Returns false if the watch ends here and the client
     /// must continue with a new request.
     pub async fn wait(&mut self) -> bool {
+        self.page = None;
         let feed = self.feed.take().unwrap_or_else(|| self.join());
         let feed = Arc::clone(self.feed.insert(feed));
         tokio::select! {
@@ -127,7 +137,7 @@ impl<S: Shards> Watcher<S> {
 
     /// Reads a page from the shard.
     async fn read(&mut self) -> Result<Vec<Arc<SharedChange>>, ApiError> {
-        let reply = read_changes(&self.app, &self.caller, self.list.clone()).await?;
+        let reply = self.read_page(self.list.clone()).await?;
         if reply.too_old {
             return Err(ApiError::ChangesGone { revision: reply.revision });
         }
@@ -172,6 +182,16 @@ impl<S: Shards> Watcher<S> {
         // these are.
         let may_match = change.is_deletion && self.pattern.matches_legacy(&change.coordinate);
         (!may_match).then_some(false)
+    }
+
+    /// Reads changes within the tenant's memory for pages.
+    async fn read_page(&mut self, list: ListChanges) -> Result<ChangesReply, ForwardError> {
+        let bytes = if list.texts { 2 * PAGE_MEMORY_BYTES } else { PAGE_MEMORY_BYTES / 2 };
+        let mut share = self.app.budget.pages(self.caller.owner(), bytes).await?;
+        let reply = read_changes(&self.app, &self.caller, list).await?;
+        share.shrink_to(RENDERED_FACTOR * reply.encoded_len() as u64);
+        self.page = Some(share);
+        Ok(reply)
     }
 
     fn join(&self) -> Arc<Feed> {

@@ -24,18 +24,15 @@ use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response, TEXT};
-use crate::large::Share;
 
 /// The marker for a listed scroll that does not exist.
 const MISSING: Bytes = Bytes::from_static(b"---sq:Scroll-Missing---");
-/// Maximum bytes of a list: a million lines.
-const LIST_BYTES_MAX: u64 = 64 << 20;
 /// Maximum scrolls and bytes of a run, whose texts are read together.
 const RUN_SCROLLS: u64 = 256;
 const RUN_BYTES: u64 = 512 << 10;
 /// Maximum runs in flight, and maximum bytes of several runs in flight.
 const RUNS_AT_ONCE: usize = 16;
-const BYTES_AT_ONCE: u64 = 4 << 20;
+const BYTES_AT_ONCE: u64 = 2 << 20;
 
 /// Without a list everything differs, so the response is that of `get`.
 pub async fn respond<S: Shards>(
@@ -44,7 +41,9 @@ pub async fn respond<S: Shards>(
     phext: String,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let listing = Listing::parse(&listing::text(call, body, LIST_BYTES_MAX).await?);
+    let (listing, mut share) =
+        listing::read(call, caller, body, None, listing::LIMIT, Listing::parse).await?;
+    share.shrink_to(listing.memory_bytes());
     if listing.is_empty() {
         return super::get(call, caller, phext).await;
     }
@@ -88,6 +87,7 @@ pub async fn respond<S: Shards>(
         Ok(delta.next().await?.map(|piece| (piece, delta)))
     });
     let mut response = response::pieces(TEXT, Box::pin(pieces));
+    response.body_mut().hold(share);
     text::mark_omitted(&mut response, all.saturating_sub(measure.scrolls));
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
@@ -225,11 +225,7 @@ impl Plan {
 /// A segment with its texts.
 enum Part {
     Missing(Range<usize>),
-    Scrolls {
-        scrolls: std::vec::IntoIter<Scroll>,
-        /// The memory of large texts.
-        _shares: Vec<Share>,
-    },
+    Scrolls(std::vec::IntoIter<Scroll>),
 }
 
 const NOTHING: Part = Part::Missing(0..0);
@@ -273,7 +269,7 @@ impl<S: Shards> Delta<S> {
             Part::Missing(entries) => {
                 entries.next().map(|entry| (self.plan.listing.coordinate(entry), MISSING))
             }
-            Part::Scrolls { scrolls, .. } => match scrolls.next() {
+            Part::Scrolls(scrolls) => match scrolls.next() {
                 Some(scroll) => Some((numeric(&scroll)?, scroll.text.unwrap_or_default())),
                 None => None,
             },
@@ -335,13 +331,12 @@ async fn texts<S: Shards>(
 ) -> Result<Part, ForwardError> {
     let scan = ScanScrolls { after: run.after, texts: true, hashes: None, ..scan };
     let mut pages = source.pages(scan, Some(run.scrolls));
-    let (mut found, mut shares) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
     loop {
         let page = pages.next().await?;
-        shares.extend(pages.take_share());
         found.extend(page.scrolls.into_iter().filter(|scroll| scroll.coordinate <= run.last));
         if page.last {
-            return Ok(Part::Scrolls { scrolls: found.into_iter(), _shares: shares });
+            return Ok(Part::Scrolls(found.into_iter()));
         }
     }
 }

@@ -3,14 +3,12 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-use futures_util::future::try_join_all;
 use futures_util::stream;
 use http::Method;
 use ranch_proto::phext::checksum_hex;
 use ranch_proto::schema::{GetScroll, Scroll};
 use ranch_proto::{Coordinate, Shards, hex};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::source::Source;
@@ -19,15 +17,19 @@ use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
+use crate::http::output::Output;
 use crate::http::response::{self, JSON, Response};
-use crate::large::Share;
 
-/// Maximum bytes of a list, and maximum scrolls in it.
-const LIST_BYTES_MAX: u64 = 16 << 20;
+/// A short name takes up to 32 times its length when it is parsed.
+const LIMIT: BodyLimit =
+    BodyLimit { bytes: 16 << 20, memory: |length| 5 * length + (32 * length).min(48 << 20) };
+/// Maximum scrolls in a list.
 const SCROLLS_MAX: usize = 100_000;
 /// Scrolls that are read at once.
-const SCROLLS_AT_ONCE: usize = 16;
+pub(super) const SCROLLS_AT_ONCE: usize = 16;
+/// Maximum bytes of their texts in one reply.
+pub(super) const BYTES_AT_ONCE: u32 = 1 << 20;
 
 /// A scroll in the list of a client.
 #[derive(Deserialize)]
@@ -46,15 +48,6 @@ struct RequestedScroll {
     known: Option<String>,
 }
 
-#[derive(Serialize)]
-struct ResponseItem<'a> {
-    coordinate: String,
-    hash: String,
-    unchanged: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    scroll: Option<&'a str>,
-}
-
 /// GET asks for one scroll and gets an object, POST for a list and gets an array.
 pub async fn respond<S: Shards>(
     call: &Call<'_, S>,
@@ -64,14 +57,14 @@ pub async fn respond<S: Shards>(
 ) -> Result<Response, ApiError> {
     let exact_paths = scrolls::has_exact_paths(call);
     let is_list = *call.method == Method::POST;
-    let listed =
-        if is_list { list(call, body).await? } else { vec![single(call).ok_or_else(nothing)?] };
-    let wanted = listed.into_iter().map(|RequestItem { coordinate, hash, has_content }| {
-        let coordinate = scrolls::stored(Coordinate::parse(&coordinate)?, exact_paths)?;
-        let known = hash.filter(|_| has_content).map(|hash| hash.trim().to_ascii_lowercase());
-        Ok(RequestedScroll { coordinate, known })
-    });
-    let wanted: Vec<RequestedScroll> = wanted.collect::<Result<_, ApiError>>()?;
+    let (wanted, share) = if is_list {
+        let body = body::read(call, Some(caller), body, LIMIT).await?;
+        let (wanted, share) =
+            body.parse(call, move |body| requested(list(&body)?, exact_paths)).await?;
+        (wanted?, Some(share))
+    } else {
+        (requested(vec![single(call).ok_or_else(nothing)?], exact_paths)?, None)
+    };
     let mut fetch = Fetch {
         source: Source::new(call, caller)?,
         phext,
@@ -79,19 +72,32 @@ pub async fn respond<S: Shards>(
         read: VecDeque::new(),
         next_separator: if is_list { "[" } else { "" },
         end: if is_list { "]" } else { "" },
-        share: None,
         applied: None,
     };
     // The first chunk is made before the status is decided.
-    let first = fetch.next().await?;
+    let first = fetch.next().await?.unwrap_or_default();
     let applied = fetch.applied;
-    let pieces = stream::try_unfold((first, fetch), |(first, mut fetch)| async move {
-        let piece = if first.is_some() { first } else { fetch.next().await? };
-        Ok(piece.map(|piece| (piece, (None, fetch))))
+    let rest = stream::try_unfold(fetch, |mut fetch| async move {
+        Ok(fetch.next().await?.map(|output| (output, fetch)))
     });
-    let mut response = response::pieces(JSON, Box::pin(pieces));
+    let mut response = response::pieces(JSON, first.followed_by(rest));
+    if let Some(share) = share {
+        response.body_mut().hold(share);
+    }
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
+}
+
+fn requested(
+    listed: Vec<RequestItem>,
+    exact_paths: bool,
+) -> Result<Vec<RequestedScroll>, ApiError> {
+    let wanted = listed.into_iter().map(|RequestItem { coordinate, hash, has_content }| {
+        let coordinate = scrolls::stored(Coordinate::parse(&coordinate)?, exact_paths)?;
+        let known = hash.filter(|_| has_content).map(|hash| hash.trim().to_ascii_lowercase());
+        Ok(RequestedScroll { coordinate, known })
+    });
+    wanted.collect()
 }
 
 fn nothing() -> ApiError {
@@ -106,9 +112,8 @@ fn single<S>(call: &Call<'_, S>) -> Option<RequestItem> {
     Some(RequestItem { coordinate: given("c")?.to_owned(), hash, has_content })
 }
 
-async fn list<S: Shards>(call: &Call<'_, S>, body: Incoming) -> Result<Vec<RequestItem>, ApiError> {
-    let body = body::read(body, LIST_BYTES_MAX, call.app.options.body_timeout).await?;
-    let listed: Vec<RequestItem> = serde_json::from_slice(&body)
+fn list(body: &[u8]) -> Result<Vec<RequestItem>, ApiError> {
+    let listed: Vec<RequestItem> = serde_json::from_slice(body)
         .map_err(|error| ApiError::BadJson { detail: error.to_string() })?;
     match listed.len() {
         0 => Err(nothing()),
@@ -129,19 +134,15 @@ struct Fetch<S> {
     next_separator: &'static str,
     /// What ends the response; empty once it is sent.
     end: &'static str,
-    /// Memory for a large text of the previous chunk, which has been sent when the next is
-    /// requested.
-    share: Option<Share>,
     /// Applied index of the first of several stale reads.
     applied: Option<u64>,
 }
 
 impl<S: Shards> Fetch<S> {
     /// The next chunk; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Bytes>, ForwardError> {
-        self.share = None;
-        let mut out = Vec::new();
-        while out.len() < PIECE_BYTES && self.share.is_none() {
+    async fn next(&mut self) -> Result<Option<Output>, ForwardError> {
+        let mut out = Output::default();
+        while out.size() < PIECE_BYTES {
             if self.read.is_empty() {
                 self.read_more().await?;
             }
@@ -153,21 +154,22 @@ impl<S: Shards> Fetch<S> {
             self.next_separator = ",";
             self.write(&wanted, scroll, &mut out).await?;
         }
-        Ok((!out.is_empty()).then(|| out.into()))
+        Ok((out.size() > 0).then_some(out))
     }
 
     async fn read_more(&mut self) -> Result<(), ForwardError> {
         let next: Vec<_> = self.wanted.by_ref().take(SCROLLS_AT_ONCE).collect();
-        let reads = next.iter().map(|wanted| {
-            let phext = self.phext.clone();
-            let get = GetScroll { phext, coordinate: wanted.coordinate.to_key().into() };
-            self.source.scroll(get)
-        });
-        let scrolls = try_join_all(reads).await?;
-        for (wanted, (scroll, applied)) in next.into_iter().zip(scrolls) {
-            self.applied = self.applied.or(applied);
-            self.read.push_back((wanted, scroll));
+        if next.is_empty() {
+            return Ok(());
         }
+        let address = |wanted: &RequestedScroll| GetScroll {
+            phext: self.phext.clone(),
+            coordinate: wanted.coordinate.to_key().into(),
+        };
+        let addresses: Vec<_> = next.iter().map(address).collect();
+        let (scrolls, applied) = self.source.many(&addresses, BYTES_AT_ONCE).await?;
+        self.applied = self.applied.or(applied);
+        self.read.extend(next.into_iter().zip(scrolls));
         Ok(())
     }
 
@@ -175,28 +177,28 @@ impl<S: Shards> Fetch<S> {
         &mut self,
         wanted: &RequestedScroll,
         scroll: Option<Scroll>,
-        out: &mut Vec<u8>,
+        out: &mut Output,
     ) -> Result<(), ForwardError> {
-        let coordinate = wanted.coordinate.to_string();
         let is_known = |hash: &Option<String>| hash.is_some() && *hash == wanted.known;
         let is_unchanged = is_known(&hash_of(scroll.as_ref()));
         let mut whole = scroll;
         if let Some(scroll) = whole.take_if(|scroll| scroll.parts > 0 && !is_unchanged) {
-            let complete = self.source.whole(&self.phext, scroll).await?;
-            whole = complete.map(|complete| {
-                self.share = complete.share;
-                complete.scroll
-            });
+            whole = self.source.whole(&self.phext, scroll).await?;
         }
         // A large scroll may have changed before its last part was read.
         let hash = hash_of(whole.as_ref());
-        let unchanged = is_known(&hash);
-        let text = whole.as_ref().and_then(|scroll| scroll.text.as_deref()).unwrap_or_default();
-        let text = (!unchanged).then(|| std::str::from_utf8(text)).transpose();
-        let scroll = text.map_err(|_| ForwardError::InvalidReply)?;
+        let is_unchanged = is_known(&hash);
         let hash = hash.ok_or(ForwardError::InvalidReply)?;
-        let item = ResponseItem { coordinate, hash, unchanged, scroll };
-        serde_json::to_writer(out, &item).map_err(|_| ForwardError::InvalidReply)
+        let coordinate = serde_json::Value::from(wanted.coordinate.to_string());
+        let start =
+            format!(r#"{{"coordinate":{coordinate},"hash":"{hash}","unchanged":{is_unchanged}"#);
+        out.extend_from_slice(start.as_bytes());
+        if !is_unchanged {
+            out.extend_from_slice(br#","scroll":"#);
+            out.json_string(whole.as_ref().and_then(|scroll| scroll.text.as_ref()))?;
+        }
+        out.push(b'}');
+        Ok(())
     }
 }
 

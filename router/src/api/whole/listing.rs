@@ -4,28 +4,57 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use ranch_proto::shares::Share;
 use ranch_proto::{Coordinate, Shards};
 
 use crate::api::Call;
+use crate::auth::Caller;
+use crate::budget::SMALL_BYTES;
 use crate::error::ApiError;
-use crate::http::body::{self, Incoming};
+use crate::http::body::{self, BodyLimit, Incoming};
 
-/// The list in a request: its body, or `s` if the body is empty, as in SQ.
+/// Maximum scrolls in a list. No list of complete checksums has more lines within its size limit.
+const ENTRIES_MAX: usize = 1_300_000;
+/// Minimum bytes of a line with a coordinate and a checksum.
+const LINE_BYTES_MIN: u64 = 20;
+/// Memory of an entry while the list is sorted, in bytes.
+const SORTED_ENTRY_BYTES: u64 = size_of::<ListEntry>() as u64 * 3 / 2;
+
+/// The limit of a list for `delta`.
+pub const LIMIT: BodyLimit = BodyLimit {
+    bytes: 64 << 20,
+    memory: |length| {
+        length + (length / LINE_BYTES_MIN).min(ENTRIES_MAX as u64) * SORTED_ENTRY_BYTES
+    },
+};
+
+/// Parses the list in a request: `in_query` if it is given, else the body, or `s` if the body is
+/// empty, as in SQ. Returns the memory of the result, too.
 ///
 /// # Errors
-/// A body over `limit` bytes, or one that is not UTF-8.
-pub async fn text<S: Shards>(
+/// A body over its limit, or one that is not UTF-8.
+pub async fn read<S: Shards, T: Send + 'static>(
     call: &Call<'_, S>,
+    caller: &Caller,
     body: Incoming,
-    limit: u64,
-) -> Result<String, ApiError> {
-    let body = body::read(body, limit, call.app.options.body_timeout).await?;
-    if body.is_empty() {
-        return Ok(call.query.get("s").unwrap_or_default().to_owned());
+    in_query: Option<&str>,
+    limit: BodyLimit,
+    parse: impl FnOnce(&str) -> Result<T, ApiError> + Send + 'static,
+) -> Result<(T, Share), ApiError> {
+    let mut body = body::read(call, Some(caller), body, limit).await?;
+    if let Some(text) = in_query.or_else(|| call.query.get("s").filter(|_| body.bytes.is_empty())) {
+        let memory = (limit.memory)(text.len() as u64);
+        if memory > SMALL_BYTES {
+            call.app.budget.grow(&mut body.share, memory, memory).await?;
+        }
+        body.bytes = Bytes::from(text.to_owned());
     }
-    let text = std::str::from_utf8(&body);
-    let text = text.map_err(|_| ApiError::BadEncoding { what: "the body" })?;
-    Ok(text.to_owned())
+    let parse = |bytes: Bytes| {
+        parse(std::str::from_utf8(&bytes).map_err(|_| ApiError::BadEncoding { what: "the body" })?)
+    };
+    let (parsed, share) = body.parse(call, parse).await?;
+    Ok((parsed?, share))
 }
 
 /// A scroll in a client's list.
@@ -33,39 +62,47 @@ pub async fn text<S: Shards>(
 struct ListEntry {
     coordinate: [u32; 9],
     /// `None` for an invalid checksum, which differs from that of every scroll.
-    checksum: Option<u128>,
+    checksum: Option<[u8; 16]>,
 }
 
 /// A client's list, in order and without duplicates.
 #[derive(Clone, Debug)]
 pub struct Listing {
-    scrolls: Arc<[ListEntry]>,
+    scrolls: Arc<Vec<ListEntry>>,
 }
 
 impl Listing {
     /// Parses a list. As in SQ, lines without a coordinate or checksum are ignored, so their
     /// scrolls count as not listed. If a coordinate is listed twice, the last line counts. Named
     /// coordinates are ignored, because phext text cannot represent them.
-    pub fn parse(text: &str) -> Self {
-        let mut scrolls = Vec::new();
+    pub fn parse(text: &str) -> Result<Self, ApiError> {
+        let mut scrolls = Vec::with_capacity(ENTRIES_MAX.min(text.len() / LINE_BYTES_MIN as usize));
         for (coordinate, checksum) in text.lines().filter_map(|line| line.split_once(':')) {
             let checksum = checksum.trim();
             if let Ok(Coordinate::Numeric(coordinate)) = Coordinate::parse(coordinate.trim())
                 && !checksum.is_empty()
             {
-                scrolls.push(ListEntry { coordinate, checksum: checksum_of(checksum) });
+                if scrolls.len() == ENTRIES_MAX {
+                    return Err(ApiError::ListTooLong { limit: ENTRIES_MAX });
+                }
+                let checksum = checksum_of(checksum).map(u128::to_be_bytes);
+                scrolls.push(ListEntry { coordinate, checksum });
             }
         }
         // Stable, so that of equal coordinates the last stays the last.
         scrolls.sort_by_key(|listed| listed.coordinate);
-        let mut unique: Vec<ListEntry> = Vec::with_capacity(scrolls.len());
-        for listed in scrolls {
-            match unique.last_mut() {
-                Some(last) if last.coordinate == listed.coordinate => *last = listed,
-                _ => unique.push(listed),
+        scrolls.dedup_by(|later, earlier| {
+            let is_repeated = later.coordinate == earlier.coordinate;
+            if is_repeated {
+                *earlier = *later;
             }
-        }
-        Self { scrolls: unique.into() }
+            is_repeated
+        });
+        Ok(Self { scrolls: scrolls.into() })
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        size_of_val(self.scrolls.as_slice()) as u64
     }
 
     pub fn is_empty(&self) -> bool {
@@ -108,7 +145,7 @@ impl Comparison {
         match scrolls.get(self.at) {
             Some(listed) if listed.coordinate == coordinate => {
                 self.at += 1;
-                (missing, listed.checksum != Some(checksum))
+                (missing, listed.checksum != Some(checksum.to_be_bytes()))
             }
             _ => (missing, true),
         }
@@ -135,9 +172,9 @@ mod tests {
     fn sorts_a_list_and_keeps_the_last_of_equal_coordinates() {
         let text = "1.1.1/1.1.1/1.1.3: 0a\r\n\n 1.1.1;1.1.1;1.1.1 :0B \nnotes/todo: 1\n\
                     1.1.1/1.1.1/1.1.3: wrong";
-        let listing = Listing::parse(text);
+        let listing = Listing::parse(text).unwrap();
         let expected = [
-            ListEntry { coordinate: at(1), checksum: Some(11) },
+            ListEntry { coordinate: at(1), checksum: Some(11_u128.to_be_bytes()) },
             ListEntry { coordinate: at(3), checksum: None },
         ];
         assert_eq!(listing.scrolls[..], expected);
@@ -147,8 +184,8 @@ mod tests {
     fn lines_without_a_coordinate_or_checksum_are_ignored() {
         let text = "5: 1\n1.1.1/1.1.1/0.1.1: 2\n1.1.1/1.1.1/1.1.1\n1.1.1/1.1.1/1.1.1:\n: 1\n\nx\n\
                     1.1.1/1.1.1/1.1.2: 2";
-        let expected = [ListEntry { coordinate: at(2), checksum: Some(2) }];
-        assert_eq!(Listing::parse(text).scrolls[..], expected);
+        let expected = [ListEntry { coordinate: at(2), checksum: Some(2_u128.to_be_bytes()) }];
+        assert_eq!(Listing::parse(text).unwrap().scrolls[..], expected);
     }
 
     proptest! {
@@ -165,7 +202,7 @@ mod tests {
         ) {
             let line = |(scroll, sum)| format!("1.1.1/1.1.1/1.1.{scroll}: {sum:x}");
             let lines: Vec<String> = listed.iter().map(line).collect();
-            let listing = Listing::parse(&lines.join("\n"));
+            let listing = Listing::parse(&lines.join("\n")).unwrap();
             let mut comparison = Comparison::new(listing.clone());
             let (mut missing, mut sent) = (Vec::new(), Vec::new());
             let mut take = |range: Range<usize>| {

@@ -3,10 +3,8 @@
 //!
 //! The error messages are SQ's. Unlike in SQ, coordinates can be named, and written in any form.
 
-use std::iter::Peekable;
+use std::collections::VecDeque;
 
-use bytes::Bytes;
-use futures_util::future::try_join_all;
 use futures_util::stream;
 use ranch_proto::coordinate::CoordinateError;
 use ranch_proto::schema::{GetScroll, ScanScrolls, Scroll};
@@ -14,23 +12,24 @@ use ranch_proto::{Coordinate, Shards};
 
 use crate::api::pages::{self, Pages};
 use crate::api::source::Source;
+use crate::api::whole::fetch::{BYTES_AT_ONCE, SCROLLS_AT_ONCE};
 use crate::api::whole::listing;
 use crate::api::whole::text::PIECE_BYTES;
 use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::http::body::Incoming;
+use crate::http::body::{BodyLimit, Incoming};
+use crate::http::output::Output;
 use crate::http::params::Query;
 use crate::http::response::{self, JSON, Response};
-use crate::large::Share;
 
-/// Maximum bytes of a set.
-const SET_BYTES_MAX: u64 = 16 << 20;
-/// Bytes of a range that are read at once. Its end is found only by reading past it.
-const PAGE_BYTES: u32 = 256 << 10;
-/// Scrolls of a set that are read at once.
-const SCROLLS_AT_ONCE: usize = 16;
+/// Maximum coordinates in a set, and maximum named ones among them.
+const SET_MAX: usize = 1_000_000;
+const NAMED_MAX: usize = 100_000;
+/// A short name takes up to 128 times its length when it is parsed.
+const LIMIT: BodyLimit =
+    BodyLimit { bytes: 16 << 20, memory: |length| 2 * length + (128 * length).min(112 << 20) };
 /// Maximum characters of a request that an error quotes.
 const QUOTED_MAX: usize = 80;
 
@@ -41,29 +40,35 @@ pub async fn respond<S: Shards>(
     phext: String,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let body = listing::text(call, body, SET_BYTES_MAX).await?;
-    let wanted = QueryParameters::parse(call.query, &body, scrolls::has_exact_paths(call))?;
+    let exact_paths = scrolls::has_exact_paths(call);
+    let parse = move |text: &str| Ok(set(text, exact_paths));
+    let (set, share) =
+        listing::read(call, caller, body, given(call.query, "set"), LIMIT, parse).await?;
+    let wanted = QueryParameters::parse(call.query, set, exact_paths)?;
     let source = Source::new(call, caller)?;
     let mut results = Results {
         source,
         applied: None,
         phext,
-        set: wanted.set.into_iter().peekable(),
+        set: wanted.set.into(),
         range: wanted.range.map(|(from, to)| RangeScan { from, to, pages: None }),
         left: wanted.limit,
         stage: Stage::Begin,
-        share: None,
     };
     // The first chunk is made before the status is decided.
-    let first = results.next().await?;
+    let first = results.next().await?.unwrap_or_default();
     let applied = results.applied;
-    let pieces = stream::try_unfold((first, results), |(first, mut results)| async move {
-        let piece = if first.is_some() { first } else { results.next().await? };
-        Ok(piece.map(|piece| (piece, (None, results))))
+    let rest = stream::try_unfold(results, |mut results| async move {
+        Ok(results.next().await?.map(|output| (output, results)))
     });
-    let mut response = response::pieces(JSON, Box::pin(pieces));
+    let mut response = response::pieces(JSON, first.followed_by(rest));
+    response.body_mut().hold(share);
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
+}
+
+fn given<'a>(query: &'a Query<'_>, name: &str) -> Option<&'a str> {
+    query.get(name).map(str::trim).filter(|value| !value.is_empty())
 }
 
 /// The parameters of a query.
@@ -76,14 +81,18 @@ struct QueryParameters {
 }
 
 impl QueryParameters {
-    fn parse(query: &Query<'_>, body: &str, exact_paths: bool) -> Result<Self, ApiError> {
-        let given = |name| query.get(name).map(str::trim).filter(|value| !value.is_empty());
+    fn parse(
+        query: &Query<'_>,
+        set: Result<Vec<Coordinate>, ApiError>,
+        exact_paths: bool,
+    ) -> Result<Self, ApiError> {
+        let given = |name| given(query, name);
         let range = match (given("from"), given("to")) {
             (Some(from), Some(to)) => Some(range(from, to, exact_paths)?),
             (None, None) => None,
             _ => return Err(bad("a range needs both 'from' and 'to'".to_owned())),
         };
-        let set = set(given("set").unwrap_or(body), exact_paths)?;
+        let set = set?;
         if range.is_none() && set.is_empty() {
             let reason = "query needs a range (from + to) or a set of coordinates";
             return Err(bad(reason.to_owned()));
@@ -114,21 +123,29 @@ fn range(from: &str, to: &str, exact_paths: bool) -> Result<(Coordinate, Coordin
 
 /// Parses a set: coordinates separated by commas, line breaks or semicolons.
 fn set(text: &str, exact_paths: bool) -> Result<Vec<Coordinate>, ApiError> {
-    let mut set = Vec::new();
+    let (mut set, mut named) = (Vec::new(), 0);
+    let mut add = |coordinate: Coordinate| {
+        named += usize::from(!coordinate.is_numeric());
+        if named > NAMED_MAX || set.len() == SET_MAX {
+            let limit = if named > NAMED_MAX { NAMED_MAX } else { SET_MAX };
+            return Err(ApiError::ListTooLong { limit });
+        }
+        set.push(coordinate);
+        Ok(())
+    };
     for item in text.split([',', '\n']).map(str::trim).filter(|item| !item.is_empty()) {
         // A semicolon separates coordinates, as in SQ, or the arms of one coordinate.
         if let Ok(whole @ (Coordinate::Numeric(_) | Coordinate::Named(_))) = Coordinate::parse(item)
         {
-            set.push(whole);
+            add(whole)?;
             continue;
         }
         let parts = item.split(';').map(str::trim).filter(|part| !part.is_empty());
-        let parts: Result<Vec<_>, _> =
-            parts.map(|part| stored(part, exact_paths).map_err(|_| part)).collect();
-        match (parts, stored(item, exact_paths)) {
-            (Ok(parts), _) => set.extend(parts),
-            (Err(_), Ok(whole)) => set.push(whole),
-            (Err(part), Err(_)) => {
+        let invalid = parts.clone().find(|part| stored(part, exact_paths).is_err());
+        match (invalid, stored(item, exact_paths)) {
+            (None, _) => parts.flat_map(|part| stored(part, exact_paths)).try_for_each(&mut add)?,
+            (Some(_), Ok(whole)) => add(whole)?,
+            (Some(part), Err(_)) => {
                 return Err(bad(format!("invalid coordinate in set: {}", quoted(part))));
             }
         }
@@ -178,27 +195,23 @@ struct Results<S> {
     applied: Option<u64>,
     phext: String,
     /// The rest of the set.
-    set: Peekable<std::vec::IntoIter<Coordinate>>,
+    set: VecDeque<Coordinate>,
     /// The range, until its end.
     range: Option<RangeScan<S>>,
     /// Maximum results still to be returned; `None` for no limit.
     left: Option<u64>,
     stage: Stage,
-    /// Memory for a large text of the previous chunk, which has been sent when the next is
-    /// requested.
-    share: Option<Share>,
 }
 
 impl<S: Shards> Results<S> {
     /// The next chunk; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Bytes>, ForwardError> {
-        self.share = None;
-        let mut out = Vec::new();
+    async fn next(&mut self) -> Result<Option<Output>, ForwardError> {
+        let mut out = Output::default();
         if self.stage == Stage::Begin {
             out.push(b'[');
             self.stage = Stage::First;
         }
-        while out.len() < PIECE_BYTES && self.stage != Stage::Ended {
+        while out.size() < PIECE_BYTES && self.stage != Stage::Ended {
             let before = self.before_range();
             if self.left == Some(0) || (before.is_empty() && self.range.is_none()) {
                 out.push(b']');
@@ -209,7 +222,7 @@ impl<S: Shards> Results<S> {
                 self.write_coordinates(before, &mut out).await?;
             }
         }
-        Ok((!out.is_empty()).then(|| out.into()))
+        Ok((out.size() > 0).then_some(out))
     }
 
     /// Some coordinates of the set that precede the rest of the range.
@@ -225,7 +238,7 @@ impl<S: Shards> Results<S> {
         }
         let mut before = Vec::new();
         while before.len() < most
-            && let Some(next) = self.set.next_if(|next| from.is_none_or(|from| next < from))
+            && let Some(next) = self.set.pop_front_if(|next| from.is_none_or(|from| *next < *from))
         {
             before.push(next);
         }
@@ -236,7 +249,7 @@ impl<S: Shards> Results<S> {
     async fn write_coordinates(
         &mut self,
         coordinates: Vec<Coordinate>,
-        out: &mut Vec<u8>,
+        out: &mut Output,
     ) -> Result<(), ForwardError> {
         let scrolls = self.scrolls(&coordinates).await?;
         let mut left = coordinates.into_iter().zip(scrolls);
@@ -246,51 +259,38 @@ impl<S: Shards> Results<S> {
             self.write_result(&coordinate, scroll.as_ref(), out)?;
             if large {
                 // One large text is enough for a chunk. The others are read again later.
-                let others = left.map(|(coordinate, _)| coordinate);
-                let set = std::mem::replace(&mut self.set, Vec::new().into_iter().peekable());
-                self.set = others.chain(set).collect::<Vec<_>>().into_iter().peekable();
+                left.rev().for_each(|(coordinate, _)| self.set.push_front(coordinate));
                 return Ok(());
             }
         }
         Ok(())
     }
 
-    /// Reads the rest of a large scroll, whose memory is held until the next chunk.
-    async fn whole(&mut self, scroll: Option<Scroll>) -> Result<Option<Scroll>, ForwardError> {
+    /// Reads the rest of a large scroll.
+    async fn whole(&self, scroll: Option<Scroll>) -> Result<Option<Scroll>, ForwardError> {
         match scroll {
-            Some(scroll) if scroll.parts > 0 => {
-                let whole = self.source.whole(&self.phext, scroll).await?;
-                Ok(whole.map(|whole| {
-                    self.share = whole.share;
-                    whole.scroll
-                }))
-            }
+            Some(scroll) if scroll.parts > 0 => self.source.whole(&self.phext, scroll).await,
             small => Ok(small),
         }
     }
 
-    /// Reads the scrolls at some coordinates concurrently.
+    /// Reads the scrolls at some coordinates.
     async fn scrolls(
         &mut self,
         coordinates: &[Coordinate],
     ) -> Result<Vec<Option<Scroll>>, ForwardError> {
-        let mut reads = Vec::with_capacity(coordinates.len());
-        for coordinate in coordinates {
-            let phext = self.phext.clone();
-            let get = GetScroll { phext, coordinate: coordinate.to_key().into() };
-            let source = self.source.clone();
-            reads.push(async move { source.scroll(get).await });
-        }
-        let mut scrolls = Vec::with_capacity(coordinates.len());
-        for (scroll, applied) in try_join_all(reads).await? {
-            self.applied = self.applied.or(applied);
-            scrolls.push(scroll);
-        }
+        let address = |coordinate: &Coordinate| GetScroll {
+            phext: self.phext.clone(),
+            coordinate: coordinate.to_key().into(),
+        };
+        let addresses: Vec<_> = coordinates.iter().map(address).collect();
+        let (scrolls, applied) = self.source.many(&addresses, BYTES_AT_ONCE).await?;
+        self.applied = self.applied.or(applied);
         Ok(scrolls)
     }
 
     /// Writes a part of the range, and the coordinates of the set in it.
-    async fn write_range(&mut self, out: &mut Vec<u8>) -> Result<(), ForwardError> {
+    async fn write_range(&mut self, out: &mut Output) -> Result<(), ForwardError> {
         let Some(mut range_scan) = self.range.take() else { return Ok(()) };
         let (scrolls, mut ended) = if let Some(pages) = &mut range_scan.pages {
             let page = pages.next().await?;
@@ -308,7 +308,7 @@ impl<S: Shards> Results<S> {
                 break;
             }
             self.write_missing(|listed| *listed < coordinate, out)?;
-            self.set.next_if_eq(&coordinate);
+            self.set.pop_front_if(|listed| *listed == coordinate);
             self.write_result(&coordinate, Some(&scroll), out)?;
         }
         if ended {
@@ -326,7 +326,6 @@ impl<S: Shards> Results<S> {
             after: range_scan.from.to_key().into(),
             pattern: common(&range_scan.from, &range_scan.to),
             numeric_only: range_scan.to.is_numeric(),
-            max_bytes: PAGE_BYTES,
             texts: true,
             ..ScanScrolls::default()
         };
@@ -337,9 +336,9 @@ impl<S: Shards> Results<S> {
     fn write_missing(
         &mut self,
         wanted: impl Fn(&Coordinate) -> bool,
-        out: &mut Vec<u8>,
+        out: &mut Output,
     ) -> Result<(), ForwardError> {
-        while let Some(coordinate) = self.set.next_if(&wanted) {
+        while let Some(coordinate) = self.set.pop_front_if(|listed| wanted(listed)) {
             self.write_result(&coordinate, None, out)?;
         }
         Ok(())
@@ -350,7 +349,7 @@ impl<S: Shards> Results<S> {
         &mut self,
         coordinate: &Coordinate,
         scroll: Option<&Scroll>,
-        out: &mut Vec<u8>,
+        out: &mut Output,
     ) -> Result<(), ForwardError> {
         match &mut self.left {
             Some(0) => return Ok(()),
@@ -361,11 +360,9 @@ impl<S: Shards> Results<S> {
             out.push(b',');
         }
         self.stage = Stage::Others;
-        let text = scroll.and_then(|scroll| scroll.text.as_deref()).unwrap_or_default();
-        let text = std::str::from_utf8(text).map_err(|_| ForwardError::InvalidReply)?;
         let coordinate = serde_json::Value::from(coordinate.to_string());
         out.extend_from_slice(format!("{{\"coordinate\":{coordinate},\"scroll\":").as_bytes());
-        serde_json::to_writer(&mut *out, text).map_err(|_| ForwardError::InvalidReply)?;
+        out.json_string(scroll.and_then(|scroll| scroll.text.as_ref()))?;
         out.push(b'}');
         Ok(())
     }

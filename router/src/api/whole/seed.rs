@@ -5,6 +5,7 @@ use ranch_proto::schema::Scroll;
 
 use crate::api::pages::{self, Render};
 use crate::forward::ForwardError;
+use crate::http::output::Output;
 
 /// `{"algorithm":"xxh3_128","hashes":[{"coordinate":"…","hash":"…"},…],"scrolls":N}`.
 #[derive(Default)]
@@ -13,11 +14,11 @@ pub struct Seed {
 }
 
 impl Render for Seed {
-    fn begin(&mut self, out: &mut Vec<u8>) {
+    fn begin(&mut self, out: &mut Output) {
         out.extend_from_slice(b"{\"algorithm\":\"xxh3_128\",\"hashes\":[");
     }
 
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Vec<u8>) -> Result<(), ForwardError> {
+    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
         let comma = if self.scrolls > 0 { "," } else { "" };
         self.scrolls += 1;
         let coordinate = serde_json::Value::from(pages::coordinate(scroll)?.to_string());
@@ -27,7 +28,7 @@ impl Render for Seed {
         Ok(())
     }
 
-    fn end(&mut self, _: bool, out: &mut Vec<u8>) {
+    fn end(&mut self, _: bool, out: &mut Output) {
         out.extend_from_slice(format!("],\"scrolls\":{}}}", self.scrolls).as_bytes());
     }
 }

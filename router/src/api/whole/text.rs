@@ -6,12 +6,13 @@
 use bytes::Bytes;
 use http::header::{HeaderName, HeaderValue};
 use ranch_proto::phext::{DELIMITERS, delimiters_between};
-use ranch_proto::schema::{ListPhexts, ScanScrolls, Scroll, read_reply, read_request};
+use ranch_proto::schema::{CountScrolls, ListPhexts, ScanScrolls, Scroll};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Shards};
 
-use crate::api::Call;
 use crate::api::pages::{self, Page, Pages};
 use crate::api::source::Source;
+use crate::api::{Call, scroll_counts};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -38,16 +39,14 @@ pub(super) async fn count_all<S: Shards>(
     source: &Source<S>,
     phext: &str,
 ) -> Result<u64, ForwardError> {
-    match source.ask(read_request::Kind::Phexts(ListPhexts {})).await {
-        Ok((Some(read_reply::Kind::Phexts(list)), _)) => {
-            let info = list.phexts.iter().find(|info| info.name == phext);
-            Ok(info.map_or(0, |info| info.scrolls))
-        }
-        // The tenant has more phexts than one reply can list. That is no reason to refuse the text.
-        Err(ForwardError::Invalid) => Ok(0),
-        Err(error) => Err(error),
-        Ok(_) => Err(ForwardError::InvalidReply),
+    if !source.allows(Feature::PagedReplies) {
+        // Older nodes would list all phexts, which may not fit into a reply.
+        let request = CountScrolls { phext: phext.to_owned(), ..CountScrolls::default() };
+        let counts = scroll_counts::count(source, request, 1).await?;
+        return Ok(counts.list.first().map_or(0, |count| count.scrolls));
     }
+    let list = ListPhexts { name: phext.to_owned(), limit: 1, ..ListPhexts::default() };
+    Ok(source.phexts(list).await?.0.phexts.first().map_or(0, |info| info.scrolls))
 }
 
 pub(super) fn mark_omitted(response: &mut Response, omitted: u64) {

@@ -12,8 +12,10 @@
 
 use http::StatusCode;
 use ranch_proto::schema::{CountScrolls, ScanScrolls, Scroll, ScrollCount};
+use ranch_proto::shares::Share;
 use ranch_proto::{Coordinate, Shards};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::api::pages::{self, Pages, Render};
 use crate::api::source::Source;
@@ -21,12 +23,29 @@ use crate::api::{Call, scroll_counts};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
+use crate::http::output::Output;
 use crate::http::response::{self, JSON, Response};
 
 /// Components of a coordinate.
 const COMPONENTS: usize = 9;
 /// Maximum children in a response.
 const CHILDREN_MAX: usize = 100_000;
+
+#[derive(Serialize)]
+struct Children<'a> {
+    mode: &'a str,
+    at: &'a [u64],
+    step: usize,
+    #[serde(rename = "children")]
+    list: Vec<Child<'a>>,
+}
+
+#[derive(Serialize)]
+struct Child<'a> {
+    value: &'a [u32],
+    scrolls: u64,
+    bytes: u64,
+}
 
 /// Answers `toc?mode=…`. The caller handles an empty mode and `full`.
 pub async fn respond<S: Shards>(
@@ -44,7 +63,7 @@ pub async fn respond<S: Shards>(
     };
     match mode {
         "summary" => {
-            let counts = counts(call, caller, phext, &at, at.len().max(1)).await?;
+            let (counts, _share) = counts(call, caller, phext, &at, at.len().max(1)).await?;
             let (scrolls, bytes) = total(&counts);
             let summary = json!({"mode": mode, "at": at, "scrolls": scrolls, "bytes": bytes});
             Ok(response::json(StatusCode::OK, &summary))
@@ -56,16 +75,16 @@ pub async fn respond<S: Shards>(
                 let expected = "at most 9 components together with step";
                 return Err(ApiError::BadParameter { field: "at", expected });
             }
-            let counts = counts(call, caller, phext, &at, depth).await?;
-            let children: Vec<Value> = counts
-                .iter()
-                .map(|(coordinate, count)| {
-                    let value = &coordinate[at.len()..depth];
-                    json!({"value": value, "scrolls": count.scrolls, "bytes": count.bytes})
-                })
-                .collect();
-            let response = json!({"mode": mode, "at": at, "step": step, "children": children});
-            Ok(response::json(StatusCode::OK, &response))
+            let (counts, share) = counts(call, caller, phext, &at, depth).await?;
+            let children = counts.iter().map(|(coordinate, count)| Child {
+                value: &coordinate[at.len()..depth],
+                scrolls: count.scrolls,
+                bytes: count.bytes,
+            });
+            let children = Children { mode, at: &at, step, list: children.collect() };
+            let mut response = response::json(StatusCode::OK, &children);
+            response.body_mut().hold(share);
+            Ok(response)
         }
         "scrolls" => {
             list(call, caller, phext, pattern(&at), Sizes::new("scrolls", &at, None)).await
@@ -127,8 +146,10 @@ async fn counts<S: Shards>(
     phext: String,
     at: &[u64],
     components: usize,
-) -> Result<Vec<([u32; COMPONENTS], ScrollCount)>, ApiError> {
-    let Some(pattern) = pattern(at) else { return Ok(Vec::new()) };
+) -> Result<(Vec<([u32; COMPONENTS], ScrollCount)>, Share), ApiError> {
+    let Some(pattern) = pattern(at) else {
+        return Ok((Vec::new(), call.app.budget.texts.empty(caller.owner())));
+    };
     let components = components as u32;
     let request = CountScrolls { phext, pattern, components, ..CountScrolls::default() };
     let source = Source::new(call, caller)?;
@@ -144,7 +165,7 @@ async fn counts<S: Shards>(
             Err(_) => Some(Err(ForwardError::InvalidReply.into())),
         }
     });
-    numeric.collect()
+    Ok((numeric.collect::<Result<_, ApiError>>()?, counts.share))
 }
 
 async fn list<S: Shards>(
@@ -175,11 +196,11 @@ impl Sizes {
 }
 
 impl Render for Sizes {
-    fn begin(&mut self, out: &mut Vec<u8>) {
+    fn begin(&mut self, out: &mut Output) {
         out.extend_from_slice(self.head.as_bytes());
     }
 
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Vec<u8>) -> Result<(), ForwardError> {
+    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
         let comma = if self.count > 0 { "," } else { "" };
         self.count += 1;
         let (coordinate, bytes) = (pages::coordinate(scroll)?, scroll.length);
@@ -188,7 +209,7 @@ impl Render for Sizes {
         Ok(())
     }
 
-    fn end(&mut self, _: bool, out: &mut Vec<u8>) {
+    fn end(&mut self, _: bool, out: &mut Output) {
         out.extend_from_slice(format!("],\"count\":{}}}", self.count).as_bytes());
     }
 }

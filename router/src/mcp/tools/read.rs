@@ -1,19 +1,18 @@
 //! The tools that read.
 
 use ranch_proto::pattern::PatternError;
-use ranch_proto::schema::{ListPhexts, PhextInfo, ScanScrolls, read_reply, read_request};
+use ranch_proto::schema::ScanScrolls;
 use ranch_proto::{Coordinate, Pattern, Shards};
 use rmcp::model::CallToolResult;
 use serde::{Deserialize, Serialize};
 
 use super::{Excerpt, Items, ToolError};
 use crate::api::pages::{self, Pages};
-use crate::api::phexts::{self, Phext};
+use crate::api::phexts::{self, Phext, PhextPages};
 use crate::api::source::Source;
 use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
-use crate::forward::ForwardError;
 
 /// Arguments of `list_phexts`.
 #[derive(Deserialize)]
@@ -67,25 +66,17 @@ pub async fn list_phexts<S: Shards>(
     let after = after.unwrap_or_default();
     let mut items = Items::default();
     let source = Source::new(call, caller)?;
-    for info in phexts(call, caller).await?.into_iter().filter(|info| info.name > after) {
-        let Phext { p, scrolls, bytes, modified, .. } = phexts::described(&source, info).await?;
-        if !items.add(p.as_str(), &PhextItem { phext: &p, scrolls, bytes, modified }) {
-            return Ok(items.finish(true));
+    let mut pages = PhextPages::new(source.clone(), after, None);
+    while !pages.has_ended() {
+        for info in pages.next().await? {
+            let Phext { p, scrolls, bytes, modified, .. } =
+                phexts::described(&source, info).await?;
+            if !items.add(p.as_str(), &PhextItem { phext: &p, scrolls, bytes, modified }) {
+                return Ok(items.finish(true));
+            }
         }
     }
     Ok(items.finish(false))
-}
-
-/// All phexts of the tenant, ordered by name.
-pub async fn phexts<S: Shards>(
-    call: &Call<'_, S>,
-    caller: &Caller,
-) -> Result<Vec<PhextInfo>, ApiError> {
-    let source = Source::new(call, caller)?;
-    match source.ask(read_request::Kind::Phexts(ListPhexts {})).await?.0 {
-        Some(read_reply::Kind::Phexts(reply)) => Ok(reply.phexts),
-        _ => Err(ForwardError::InvalidReply.into()),
-    }
 }
 
 pub async fn phext_toc<S: Shards>(

@@ -12,6 +12,7 @@ use crate::api::Call;
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::source::Source;
 use crate::auth::Caller;
+use crate::budget::SMALL_BYTES;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 
@@ -96,7 +97,7 @@ pub async fn edit_scroll<S: Shards>(
             Some(scroll) => source.whole(&address.phext, scroll).await?,
             None => None,
         };
-        let revision = found.as_ref().map_or(0, |found| found.scroll.revision);
+        let revision = found.as_ref().map_or(0, |found| found.revision);
         if if_revision.is_some_and(|expected| expected != revision) {
             let changed = Err(ApiError::Changed { found: revision });
             return respond(call, caller, &address, Kind::Write, changed).await;
@@ -105,8 +106,14 @@ pub async fn edit_scroll<S: Shards>(
             let coordinate = address.coordinate.to_string();
             return Err(ApiError::NoScroll { coordinate, applied: None }.into());
         };
-        let text = found.scroll.text.unwrap_or_default();
+        let text = found.text.unwrap_or_default();
         let text = std::str::from_utf8(&text).map_err(|_| ForwardError::InvalidReply)?;
+        let length = (text.len() + new_text.len()) as u64;
+        let _copy = if length > SMALL_BYTES {
+            Some(call.app.budget.text(caller.owner(), length).await.map_err(ApiError::from)?)
+        } else {
+            None
+        };
         let edited = replace(text, &old_text, &new_text)?;
         let kind = if edited.is_empty() { Kind::Delete } else { Kind::Write };
         match change(call, caller, &address, kind, edited, Some(revision)).await {

@@ -26,6 +26,8 @@ use super::state::State;
 /// How one call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
+    /// The call succeeds.
+    None,
     /// The node does not lead, and names the leader if it knows it.
     NotLeader(Option<u32>),
     /// The node has no such replica.
@@ -356,7 +358,7 @@ impl Shards for MemoryShards {
         }
         let fault = self.script.lock().pop_front();
         match fault {
-            None => {}
+            None | Some(Fault::None) => {}
             Some(Fault::NotLeader(leader)) => {
                 return Err(ShardError::NotLeader { leader: leader.map(NodeId), term: 2 });
             }

@@ -390,7 +390,7 @@ impl State {
                 info.modified_ms = EPOCH_MS + info.revision;
             }
         }
-        PhextsReply { phexts: phexts.into_values().collect() }
+        PhextsReply { phexts: phexts.into_values().collect(), more: false }
     }
 }
 

@@ -1,0 +1,217 @@
+//! R14: a tenant cannot take all connections, streams or memory of a router, and work ends when
+//! its client has left.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use http::Method;
+use ranch_proto::Shards as _;
+use ranch_router::Options;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::support::client::read_to_end;
+use crate::support::{ADMIN, ANN, Client, Router, WILL};
+
+/// Less than the interval of bookmarks, whose failure would end a watch, too.
+const SOON: Duration = Duration::from_secs(8);
+
+/// Sends the head of a request of `will`.
+async fn request(router: &Router, line: &str, headers: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(router.addr).await.unwrap();
+    let head = format!("{line} HTTP/1.1\r\nhost: r\r\nauthorization: {WILL}\r\n{headers}\r\n");
+    stream.write_all(head.as_bytes()).await.unwrap();
+    stream
+}
+
+async fn read_until(stream: &mut TcpStream, end: &str) -> String {
+    let mut text = Vec::new();
+    while !text.ends_with(end.as_bytes()) {
+        text.push(tokio::time::timeout(SOON, stream.read_u8()).await.unwrap().unwrap());
+    }
+    String::from_utf8(text).unwrap()
+}
+
+/// Repeats a request of `will` until it has this status.
+async fn wait_for_status(router: &Router, path: &str, status: u16) {
+    let deadline = Instant::now() + SOON;
+    while router.client(WILL).get(path).await.status.as_u16() != status {
+        assert!(Instant::now() < deadline, "{path} never had the status {status}");
+    }
+}
+
+async fn assert_others_are_served(router: &Router) {
+    for (key, path) in
+        [(ANN, "/api/v2/toc"), (ADMIN, "/api/v2/admin/tenants"), ("", "/health/live")]
+    {
+        assert_eq!(router.client(key).get(path).await.status.as_u16(), 200, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn one_tenant_does_not_get_all_connections() {
+    let router = Router::with(Options { max_connections: 16, ..Router::options() }).await;
+    let mut open = Vec::new();
+    for _ in 0..20 {
+        let mut stream = request(&router, "GET /api/v2/watch", "").await;
+        if read_until(&mut stream, "\r\n").await.contains("200") {
+            open.push(stream);
+        }
+    }
+    assert_eq!(open.len(), 14);
+    assert_others_are_served(&router).await;
+}
+
+#[tokio::test]
+async fn connections_without_a_key_make_room() {
+    let head_timeout = Duration::from_mins(1);
+    let router =
+        Router::with(Options { max_connections: 4, head_timeout, ..Router::options() }).await;
+    let mut known = request(&router, "GET /api/v2/load", "").await;
+    read_until(&mut known, "index.phext").await;
+    let silent = join_all((0..100).map(|_| TcpStream::connect(router.addr))).await;
+    assert!(silent.iter().all(Result::is_ok));
+    assert_others_are_served(&router).await;
+    known.write_all(b"GET /health/live HTTP/1.1\r\nhost: r\r\n\r\n").await.unwrap();
+    read_until(&mut known, "200 OK").await;
+}
+
+#[tokio::test]
+async fn streams_of_one_connection_count_against_the_memory() {
+    let router = Router::with(Options { memory_bytes: 8 << 20, ..Router::options() }).await;
+    let client = Client::http2(router.addr, WILL);
+    let mut watches = Vec::new();
+    for _ in 0..100 {
+        watches.push(client.begin(Method::GET, "/api/v2/watch", "").await.unwrap());
+    }
+    assert_eq!((watches[0].status().as_u16(), watches[99].status().as_u16()), (200, 503));
+    assert_others_are_served(&router).await;
+    drop(watches);
+    wait_for_status(&router, "/api/v2/load", 200).await;
+}
+
+#[tokio::test]
+async fn a_client_that_has_left_frees_its_connection() {
+    let router = Router::with(Options { max_connections: 1, ..Router::options() }).await;
+    for query in ["wait=300", ""] {
+        let mut watch = loop {
+            let watch = request(&router, &format!("GET /api/v2/watch?{query}"), "").await;
+            // The previous connection may still have the only slot.
+            let mut start = [0; 12];
+            let peeked = tokio::time::timeout(Duration::from_millis(300), watch.peek(&mut start));
+            if peeked.await.is_err() || start.ends_with(b"200") {
+                break watch;
+            }
+        };
+        if query.is_empty() {
+            read_until(&mut watch, "}\n\n\r\n").await;
+        }
+        wait_for_status(&router, "/api/v2/load", 503).await;
+        drop(watch);
+        wait_for_status(&router, "/api/v2/load", 200).await;
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_only_stops_sending_gets_its_response() {
+    let router = Router::start().await;
+    let mut poll = request(&router, "GET /api/v2/watch?from=0&wait=300", "").await;
+    let mut stream = request(&router, "GET /api/v2/watch?from=0", "").await;
+    poll.shutdown().await.unwrap();
+    stream.shutdown().await.unwrap();
+    // Both have been probed.
+    let start = read_until(&mut poll, "H").await;
+    read_until(&mut stream, "\r\n:\n\n").await;
+    router.client(WILL).post("/api/v2/update", "x").await;
+    let response = start + &read_to_end(&mut poll).await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+    assert!(response.contains(r#""op":"write""#), "{response}");
+    read_until(&mut stream, "event: change").await;
+}
+
+#[tokio::test]
+async fn memory_is_taken_for_bytes_that_have_arrived() {
+    let request_deadline = Duration::from_secs(2);
+    let options = Options { memory_bytes: 32 << 20, request_deadline, ..Router::options() };
+    let router = Router::with(options).await;
+    let text = "x".repeat(2 << 20);
+    for key in [WILL, ANN] {
+        router.client(key).post("/api/v2/update", text.clone()).await;
+    }
+    let mut uploads = Vec::new();
+    for _ in 0..8 {
+        let length = "content-length: 8000000\r\nexpect: 100-continue\r\n";
+        let mut upload = request(&router, "POST /api/v2/where", length).await;
+        read_until(&mut upload, "Continue").await;
+        uploads.push(upload);
+    }
+    assert_eq!(router.client(WILL).get("/api/v2/select").await.body.len(), text.len());
+    uploads[0].write_all(&vec![b'x'; 7_900_000]).await.unwrap();
+    wait_for_status(&router, "/api/v2/select", 503).await;
+    router.client(WILL).post("/api/v2/update?p=small", "x").await.is(200, "Updated 1 bytes");
+    assert_eq!(router.client(ANN).get("/api/v2/select").await.body.len(), text.len());
+    drop(uploads);
+    wait_for_status(&router, "/api/v2/select", 200).await;
+}
+
+#[tokio::test]
+async fn uploads_that_exceed_the_memory_together_take_turns() {
+    let request_deadline = Duration::from_secs(15);
+    let options = Options { memory_bytes: 16 << 20, request_deadline, ..Router::options() };
+    let router = Router::with(options).await;
+    let client = router.client(WILL);
+    let uploads = (0..8).map(|_| client.post("/api/v2/where?algo=checksum", vec![b'x'; 3 << 20]));
+    for reply in join_all(uploads).await {
+        assert_eq!(reply.status.as_u16(), 200, "{}", reply.text());
+    }
+}
+
+#[tokio::test]
+async fn stalled_downloads_leave_pages_for_others() {
+    let request_deadline = Duration::from_secs(1);
+    let options = Options { memory_bytes: 64 << 20, request_deadline, ..Router::options() };
+    let router = Router::with(options).await;
+    router.client(WILL).post("/api/v2/update?c=1.1.1/1.1.1/1.1.900000000", "far").await;
+    let mut stalled = Vec::new();
+    for _ in 0..8 {
+        stalled.push(request(&router, "GET /api/v2/get", "").await);
+    }
+    let statuses = join_all(stalled.iter_mut().map(|stream| read_until(stream, "\r\n"))).await;
+    assert_eq!(statuses.iter().filter(|line| line.contains("200")).count(), 4);
+    assert_others_are_served(&router).await;
+    drop(stalled);
+    wait_for_status(&router, "/api/v2/toc", 200).await;
+}
+
+#[tokio::test]
+async fn limits_on_calls_are_checked_before_a_large_body_has_arrived() {
+    let router = Router::start().await;
+    router.shards.directory().write().tenants.get_mut("will").unwrap().calls_per_day = Some(0);
+    let mut upload = request(&router, "POST /api/v2/update", "content-length: 60000000\r\n").await;
+    upload.write_all(&vec![b'x'; 100_000]).await.unwrap();
+    assert!(read_until(&mut upload, "\r\n").await.contains("429"));
+}
+
+#[tokio::test]
+async fn input_that_would_expand_is_rejected_and_errors_are_short() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    let table =
+        json!({"jsonrpc": "2.0", "id": 1, "method": "ping", "params": {"t": vec![1; 200_000]}});
+    let reply = client.post("/mcp", table.to_string()).await;
+    assert!(reply.text().contains("too many JSON values"), "{}", reply.text());
+    let commas = "\",".repeat(200_000);
+    let text = json!({"jsonrpc": "2.0", "id": 1, "method": "ping", "params": {"t": commas}});
+    assert_eq!(client.post("/mcp", text.to_string()).await.status.as_u16(), 200);
+    let reply = client.post("/api/v2/query", "a/b,".repeat(100_001)).await;
+    assert_eq!(reply.status.as_u16(), 413, "{}", reply.text());
+    let long = "ä".repeat(100_000);
+    for (path, body) in [
+        ("/api/v2/batch", json!({ &long: 1 })),
+        ("/mcp", json!({"jsonrpc": "2.0", "id": 1, "method": long})),
+    ] {
+        let reply = client.post(path, body.to_string()).await;
+        assert!(reply.text().contains("ä…ä") && reply.body.len() < 3_000, "{path}");
+    }
+}
