@@ -316,8 +316,13 @@ impl Peer {
     ) -> impl Future<Output = AppendResult> + use<> {
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
-        let sent = link.send(self.request(self.append(rpc)));
         let (carries_entries, refuses) = (!rpc.entries.is_empty(), Arc::clone(&self.refuses));
+        let backlogs = &self.network.followers.backlogs;
+        let sent = if carries_entries && backlogs.is_full(self.target, Instant::now()) {
+            Err(ShardError::unavailable("the replica has too many entries to apply"))
+        } else {
+            link.send(self.request(self.append(rpc)))
+        };
         let retention = Arc::clone(&self.network.retention);
         let (followers, target) = (Arc::clone(&self.network.followers), self.target);
         async move {

@@ -13,9 +13,9 @@ use ranch_proto::link::{
 use ranch_proto::schema::ranch_server::RanchServer;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
 use ranch_raft::group::{self, Timers};
 use ranch_raft::state::MetaFeed;
+use ranch_raft::{Admission, GroupCore};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -239,6 +239,7 @@ fn request_handler(
         version: options.version.clone(),
         settings: config.node_settings(),
         log: data.log,
+        work_admission: Arc::new(Admission::new(Arc::clone(&data.store))),
         store: data.store,
         manifest: data.manifest,
         links,

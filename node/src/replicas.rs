@@ -14,7 +14,7 @@ use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};
 use ranch_raft::log::LogStore;
 use ranch_raft::state::{MetaFeed, StateMachine, StateStore};
-use ranch_raft::{DamageMarker, GroupCore};
+use ranch_raft::{Admission, DamageMarker, GroupCore};
 use tokio::sync::{mpsc, watch};
 
 use crate::error::NodeError;
@@ -49,6 +49,7 @@ pub(crate) struct NodeContext {
     pub(crate) tenant_load: TenantLoad,
     /// Maximum requests in the queue of a group.
     pub(crate) queue_max: usize,
+    pub(crate) work_admission: Arc<Admission>,
     /// Maximum size of a scroll after an operation.
     pub(crate) scroll_max_bytes: u64,
     /// Where damage is recorded for the next start.
@@ -240,6 +241,7 @@ impl Replicas {
             replica,
             config: Arc::clone(&self.context.raft_config),
             queue: self.context.queue_max,
+            admission: Arc::clone(&self.context.work_admission),
             version: self.context.feed.version().clone(),
             tenant_load: self.context.tenant_load.clone(),
         }

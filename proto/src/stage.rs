@@ -37,6 +37,7 @@ pub struct CommandParts {
     segments: Vec<Bytes>,
     length: usize,
     hash: Bytes,
+    operations: u32,
 }
 
 impl CommandParts {
@@ -44,7 +45,7 @@ impl CommandParts {
     #[must_use]
     pub fn new(command: Command) -> Self {
         let (request_id, tenant) = (command.request_id.clone(), command.tenant.clone());
-        let generation = command.generation;
+        let (generation, operations) = (command.generation, command.ops.len() as u32);
         let segments = encode(command);
         let mut hasher = Xxh3::new();
         for segment in &segments {
@@ -52,7 +53,7 @@ impl CommandParts {
         }
         let hash = Bytes::copy_from_slice(&hasher.digest128().to_be_bytes());
         let length = segments.iter().map(Bytes::len).sum();
-        Self { request_id, tenant, generation, segments, length, hash }
+        Self { request_id, tenant, generation, segments, length, hash, operations }
     }
 
     /// The number of parts.
@@ -108,6 +109,7 @@ impl CommandParts {
             parts: self.parts(),
             length: self.length(),
             hash: self.hash.clone(),
+            operations: self.operations,
         };
         Command {
             request_id: self.request_id.clone(),

@@ -3,6 +3,7 @@
 //!
 //! Only this crate opens `RocksDB`. It knows nothing of sockets, HTTP or placement.
 
+mod admission;
 pub mod background;
 mod blob_gc;
 pub mod convert;
@@ -14,6 +15,7 @@ mod rocks_metrics;
 pub mod state;
 pub mod types;
 
+pub use admission::Admission;
 pub use blob_gc::DiskSpace;
 pub use damage::DamageMarker;
 pub use group::{GroupCore, MetaGroup, ShardGroup};

@@ -39,7 +39,6 @@ mod run_blocking;
 mod scan;
 mod scroll_counts;
 mod search;
-mod search_permit;
 mod shard;
 mod shard_totals;
 mod snapshot;

@@ -80,7 +80,7 @@ async fn propose(
     let mut some_written = false;
     for chunk in calls.chunks(TENANTS_MAX) {
         let command = Command { calls: chunk.to_vec(), ..Command::default() };
-        shard.propose(command, None).await.map_err(|error| match error {
+        shard.propose(command, 1, None).await.map_err(|error| match error {
             // The caller must not write them again.
             error if some_written => ShardError::Unknown { detail: error.to_string() },
             error => error,

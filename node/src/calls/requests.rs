@@ -60,7 +60,7 @@ impl CallCounters {
         let tenant = read.tenant.clone();
         let counters = self.shard(shard.core().group());
         let _flushing = counters.flushing.lock().await;
-        let mut reply = shard.read(read).await?;
+        let mut reply = shard.read(read, 1).await?;
         if let Some(read_reply::Kind::Usage(usage)) = &mut reply.kind {
             counters.add_pending(&tenant, now_ms(), usage);
         }
@@ -75,7 +75,7 @@ impl CallCounters {
     ) -> Result<ReadReply, ShardError> {
         let counters = self.shard(shard.core().group());
         let _flushing = counters.flushing.lock().await;
-        let mut reply = shard.read(read).await?;
+        let mut reply = shard.read(read, 1).await?;
         if let Some(read_reply::Kind::Usages(page)) = &mut reply.kind {
             let now_ms = now_ms();
             for row in &mut page.tenants {

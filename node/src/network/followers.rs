@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use ranch_proto::ReplicaId;
@@ -10,7 +11,7 @@ use ranch_proto::link::{Lane, PendingReply};
 use ranch_proto::schema::{Reply, reply, request};
 use ranch_proto::versions::STILL_FOLLOWS_SINCE;
 use ranch_raft::convert::vote_to_wire;
-use ranch_raft::group::{Followers, Heartbeats, Members};
+use ranch_raft::group::{Backlogs, Followers, Heartbeats, Members};
 use ranch_raft::types::{LogId, Vote};
 
 use super::Network;
@@ -28,6 +29,7 @@ pub(super) struct FollowerState {
     requests: Mutex<HashMap<ReplicaId, RequestSlot>>,
     /// The followers that apply entries late.
     apply_lagging: Mutex<BTreeSet<ReplicaId>>,
+    pub(super) backlogs: Backlogs,
     pub(super) heartbeats: Heartbeats,
 }
 
@@ -39,7 +41,9 @@ impl FollowerState {
 
     /// Records what a follower's reply to an append says about it.
     pub(super) fn record_reply(&self, from: ReplicaId, reply: &Reply) {
-        if matches!(&reply.body, Some(reply::Body::Append(append)) if append.apply_lagging) {
+        let Some(reply::Body::Append(append)) = &reply.body else { return };
+        self.backlogs.record_progress(from, append.progress, Instant::now());
+        if append.apply_lagging {
             self.apply_lagging.lock().insert(from);
         } else {
             self.apply_lagging.lock().remove(&from);
@@ -78,6 +82,10 @@ impl Followers for Network {
 impl Members for Network {
     fn is_apply_lagging(&self, replica: ReplicaId) -> bool {
         self.followers.apply_lagging.lock().contains(&replica)
+    }
+
+    fn backlogs(&self) -> &Backlogs {
+        &self.followers.backlogs
     }
 
     fn heartbeats(&self) -> &Heartbeats {

@@ -57,7 +57,7 @@ async fn expire(shard: &ShardGroup, now_ms: u64) -> Result<usize, ShardError> {
         .map_err(|error| ShardError::unavailable(error.to_string()))?;
     let count = commands.len();
     for command in commands {
-        shard.propose(command, None).await?;
+        shard.propose(command, 1, None).await?;
     }
     Ok(count)
 }

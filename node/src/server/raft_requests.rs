@@ -61,7 +61,8 @@ pub(crate) async fn append(
     if !matches!(outcome, append_reply::Outcome::HigherVote(_)) {
         core.record_append(arrived, sleep);
     }
-    Ok(AppendReply { outcome: Some(outcome), apply_lagging: core.is_apply_lagging() })
+    let (apply_lagging, progress) = (core.is_apply_lagging(), Some(core.apply_progress()));
+    Ok(AppendReply { outcome: Some(outcome), apply_lagging, progress })
 }
 
 /// Answers a vote or pre-vote.

@@ -305,7 +305,8 @@ impl RequestHandler {
             }
             None => None,
         };
-        let result = shard.propose(command, expires).await.map(reply::Body::Command);
+        let result =
+            shard.propose(command, admission.weight, expires).await.map(reply::Body::Command);
         self.calls.undo_if_redirected(recorded, &result);
         result
     }
@@ -331,7 +332,7 @@ impl RequestHandler {
         }
         let id = read.tenant.clone();
         let tenant = TenantRef { generation, ..TenantRef::current(group, &id) };
-        let TenantAdmission { limits, generation, .. } = self.admit(tenant)?;
+        let TenantAdmission { limits, generation, weight, .. } = self.admit(tenant)?;
         if read.stale && !shard.has_generation(&id, generation) {
             // This replica may still have the rows of a purged tenant. Others have caught up.
             return Err(ShardError::unavailable(
@@ -342,7 +343,7 @@ impl RequestHandler {
             Some(call) => self.calls.record(&shard, &id, call.method(), limits)?,
             None => None,
         };
-        let result = shard.read(read).await.map(reply::Body::Read);
+        let result = shard.read(read, weight).await.map(reply::Body::Read);
         // If the id was reused meanwhile, the reply could contain the text of the new tenant.
         let is_same = self.admit(TenantRef { generation, ..tenant });
         let result = result.and_then(|body| is_same.map(|_| body));

@@ -31,7 +31,6 @@ pub(crate) struct TenantAdmission {
     pub(crate) quota_bytes: Option<u64>,
     pub(crate) limits: CallLimits,
     /// The tenant's share of a busy node, relative to other tenants. At least 1.
-    #[expect(dead_code, reason = "for admission by work")]
     pub(crate) weight: u32,
     pub(crate) generation: u64,
     /// The tenant is being restored from a backup that is not complete here yet.

@@ -7,6 +7,7 @@
 
 #![allow(clippy::expect_used, reason = "tests and their helpers fail by panicking")]
 
+mod admission;
 mod catch_up;
 mod changes;
 mod client;

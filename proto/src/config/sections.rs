@@ -153,7 +153,7 @@ section! {
         /// Timeout for receiving further bytes of a body, in milliseconds. The router then returns
         /// 408.
         body_timeout_ms: u64 = 30_000,
-        /// Maximum number of requests waiting at one shard. Further ones are refused with 503.
+        /// Maximum number of small writes waiting at one shard. Routers hold further ones.
         max_queue: u32 = 4_096,
         /// Maximum number of tenants with metrics of their own. The largest tenants have them; the
         /// others share one series.

@@ -1,95 +1,264 @@
-//! The commands that wait for a log entry.
+//! The commands that wait for a log entry, and the rule for which of them are next.
 //!
-//! Tenants take turns, so that the bulk load of one does not delay the writes of all others. The
-//! commands of one tenant keep their order.
+//! Entries are applied in order, so a command waits for all work that was proposed before it.
+//! Small and bulk commands therefore have separate queues and separate entries. Small ones go
+//! first, and while they keep arriving, only a few milliseconds of bulk work are in flight. Within
+//! each queue, tenants take turns by work. Pressure stops bulk commands first, but not if small
+//! ones do as much work in their place.
 
-use std::collections::{HashMap, VecDeque};
+use std::time::{Duration, Instant};
 
+use super::flow_control::{BULK_BACKLOG_MAX, SMALL_BACKLOG_MAX};
+use crate::admission::{FairQueue, Flow, work};
+
+/// Maximum entries of each class in flight. While there are as many, commands wait for the next
+/// entry.
+const IN_FLIGHT_MAX: usize = 4;
 /// Maximum number of commands in one entry.
 const COMMANDS_MAX: usize = 256;
-/// An entry of at least this size gets no further command. A shard's commands are not larger than
-/// this either, so its entries do not exceed 1 MiB.
-const ENTRY_BYTES_TARGET: usize = 512 << 10;
-/// Bytes after which the turn of a tenant ends.
-const TURN_BYTES: usize = 64 << 10;
+/// An entry with this much work gets no further command. This is less than 512 KiB, and a shard's
+/// commands are not larger than that either, so its entries do not exceed 1 MiB.
+const ENTRY_WORK_TARGET: Duration = Duration::from_millis(8);
+/// Bulk work in flight from which further bulk commands wait, while the group has small commands.
+const SHARED_BULK_TARGET: Duration = Duration::from_millis(6);
+/// Time after a small command for which further ones are expected.
+const SHARED_FOR: Duration = Duration::from_secs(5);
 
-/// Commands by the hash of their tenant.
+/// The queue in which a command waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Class {
+    Small,
+    Bulk,
+}
+
+impl Class {
+    pub(super) fn of(work: Duration) -> Self {
+        if work > work::SMALL_MAX { Self::Bulk } else { Self::Small }
+    }
+}
+
+/// What slows a group down besides its own entries in flight.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Pressure {
+    /// Work that a majority has yet to apply; see [`super::flow_control`].
+    pub(super) backlog: Duration,
+    /// The database of this node would soon stall writes.
+    pub(super) is_stall_near: bool,
+}
+
+/// The class and the work of an entry.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EntryCost {
+    class: Class,
+    pub(super) work: Duration,
+}
+
+struct ClassQueue<T> {
+    waiting: FairQueue<(Duration, T)>,
+    entries_in_flight: usize,
+    work_in_flight: Duration,
+}
+
+/// The waiting commands of a group, and the work of its entries in flight.
 pub(super) struct CommandQueue<T> {
-    /// Commands with their sizes in bytes. No queue is empty.
-    queues: HashMap<u64, VecDeque<(usize, T)>>,
-    turns: VecDeque<u64>,
+    small: ClassQueue<T>,
+    bulk: ClassQueue<T>,
+    shared_until: Option<Instant>,
+    /// Work that small commands may do while bulk ones wait, before it is the turn of those.
+    small_allowance: Duration,
 }
 
 impl<T> CommandQueue<T> {
-    pub(super) fn new() -> Self {
-        Self { queues: HashMap::new(), turns: VecDeque::new() }
+    /// A queue for at most `commands_max` commands of each class.
+    pub(super) fn new(commands_max: usize) -> Self {
+        let queue = || ClassQueue {
+            waiting: FairQueue::new(commands_max as u64),
+            entries_in_flight: 0,
+            work_in_flight: Duration::ZERO,
+        };
+        Self {
+            small: queue(),
+            bulk: queue(),
+            shared_until: None,
+            small_allowance: ENTRY_WORK_TARGET,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.turns.is_empty()
+        self.small.waiting.is_empty() && self.bulk.waiting.is_empty()
     }
 
-    pub(super) fn push(&mut self, tenant: u64, size: usize, command: T) {
-        let queue = self.queues.entry(tenant).or_default();
-        if queue.is_empty() {
-            self.turns.push_back(tenant);
+    pub(super) fn has_bulk(&self) -> bool {
+        !self.bulk.waiting.is_empty()
+    }
+
+    /// Adds a command, or returns it if its flow has used up its share of the queue.
+    pub(super) fn push(&mut self, flow: Flow, work: Duration, command: T) -> Result<(), T> {
+        let waiting = &mut self.class(Class::of(work)).waiting;
+        waiting.push(flow, work, 1, (work, command)).map_err(|(_, command)| command)
+    }
+
+    /// Keeps the bulk work in flight short for a while, because a client has sent a small command.
+    pub(super) fn expect_small(&mut self, now: Instant) {
+        self.shared_until = Some(now + SHARED_FOR);
+    }
+
+    /// The class of the next entry; `None` if no command may be proposed now.
+    pub(super) fn next_class(&self, pressure: Pressure) -> Option<Class> {
+        let is_ready = |queue: &ClassQueue<T>| {
+            !queue.waiting.is_empty() && queue.entries_in_flight < IN_FLIGHT_MAX
+        };
+        if pressure.backlog >= SMALL_BACKLOG_MAX {
+            return None;
         }
-        queue.push_back((size, command));
+        if self.has_bulk() && self.small_allowance.is_zero() && self.bulk.entries_in_flight == 0 {
+            return Some(Class::Bulk);
+        }
+        if is_ready(&self.small) {
+            return Some(Class::Small);
+        }
+        let has_room = is_ready(&self.bulk)
+            && !pressure.is_stall_near
+            && pressure.backlog + self.bulk.work_in_flight < BULK_BACKLOG_MAX
+            && !self.bulk_target().is_zero();
+        has_room.then_some(Class::Bulk)
     }
 
-    /// Removes the commands of the next entry.
-    pub(super) fn take_entry(&mut self) -> Vec<T> {
-        let (mut entry, mut bytes) = (Vec::new(), 0);
+    /// Removes the commands of the next entry. It is in flight until [`Self::complete`] is called.
+    pub(super) fn take_entry(&mut self, class: Class) -> (Vec<T>, EntryCost) {
+        let target = if class == Class::Bulk { self.bulk_target() } else { ENTRY_WORK_TARGET };
+        let queue = self.class(class);
+        let (mut entry, mut work) = (Vec::new(), Duration::ZERO);
         while entry.len() < COMMANDS_MAX
-            && bytes < ENTRY_BYTES_TARGET
-            && let Some(tenant) = self.turns.pop_front()
-            && let Some(mut queue) = self.queues.remove(&tenant)
+            && work < target
+            && let Some((added, command)) = queue.waiting.pop()
         {
-            let turn_end = ENTRY_BYTES_TARGET.min(bytes + TURN_BYTES);
-            while entry.len() < COMMANDS_MAX
-                && bytes < turn_end
-                && let Some((size, command)) = queue.pop_front()
-            {
-                bytes += size;
-                entry.push(command);
-            }
-            if !queue.is_empty() {
-                self.queues.insert(tenant, queue);
-                self.turns.push_back(tenant);
-            }
+            work += added;
+            entry.push(command);
         }
-        entry
+        queue.entries_in_flight += 1;
+        queue.work_in_flight += work;
+        if class == Class::Bulk {
+            self.small_allowance = work.clamp(ENTRY_WORK_TARGET, BULK_BACKLOG_MAX);
+        } else if self.has_bulk() {
+            self.small_allowance = self.small_allowance.saturating_sub(work);
+        }
+        (entry, EntryCost { class, work })
+    }
+
+    /// Records that an entry was applied or has failed.
+    pub(super) fn complete(&mut self, cost: EntryCost) {
+        let queue = self.class(cost.class);
+        queue.entries_in_flight -= 1;
+        queue.work_in_flight -= cost.work;
+    }
+
+    /// Removes the oldest commands of each tenant as long as `has_expired` is true for them.
+    pub(super) fn remove_expired(&mut self, has_expired: impl Fn(&T) -> bool) -> Vec<T> {
+        let expired = [&mut self.small, &mut self.bulk]
+            .map(|queue| queue.waiting.remove_expired(|(_, command)| has_expired(command)));
+        expired.into_iter().flatten().map(|(_, command)| command).collect()
+    }
+
+    /// The work from which the next bulk entry gets no further command.
+    fn bulk_target(&self) -> Duration {
+        if self.shared_until.is_some_and(|until| Instant::now() < until) {
+            SHARED_BULK_TARGET.saturating_sub(self.bulk.work_in_flight)
+        } else {
+            ENTRY_WORK_TARGET
+        }
+    }
+
+    fn class(&mut self, class: Class) -> &mut ClassQueue<T> {
+        match class {
+            Class::Small => &mut self.small,
+            Class::Bulk => &mut self.bulk,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ranch_proto::stage::COMMAND_BYTES_MAX;
+
     use super::*;
 
-    #[test]
-    fn commands_overtake_only_those_of_other_tenants() {
-        let mut queue = CommandQueue::new();
-        let commands = [(1, 300), (1, 300), (1, 300), (1, 1), (2, 1), (2, 1)];
-        for (number, (tenant, kib)) in commands.into_iter().enumerate() {
-            queue.push(tenant, kib << 10, number);
+    const SMALL: Duration = Duration::from_micros(20);
+    const BULK: Duration = Duration::from_millis(4);
+
+    fn queue_of(commands: &[Duration]) -> CommandQueue<usize> {
+        let mut queue = CommandQueue::new(10_000);
+        for (number, work) in commands.iter().enumerate() {
+            queue.push(Flow::new("t", 1), *work, number).unwrap();
         }
-        assert_eq!(queue.take_entry(), [0, 4, 5, 1]);
-        assert_eq!(queue.take_entry(), [2, 3]);
-        assert!(queue.is_empty() && queue.queues.is_empty());
+        queue
+    }
+
+    /// The entries that may be proposed without waiting for any.
+    fn entries(queue: &mut CommandQueue<usize>, pressure: Pressure) -> Vec<Vec<usize>> {
+        let next = || queue.next_class(pressure).map(|class| queue.take_entry(class).0);
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn small_commands_overtake_the_bulk_of_their_own_tenant() {
+        let mut queue = queue_of(&[BULK, BULK, SMALL, BULK, SMALL]);
+        assert_eq!(entries(&mut queue, Pressure::default()), [vec![2, 4], vec![0, 1], vec![3]]);
+        assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn little_bulk_work_is_in_flight_while_small_commands_arrive() {
+        assert_eq!(entries(&mut queue_of(&[BULK; 20]), Pressure::default()).concat().len(), 8);
+        let mut queue = queue_of(&[BULK; 20]);
+        queue.expect_small(Instant::now());
+        let (first, cost) = queue.take_entry(Class::Bulk);
+        assert_eq!((first.len(), queue.next_class(Pressure::default())), (2, None));
+        queue.complete(cost);
+        assert_eq!(entries(&mut queue, Pressure::default()), [[2, 3]]);
+    }
+
+    #[test]
+    fn pressure_stops_bulk_commands_before_small_ones() {
+        let proposed = |backlog, is_stall_near| {
+            entries(&mut queue_of(&[BULK, SMALL]), Pressure { backlog, is_stall_near }).concat()
+        };
+        assert_eq!(proposed(BULK_BACKLOG_MAX / 2, false), [1, 0]);
+        assert_eq!(proposed(Duration::ZERO, true), [1]);
+        assert_eq!(proposed(BULK_BACKLOG_MAX, false), [1]);
+        assert!(proposed(SMALL_BACKLOG_MAX, false).is_empty());
+    }
+
+    #[test]
+    fn small_commands_do_not_starve_bulk_ones() {
+        let mut queue = queue_of(&[[BULK; 100], [work::SMALL_MAX; 100]].concat());
+        let pressure = Pressure { backlog: BULK_BACKLOG_MAX * 2, is_stall_near: true };
+        let mut classes = Vec::new();
+        while let Some(class) = queue.next_class(pressure) {
+            let (_, cost) = queue.take_entry(class);
+            queue.complete(cost);
+            classes.push(class);
+        }
+        let (small, bulk) = (Class::Small, Class::Bulk);
+        assert_eq!(classes, [small, bulk, small, bulk, small, bulk, small]);
     }
 
     #[test]
     fn entries_stay_within_their_limits() {
-        let mut queue = CommandQueue::new();
+        let mut queue = CommandQueue::new(10_000);
         let mut left = 0;
-        for size in [1, 3_000, ENTRY_BYTES_TARGET - 1, ENTRY_BYTES_TARGET] {
-            (0..1_000).for_each(|number| queue.push(number % 7, size, size));
+        for size in [1, 3_000, 16_000, 500_000, COMMAND_BYTES_MAX as u64] {
+            for number in 0..1_000 {
+                let flow = Flow::new(&(number % 7).to_string(), 1);
+                queue.push(flow, work::of_write(1, size), size).unwrap();
+            }
             left += 1_000;
         }
-        while !queue.is_empty() {
-            let entry = queue.take_entry();
-            assert!(entry.len() <= COMMANDS_MAX && entry.iter().sum::<usize>() < 1 << 20);
+        while let Some(class) = queue.next_class(Pressure::default()) {
+            let (entry, cost) = queue.take_entry(class);
+            assert!(entry.len() <= COMMANDS_MAX && entry.iter().sum::<u64>() < 1 << 20);
             left -= entry.len();
+            queue.complete(cost);
         }
         assert_eq!(left, 0);
     }

@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, InitializeError, RaftError};
 use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ServerState};
 use parking_lot::Mutex;
-use ranch_proto::schema::{GroupStatus, ReplicaProgress};
+use ranch_proto::schema::{ApplyProgress, GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 
 use super::apply_lag::ApplyLag;
@@ -23,7 +23,7 @@ use super::options::GroupOptions;
 use super::pending_proposals::PendingProposals;
 use super::retention::{Retention, RetentionLimits, first_index, replicated_to_all};
 use crate::log::{GroupLog, LatestVote};
-use crate::state::{SnapshotHandle, StateMachine};
+use crate::state::{Progress, SnapshotHandle, StateMachine};
 use crate::types::TypeConfig;
 
 /// Minimum number of entries to purge before a learner is added. A new learner receives a shorter
@@ -65,6 +65,7 @@ pub struct GroupCore {
     pending: Arc<PendingProposals>,
     election_timer: Arc<ElectionTimer>,
     apply_lag: Arc<Mutex<ApplyLag>>,
+    progress: Arc<Progress>,
     members: Arc<dyn Members>,
 }
 
@@ -95,7 +96,7 @@ impl GroupCore {
             replica,
             raft: raft.clone(),
             latest_vote: latest_vote.clone(),
-            progress,
+            progress: Arc::clone(&progress),
             pending: Arc::clone(&pending),
             followers: followers.clone(),
         };
@@ -109,6 +110,7 @@ impl GroupCore {
             pending,
             election_timer: Arc::default(),
             apply_lag: Arc::default(),
+            progress,
             members: Arc::new(followers),
         })
     }
@@ -193,6 +195,31 @@ impl GroupCore {
                 |id: &&u64| **id == self.replica.0 || self.members.is_connected(ReplicaId(**id));
             voters.iter().filter(is_connected).count() * 2 > voters.len()
         })
+    }
+
+    /// How far this replica has applied its log.
+    #[must_use]
+    pub fn apply_progress(&self) -> ApplyProgress {
+        let committed = self.raft.metrics().borrow_watched().local_committed;
+        // openraft's metrics advance only after all entries that were committed together.
+        let applied = self.progress.applied();
+        let unapplied = committed.map_or(0, |id| id.index.saturating_sub(applied));
+        ApplyProgress { applied, unapplied }
+    }
+
+    /// The work that a majority has yet to apply. 0 for a replica that cannot commit entries, so
+    /// that it rejects commands at once.
+    pub(super) fn majority_backlog(&self) -> Duration {
+        if !self.is_connected_to_majority() {
+            return Duration::ZERO;
+        }
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.state != ServerState::Leader {
+            return Duration::ZERO;
+        }
+        let voters = metrics.membership_config.membership().get_joint_config();
+        self.members.backlogs().of_majority(self.replica, voters)
     }
 
     /// The other replicas of the group.

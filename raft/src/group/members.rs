@@ -2,6 +2,7 @@
 
 use ranch_proto::ReplicaId;
 
+use super::flow_control::Backlogs;
 use super::heartbeats::Heartbeats;
 
 /// The other replicas of a group, as the network sees them.
@@ -11,6 +12,9 @@ pub trait Members: Send + Sync + 'static {
 
     /// Whether the last response of a replica said that it applies entries late.
     fn is_apply_lagging(&self, replica: ReplicaId) -> bool;
+
+    /// How much they have yet to apply.
+    fn backlogs(&self) -> &Backlogs;
 
     /// The heartbeats that the network sends to them.
     fn heartbeats(&self) -> &Heartbeats;

@@ -1,7 +1,7 @@
 //! A replica of the meta group.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::RaftNetworkFactory;
@@ -15,6 +15,7 @@ use super::members::Members;
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
 use super::transfer_leadership::{TransferError, transfer_leadership};
+use crate::admission::work;
 use crate::log::GroupLog;
 use crate::state::{MetaFeed, SnapshotHandle, StateMachine};
 use crate::types::{ApplyResult, TypeConfig};
@@ -31,16 +32,16 @@ impl EntryCodec for MetaCodec {
         command.encoded_len()
     }
 
-    fn operations(_command: &MetaCommand) -> usize {
-        1
+    fn work(command: &MetaCommand) -> Duration {
+        work::of_write(1, command.encoded_len() as u64)
     }
 
     fn retry_id(_command: &MetaCommand) -> Option<u128> {
         None
     }
 
-    fn tenant_hash(_command: &MetaCommand) -> u64 {
-        0
+    fn tenant(_command: &MetaCommand) -> &'static str {
+        ""
     }
 
     fn encode(version: u32, stamp_ms: u64, commands: Vec<MetaCommand>) -> Bytes {
@@ -108,7 +109,7 @@ impl MetaGroup {
     /// # Errors
     /// As [`super::ShardGroup::propose`].
     pub async fn propose(&self, command: MetaCommand) -> Result<MetaResult, ShardError> {
-        self.proposer.propose(command, None).await
+        self.proposer.propose(command, 1, None).await
     }
 
     /// As [`Self::propose`], for a client that gets an answer at the `deadline` in any case.
@@ -120,7 +121,7 @@ impl MetaGroup {
         command: MetaCommand,
         deadline: Option<Instant>,
     ) -> Result<MetaResult, ShardError> {
-        self.proposer.propose(command, deadline).await
+        self.proposer.propose(command, 1, deadline).await
     }
 
     /// As [`super::ShardGroup::transfer_leadership`].

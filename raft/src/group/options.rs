@@ -7,6 +7,8 @@ use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ReplicaId};
 
+use crate::admission::Admission;
+
 /// Timeouts of Raft, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Timers {
@@ -27,9 +29,11 @@ pub struct GroupOptions {
     pub replica: ReplicaId,
     /// openraft's configuration, made by [`config`].
     pub config: Arc<Config>,
-    /// Maximum number of commands waiting to be proposed. Above it, commands fail with
-    /// `Overloaded`.
+    /// Maximum number of small commands that wait to be proposed. A tenant that has used up its
+    /// share of them gets `Overloaded`.
     pub queue: usize,
+    /// The queues that the groups of the node share.
+    pub admission: Arc<Admission>,
     /// The cluster version, which decides the format of new entries.
     pub version: ClusterVersion,
     /// The node's counters of work, waiting time and rejections.

@@ -1,7 +1,9 @@
 //! Packs the commands that wait for a group into as few log entries as possible.
 //!
 //! Under load, few entries are in flight and each has many commands. They share the cost of an
-//! entry: encoding, hashing, openraft's bookkeeping, and one row for the request ids.
+//! entry: encoding, hashing, openraft's bookkeeping, and one row for the request ids. A bulk
+//! command first waits for its tenant's turn on the node ([`crate::admission`]), and
+//! [`super::command_queue`] decides which commands are next.
 //!
 //! A command is proposed only while its client still waits and a majority is connected. Later, the
 //! client has been told that its write failed or has an unknown outcome, and must not be surprised
@@ -17,24 +19,26 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
+use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ShardError};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::MissedTickBehavior;
 
-use super::command_queue::CommandQueue;
+use super::command_queue::{Class, CommandQueue, EntryCost, Pressure};
 use super::core::{GroupCore, RaftHandle, not_leader};
 use super::options::GroupOptions;
 use super::pending_proposals::OVERDUE_AFTER;
 use super::proposal_pause::ProposalPause;
-use super::queue_capacity::{QueueCapacity, QueuePlace};
 use super::retries::{Caller, Retries};
+use crate::admission::{Admission, Flow, TURN_TIMEOUT};
 use crate::types::{ApplyResult, Proposal, TypeConfig};
 
-/// Maximum number of entries in flight. While there are as many, commands wait for the next entry.
-const IN_FLIGHT_MAX: usize = 4;
-/// Bytes that an operation counts in an entry beside its size. Thousands of small ones take long to
-/// apply, and reads wait for the entries in flight.
-const OPERATION_BYTES: usize = 128;
+/// Interval at which a group with waiting bulk commands or a backlog checks its pressure.
+const PRESSURE_INTERVAL: Duration = Duration::from_millis(5);
+/// Backlog from which followers get heartbeats at that interval. A heartbeat tells a follower what
+/// is committed, and its reply tells the leader what is applied.
+const POLLED_BACKLOG_MIN: Duration = Duration::from_millis(16);
 /// Maximum time that a command without a deadline waits.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
@@ -54,12 +58,12 @@ pub(super) trait EntryCodec: Send + 'static {
 
     /// Approximate size of a command within an entry, in bytes.
     fn size(command: &Self::Command) -> usize;
-    /// Number of operations of a command.
-    fn operations(command: &Self::Command) -> usize;
+    /// Estimated time that a node works on a command.
+    fn work(command: &Self::Command) -> Duration;
     /// A value that only retries of this command share.
     fn retry_id(command: &Self::Command) -> Option<u128>;
-    /// Commands with the same value keep their order.
-    fn tenant_hash(command: &Self::Command) -> u64;
+    /// The tenant that pays for a command; empty for commands of the cluster itself.
+    fn tenant(command: &Self::Command) -> &str;
     /// Encodes an entry with these commands for the given cluster version.
     fn encode(version: u32, stamp_ms: u64, commands: Vec<Self::Command>) -> Bytes;
     /// The results of an entry's commands, or `None` if they come from another state machine.
@@ -68,26 +72,38 @@ pub(super) trait EntryCodec: Send + 'static {
 
 struct QueuedCommand<C: EntryCodec> {
     command: C::Command,
-    size: usize,
+    flow: Flow,
+    work: Duration,
+    arrived: Instant,
     /// The command must be proposed before this time, or not at all.
     propose_before: Instant,
-    _place: QueuePlace,
+}
+
+impl<C: EntryCodec> QueuedCommand<C> {
+    fn is_tenants_bulk(&self) -> bool {
+        Class::of(self.work) == Class::Bulk && !C::tenant(&self.command).is_empty()
+    }
+
+    /// Whether the command has waited so long that its router should hold it instead.
+    fn is_overdue(&self, now: Instant) -> bool {
+        self.is_tenants_bulk() && now - self.arrived > TURN_TIMEOUT
+    }
 }
 
 /// Handle to the task that proposes a group's commands. The task ends with the last handle.
 pub(super) struct Proposer<C: EntryCodec> {
-    group: GroupId,
     queue: mpsc::Sender<Submission<C>>,
-    capacity: Arc<QueueCapacity>,
+    admission: Arc<Admission>,
+    core: Arc<GroupCore>,
     pause: Arc<ProposalPause>,
 }
 
 impl<C: EntryCodec> Clone for Proposer<C> {
     fn clone(&self) -> Self {
         Self {
-            group: self.group,
             queue: self.queue.clone(),
-            capacity: Arc::clone(&self.capacity),
+            admission: Arc::clone(&self.admission),
+            core: Arc::clone(&self.core),
             pause: Arc::clone(&self.pause),
         }
     }
@@ -97,19 +113,22 @@ impl<C: EntryCodec> Proposer<C> {
     /// Starts the proposer of a group.
     pub(super) fn start(options: &GroupOptions, core: &GroupCore) -> Self {
         let (queue, commands) = mpsc::channel(options.queue);
-        let capacity = QueueCapacity::new(options.queue);
+        let admission = Arc::clone(&options.admission);
         let pause = ProposalPause::new();
         let batcher = Batcher::<C> {
             core: core.clone(),
             version: options.version.clone(),
             stamp_ms: 0,
-            waiting: CommandQueue::new(),
+            admission: Arc::clone(&admission),
+            load: options.tenant_load.clone(),
+            waiting: CommandQueue::new(options.queue),
+            pressure: Pressure::default(),
             retries: Retries::new(),
             in_flight: FuturesUnordered::new(),
             pause: Arc::clone(&pause),
         };
         tokio::spawn(batcher.run(commands));
-        Self { group: options.group, queue, capacity, pause }
+        Self { queue, admission, core: Arc::new(core.clone()), pause }
     }
 
     /// Pauses the proposals of this group.
@@ -117,25 +136,41 @@ impl<C: EntryCodec> Proposer<C> {
         &self.pause
     }
 
-    /// Proposes a command and waits until it is applied here. At the `deadline` the client gets an
-    /// answer in any case, so the command is not proposed later.
+    /// Proposes a command of a tenant with this `weight`, and waits until it is applied here. At
+    /// the `deadline` the client gets an answer in any case, so the command is not proposed later.
     pub(super) async fn propose(
         &self,
         command: C::Command,
+        weight: u32,
         deadline: Option<Instant>,
     ) -> Result<C::Outcome, ShardError> {
         let size = C::size(&command);
-        let place = self.capacity.reserve(size).ok_or_else(|| ShardError::Overloaded {
-            detail: format!("the queue of group {} is full", self.group),
-        })?;
+        if size > C::COMMAND_BYTES_MAX {
+            let detail = format!("a command of {size} bytes is too large for a log entry");
+            return Err(ShardError::Invalid { detail });
+        }
         let now = Instant::now();
         let left = deadline.map_or(WAIT_MAX, |deadline| deadline.saturating_duration_since(now));
         let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
+        let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
+        let queued = QueuedCommand { command, flow, work, arrived: now, propose_before };
+        // Another replica names the leader at once.
+        let _turn = if queued.is_tenants_bulk() && self.core.is_leader() {
+            Some(Box::pin(self.admission.writes.take(flow, work)).await?)
+        } else {
+            None
+        };
         let (reply, outcome) = oneshot::channel();
-        let queued = QueuedCommand { command, size, propose_before, _place: place };
-        self.queue.try_send((queued, reply)).map_err(|_| unavailable("the replica is stopping"))?;
+        self.queue.try_send((queued, reply)).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => overloaded(self.core.group()),
+            mpsc::error::TrySendError::Closed(_) => unavailable("the replica is stopping"),
+        })?;
         outcome.await.unwrap_or_else(|_| Err(unknown("the replica stopped")))
     }
+}
+
+fn overloaded(group: GroupId) -> ShardError {
+    ShardError::Overloaded { detail: format!("the queue of group {group} is full") }
 }
 
 fn unavailable(detail: &str) -> ShardError {
@@ -153,7 +188,7 @@ type WriteResult = ClientWriteResult<TypeConfig>;
 /// The result of an entry, which is `None` if the replica stopped, with the senders that wait for
 /// it.
 type InFlightEntry<C> =
-    std::pin::Pin<Box<dyn Future<Output = (Option<WriteResult>, Replies<C>)> + Send>>;
+    std::pin::Pin<Box<dyn Future<Output = (Option<WriteResult>, Replies<C>, EntryCost)> + Send>>;
 
 /// The proposer's task.
 struct Batcher<C: EntryCodec> {
@@ -161,7 +196,10 @@ struct Batcher<C: EntryCodec> {
     version: ClusterVersion,
     /// Time of the last entry, in milliseconds.
     stamp_ms: u64,
+    admission: Arc<Admission>,
+    load: TenantLoad,
     waiting: CommandQueue<(QueuedCommand<C>, Caller<Reply<C>>)>,
+    pressure: Pressure,
     retries: Retries<Reply<C>>,
     in_flight: FuturesUnordered<InFlightEntry<C>>,
     pause: Arc<ProposalPause>,
@@ -169,19 +207,32 @@ struct Batcher<C: EntryCodec> {
 
 impl<C: EntryCodec> Batcher<C> {
     async fn run(mut self, mut commands: mpsc::Receiver<Submission<C>>) {
+        let mut ticks = tokio::time::interval(PRESSURE_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let is_paused = self.pause.is_paused();
             if is_paused && self.in_flight.is_empty() {
                 self.pause.set_drained();
             }
-            let has_room = !is_paused && self.in_flight.len() < IN_FLIGHT_MAX;
+            let has_room = !is_paused && self.waiting.next_class(self.pressure).is_some();
+            let has_work = !self.waiting.is_empty() || !self.in_flight.is_empty();
+            let has_backlog = self.pressure.backlog >= POLLED_BACKLOG_MIN;
             tokio::select! {
                 biased;
-                Some((result, replies)) = self.in_flight.next() => {
+                Some((result, replies, cost)) = self.in_flight.next() => {
+                    if let Some(Ok(response)) = &result {
+                        let backlogs = self.core.members().backlogs();
+                        backlogs.record_entry(response.log_id.index, cost.work);
+                        self.pressure.backlog = self.core.majority_backlog();
+                    }
+                    self.waiting.complete(cost);
                     self.acknowledge_writes(result, replies);
                 }
                 () = self.pause.changed() => {}
-                () = std::future::ready(()), if has_room && !self.waiting.is_empty() => {
+                _ = ticks.tick(), if self.waiting.has_bulk() || (has_work && has_backlog) => {
+                    self.check_pressure().await;
+                }
+                () = std::future::ready(()), if has_room => {
                     self.core.wake().await;
                     while let Ok(received) = commands.try_recv() {
                         self.enqueue(received);
@@ -204,53 +255,83 @@ impl<C: EntryCodec> Batcher<C> {
                 && core.is_connected_to_majority()
                 && !core.members().heartbeats().is_muted()
         };
-        if let Some(caller) = self.retries.add(C::retry_id(&queued.command), reply, may_wait) {
-            let cost = queued.size + C::operations(&queued.command) * OPERATION_BYTES;
-            self.waiting.push(C::tenant_hash(&queued.command), cost, (queued, caller));
+        let Some(caller) = self.retries.add(C::retry_id(&queued.command), reply, may_wait) else {
+            return;
+        };
+        if Class::of(queued.work) == Class::Small && !C::tenant(&queued.command).is_empty() {
+            self.waiting.expect_small(queued.arrived);
         }
+        if let Err((_, caller)) = self.waiting.push(queued.flow, queued.work, (queued, caller)) {
+            self.fail(vec![caller], &overloaded(self.core.group()));
+        }
+    }
+
+    /// Finds out whether waiting commands may be proposed, and rejects those that have waited for
+    /// too long.
+    async fn check_pressure(&mut self) {
+        self.pressure = Pressure {
+            backlog: self.core.majority_backlog(),
+            is_stall_near: self.waiting.has_bulk()
+                && self.core.is_leader()
+                && self.admission.is_stall_near(),
+        };
+        if self.pressure.backlog >= POLLED_BACKLOG_MIN {
+            // Fails only if the replica has stopped, which the next proposal reports.
+            let _ = self.raft().trigger().heartbeat().await;
+        }
+        let now = Instant::now();
+        let expired = self
+            .waiting
+            .remove_expired(|(queued, _)| queued.is_overdue(now) || queued.propose_before < now);
+        let callers = expired.into_iter().map(|(_, caller)| caller).collect();
+        self.fail(callers, &overloaded(self.core.group()));
     }
 
     /// Proposes the commands of the next entry, except those that must be rejected.
     async fn propose_next(&mut self) {
-        let entry = self.waiting.take_entry();
-        if !self.core.is_connected_to_majority() {
-            let replies = entry.into_iter().map(|(_, reply)| reply).collect();
-            self.fail(replies, &unavailable("the leader reaches no majority of the replicas"));
-            return;
-        }
-        let now = Instant::now();
+        let Some(class) = self.waiting.next_class(self.pressure) else { return };
+        let (entry, cost) = self.waiting.take_entry(class);
+        let (has_majority, now) = (self.core.is_connected_to_majority(), Instant::now());
+        let is_leader = self.core.is_leader();
         let mut commands = Vec::with_capacity(entry.len());
         let mut replies = Vec::with_capacity(entry.len());
-        for (QueuedCommand { command, size, propose_before, .. }, reply) in entry {
-            if propose_before < now {
+        for (queued, reply) in entry {
+            if !has_majority {
+                let error = unavailable("the leader reaches no majority of the replicas");
+                self.fail(vec![reply], &error);
+            } else if queued.propose_before < now || self.retries.is_abandoned(&reply) {
                 self.fail(vec![reply], &unavailable("the command waited for too long"));
-            } else if size > C::COMMAND_BYTES_MAX {
-                let detail = format!("a command of {size} bytes is too large for a log entry");
-                self.fail(vec![reply], &ShardError::Invalid { detail });
             } else {
-                commands.push(command);
+                let tenant = C::tenant(&queued.command);
+                if is_leader && !tenant.is_empty() {
+                    self.load.record(tenant, queued.work, now - queued.arrived);
+                }
+                commands.push(queued.command);
                 replies.push(reply);
             }
         }
-        if !commands.is_empty() {
-            self.propose(commands, replies).await;
+        if commands.is_empty() {
+            self.waiting.complete(cost);
+        } else {
+            self.propose(commands, replies, cost).await;
         }
     }
 
     /// Proposes one entry.
-    async fn propose(&mut self, commands: Vec<C::Command>, replies: Replies<C>) {
+    async fn propose(&mut self, commands: Vec<C::Command>, replies: Replies<C>, cost: EntryCost) {
         let entry = C::encode(self.version.get(), self.next_stamp(), commands);
         let (responder, result) = ProgressResponder::complete_only();
         let pending = self.core.pending_proposals().add();
         let submitted = self.raft().client_write_ff(Proposal(entry), Some(responder)).await;
         if let Err(fatal) = submitted {
+            self.waiting.complete(cost);
             self.fail(replies, &unknown(&format!("the replica has stopped: {fatal}")));
             return;
         }
         self.in_flight.push(Box::pin(async move {
             let result = result.await.ok();
             drop(pending);
-            (result, replies)
+            (result, replies, cost)
         }));
     }
 

@@ -43,6 +43,12 @@ impl<T: Clone> Retries<T> {
         }
     }
 
+    /// Whether a caller and all its retries have been cancelled.
+    pub(super) fn is_abandoned(&self, caller: &Caller<T>) -> bool {
+        let retries = || caller.id.and_then(|id| self.0.get(&id)).into_iter().flatten();
+        caller.reply.is_closed() && retries().all(oneshot::Sender::is_closed)
+    }
+
     /// Sends a result to a caller and its retries, any of which may have been cancelled.
     pub(super) fn reply(&mut self, caller: Caller<T>, result: T) {
         for retry in caller.id.and_then(|id| self.0.remove(&id)).unwrap_or_default() {

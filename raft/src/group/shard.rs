@@ -1,5 +1,6 @@
 //! A replica of a shard, with writes and reads of scrolls.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,17 +13,17 @@ use ranch_proto::schema::{
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
 use ranch_proto::{ReplicaId, ShardError};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
 use super::members::Members;
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
-use super::search::search;
+use super::reads::Reads;
 use super::transfer_leadership::{TransferError, transfer_leadership};
+use crate::admission::work;
 use crate::log::GroupLog;
-use crate::state::{ReadError, ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed};
+use crate::state::{ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed};
 use crate::types::{ApplyResult, TypeConfig};
 
 struct ShardCodec;
@@ -37,8 +38,8 @@ impl EntryCodec for ShardCodec {
         command.encoded_len()
     }
 
-    fn operations(command: &Command) -> usize {
-        command.ops.len()
+    fn work(command: &Command) -> Duration {
+        work::of_command(command)
     }
 
     fn retry_id(command: &Command) -> Option<u128> {
@@ -46,8 +47,8 @@ impl EntryCodec for ShardCodec {
         dedup_id(command).filter(|_| !command.ops.is_empty()).map(|id| u128::from_be_bytes(id.0))
     }
 
-    fn tenant_hash(command: &Command) -> u64 {
-        xxh3_64(command.tenant.as_bytes())
+    fn tenant(command: &Command) -> &str {
+        &command.tenant
     }
 
     fn encode(version: u32, stamp_ms: u64, mut commands: Vec<Command>) -> Bytes {
@@ -73,6 +74,7 @@ pub struct ShardGroup {
     core: GroupCore,
     proposer: Proposer<ShardCodec>,
     reader: ShardReader,
+    reads: Reads,
 }
 
 impl ShardGroup {
@@ -93,7 +95,9 @@ impl ShardGroup {
     {
         let core = GroupCore::build(options, log, machine, network).await?;
         let proposer = Proposer::start(options, &core);
-        Ok(Self { core, proposer, reader })
+        let (admission, load) = (Arc::clone(&options.admission), options.tenant_load.clone());
+        let reads = Reads::new(reader.clone(), admission, load);
+        Ok(Self { core, proposer, reader, reads })
     }
 
     /// The part that all groups share.
@@ -102,10 +106,11 @@ impl ShardGroup {
         &self.core
     }
 
-    /// Proposes a command and waits until it is applied. The client gets an answer at the
-    /// `deadline` in any case.
+    /// Proposes a command of a tenant with this `weight`, and waits until it is applied. The client
+    /// gets an answer at the `deadline` in any case.
     ///
     /// # Errors
+    /// - [`ShardError::Overloaded`]: the tenant has too much work waiting, and nothing was done.
     /// - [`ShardError::NotLeader`]: this replica does not lead, and nothing was done.
     /// - [`ShardError::Unavailable`]: the command could not be proposed in time, and nothing was
     ///   done.
@@ -113,10 +118,11 @@ impl ShardGroup {
     pub async fn propose(
         &self,
         command: Command,
+        weight: u32,
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
         loop {
-            let result = self.proposer.propose(command.clone(), deadline).await?;
+            let result = self.proposer.propose(command.clone(), weight, deadline).await?;
             if !is_postponed(&result) {
                 return Ok(result);
             }
@@ -132,28 +138,23 @@ impl ShardGroup {
         transfer_leadership(&self.core, self.proposer.pause(), to).await
     }
 
-    /// Reads scrolls. Waits for the read barrier first, unless the request allows stale results.
+    /// Reads scrolls of a tenant with this `weight`. Waits for the read barrier first, unless the
+    /// request allows stale results.
     ///
     /// # Errors
-    /// As [`GroupCore::read_barrier`]; [`ShardError::Invalid`] for a malformed request.
-    pub async fn read(&self, request: ReadRequest) -> Result<ReadReply, ShardError> {
+    /// As [`GroupCore::read_barrier`]; [`ShardError::Invalid`] for a malformed request;
+    /// [`ShardError::Overloaded`] if the tenant has too many reads waiting.
+    pub async fn read(&self, request: ReadRequest, weight: u32) -> Result<ReadReply, ShardError> {
         if !request.stale {
             self.core.read_barrier().await?;
-        }
-        if is_lookup(&request) {
-            return self.reader.read(&request).map_err(|error| self.read_error(&error));
         }
         if let Some(Kind::Changes(list)) = &request.kind
             && list.wait_ms > 0
         {
             let wait = Duration::from_millis(list.wait_ms.into());
-            return self.read_changes(request, wait).await;
+            return self.read_changes(request, weight, wait).await;
         }
-        if let Some(Kind::Search(asked)) = request.kind {
-            let found = search(&self.reader, request.tenant, asked).await?;
-            return found.map_err(|error| self.read_error(&error));
-        }
-        self.read_blocking(request).await
+        self.reads.read(&request, weight).await
     }
 
     /// Answers as [`ShardGroup::read`] does. While there is no change, waits for one as long as the
@@ -161,6 +162,7 @@ impl ShardGroup {
     async fn read_changes(
         &self,
         mut request: ReadRequest,
+        weight: u32,
         wait: Duration,
     ) -> Result<ReadReply, ShardError> {
         /// Time after which a replica that no longer leads is noticed.
@@ -171,11 +173,7 @@ impl ShardGroup {
         loop {
             let mut notified = std::pin::pin!(waiter.notified());
             notified.as_mut().enable();
-            let reply = if self.has_few_changes(&request) {
-                self.reader.read(&request).map_err(|error| self.read_error(&error))?
-            } else {
-                self.read_blocking(request.clone()).await?
-            };
+            let reply = self.reads.read(&request, weight).await?;
             let Some(read_reply::Kind::Changes(changes)) = &reply.kind else { return Ok(reply) };
             let is_complete = changes.complete_to >= changes.revision;
             if !changes.changes.is_empty() || changes.too_old || !is_complete {
@@ -204,34 +202,6 @@ impl ShardGroup {
         }
     }
 
-    /// Whether the requested changes take less time to read than a switch to another thread.
-    fn has_few_changes(&self, request: &ReadRequest) -> bool {
-        /// Maximum number of such changes.
-        const CHANGES_MAX: u64 = 8;
-
-        let Some(Kind::Changes(list)) = &request.kind else { return false };
-        let usage = self.reader.usage(&request.tenant);
-        usage.is_ok_and(|usage| usage.revision.saturating_sub(list.after) <= CHANGES_MAX)
-    }
-
-    async fn read_blocking(&self, request: ReadRequest) -> Result<ReadReply, ShardError> {
-        let reader = self.reader.clone();
-        let reading = tokio::task::spawn_blocking(move || reader.read(&request)).await;
-        let read =
-            reading.map_err(|error| ShardError::Unavailable { detail: error.to_string() })?;
-        read.map_err(|error| self.read_error(&error))
-    }
-
-    fn read_error(&self, error: &ReadError) -> ShardError {
-        self.reader.record_damage(error);
-        let detail = error.to_string();
-        if error.is_invalid_request() {
-            ShardError::Invalid { detail }
-        } else {
-            ShardError::Unavailable { detail }
-        }
-    }
-
     /// Gives change rows to further scrolls that were stored before changes were recorded. Returns
     /// whether there may be more of them. Only a leader can do this, and only from the cluster
     /// version of [`Feature::Changes`] on.
@@ -239,11 +209,11 @@ impl ShardGroup {
     /// # Errors
     /// As [`ShardGroup::propose`].
     pub async fn prepare_changes(&self) -> Result<bool, ShardError> {
-        if self.reader.is_prepared().map_err(|error| self.read_error(&error))? {
+        if self.reader.is_prepared().map_err(|error| self.reads.read_error(&error))? {
             return Ok(false);
         }
         let command = Command { prepare_changes: true, ..Command::default() };
-        self.propose(command, None).await.map(|_| true)
+        self.propose(command, 1, None).await.map(|_| true)
     }
 
     /// Reads the applied state without a barrier.
@@ -271,9 +241,4 @@ impl ShardGroup {
             ..self.core.status()
         }
     }
-}
-
-/// Whether a read is a single lookup, which takes less time than a switch to another thread.
-fn is_lookup(request: &ReadRequest) -> bool {
-    matches!(request.kind, Some(Kind::Get(_) | Kind::Part(_) | Kind::Usage(_)) | None)
 }

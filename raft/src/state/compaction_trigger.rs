@@ -1,4 +1,4 @@
-//! Decides after how many flushes a compaction begins.
+//! Decides after how many flushes a compaction begins, and notices when compactions fall behind.
 //!
 //! Each one rewrites the whole base level, including the rows that have not changed. Fewer
 //! compactions save processor time, but replaced and deleted rows keep their space for longer.
@@ -14,6 +14,10 @@ const FLUSHES: &str = "4";
 /// The same while more than [`AMPLE_BYTES`] are free. Large files begin a compaction earlier.
 const AMPLE_FLUSHES: &str = "12";
 const AMPLE_BYTES: u64 = 2 << 30;
+/// Flushed files from which bulk writes wait. `RocksDB` slows down all writes from 20 on.
+const UNCOMPACTED_FILES_MAX: u64 = 18;
+/// Full write buffers from which bulk writes wait. `RocksDB` stops all writes at the third.
+const FULL_BUFFERS_MAX: u64 = 2;
 
 impl StateStore {
     /// Compacts less often while disk space is ample, and adapts the size of the base level. The
@@ -31,6 +35,15 @@ impl StateStore {
         }
         self.adjust_base_level(is_ample)
     }
+
+    /// Whether flushes or compactions are so far behind that `RocksDB` would soon stall writes.
+    pub(crate) fn is_stall_near(&self) -> bool {
+        let value = |name: &str| self.db().property_int_value(name).ok().flatten().unwrap_or(0);
+        // Without disk space, compactions may wait for the very deletions that this would delay.
+        let awaits_compactions = self.compacts_rarely.load(Relaxed);
+        value("rocksdb.num-immutable-mem-table") >= FULL_BUFFERS_MAX
+            || (awaits_compactions && value("rocksdb.num-files-at-level0") >= UNCOMPACTED_FILES_MAX)
+    }
 }
 
 #[cfg(test)]
@@ -39,6 +52,20 @@ mod tests {
 
     use super::*;
     use crate::state::StateOptions;
+
+    #[test]
+    fn a_stall_is_near_while_compactions_are_behind() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = StateOptions { auto_compaction: false, ..StateOptions::default() };
+        let store = StateStore::open(dir.path(), options).unwrap();
+        store.adjust_compactions(DiskSpace::default()).unwrap();
+        for _ in 0..UNCOMPACTED_FILES_MAX {
+            assert!(!store.is_stall_near());
+            store.db().put(b"key", b"text").unwrap();
+            store.flush().unwrap();
+        }
+        assert!(store.is_stall_near());
+    }
 
     #[test]
     fn postponed_compactions_run_when_space_gets_scarce() {

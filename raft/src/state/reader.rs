@@ -31,7 +31,6 @@ use crate::state::progress::Progress;
 use crate::state::scan;
 use crate::state::scroll_counts;
 use crate::state::search;
-use crate::state::search_permit::SearchPermit;
 use crate::state::shard::{CallsRow, PhextRow, UsageRow, is_storable_phext};
 use crate::state::shard_totals::ShardTotals;
 use crate::state::store::StateStore;
@@ -401,11 +400,6 @@ impl ShardReader {
         if is_tenant_id(tenant) {
             search::maintain_index(&self.store, &(self.group(), tenant.to_owned()));
         }
-    }
-
-    /// Waits for the permit to search. `None` if too many searches of the tenant wait already.
-    pub(crate) async fn search_permit(&self, tenant: &str) -> Option<SearchPermit> {
-        self.store.searches().acquire(tenant).await
     }
 
     /// Numbers and sizes of scrolls, by the beginning of their coordinates.

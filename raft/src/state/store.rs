@@ -28,7 +28,6 @@ use crate::state::options::StateOptions;
 use crate::state::progress::Progress;
 use crate::state::reclaim::RemovedRanges;
 use crate::state::search::IndexCache;
-use crate::state::search_permit::SearchLimiter;
 use crate::state::view::for_each_row;
 use crate::state::writer::Writer;
 use crate::types::LogId;
@@ -48,7 +47,6 @@ pub struct StateStore {
     plain: ReadOptions,
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
-    searches: SearchLimiter,
     pub(super) search_indexes: IndexCache,
     damage: OnceLock<DamageMarker>,
     pub(super) collector: BlobGc,
@@ -88,7 +86,6 @@ impl StateStore {
             plain: ReadOptions::default(),
             machines: Mutex::default(),
             large_commands: Arc::default(),
-            searches: SearchLimiter::default(),
             search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
             damage: OnceLock::new(),
             collector: BlobGc::new(options.blobs()),
@@ -252,11 +249,6 @@ impl StateStore {
     /// Hands out the permit for large commands.
     pub(crate) fn large_commands(&self) -> &Arc<LargeCommandLimiter> {
         &self.large_commands
-    }
-
-    /// Hands out permits for searches.
-    pub(crate) fn searches(&self) -> &SearchLimiter {
-        &self.searches
     }
 
     /// The directory for received snapshots of a group.

@@ -1,0 +1,246 @@
+//! A queue in which flows take turns by cost: start-time fair queueing (Goyal, Vin and Cheng,
+//! 1996).
+//!
+//! Each flow has a virtual time, which advances by the cost of each of its items, divided by its
+//! weight. The flow with the earliest time is next. A flow that was idle starts at the time of the
+//! last item that was taken, so it waits for at most one item of each other flow, and it cannot
+//! save up for later.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::time::Duration;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+/// A flow may occupy this many times the space that is still free. A single flow gets four fifths
+/// of the queue, and many flows together still leave space for another one.
+const SHARE_OF_FREE: u64 = 4;
+
+/// Requests that keep their order and have one share: usually those of a tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Flow {
+    pub(crate) id: u64,
+    weight: u32,
+}
+
+impl Flow {
+    pub(crate) fn new(tenant: &str, weight: u32) -> Self {
+        Self { id: xxh3_64(tenant.as_bytes()), weight: weight.max(1) }
+    }
+
+    /// A second flow of the same tenant, whose requests do not wait behind those of this one.
+    pub(crate) fn sibling(self) -> Self {
+        Self { id: !self.id, ..self }
+    }
+
+    /// Virtual time for work of this flow.
+    fn time_for(self, work: Duration) -> u128 {
+        work.as_nanos() / u128::from(self.weight)
+    }
+}
+
+#[derive(Debug)]
+struct Queued<T> {
+    item: T,
+    /// Virtual time that it takes.
+    time: u128,
+    size: u64,
+}
+
+#[derive(Debug)]
+struct Lane<T> {
+    /// Virtual time at which its next item starts.
+    start: u128,
+    size: u64,
+    items: VecDeque<Queued<T>>,
+}
+
+/// Items of several flows.
+#[derive(Debug)]
+pub(crate) struct FairQueue<T> {
+    /// An empty lane stays until its time has come, so that a flow with one item at a time also
+    /// pays for its items.
+    lanes: HashMap<u64, Lane<T>>,
+    /// The start and the id of each lane.
+    order: BTreeSet<(u128, u64)>,
+    now: u128,
+    size: u64,
+    size_max: u64,
+}
+
+impl<T> FairQueue<T> {
+    /// A queue with this much space, in any unit.
+    pub(crate) fn new(size_max: u64) -> Self {
+        Self { lanes: HashMap::new(), order: BTreeSet::new(), now: 0, size: 0, size_max }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.size == 0
+    }
+
+    /// Adds an item that occupies `size`, or returns it if its flow has used up its share of the
+    /// space.
+    pub(crate) fn push(&mut self, flow: Flow, work: Duration, size: u64, item: T) -> Result<(), T> {
+        let occupied = self.lanes.get(&flow.id).map_or(0, |lane| lane.size);
+        if occupied >= self.size_max.saturating_sub(self.size) * SHARE_OF_FREE {
+            return Err(item);
+        }
+        let size = size.max(1);
+        self.size += size;
+        let lane = self.lane(flow);
+        lane.size += size;
+        lane.items.push_back(Queued { item, time: flow.time_for(work), size });
+        Ok(())
+    }
+
+    /// Removes the next item.
+    pub(crate) fn pop(&mut self) -> Option<T> {
+        self.pop_of(|_| true)
+    }
+
+    /// Removes the next item of the flows for whose ids `may_start` is true.
+    pub(crate) fn pop_of(&mut self, may_start: impl Fn(u64) -> bool) -> Option<T> {
+        loop {
+            let (start, id) = *self.order.iter().find(|(_, id)| may_start(*id))?;
+            self.order.remove(&(start, id));
+            let lane = self.lanes.get_mut(&id)?;
+            let Some(queued) = lane.items.pop_front() else {
+                self.lanes.remove(&id);
+                continue;
+            };
+            self.now = self.now.max(start);
+            lane.start = self.now + queued.time;
+            lane.size -= queued.size;
+            self.size -= queued.size;
+            self.order.insert((lane.start, id));
+            self.forget_if_idle();
+            return Some(queued.item);
+        }
+    }
+
+    /// Delays the next items of a flow, because one took longer than estimated.
+    pub(crate) fn charge(&mut self, flow: Flow, work: Duration) {
+        let lane = self.lane(flow);
+        let before = lane.start;
+        let after = before + flow.time_for(work);
+        lane.start = after;
+        self.order.remove(&(before, flow.id));
+        self.order.insert((after, flow.id));
+    }
+
+    /// Removes the first item of a flow for which `is_wanted` is true. The flow is not charged.
+    pub(crate) fn remove(&mut self, flow: Flow, is_wanted: impl Fn(&T) -> bool) -> Option<T> {
+        let lane = self.lanes.get_mut(&flow.id)?;
+        let position = lane.items.iter().position(|queued| is_wanted(&queued.item))?;
+        let queued = lane.items.remove(position)?;
+        lane.size -= queued.size;
+        self.size -= queued.size;
+        Some(queued.item)
+    }
+
+    /// Removes the items at the head of each flow for which `has_expired` is true.
+    pub(crate) fn remove_expired(&mut self, has_expired: impl Fn(&T) -> bool) -> Vec<T> {
+        let mut expired = Vec::new();
+        for lane in self.lanes.values_mut() {
+            while let Some(queued) = lane.items.pop_front_if(|queued| has_expired(&queued.item)) {
+                lane.size -= queued.size;
+                self.size -= queued.size;
+                expired.push(queued.item);
+            }
+        }
+        expired
+    }
+
+    fn lane(&mut self, flow: Flow) -> &mut Lane<T> {
+        self.lanes.entry(flow.id).or_insert_with(|| {
+            self.order.insert((self.now, flow.id));
+            Lane { start: self.now, size: 0, items: VecDeque::new() }
+        })
+    }
+
+    /// Virtual time stands still while nothing waits, so lanes would never be removed.
+    fn forget_if_idle(&mut self) {
+        if self.is_empty() {
+            self.lanes.clear();
+            self.order.clear();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// The milliseconds that each flow gets of 10,000. A flow is its weight, the milliseconds of
+    /// each item, and how many items it keeps in the queue.
+    fn shares<const N: usize>(flows: [(u32, u32, usize); N]) -> [u32; N] {
+        let mut queue = FairQueue::new(1_000);
+        let push = |queue: &mut FairQueue<usize>, number: usize| {
+            let (weight, ms, _) = flows[number];
+            queue.push(Flow::new(&number.to_string(), weight), MS * ms, 1, number).unwrap();
+        };
+        for (number, (_, _, items)) in flows.into_iter().enumerate() {
+            (0..items).for_each(|_| push(&mut queue, number));
+        }
+        let mut shares = [0; N];
+        while shares.iter().sum::<u32>() < 10_000 {
+            let number = queue.pop().unwrap();
+            shares[number] += flows[number].1;
+            push(&mut queue, number);
+        }
+        shares
+    }
+
+    #[test]
+    fn shares_follow_weights_whatever_the_size_and_number_of_items() {
+        for (flows, expected) in [
+            ([(1, 1, 100), (1, 1, 2)], [5_000, 5_000]),
+            ([(1, 100, 1), (1, 1, 50)], [5_000, 5_000]),
+            ([(4, 2, 10), (1, 50, 10)], [8_000, 2_000]),
+        ] {
+            let shares = shares(flows);
+            assert!(shares[0].abs_diff(expected[0]) <= 100, "{flows:?}: {shares:?}");
+        }
+    }
+
+    #[test]
+    fn a_new_flow_is_next_and_idle_flows_are_forgotten() {
+        let mut queue = FairQueue::new(100);
+        (0..50).for_each(|number| queue.push(Flow::new("loud", 1), MS, 1, number).unwrap());
+        assert_eq!(queue.pop(), Some(0));
+        queue.push(Flow::new("quiet", 1), MS, 1, 99).unwrap();
+        assert_eq!([queue.pop(), queue.pop()], [Some(99), Some(1)]);
+        while queue.pop().is_some() {}
+        assert!(queue.is_empty() && queue.lanes.is_empty() && queue.order.is_empty());
+    }
+
+    #[test]
+    fn loud_flows_leave_space_for_others() {
+        let mut queue = FairQueue::new(1_000);
+        let mut fill = |name: &str| {
+            (0..1_000).take_while(|_| queue.push(Flow::new(name, 1), MS, 1, ()).is_ok()).count()
+        };
+        assert_eq!(["a", "b", "c", "d"].map(&mut fill), [800, 160, 32, 7]);
+        assert_eq!(fill("quiet"), 1);
+    }
+
+    #[test]
+    fn a_charge_delays_a_flow() {
+        let (mut queue, slow, fast) = (FairQueue::new(100), Flow::new("a", 1), Flow::new("b", 1));
+        queue.charge(slow, MS * 10 + MS / 2);
+        queue.push(slow, MS, 1, "slow").unwrap();
+        (0..20).for_each(|_| queue.push(fast, MS, 1, "fast").unwrap());
+        assert_eq!(std::iter::from_fn(|| queue.pop()).position(|item| item == "slow"), Some(11));
+    }
+
+    #[test]
+    fn removed_items_free_their_space() {
+        let (mut queue, flow) = (FairQueue::new(100), Flow::new("a", 1));
+        (0..4).for_each(|number| queue.push(flow, MS, 10, number).unwrap());
+        assert_eq!(queue.remove(flow, |number| *number == 2), Some(2));
+        assert_eq!(queue.remove_expired(|number| *number < 2), [0, 1]);
+        assert_eq!(queue.pop(), Some(3));
+        assert!(queue.is_empty());
+    }
+}

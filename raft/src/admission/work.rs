@@ -1,0 +1,93 @@
+//! Estimates how long a node works on a request.
+//!
+//! The constants are rounded from a release build on one core of an AMD EPYC. They need not be
+//! exact: only their ratios decide the order of requests, and queues also have a timeout.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use ranch_proto::schema::read_request::Kind;
+use ranch_proto::schema::{Command, op};
+
+/// Work of one operation, without its text.
+const OPERATION: Duration = Duration::from_micros(10);
+/// Bytes that are logged, replicated and applied in a microsecond.
+const BYTES_PER_US: u64 = 64;
+/// Assumed size of a text that an operation reads, in bytes.
+const READ_BYTES: u64 = 4 << 10;
+/// Work of dropping expired versions of a tenant.
+const EXPIRY: Duration = Duration::from_millis(5);
+/// Maximum work of a small command, which never waits for a turn: 16 KiB, or 24 operations.
+pub(crate) const SMALL_MAX: Duration = Duration::from_micros(270);
+/// Maximum scrolls of a small read.
+const SMALL_SCROLLS_MAX: u32 = 128;
+/// Work of a read of one scroll.
+pub(crate) const LOOKUP: Duration = Duration::from_micros(10);
+/// Work of a page. The time that it takes beyond this is charged afterwards.
+pub(crate) const PAGE: Duration = Duration::from_millis(2);
+/// Work of a search. The time that it takes beyond this is charged afterwards.
+pub(crate) const SEARCH: Duration = Duration::from_millis(20);
+
+/// The work of writing a number of operations and bytes.
+pub(crate) fn of_write(operations: usize, bytes: u64) -> Duration {
+    OPERATION * operations.max(1) as u32 + Duration::from_micros(bytes / BYTES_PER_US)
+}
+
+/// The work of a command. That of a commit is the work of the staged command.
+pub(crate) fn of_command(command: &Command) -> Duration {
+    if let Some(commit) = &command.commit {
+        // The parts of an uploaded text are its rows already.
+        let bytes = if commit.write.is_some() { 0 } else { commit.length };
+        return of_write(commit.operations as usize, bytes);
+    }
+    if command.expire_history && !command.tenant.is_empty() {
+        return EXPIRY;
+    }
+    let reads = command.ops.iter().filter(|op| op.kind() == op::Kind::Read).count();
+    let tried = command.trial.as_ref().map_or(0, |trial| trial.ops.len());
+    of_write(command.ops.len() + tried, command.encoded_len() as u64 + reads as u64 * READ_BYTES)
+}
+
+/// Whether a read asks for so much that it should not delay the other reads of its tenant.
+pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
+    let is_unlimited = |limit| !(1..=SMALL_SCROLLS_MAX).contains(&limit);
+    match kind {
+        Kind::Scan(scan) => is_unlimited(scan.limit),
+        Kind::Many(many) => many.scrolls.len() > SMALL_SCROLLS_MAX as usize,
+        Kind::Changes(list) => list.wait_ms == 0 && is_unlimited(list.limit),
+        Kind::Part(_) | Kind::Counts(_) | Kind::Search(_) => true,
+        Kind::Version(get) => get.part > 0,
+        Kind::Get(_) | Kind::Usage(_) | Kind::Usages(_) | Kind::Phexts(_) | Kind::Versions(_) => {
+            false
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::schema::Op;
+    use ranch_proto::stage::CommandParts;
+
+    use super::*;
+
+    fn command(operations: usize, bytes: usize) -> Command {
+        let op = Op { kind: op::Kind::Write.into(), text: vec![0; bytes].into(), ..Op::default() };
+        Command { ops: vec![op; operations], ..Command::default() }
+    }
+
+    #[test]
+    fn many_operations_or_many_bytes_make_a_command_bulk() {
+        for (operations, bytes, is_small) in
+            [(1, 16_000, true), (1, 20_000, false), (20, 100, true), (30, 1, false)]
+        {
+            let work = of_command(&command(operations, bytes));
+            assert_eq!(work <= SMALL_MAX, is_small, "{operations} of {bytes} bytes: {work:?}");
+        }
+    }
+
+    #[test]
+    fn a_commit_costs_as_much_as_the_staged_command() {
+        let whole = command(9_000, 100);
+        assert_eq!(of_command(&CommandParts::new(whole.clone()).commit()), of_command(&whole));
+    }
+}

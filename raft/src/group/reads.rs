@@ -1,0 +1,167 @@
+//! Runs the reads of a shard: lookups at once, pages and searches in their tenant's turn.
+//!
+//! Pages run on blocking threads, and searches on threads of their own with lower priority. A read
+//! whose caller has gone does not start, and a search also ends early.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use prost::Message as _;
+use ranch_proto::ShardError;
+use ranch_proto::schema::read_request::Kind;
+use ranch_proto::schema::{ReadReply, ReadRequest, SearchScrolls, read_reply};
+use ranch_proto::tenant_load::TenantLoad;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use crate::admission::{Admission, Flow, Turn, Turns, work};
+use crate::background;
+use crate::state::{ReadError, ShardReader};
+
+/// Time of a search if the request specifies none.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
+/// Maximum time of a search.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+/// Size of a reply from which a lookup delays other requests noticeably, in bytes.
+const LARGE_REPLY_BYTES: usize = 64 << 10;
+/// Maximum number of changes that take less time to read than a switch to another thread.
+const FEW_CHANGES_MAX: u64 = 8;
+/// Number of flags among which the tenants of a shard are divided.
+const FLAGS: usize = 256;
+
+/// The reads of one shard. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Reads(Arc<Inner>);
+
+struct Inner {
+    reader: ShardReader,
+    admission: Arc<Admission>,
+    load: TenantLoad,
+    /// Whether the last lookup of a tenant had a large reply, by the id of its flow. The size of a
+    /// text is unknown before it is read, so this decides whether the next lookup takes a turn.
+    has_large_lookups: [AtomicBool; FLAGS],
+}
+
+/// A read that has got its turn.
+struct Admitted {
+    turn: Turn,
+    waited: Duration,
+}
+
+impl Reads {
+    pub(super) fn new(reader: ShardReader, admission: Arc<Admission>, load: TenantLoad) -> Self {
+        let has_large_lookups = std::array::from_fn(|_| AtomicBool::new(false));
+        Self(Arc::new(Inner { reader, admission, load, has_large_lookups }))
+    }
+
+    /// Reads the applied state for a tenant with this weight.
+    pub(super) async fn read(
+        &self,
+        request: &ReadRequest,
+        weight: u32,
+    ) -> Result<ReadReply, ShardError> {
+        let flow = Flow::new(&request.tenant, weight);
+        // The futures of pages and searches are boxed, so that those of lookups stay small.
+        if let Some(Kind::Search(search)) = &request.kind {
+            return Box::pin(self.search(flow, request.tenant.clone(), search.clone())).await;
+        }
+        if !self.is_lookup(request) {
+            return Box::pin(self.read_page(flow, request.clone())).await;
+        }
+        let is_large = &self.0.has_large_lookups[flow.id as usize % FLAGS];
+        let reply = if is_large.load(Relaxed) {
+            Box::pin(self.read_page(flow, request.clone())).await?
+        } else {
+            self.0.load.record(&request.tenant, work::LOOKUP, Duration::ZERO);
+            self.0.reader.read(request).map_err(|error| self.read_error(&error))?
+        };
+        is_large.store(reply.encoded_len() >= LARGE_REPLY_BYTES, Relaxed);
+        Ok(reply)
+    }
+
+    /// Whether a read usually takes less time than a switch to another thread.
+    fn is_lookup(&self, request: &ReadRequest) -> bool {
+        match &request.kind {
+            Some(Kind::Get(_) | Kind::Usage(_)) | None => true,
+            Some(Kind::Changes(list)) if list.wait_ms > 0 => {
+                let usage = self.0.reader.usage(&request.tenant);
+                usage.is_ok_and(|now| now.revision.saturating_sub(list.after) <= FEW_CHANGES_MAX)
+            }
+            Some(_) => false,
+        }
+    }
+
+    async fn read_page(&self, flow: Flow, request: ReadRequest) -> Result<ReadReply, ShardError> {
+        let is_bulk = request.kind.as_ref().is_some_and(work::is_bulk_read);
+        let flow = if is_bulk { flow } else { flow.sibling() };
+        let admitted = admit(&self.0.admission.reads, flow, work::PAGE).await?;
+        let reads = self.clone();
+        let reading = tokio::task::spawn_blocking(move || {
+            reads.run(admitted, &request.tenant, |reader| reader.read(&request))
+        });
+        reading.await.map_err(|error| ShardError::unavailable(error.to_string()))?
+    }
+
+    /// Searches until there are enough results or time runs out.
+    async fn search(
+        &self,
+        flow: Flow,
+        tenant: String,
+        request: SearchScrolls,
+    ) -> Result<ReadReply, ShardError> {
+        let admitted = admit(&self.0.admission.searches, flow, work::SEARCH).await?;
+        let time = match request.time_ms {
+            0 => SEARCH_TIME,
+            ms => SEARCH_TIME_MAX.min(Duration::from_millis(ms.into())),
+        };
+        let (reads, (sender, receiver)) = (self.clone(), oneshot::channel());
+        let search = move || {
+            let deadline = Instant::now() + time;
+            let may_continue = || Instant::now() < deadline && !sender.is_closed();
+            let reply = reads.run(admitted, &tenant, |reader| {
+                let helpers = reads.0.admission.search_helpers();
+                let threads = helpers.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+                let applied = reader.applied();
+                let found = reader.search(&tenant, &request, threads, &may_continue)?;
+                Ok(ReadReply { applied, kind: Some(read_reply::Kind::Search(found)) })
+            });
+            // The caller may have gone away.
+            let _ = sender.send(reply);
+            reads.0.reader.maintain_search_index(&tenant);
+        };
+        background::spawn("search".to_owned(), search)
+            .map_err(|error| ShardError::unavailable(error.to_string()))?;
+        receiver.await.map_err(|_| ShardError::unavailable("the search failed"))?
+    }
+
+    /// Runs a read, and charges its tenant for the time.
+    fn run(
+        &self,
+        admitted: Admitted,
+        tenant: &str,
+        read: impl FnOnce(&ShardReader) -> Result<ReadReply, ReadError>,
+    ) -> Result<ReadReply, ShardError> {
+        let began = Instant::now();
+        let reply = read(&self.0.reader);
+        let took = began.elapsed();
+        admitted.turn.end(took);
+        self.0.load.record(tenant, took, admitted.waited);
+        reply.map_err(|error| self.read_error(&error))
+    }
+
+    pub(super) fn read_error(&self, error: &ReadError) -> ShardError {
+        self.0.reader.record_damage(error);
+        let detail = error.to_string();
+        if error.is_invalid_request() {
+            ShardError::Invalid { detail }
+        } else {
+            ShardError::Unavailable { detail }
+        }
+    }
+}
+
+async fn admit(turns: &Arc<Turns>, flow: Flow, work: Duration) -> Result<Admitted, ShardError> {
+    let arrived = Instant::now();
+    let turn = turns.take(flow, work).await?;
+    Ok(Admitted { turn, waited: arrived.elapsed() })
+}
