@@ -44,7 +44,8 @@ pub enum Kind {
     /// A scroll. Rest as for [`Kind::Header`].
     Body = 0x21,
     /// A part of a large text. Rest as for [`Kind::Header`], then `part u32`; or `since u64 part
-    /// u32`, where `since` is the revision since which the text is in these parts.
+    /// u32`, where `since` is the revision since which the text is in these parts. Parts of
+    /// an uploaded text have an empty phext and no coordinate.
     BodyPart = 0x22,
     /// A change that is older than the journal. Rest: `tenant 0x00 revision u64`.
     Change = 0x23,
@@ -312,6 +313,14 @@ pub fn body_part_into(key: &mut Vec<u8>, scroll: &[u8], since: u64, part: u32) {
 #[must_use]
 pub fn body_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
     built(|key| body_part_into(key, scroll, since, part))
+}
+
+/// Key of a part of an uploaded text. `scroll` is the key of any header or body of the tenant.
+#[must_use]
+pub fn uploaded_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
+    let tenant = scroll.iter().skip(REST_AT).take_while(|&&byte| byte != TEXT_END).count();
+    let start = scroll.get(..REST_AT + tenant).unwrap_or(scroll);
+    body_part(&[start, &[TEXT_END, TEXT_END]].concat(), since, part)
 }
 
 /// Key of a chunk of what was appended to a text. The arguments are as for [`body_part_into`].

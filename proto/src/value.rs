@@ -35,6 +35,8 @@ pub const CHUNK_BYTES: usize = 32 << 10;
 pub const WHOLE_MAX: u64 = PART_BYTES as u64;
 /// Size of all parts of a text except the last one, in bytes.
 pub const PART_BYTES: usize = 1 << 20;
+/// The same for a text that was uploaded in its parts. Each part is one command.
+pub const UPLOADED_PART_BYTES: usize = 256 << 10;
 /// Maximum size of a scroll, in bytes.
 pub const SCROLL_MAX: u64 = SCROLL_BYTES_MAX as u64;
 /// Bytes that each scroll counts against the quota in addition to its text. They cover as many
@@ -78,13 +80,28 @@ pub struct ScrollHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextRows {
     /// The revision since which the text is in these rows; 0 for texts from before cluster version
-    /// 3. It distinguishes the texts of a scroll.
+    /// 3. It distinguishes the texts of a scroll. An uploaded text has a number with the highest
+    /// bit instead, because its rows were written before it had a revision.
     pub since: u64,
     /// Bytes in parts.
     pub written: u32,
 }
 
 impl TextRows {
+    const UPLOADED: u64 = 1 << 63;
+
+    /// The rows of an upload with a number that is unique in its shard.
+    #[must_use]
+    pub fn uploaded(number: u64, length: u32) -> Self {
+        Self { since: Self::UPLOADED | number, written: length }
+    }
+
+    /// Whether the parts are those of an upload.
+    #[must_use]
+    pub fn is_uploaded(self) -> bool {
+        self.since & Self::UPLOADED != 0
+    }
+
     /// Whether cluster version 3 stores a text of this length in the same way.
     #[must_use]
     pub fn is_legacy(self, length: u32) -> bool {

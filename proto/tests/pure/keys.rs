@@ -47,6 +47,10 @@ fn state_keys_are_these_bytes() {
             b"\x01\x02\x03\x04\x27will\0index\0\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\
               \0\0\0\0\0\0\0\x03\0\0\x01\x02",
         ),
+        (
+            keys::uploaded_part(&keys::header(SHARD, "will", "index", &origin), 3, 258),
+            b"\x01\x02\x03\x04\x22will\0\0\0\0\0\0\0\0\0\x03\0\0\x01\x02",
+        ),
         (keys::journal(SHARD, "will", 258), b"\x01\x02\x03\x04\x26will\0\0\0\0\0\0\0\x01\x02"),
         (keys::changes_state(SHARD), b"\x01\x02\x03\x04\x39"),
         (keys::upload(SHARD, "will", &HASH), b"\x01\x02\x03\x04\x33will\x000123456789abcdef"),

@@ -57,8 +57,8 @@ use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::keys;
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls,
-    Trial, op::Kind as OpKind,
+    Command, CommandResult, Idempotency, Op, OpResult, OpStatus, ShardEntry, StageCommit,
+    TenantCalls, Trial, op::Kind as OpKind,
 };
 use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
@@ -220,7 +220,7 @@ impl ShardMachine {
             return Ok(if no_ops { single_status(status) } else { refuse(command, status) });
         }
         if let Some(commit) = &command.commit {
-            return self.run_staged(command, commit, time, batch);
+            return self.run_staged(command, id, commit, time, batch);
         }
         self.run(command, id, time, batch)
     }
@@ -251,33 +251,58 @@ impl ShardMachine {
     fn run_staged(
         &mut self,
         command: &Command,
+        id: RequestId,
         commit: &StageCommit,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        if self.executor.is_entry_full() {
+        // A router may learn the cluster version before the leader does.
+        let is_early = commit.write.is_some() && !self.clock.has_history_clock();
+        if is_early || self.executor.is_entry_full() {
             return Ok(postponed());
         }
-        let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
-            // The read operations were in the staged parts, so a repeated result has no texts.
-            let first = dedup_id(command).and_then(|id| self.dedup.find(&id));
-            return Ok(first.map_or_else(
-                || single_status(OpStatus::OpNotStaged),
-                repeated_answer_without_texts,
-            ));
+        let mut keeps_parts = false;
+        let result = if let Some(write) = &commit.write {
+            let Some(text) = self.staging.text(&command.tenant, commit)? else {
+                return Ok(self.answer_without_parts(command));
+            };
+            let op = Op {
+                kind: OpKind::Write.into(),
+                text: text.start.clone(),
+                restored: None,
+                ..write.clone()
+            };
+            let whole = Command { ops: vec![op], commit: None, ..command.clone() };
+            self.executor.replace_upload(Some(text));
+            let result = self.run(&whole, id, time, batch)?;
+            keeps_parts = self.executor.replace_upload(None).is_none();
+            result
+        } else {
+            let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
+                return Ok(self.answer_without_parts(command));
+            };
+            let result = self.run_assembled(command, id, parts, time, batch)?;
+            self.executor.count_load(commit.length);
+            result
         };
-        let result = self.run_assembled(command, parts, time, batch)?;
-        self.executor.count_load(commit.length);
         if !is_postponed(&result) {
-            self.staging.remove(&command.tenant, commit, batch);
+            self.staging.remove(&command.tenant, commit, keeps_parts, batch);
         }
         Ok(result)
+    }
+
+    /// Answers a commit whose parts are missing. The read operations were in them, so a repeated
+    /// result has no texts.
+    fn answer_without_parts(&self, command: &Command) -> CommandResult {
+        let first = dedup_id(command).and_then(|id| self.dedup.find(&id));
+        first.map_or_else(|| single_status(OpStatus::OpNotStaged), repeated_answer_without_texts)
     }
 
     /// Runs an encoded command with the limits of the `command` that commits it.
     fn run_assembled(
         &mut self,
         command: &Command,
+        id: RequestId,
         encoded: Bytes,
         time: EntryTime,
         batch: &mut ApplyBatch,
@@ -287,7 +312,7 @@ impl ShardMachine {
             let plain = plain && !whole.prepare_changes;
             plain && (&whole.tenant, &whole.request_id) == (&command.tenant, &command.request_id)
         });
-        let (Some(mut whole), Some(id)) = (whole, dedup_id(command)) else {
+        let Some(mut whole) = whole else {
             return Ok(single_status(OpStatus::OpInvalid));
         };
         whole.quota_bytes = command.quota_bytes;
@@ -433,6 +458,7 @@ impl Machine for ShardMachine {
         let entry = ShardEntry::decode(payload)
             .map_err(|source| StateError::MalformedEntry { index, source })?;
         check_entry(index, entry.version)?;
+        self.staging.begin_entry(index);
         let is_first = self.clock.is_new();
         let records_changes = self.changes_state.begin_entry(entry.version, is_first, batch)?;
         let stamp_ms = entry.stamp_ms;

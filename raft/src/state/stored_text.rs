@@ -7,7 +7,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ranch_proto::keys;
-use ranch_proto::value::{BodyRow, CHUNK_BYTES, PART_BYTES, ScrollHeader, TextRows, WHOLE_MAX};
+use ranch_proto::value::{
+    BodyRow, CHUNK_BYTES, PART_BYTES, ScrollHeader, TextRows, UPLOADED_PART_BYTES, WHOLE_MAX,
+};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::state::error::StateError;
@@ -38,6 +40,9 @@ impl<'a> StoredText<'a> {
     pub(crate) fn pieces(self, range: Range<u64>) -> impl Iterator<Item = Piece> + 'a {
         let TextRows { since, written } = self.rows;
         let written = written as usize;
+        let is_uploaded = self.rows.is_uploaded();
+        let part_bytes = if is_uploaded { UPLOADED_PART_BYTES } else { PART_BYTES };
+        let part_key = if is_uploaded { keys::uploaded_part } else { keys::body_part };
         let clamp = |position: u64| position.min(self.length.into()) as usize;
         let (mut at, end) = (clamp(range.start), clamp(range.end));
         std::iter::from_fn(move || {
@@ -45,9 +50,9 @@ impl<'a> StoredText<'a> {
                 return None;
             }
             let (key, offset, room) = if at < written {
-                let key = keys::body_part(self.scroll, since, (at / PART_BYTES) as u32);
-                let offset = at % PART_BYTES;
-                (key, offset, (PART_BYTES - offset).min(written - at))
+                let key = part_key(self.scroll, since, (at / part_bytes) as u32);
+                let offset = at % part_bytes;
+                (key, offset, (part_bytes - offset).min(written - at))
             } else {
                 let (chunk, offset) = ((at - written) / CHUNK_BYTES, (at - written) % CHUNK_BYTES);
                 let key = keys::appended_chunk(self.scroll, since, chunk as u32);

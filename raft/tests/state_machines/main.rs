@@ -34,4 +34,5 @@ mod staging;
 mod support;
 mod text_rows;
 mod throughput;
+mod uploads;
 mod versions;

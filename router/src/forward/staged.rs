@@ -19,7 +19,7 @@ use ranch_proto::{RequestId, Shards};
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
 
 /// Parts in flight: enough to keep the disks busy while replies travel.
-const IN_FLIGHT: usize = 4;
+const IN_FLIGHT: usize = 8;
 /// Maximum operations of a command that gets a trial.
 const TRIAL_OPS_MAX: usize = 1_024;
 /// Maximum number of times that all parts are sent.
@@ -39,11 +39,13 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         command: Command,
     ) -> Result<CommandResult, ForwardError> {
-        if let Some(refusal) = self.try_out(location, &command).await? {
+        let has_text_rows = self.shards.directory().read().allows(Feature::TextRows);
+        if has_text_rows && let Some(refusal) = self.try_out(location, &command).await? {
             return Ok(refusal);
         }
         // Encoding and hashing take milliseconds.
-        let cut = tokio::task::spawn_blocking(|| CommandParts::new(command)).await;
+        let split = if has_text_rows { CommandParts::with_text_upload } else { CommandParts::new };
+        let cut = tokio::task::spawn_blocking(move || split(command)).await;
         let cut = cut.map_err(|_| ForwardError::Unavailable)?;
         if cut.length() > STAGED_BYTES_MAX {
             return Err(ForwardError::Invalid);
@@ -78,8 +80,7 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         command: &Command,
     ) -> Result<Option<CommandResult>, ForwardError> {
-        let is_supported = self.shards.directory().read().allows(Feature::TextRows);
-        let Some(trial) = trial_of(command).filter(|_| is_supported) else { return Ok(None) };
+        let Some(trial) = trial_of(command) else { return Ok(None) };
         let until = Instant::now() + self.deadline;
         let sent = self.command_by(location, trial, RequestKind::Write, until).await;
         let result = sent.map_err(without_effect)?;

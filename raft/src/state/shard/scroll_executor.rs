@@ -30,6 +30,7 @@ use crate::state::shard::component::Component;
 use crate::state::shard::history::History;
 use crate::state::shard::quota::is_over_quota;
 use crate::state::shard::scrolls::{BatchScrolls, ScrollMeta, Undo};
+use crate::state::shard::staging::UploadedText;
 use crate::state::shard::totals_rows::{ChangeTotals, PhextRow, SizeTotals, UsageRow};
 use crate::state::shard::totals_table::TotalsTable;
 use crate::state::shard::{EntryTime, is_storable_phext};
@@ -71,6 +72,8 @@ pub(super) struct ScrollExecutor {
     entry_bytes: u64,
     /// Bytes that the current entry has added to the batch by trimming histories.
     trimmed_bytes: usize,
+    /// The text of the current command's only operation, which has just its beginning.
+    upload: Option<UploadedText>,
 }
 
 /// A command while its operations run.
@@ -138,6 +141,8 @@ enum TextChange {
     Append(Bytes),
     /// An append after which the text is too long for the body row. Holds the whole new text.
     Outgrow(Bytes),
+    /// Replaces the text by one whose rows are stored already.
+    Adopt(UploadedText),
     /// A new revision of the same text, which has rows of its own.
     Keep,
 }
@@ -176,6 +181,7 @@ impl ScrollExecutor {
             records_phext_changes: false,
             entry_bytes: 0,
             trimmed_bytes: 0,
+            upload: None,
         })
     }
 
@@ -217,6 +223,12 @@ impl ScrollExecutor {
         self.tenants.set(slot, UsageRow { generation, changes, ..UsageRow::default() });
         self.purged.push(tenant.to_owned());
         Ok(Some(usage))
+    }
+
+    /// Sets the uploaded text of the next command, and returns the previous one unless a scroll has
+    /// adopted it.
+    pub(super) fn replace_upload(&mut self, text: Option<UploadedText>) -> Option<UploadedText> {
+        std::mem::replace(&mut self.upload, text)
     }
 
     /// The slot of a tenant's totals.
@@ -326,7 +338,8 @@ impl ScrollExecutor {
         if op.if_revision.is_some_and(|expected| expected != revision) {
             return Ok(refused(OpStatus::OpPreconditionFailed, revision));
         }
-        let given = run.text_bytes(at);
+        let given =
+            self.upload.as_ref().map_or(run.text_bytes(at), |text| text.rows.written.into());
         let new_length = match kind {
             Kind::Append => length + given,
             Kind::Write => given,
@@ -367,7 +380,9 @@ impl ScrollExecutor {
         let text = if kind == Kind::Append && run.trial.is_none() {
             self.appending(&located, &op.text, new_length)?
         } else {
-            TextChange::Replace(op.text.clone())
+            self.upload
+                .take()
+                .map_or_else(|| TextChange::Replace(op.text.clone()), TextChange::Adopt)
         };
         let new_revision = self.change(run, op, located.own, new_length, text)?;
         Ok(done(new_revision, given))
@@ -522,6 +537,7 @@ impl ScrollExecutor {
             TextChange::Replace(text) | TextChange::Outgrow(text) => {
                 self.scrolls.replace(slot, after, text)
             }
+            TextChange::Adopt(text) => self.scrolls.adopt(slot, after, text),
             TextChange::Keep => self.scrolls.append(slot, after, &Bytes::new()),
             TextChange::Append(addition) => self.scrolls.append(slot, after, &addition),
         };
@@ -535,6 +551,9 @@ impl ScrollExecutor {
     /// where it is. Any other gets new rows, as the history has those of the old text.
     fn place_text(&self, change: &ScrollChange) -> (u64, u64) {
         let ScrollChange { slot, before, after, ref text } = *change;
+        if let TextChange::Adopt(text) = text {
+            return (text.rows.since, 0);
+        }
         let grown = before.filter(|_| matches!(text, TextChange::Append(_) | TextChange::Keep));
         match grown {
             Some(before) if self.scrolls.is_in_rows(slot) => {

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use ranch_proto::keys;
 use ranch_proto::value::{self, PART_BYTES, ScrollHeader, TextRows, parts_of};
-use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::state::batch::ApplyBatch;
 use crate::state::error::StateError;
@@ -107,20 +107,20 @@ impl ScrollRowWriter {
         self.delete_parts(key, parts..old_length.map_or(0, parts_of), batch);
     }
 
-    /// Writes header and manifest of a scroll whose text [`NewText`] has written. `written` is the
-    /// text in its parts if that is new, and `None` if the database has the scroll with this text.
+    /// Writes header and manifest of a scroll whose text is in its rows. `written` has the beginning
+    /// and the hash of the text in its parts, unless the database has the scroll with that text.
     pub(super) fn put_manifest(
         &mut self,
         key: &[u8],
         meta: &ScrollMeta,
-        written: Option<&[u8]>,
+        written: Option<(&[u8], u128)>,
         store: &StateStore,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let malformed = |source| StateError::Value { what: "header", source };
         let has_hash = meta.appended == 0;
-        let header = if let Some(text) = written {
-            let header = meta.header(has_hash.then(|| xxh3_128(text)));
+        let header = if let Some((text, hash)) = written {
+            let header = meta.header(has_hash.then_some(hash));
             value::encode_header_row(&header, text, &mut self.row);
             header
         } else {

@@ -11,11 +11,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::value::{BodyRow, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows, WHOLE_MAX};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::state::batch::ApplyBatch;
 use crate::state::error::StateError;
 use crate::state::shard::history::OldText;
 use crate::state::shard::scroll_rows::{GrownText, NewText, ScrollRowWriter};
+use crate::state::shard::staging::UploadedText;
 use crate::state::store::StateStore;
 use crate::state::stored_text::StoredText;
 use crate::state::view::{self, View};
@@ -73,6 +75,8 @@ enum Text {
         stored: u64,
         /// What this batch has added after them, by operation.
         added: Vec<Bytes>,
+        /// Present if this batch has adopted the text. Operations cannot read such a large one.
+        uploaded: Option<Box<UploadedText>>,
     },
 }
 
@@ -157,7 +161,10 @@ impl BatchScrolls {
         let appended = (header.length - rows.written).into();
         let meta = ScrollMeta { since: rows.since, appended, ..meta_of(&header) };
         if self.has_text_rows {
-            return Ok(Some((meta, Text::InRows { stored: meta.length, added: Vec::new() })));
+            return Ok(Some((
+                meta,
+                Text::InRows { stored: meta.length, added: Vec::new(), uploaded: None },
+            )));
         }
         self.loaded_bytes += meta.length as usize % PART_BYTES;
         Ok(Some((meta, load_tail(store, key, rows.since, meta.length)?)))
@@ -176,7 +183,7 @@ impl BatchScrolls {
         };
         meta.since = meta.revision;
         NewText { rows: meta.rows(), offset: 0, bytes: bytes.clone() }.write(key, batch);
-        *text = Text::InRows { stored: 0, added: vec![bytes] };
+        *text = Text::InRows { stored: 0, added: vec![bytes], uploaded: None };
         *dirty = true;
         meta.length
     }
@@ -216,7 +223,7 @@ impl BatchScrolls {
             Text::Whole(text) => return Ok(Some(text.clone())),
             Text::Growing(text) => text.clone(),
             Text::Tail { offset, tail } => [&stored(*offset)?[..], tail].concat(),
-            Text::InRows { stored: bytes, added } => {
+            Text::InRows { stored: bytes, added, .. } => {
                 let mut text = stored(*bytes)?;
                 text.reserve_exact((meta.length - bytes) as usize);
                 for bytes in added {
@@ -266,11 +273,20 @@ impl BatchScrolls {
     /// Creates a scroll, or replaces it.
     pub(super) fn replace(&mut self, slot: usize, meta: ScrollMeta, text: Bytes) -> Undo {
         let text = if self.has_text_rows && meta.length > INLINE_MAX {
-            Text::InRows { stored: 0, added: vec![text] }
+            Text::InRows { stored: 0, added: vec![text], uploaded: None }
         } else {
             Text::Whole(text)
         };
         self.set(slot, Some((meta, text)))
+    }
+
+    /// As [`BatchScrolls::replace`], with a text whose rows are stored already.
+    pub(super) fn adopt(&mut self, slot: usize, meta: ScrollMeta, text: UploadedText) -> Undo {
+        let uploaded = Some(Box::new(text));
+        self.set(
+            slot,
+            Some((meta, Text::InRows { stored: meta.length, added: Vec::new(), uploaded })),
+        )
     }
 
     pub(super) fn remove(&mut self, slot: usize) -> Undo {
@@ -392,8 +408,12 @@ impl BatchScrolls {
                     let grown = GrownText { stored, offset: *offset, tail };
                     self.writer.put_grown(key, meta, &grown, store, batch)?;
                 }
-                Some((meta, Text::InRows { stored, added })) => {
-                    let written = added.first().filter(|_| *stored == 0).map(|text| &text[..]);
+                Some((meta, Text::InRows { stored, added, uploaded })) => {
+                    let written = match (uploaded, added.first()) {
+                        (Some(text), _) => Some((&text.start[..], text.hash)),
+                        (None, Some(text)) if *stored == 0 => Some((&text[..], xxh3_128(text))),
+                        (None, _) => None,
+                    };
                     self.writer.put_manifest(key, meta, written, store, batch)?;
                 }
                 // Every change of a scroll comes with its text.

@@ -56,6 +56,9 @@ pub struct State {
 impl State {
     /// Applies a command, once per request id.
     pub fn apply(&mut self, command: &Command, quota: Option<u64>) -> CommandResult {
+        if command.trial.is_some() {
+            return CommandResult::default();
+        }
         if let Some(stage) = &command.stage {
             let place = (command.tenant.clone(), stage.upload.clone());
             let parts = self.staged.entry(place).or_default();
@@ -72,7 +75,14 @@ impl State {
             if commit.hash != xxhash_rust::xxh3::xxh3_128(&whole).to_be_bytes().to_vec() {
                 return one(OpStatus::OpNotStaged, 0, 0);
             }
-            return self.apply(&Command::decode(&whole[..]).unwrap(), quota);
+            let whole = match commit.write.clone() {
+                Some(op) => {
+                    let ops = vec![Op { text: whole.into(), ..op }];
+                    Command { ops, commit: None, ..command.clone() }
+                }
+                None => Command::decode(&whole[..]).unwrap(),
+            };
+            return self.apply(&whole, quota);
         }
         self.applied += 1;
         let result = self.apply_new(command, quota);

@@ -74,7 +74,7 @@ impl ScrollExecutor {
         }
         if let Some(before) = before {
             let old = match text {
-                TextChange::Delete => self.scrolls.old_text(slot, None)?,
+                TextChange::Delete | TextChange::Adopt(_) => self.scrolls.old_text(slot, None)?,
                 TextChange::Replace(new) => self.scrolls.old_text(slot, Some(new))?,
                 _ if is_in_rows => OldText::Shared,
                 _ => OldText::Beginning,
