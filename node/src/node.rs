@@ -239,7 +239,7 @@ fn request_handler(
         version: options.version.clone(),
         settings: config.node_settings(),
         log: data.log,
-        work_admission: Arc::new(Admission::new(Arc::clone(&data.store))),
+        work_admission: Arc::new(Admission::new(Arc::clone(&data.store), options.memory())),
         store: data.store,
         manifest: data.manifest,
         links,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ranch_proto::api_key::Secret;
 use ranch_proto::config::{Config, NodeConfig};
+use ranch_proto::memory::NodeMemory;
 use ranch_proto::tls::Security;
 
 /// Options of [`crate::Node::start`].
@@ -20,6 +21,13 @@ pub struct NodeOptions {
     pub version: String,
     /// Whether connections use TLS, and with which certificate.
     pub security: Security,
+}
+
+impl NodeOptions {
+    /// How the node divides its memory.
+    pub(crate) fn memory(&self) -> NodeMemory {
+        NodeMemory::of_this_process(&self.config, self.node.listen.is_some())
+    }
 }
 
 /// Converts mebibytes, the unit of sizes in `ranch.toml`, to bytes.

@@ -1,9 +1,9 @@
-//! The memory limit of a process, and how a node divides it with an embedded router.
+//! The memory limit of a process, and how a node divides it.
 
 use std::fs;
 use std::path::Path;
 
-use crate::config::LimitsConfig;
+use crate::config::{Config, LimitsConfig};
 
 /// Smallest limit of a process, in MiB. A router needs this much for the largest scroll.
 pub const MEMORY_MB_MIN: u64 = 256;
@@ -15,6 +15,59 @@ const ROUTER_DEFAULT_BYTES: u64 = 512 << 20;
 const PROCESSES_PER_MACHINE: u64 = 4;
 /// An embedded router gets this fraction of the limit of its node.
 const EMBEDDED_ROUTER_DIVISOR: u64 = 4;
+
+/// Memory of a node for its code, its links and the newest entries of its log, in bytes.
+const NODE_BASE_BYTES: u64 = 64 << 20;
+/// Size of the largest batch, in bytes.
+const BATCH_BYTES: u64 = 16 << 20;
+/// Minimum memory of a node for commands that wait or are in flight, in bytes.
+const COMMANDS_BYTES_MIN: u64 = 16 << 20;
+/// Memory for the bulk work of one processor, in bytes: two apply batches and four pages.
+const PROCESSOR_BYTES: u64 = 48 << 20;
+/// Processors for which a node always has memory.
+const PROCESSORS_MIN: u64 = 2;
+
+/// How a node divides its memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeMemory {
+    /// The least limit that the node can keep under any load, in bytes.
+    pub needed_bytes: u64,
+    /// Memory for commands that wait or are in flight, in bytes.
+    pub commands_bytes: u64,
+    /// Number of processors that the node can keep busy with bulk work.
+    pub processors: u32,
+}
+
+impl NodeMemory {
+    /// The division for a node of this process.
+    pub fn of_this_process(config: &Config, has_router: bool) -> Self {
+        let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+        Self::new(config, node_bytes(&config.limits, has_router), processors)
+    }
+
+    /// Divides `limit` bytes. Of what exceeds the need, a quarter is for commands and half for bulk
+    /// work. The rest is a margin for the allocator.
+    pub fn new(config: &Config, limit: u64, processors: u64) -> Self {
+        let storage = &config.storage;
+        // The database has a third buffer while two are flushed.
+        let buffers_mb = storage.write_buffer_mb * 3 / 2;
+        let caches = (storage.block_cache_mb + buffers_mb + storage.search_index_mb) << 20;
+        // One large command at a time is in memory as parts, as rows, and briefly in a buffer.
+        let large_command = config.limits.scroll_max_bytes.max(BATCH_BYTES) * 5 / 2;
+        let needed_bytes = NODE_BASE_BYTES
+            + caches
+            + large_command
+            + COMMANDS_BYTES_MIN
+            + PROCESSORS_MIN * PROCESSOR_BYTES;
+        let spare = limit.saturating_sub(needed_bytes);
+        let processors = processors.min(PROCESSORS_MIN + spare / 2 / PROCESSOR_BYTES);
+        Self {
+            needed_bytes,
+            commands_bytes: COMMANDS_BYTES_MIN + spare / 4,
+            processors: processors.max(PROCESSORS_MIN) as u32,
+        }
+    }
+}
 
 /// The memory limit of this process in bytes: `[limits] memory_mb`, or else the limit of its
 /// control group, or else a quarter of the machine's memory.
@@ -35,7 +88,7 @@ pub fn router_bytes(limits: &LimitsConfig, is_embedded: bool) -> u64 {
 }
 
 /// The part of the limit that a node may use besides its embedded router, in bytes.
-pub fn node_bytes(limits: &LimitsConfig, has_router: bool) -> u64 {
+fn node_bytes(limits: &LimitsConfig, has_router: bool) -> u64 {
     let router = if has_router { router_bytes(limits, true) } else { 0 };
     process_bytes(limits).saturating_sub(router)
 }
@@ -88,6 +141,19 @@ mod tests {
         assert_eq!(derive(Some(1 << 62), Some(16 << 30)), 4 << 30);
         assert_eq!(derive(Some(1 << 20), None), MEMORY_MB_MIN << 20);
         assert_eq!(derive(None, None), UNKNOWN_MACHINE_BYTES);
+    }
+
+    #[test]
+    fn the_parts_of_a_node_fit_into_its_limit_on_any_machine() {
+        let config = Config::default();
+        let needed = NodeMemory::new(&config, 0, 1).needed_bytes;
+        assert_eq!(needed, 480 << 20);
+        for (limit, processors, busy) in [(512 << 20, 64, 2), (1 << 30, 64, 7), (8 << 30, 16, 16)] {
+            let node = NodeMemory::new(&config, limit, processors);
+            assert_eq!(node.processors, busy);
+            let added = (u64::from(node.processors) - PROCESSORS_MIN) * PROCESSOR_BYTES;
+            assert!(needed + added + node.commands_bytes - COMMANDS_BYTES_MIN <= limit);
+        }
     }
 
     #[test]

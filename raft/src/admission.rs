@@ -12,6 +12,9 @@ pub(crate) mod work;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_proto::ShardError;
+use ranch_proto::memory::NodeMemory;
+use ranch_proto::shares::{Owner, Share, Shares};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::fair_queue::{FairQueue, Flow};
@@ -22,6 +25,10 @@ use crate::state::StateStore;
 const WRITES_PER_PROCESSOR: Duration = Duration::from_millis(128);
 /// Pages that are read at a time for each processor.
 const PAGES_PER_PROCESSOR: u32 = 4;
+/// Memory of a decoded command and its entry, for each byte of its encoding.
+const MEMORY_PER_BYTE: u64 = 4;
+/// A tenant may hold this many times the memory for commands that is still free.
+const SHARE_OF_FREE: u64 = 4;
 /// Searches that run at a time.
 const SEARCHES: u32 = 8;
 /// Maximum additional threads for all searches together, beyond one for each.
@@ -34,22 +41,31 @@ pub struct Admission {
     pub(crate) reads: Arc<Turns>,
     pub(crate) searches: Arc<Turns>,
     search_helpers: Arc<Semaphore>,
+    /// Memory of the commands that wait or are in flight.
+    commands: Shares,
     store: Arc<StateStore>,
 }
 
 impl Admission {
     /// Admits work for the groups in `store`.
     #[must_use]
-    pub fn new(store: Arc<StateStore>) -> Self {
-        let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u32);
-        let helpers = SEARCH_HELPERS_MAX.min(processors - 1);
+    pub fn new(store: Arc<StateStore>, memory: NodeMemory) -> Self {
+        let helpers = SEARCH_HELPERS_MAX.min(memory.processors - 1);
         Self {
-            writes: Turns::new("writes", WRITES_PER_PROCESSOR * processors.max(2)),
-            reads: Turns::new("reads", work::PAGE * PAGES_PER_PROCESSOR * processors.max(2)),
+            writes: Turns::new("writes", WRITES_PER_PROCESSOR * memory.processors),
+            reads: Turns::new("reads", work::PAGE * PAGES_PER_PROCESSOR * memory.processors),
             searches: Turns::new("searches", work::SEARCH * SEARCHES),
             search_helpers: Arc::new(Semaphore::new(helpers as usize)),
+            commands: Shares::new(memory.commands_bytes, 0, SHARE_OF_FREE),
             store,
         }
+    }
+
+    /// Reserves memory for a command of a tenant that has this size in an entry.
+    pub(crate) fn reserve_memory(&self, flow: Flow, bytes: usize) -> Result<Share, ShardError> {
+        let share = self.commands.try_take(Owner::Tenant(flow.id), bytes as u64 * MEMORY_PER_BYTE);
+        let detail = "the waiting writes have used up their memory";
+        share.ok_or_else(|| ShardError::Overloaded { detail: detail.to_owned() })
     }
 
     /// Takes all threads that are free to help a search.

@@ -87,6 +87,7 @@ fn open(options: &NodeOptions, damage: DamageMarker) -> Result<NodeData, NodeErr
     let state_options = StateOptions {
         block_cache_bytes: mib(storage.block_cache_mb) as usize,
         write_buffer_bytes: mib(storage.write_buffer_mb) as usize / 2,
+        large_batches_max: options.memory().processors as usize * 2,
         search_index_bytes: mib(storage.search_index_mb) as usize,
         compaction_bytes_per_s,
         ..StateOptions::default()

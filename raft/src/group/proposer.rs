@@ -154,6 +154,9 @@ impl<C: EntryCodec> Proposer<C> {
         let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
         let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
         let queued = QueuedCommand { command, flow, work, arrived: now, propose_before };
+        // The tenant's small commands have a share of their own, which its bulk cannot use up.
+        let owner = if Class::of(work) == Class::Small { flow.sibling() } else { flow };
+        let _memory = self.admission.reserve_memory(owner, size)?;
         // Another replica names the leader at once.
         let _turn = if queued.is_tenants_bulk() && self.core.is_leader() {
             Some(Box::pin(self.admission.writes.take(flow, work)).await?)

@@ -285,6 +285,10 @@ impl StateMachine {
     }
 }
 
+fn payload_bytes(entry: &Entry) -> usize {
+    if let EntryPayload::Normal(proposal) = &entry.payload { proposal.0.len() } else { 0 }
+}
+
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotHandle;
     type SnapshotBuilder = SnapshotBuilder;
@@ -300,19 +304,27 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut entries = entries.fuse();
         let mut batch = ApplyBatch::default();
         let mut answers: Vec<(ApplyResponder<TypeConfig>, ApplyResult)> = Vec::new();
+        let mut permit = None;
         let mut next = entries.next().await;
         while let Some(item) = next {
             let (entry, responder) = item?;
+            if permit.is_none() && batch.bytes() + payload_bytes(&entry) >= SLOW_BYTES {
+                // The semaphore is never closed, which is the only reason to fail.
+                permit = Arc::clone(&self.store.large_batches).acquire_owned().await.ok();
+            }
             let answer = self.recording_damage(|machine| machine.apply_entry(entry, &mut batch))?;
             if let Some(responder) = responder {
                 answers.push((responder, answer));
             }
             let full = batch.is_full();
             next = if full { None } else { entries.next().now_or_never().flatten() };
-            let continues = matches!(&next, Some(Ok((entry, _))) if !self.begins_batch(entry));
+            // The answers to small entries do not wait for a large one.
+            let continues = matches!(&next, Some(Ok((entry, _))) if !self.begins_batch(entry)
+                && (permit.is_some() || payload_bytes(entry) < SLOW_BYTES));
             if !continues {
                 let ended = std::mem::take(&mut batch);
                 self.recording_damage(|machine| machine.commit(ended))?;
+                permit = None;
                 answers.drain(..).for_each(|(responder, answer)| responder.send(answer));
             }
             if next.is_none() {
@@ -348,5 +360,39 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             meta,
             snapshot: SnapshotHandle::local(&self.store, self.group),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::testing::log_id;
+    use prost::Message as _;
+    use ranch_proto::schema::{Command, ShardEntry};
+
+    use super::*;
+    use crate::state::StateOptions;
+    use crate::types::Proposal;
+
+    fn entry(index: u64, bytes: usize) -> Entry {
+        let commands = vec![Command { tenant: "t".repeat(bytes), ..Command::default() }];
+        let entry = ShardEntry { version: 1, stamp_ms: 1, commands }.encode_to_vec();
+        let payload = EntryPayload::Normal(Proposal(entry.into()));
+        Entry { log_id: log_id::<TypeConfig>(1, 1, index), payload }
+    }
+
+    #[tokio::test]
+    async fn only_large_batches_wait_for_those_of_other_groups() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = StateOptions { large_batches_max: 1, ..StateOptions::default() };
+        let store = StateStore::open(dir.path(), options).unwrap();
+        let (mut machine, reader) = StateMachine::shard(&store, GroupId(1)).unwrap();
+        let other_group = store.large_batches.try_acquire().unwrap();
+        let entries = [entry(1, 1), entry(2, SLOW_BYTES)].map(|entry| Ok((entry, None)));
+        let mut applying = Box::pin(machine.apply(futures_util::stream::iter(entries)));
+        assert!((&mut applying).now_or_never().is_none());
+        assert_eq!(reader.applied(), 1);
+        drop(other_group);
+        applying.await.unwrap();
+        assert_eq!((reader.applied(), store.large_batches.available_permits()), (2, 1));
     }
 }

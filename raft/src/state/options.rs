@@ -18,6 +18,8 @@ pub struct StateOptions {
     pub write_buffer_bytes: usize,
     /// Maximum memory of search indexes, in bytes.
     pub search_index_bytes: usize,
+    /// Maximum large apply batches that all groups build at a time.
+    pub large_batches_max: usize,
     /// Maximum files kept open.
     pub open_files_max: i32,
     /// Size of a blob file, in bytes. Less garbage than that is not collected.
@@ -36,6 +38,7 @@ impl Default for StateOptions {
             block_cache_bytes: 48 << 20,
             write_buffer_bytes: 16 << 20,
             search_index_bytes: 64 << 20,
+            large_batches_max: 4,
             open_files_max: 512,
             blob_file_bytes: 64 << 20,
             compaction_bytes_per_s: rocks::WRITE_BYTES_PER_S,

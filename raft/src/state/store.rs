@@ -47,6 +47,8 @@ pub struct StateStore {
     plain: ReadOptions,
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
+    /// Limits the memory of apply batches, however many groups have entries to apply.
+    pub(super) large_batches: Arc<tokio::sync::Semaphore>,
     pub(super) search_indexes: IndexCache,
     damage: OnceLock<DamageMarker>,
     pub(super) collector: BlobGc,
@@ -86,6 +88,7 @@ impl StateStore {
             plain: ReadOptions::default(),
             machines: Mutex::default(),
             large_commands: Arc::default(),
+            large_batches: Arc::new(tokio::sync::Semaphore::new(options.large_batches_max)),
             search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
             damage: OnceLock::new(),
             collector: BlobGc::new(options.blobs()),

@@ -4,14 +4,11 @@
 use std::fs;
 
 use ranch_proto::config::Config;
-use ranch_proto::memory::{self, MEMORY_MB_MIN, cgroup_limit, proc_bytes};
+use ranch_proto::memory::{self, MEMORY_MB_MIN, NodeMemory, cgroup_limit, proc_bytes};
 
 use super::finding::Finding;
 use crate::cli::output::human_bytes;
 
-/// Memory that a node uses in addition to its caches and buffers: recent log entries, connections,
-/// requests.
-const NODE_BYTES: u64 = 192 << 20;
 /// Maximum swapped memory that is ignored: pages that a node never uses.
 const SWAPPED_MAX: u64 = 16 << 20;
 
@@ -61,12 +58,12 @@ pub fn judge(memory: &Memory, config: &Config, nodes: usize) -> Finding {
             looks dead to the others";
         return Finding::warning(CHECK, says, remedy);
     }
-    let storage = &config.storage;
-    let minimum = ((storage.block_cache_mb + storage.write_buffer_mb) << 20) + NODE_BYTES;
+    let minimum = NodeMemory::new(config, limit, 1).needed_bytes;
     if limit < minimum {
         let (limit, minimum) = (human_bytes(limit), human_bytes(minimum));
-        let says = format!("a node may use {limit}, but needs {minimum} with its caches");
-        let remedy = "raise [limits] memory_mb, or lower block_cache_mb and write_buffer_mb";
+        let says = format!("a node may use {limit}, but needs up to {minimum}");
+        let remedy = "raise [limits] memory_mb, or lower scroll_max_bytes, search_index_mb, \
+            block_cache_mb or write_buffer_mb";
         return Finding::problem(CHECK, says, remedy);
     }
     if all < minimum * count {
@@ -111,8 +108,8 @@ mod tests {
 
     #[test]
     fn memory_of_running_nodes_counts_as_available() {
-        // One node needs at least 256 MiB.
-        let memory = Memory { available: Some(256 << 20), ..Memory::default() };
+        // One node needs at least 480 MiB.
+        let memory = Memory { available: Some(480 << 20), ..Memory::default() };
         assert_eq!(level(&memory, 1), Level::Warning);
         assert_eq!(level(&memory, 2), Level::Problem);
         let running = Memory { occupied: 256 << 20, ..memory };
