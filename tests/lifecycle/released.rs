@@ -201,7 +201,8 @@ async fn add() {
     let backup = ranch.dir().join("backup");
     let mut command = tokio::process::Command::new(ranch.binary());
     command.args(["backup", path(&backup), "--url", &ranch.url(), "--admin-key", ADMIN_KEY]);
-    stdout(&command.output().await.unwrap());
+    // The release may not understand the `ranch.toml` of this checkout.
+    stdout(&command.current_dir(ranch.dir()).output().await.unwrap());
     // One node is killed, so that its log needs recovery.
     ranch.node(3).unwrap().kill().unwrap();
     for id in [1, 2] {
