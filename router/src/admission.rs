@@ -1,6 +1,7 @@
 //! Admits a request whose sender is known: counts its connection and its state for the sender, or
 //! rejects it at once.
 
+use bytes::Bytes;
 use http::Version;
 use http::request::Parts;
 use http_body::Body as _;
@@ -13,11 +14,14 @@ use crate::forward::ForwardError;
 use crate::http::body::Incoming;
 use crate::http::connection::{BUFFER_MAX, STREAM_WINDOW};
 use crate::http::connection_limit::Slot;
+use crate::http::response::Response;
 
 /// Memory of a request's future and of a small response, in bytes.
 const REQUEST_BYTES: u64 = 14 << 10;
 /// Copies of a head in memory: as it arrived, decoded, and in a command.
 const HEAD_COPIES: u64 = 3;
+/// An id that no tenant has. Responses to requests that were not admitted count for it.
+const NO_TENANT: &str = "";
 
 /// What one request holds until its response has been sent.
 pub struct Admission<'a> {
@@ -71,11 +75,21 @@ impl<'a> Admission<'a> {
         Ok(())
     }
 
-    /// The share that the response keeps.
-    pub fn finish(self) -> Option<Share> {
-        let mut share = self.share?;
-        share.shrink_to(self.lasting_bytes);
-        Some(share)
+    /// Gives a response the share that it keeps until it has been sent.
+    pub fn finish<S>(self, app: &App<S>, version: Version, response: &mut Response) {
+        let mut share = self.share;
+        if let Some(share) = &mut share {
+            share.shrink_to(self.lasting_bytes);
+        } else if version == Version::HTTP_2 {
+            // A client that accepts no data could keep many streams of each connection open with
+            // requests that were not admitted. A response without a body ends its stream at once.
+            share = app.budget.requests.try_take(Owner::tenant(NO_TENANT), REQUEST_BYTES);
+            if share.is_none() {
+                *response = ApiError::from(ForwardError::Overloaded).respond(false);
+                *response.body_mut() = Bytes::new().into();
+            }
+        }
+        response.body_mut().admission = share;
     }
 }
 

@@ -84,7 +84,7 @@ pub async fn respond<S: Shards>(
     if parts.method == Method::HEAD {
         without_body(&mut response);
     }
-    response.body_mut().admission = admission.finish();
+    admission.finish(app, parts.version, &mut response);
     let headers = response.headers_mut();
     app.cors.mark(parts.headers.get(ORIGIN), headers);
     headers.insert(REQUEST_ID, id.clone());
@@ -112,8 +112,8 @@ async fn route<S: Shards>(
 ) -> Result<Response, ApiError> {
     if let Route::Health(endpoint) = target {
         target.usage(&parts.method)?;
-        // The other checks wait for the nodes.
-        if *endpoint != api::health::Endpoint::Live {
+        // Over HTTP/1, this check holds nothing but its connection.
+        if *endpoint != api::health::Endpoint::Live || parts.version == Version::HTTP_2 {
             admission.admit(app, None, parts, &body)?;
         }
         return Ok(Box::pin(api::health::respond(app, *endpoint)).await);
