@@ -24,9 +24,9 @@ const RATE_MIN: u64 = 1024;
 
 /// Assumed length of a body without `Content-Length` until more has arrived, in bytes.
 const ASSUMED_BYTES: u64 = 1 << 20;
-/// The buffer for all of a body is allocated when this fraction of the body has arrived. It takes
-/// only address space until it is filled.
-const ALLOCATE_AFTER_DIVISOR: u64 = 16;
+/// Factor by which the buffer of a body grows. So a client holds at most this multiple of the bytes
+/// that it has sent.
+const GROWTH_FACTOR: u64 = 4;
 
 /// Maximum unread bytes of a body that are discarded so that the connection can be reused.
 const REST_MAX: u64 = 64 << 10;
@@ -213,12 +213,13 @@ pub async fn read<S: Shards>(
         }
         let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
         let expected = announced.exact().unwrap_or(assumed);
-        if memory(received) > SMALL_BYTES {
+        let capacity = capacity(received, expected);
+        if memory(capacity) > SMALL_BYTES {
             let paused = Instant::now();
             if let Some(caller) = caller.filter(|caller| caller.limited && received > SMALL_BYTES) {
                 Box::pin(call_accounting::check_limits(app, caller)).await?;
             }
-            Box::pin(app.budget.grow(&mut share, memory(received), memory(expected))).await?;
+            Box::pin(app.budget.grow(&mut share, memory(capacity), memory(expected))).await?;
             // This wait is not the client's fault.
             started += paused.elapsed();
         }
@@ -226,11 +227,18 @@ pub async fn read<S: Shards>(
             first = data;
             continue;
         }
-        if received >= expected / ALLOCATE_AFTER_DIVISOR {
-            all.reserve_exact(expected as usize - all.len());
-        }
+        all.reserve_exact(capacity as usize - all.len());
         all.extend_from_slice(&std::mem::take(&mut first));
         all.extend_from_slice(&data);
     }
     Ok(Received { bytes: if all.is_empty() { first } else { all.into() }, share })
+}
+
+/// The size of a buffer for `received` bytes, in steps that end exactly at the `expected` length.
+fn capacity(received: u64, expected: u64) -> u64 {
+    let mut capacity = expected;
+    while capacity / GROWTH_FACTOR >= received.max(1) {
+        capacity /= GROWTH_FACTOR;
+    }
+    capacity
 }
