@@ -10,6 +10,9 @@
 //! - everything in memory counts for a tenant's share of one budget;
 //! - the status and the message of every error come from one table, [`error`].
 
+// Public for the command line, and for tests with the state machine.
+#[doc(hidden)]
+pub mod change_feeds;
 pub mod error;
 pub mod forward;
 pub mod options;
@@ -24,7 +27,6 @@ mod auth;
 mod budget;
 mod call_accounting;
 mod call_token;
-mod change_feeds;
 mod cluster;
 mod dispatch;
 mod http;

@@ -38,37 +38,36 @@ def arrival_ns(connection: socket.socket, is_complete: Check) -> int | None:
     return int(seconds * 10**9 + nanoseconds)
 
 
-def delays_ms(
+def delay_ms(
     writer: socket.socket,
     watchers: list[socket.socket],
     writes: list[bytes],
     pause: float,
     is_acknowledgement: Check,
-) -> tuple[float, float]:
-    """Return the median times to an event from the acknowledgement, and from sending the write."""
+) -> float:
+    """Return the median time from sending a write until a watcher receives its event."""
     for connection in [writer, *watchers]:
         connection.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
-    after_acknowledgement, after_sending = [], []
+    delays = []
     for write in writes:
         sent = time.time_ns()
         writer.sendall(write)
         time.sleep(pause)
-        acknowledged = arrival_ns(writer, is_acknowledgement)
+        arrival_ns(writer, is_acknowledgement)
         for watcher in watchers:
             arrived = arrival_ns(watcher, lambda event: TEXT.encode() in event)
-            if arrived and acknowledged:
-                after_acknowledgement.append(arrived - acknowledged)
-                after_sending.append(arrived - sent)
+            if arrived:
+                delays.append(arrived - sent)
     for connection in [writer, *watchers]:
         connection.close()
-    return median(after_acknowledgement) / 1e6, median(after_sending) / 1e6
+    return median(delays) / 1e6
 
 
 def main() -> None:
     """Measure one system after the other."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    row("system", "watchers", "acknowledged to event, p50 ms", "sent to event")
+    row("system", "watchers", "sent to event, p50 ms")
     with start_ranch() as ranch:
         key = ranch.add_tenant("watched")
         for count, writes, pause in ROUNDS:
@@ -78,8 +77,8 @@ def main() -> None:
                 arrival_ns(watcher, lambda events: b"event: ready" in events)
             puts = [request(key, "write/notes/key", TEXT)] * writes
             writer = connect(ranch.port)
-            delays = delays_ms(writer, watchers, puts, pause, lambda text: b"Updated" in text)
-            row("Ranch", count, *(f"{delay:.3f}" for delay in delays))
+            delay = delay_ms(writer, watchers, puts, pause, lambda text: b"Updated" in text)
+            row("Ranch", count, f"{delay:.3f}")
     with etcd.start_etcd() as port:
         for count, writes, pause in ROUNDS:
             watchers = [etcd.connect_grpc(port) for _ in range(count)]
@@ -87,8 +86,8 @@ def main() -> None:
                 watcher.sendall(etcd.watch(b"key"))
                 arrival_ns(watcher, etcd.has_message)
             puts = [etcd.put(number, b"key", TEXT.encode()) for number in range(writes)]
-            delays = delays_ms(etcd.connect_grpc(port), watchers, puts, pause, etcd.has_message)
-            row("etcd", count, *(f"{delay:.3f}" for delay in delays))
+            delay = delay_ms(etcd.connect_grpc(port), watchers, puts, pause, etcd.has_message)
+            row("etcd", count, f"{delay:.3f}")
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use ranch_proto::Pattern;
 use ranch_proto::api_key::Secret;
+use ranch_router::change_feeds::Cursor;
 use serde::Deserialize;
 
 use super::api::PhextClient;
@@ -31,9 +32,10 @@ pub struct WatchArgs {
     /// Beginning of the coordinates or paths to watch; `*` stands for any component.
     #[arg(default_value = "*", value_parser = Pattern::parse)]
     pattern: Pattern,
-    /// Begin after this revision; 0 begins with all scrolls [default: the current revision].
+    /// Begin after this revision, or the `cursor` of a change; 0 begins with all scrolls [default:
+    /// the current revision].
     #[arg(long, value_name = "REVISION")]
-    from: Option<u64>,
+    from: Option<Cursor>,
     /// Include changes that later ones have replaced, as far as the history has them.
     #[arg(long)]
     every: bool,
@@ -64,12 +66,12 @@ pub async fn run(args: WatchArgs) -> Result<(), CliError> {
     let mut changes = Changes::new(args.from, args.limit, args.json);
     let mut pause = PAUSE.0;
     loop {
-        let from = changes.revision.map(|revision| revision.to_string());
+        let from = changes.cursor.map(|cursor| cursor.to_string());
         let mut pairs = vec![("in", pattern.as_str())];
         pairs.extend(from.as_deref().map(|from| ("from", from)));
         pairs.extend(args.every.then_some(("every", "true")));
         pairs.extend(args.texts.then_some(("texts", "true")));
-        let before = changes.revision;
+        let before = changes.cursor;
         match changes.follow(&client, &pairs).await {
             Ok(()) if changes.left == 0 => return Ok(()),
             Ok(()) => {}
@@ -77,7 +79,7 @@ pub async fn run(args: WatchArgs) -> Result<(), CliError> {
             Err(CliError::Client(error)) if error.is_transient() && changes.has_begun => {}
             Err(error) => return Err(error),
         }
-        if changes.revision != before {
+        if changes.cursor != before {
             pause = PAUSE.0;
         }
         tokio::time::sleep(pause).await;
@@ -87,8 +89,8 @@ pub async fn run(args: WatchArgs) -> Result<(), CliError> {
 
 /// The position in the changes of a tenant.
 struct Changes {
-    /// The revision up to which everything has been printed.
-    revision: Option<u64>,
+    /// The cursor of the last event.
+    cursor: Option<Cursor>,
     /// Number of changes that are still to be printed.
     left: u64,
     json: bool,
@@ -103,6 +105,7 @@ struct Changes {
 #[serde(default)]
 struct Event {
     revision: u64,
+    cursor: Option<Cursor>,
     op: String,
     p: String,
     coordinate: String,
@@ -110,9 +113,9 @@ struct Event {
 }
 
 impl Changes {
-    fn new(revision: Option<u64>, limit: Option<u64>, json: bool) -> Self {
+    fn new(cursor: Option<Cursor>, limit: Option<u64>, json: bool) -> Self {
         let left = limit.unwrap_or(u64::MAX);
-        Self { revision, left, json, has_begun: false, is_change: false }
+        Self { cursor, left, json, has_begun: false, is_change: false }
     }
 
     /// Prints the changes of one response, until it ends or enough are printed.
@@ -151,12 +154,12 @@ impl Changes {
             if self.json {
                 output::line(&String::from_utf8_lossy(data))?;
             } else {
-                let Event { revision, op, p, coordinate, bytes } = &event;
+                let Event { revision, op, p, coordinate, bytes, .. } = &event;
                 output::line(&format!("{revision}\t{op}\t{p}\t{coordinate}\t{bytes}"))?;
             }
             self.left -= 1;
         }
-        self.revision = Some(event.revision);
+        self.cursor = Some(event.cursor.unwrap_or(event.revision.into()));
         self.has_begun = true;
         Ok(())
     }
@@ -168,7 +171,7 @@ mod tests {
     use super::*;
 
     const EVENTS: &str = "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n\
-        event: change\nid: 3\ndata: {\"revision\":3,\"op\":\"write\",\"p\":\"x\"}\n\n\
+        event: change\nid: 3-6\ndata: {\"revision\":3,\"op\":\"write\",\"cursor\":\"3-6\"}\n\n:\n\n\
         event: change\nid: 4\ndata: {\"revision\":4,\"op\":\"delete\",\"p\":\"x\"}\n\n\
         event: bookmark\nid: 7\ndata: {\"revision\":7}\n\n";
 
@@ -178,9 +181,9 @@ mod tests {
         let client = PhextClient { http, phext: None, tenant: None };
         let mut all = Changes::new(None, None, false);
         all.follow(&client, &[]).await.unwrap();
-        assert_eq!((all.revision, all.left), (Some(7), u64::MAX - 2));
+        assert_eq!((all.cursor, all.left), (Some(7.into()), u64::MAX - 2));
         let mut one = Changes::new(None, Some(1), true);
         one.follow(&client, &[]).await.unwrap();
-        assert_eq!((one.revision, one.left), (Some(3), 0));
+        assert_eq!((one.cursor, one.left), (Some(Cursor::new(3, 6)), 0));
     }
 }

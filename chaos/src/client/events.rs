@@ -70,8 +70,11 @@ impl EventStream {
     /// [`ClientError::Unanswered`] if nothing came for too long.
     pub async fn next(&mut self) -> Result<Option<Event>, ClientError> {
         loop {
-            if let Some(event) = take_event(&mut self.received) {
-                return Ok(Some(event));
+            while let Some(event) = take_event(&mut self.received) {
+                // A comment has neither name nor data.
+                if event != Event::default() {
+                    return Ok(Some(event));
+                }
             }
             let frame = timeout(SILENCE_MAX, self.body.frame()).await.map_err(|_| {
                 let detail = format!("no event in {SILENCE_MAX:?}");

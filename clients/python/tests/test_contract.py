@@ -113,6 +113,17 @@ def test_a_watch_resumes_after_the_last_event() -> None:
     assert [request.params["from"] for request in server.received[1:]] == ["4", "4", "4", "8"]
 
 
+def test_a_listing_resumes_with_its_cursor() -> None:
+    name, data = change(3)
+    with (
+        Server(events((name, {**data, "cursor": "3-90"})), events(change(91))) as server,
+        Ranch(server.url) as ranch,
+    ):
+        watch = ranch.watch(since="2-90")
+        assert [next(watch).cursor, next(watch).cursor] == ["3-90", None]
+    assert [request.params["from"] for request in server.received] == ["2-90", "3-90"]
+
+
 @pytest.mark.anyio
 async def test_an_asynchronous_watch_resumes_as_well() -> None:
     with Server(events(change(3)), DROPPED, events(change(5))) as server:

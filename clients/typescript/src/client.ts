@@ -242,7 +242,7 @@ export class Ranch {
   async *watch(
     pattern = '',
     options: Options & {
-      since?: number;
+      since?: number | string;
       texts?: boolean;
       every?: boolean;
       onReady?: (revision: number) => void;
@@ -271,10 +271,10 @@ export class Ranch {
             // A proxy may answer in place of a router, with a stream that has no events.
             if (event.name) retry.succeeded();
             const data = parse(event);
-            since = data.revision ?? since;
+            since = data.cursor ?? data.revision ?? since;
             if (event.name === 'change') yield toChange(data);
             if (event.name === 'ready') {
-              onReady?.(since ?? 0);
+              onReady?.(data.revision ?? 0);
               // A watch that resumes is not ready a second time.
               onReady = undefined;
             }
@@ -403,5 +403,6 @@ function toChange({ p, coordinate, bytes, modified, text, ...change }: WatchChan
     size: bytes,
     modified: new Date(modified),
     ...(text !== undefined && { text }),
+    ...(change.cursor !== undefined && { cursor: change.cursor }),
   };
 }

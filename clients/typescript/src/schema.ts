@@ -82,6 +82,7 @@ export interface Search {
 export interface WatchChange {
   bytes: number;
   coordinate: string;
+  cursor?: string;
   modified: string;
   op: 'write' | 'delete';
   p: string;

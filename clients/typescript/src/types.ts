@@ -58,6 +58,8 @@ export interface Change {
   modified: Date;
   /** Given if the watch asks for texts. */
   text?: string;
+  /** A new watch continues after this change with `since: change.cursor ?? change.revision`. */
+  cursor?: string;
 }
 
 interface Target {

@@ -109,6 +109,20 @@ test('a watch resumes after the last event', async () => {
   assert.deepEqual(later, ['4', '4', '4', '8']);
 });
 
+test('a listing resumes with its cursor', async () => {
+  const [name, data] = change(3);
+  const listed = { ...data, cursor: '3-90' };
+  const replies = [events([name, listed]), events(change(91))];
+  const requests = await serve(replies, async (url) => {
+    const watch = new Ranch({ url }).watch('', { since: '2-90' });
+    assert.equal((await watch.next()).value?.cursor, '3-90');
+    assert.equal((await watch.next()).value?.cursor, undefined);
+    await watch.return(undefined);
+  });
+  const cursors = requests.map((request) => request.params.from);
+  assert.deepEqual(cursors, ['2-90', '3-90']);
+});
+
 test('a signal ends a watch that waits', async () => {
   await serve([{ ...events(change(3)), stays: true }], async (url) => {
     const signal = AbortSignal.timeout(200);

@@ -1,8 +1,12 @@
 //! Pages of changes: the latest of each scroll after a revision, in order.
 //!
-//! The changes are read in order. A change counts if its scroll still has that revision.
-//! Deletions have rows of their own, which are merged in. See [`super::shard`] for how all of these
-//! are written.
+//! The changes are read in order. A change counts if its scroll had that revision at the revision
+//! as of which the page is read. That can be an earlier one than the last, so that a slow client
+//! reaches a consistent state while the tenant keeps changing.
+//!
+//! Deletions that the history covers are among the changes. The latest deletions also have rows of
+//! their own, which are merged in where the history does not reach. See [`super::shard`] for how
+//! all of these are written.
 
 use std::collections::HashMap;
 
@@ -16,6 +20,7 @@ use ranch_proto::value::ScrollHeader;
 
 use crate::state::appended_texts::AppendedTexts;
 use crate::state::change_log::ChangeLog;
+use crate::state::earlier_versions::EarlierVersions;
 use crate::state::error::StateError;
 use crate::state::reader::{ReadError, usage_row};
 use crate::state::shard::{
@@ -52,6 +57,14 @@ struct Deletion {
     scroll: Vec<u8>,
 }
 
+/// The rows of a tenant's latest deletions, which are numbered in order.
+struct Deletions<'a> {
+    view: &'a View<'a>,
+    group: GroupId,
+    tenant: &'a str,
+    totals: ChangeTotals,
+}
+
 /// A page under construction.
 struct Page<'a> {
     view: &'a View<'a>,
@@ -64,6 +77,12 @@ struct Page<'a> {
     usage: UsageRow,
     /// The history has all versions that were replaced after this revision.
     history_start: u64,
+    /// The client needs the deletions after this revision.
+    deletions_after: u64,
+    /// The revision of each scroll's last deletion, as far as deletions have rows.
+    last_deletions: HashMap<&'a [u8], u64>,
+    /// Results of [`Page::revision_of`] that were looked up in the history.
+    earlier_revisions: HashMap<Vec<u8>, Option<u64>>,
     limit: usize,
     bytes: usize,
     rows: usize,
@@ -80,34 +99,37 @@ pub(crate) fn page(
 ) -> Result<ChangesReply, ReadError> {
     let pattern = Pattern::parse(&list.pattern)?;
     let usage = usage_row(view, group, tenant)?;
-    let changes = usage.change_totals();
+    let totals = usage.change_totals();
+    let deletions = Deletions { view, group, tenant, totals };
+    let in_history = totals.journal_start().max(list.after.saturating_add(1))..=usage.revision;
     let reply = ChangesReply {
         complete_to: list.after,
         revision: usage.revision,
         generation: usage.generation,
+        as_of: if in_history.contains(&list.as_of) { list.as_of } else { usage.revision },
+        resumable_from: deletions.resumable_from()?,
         ..ChangesReply::default()
     };
     let too_old = || ChangesReply { too_old: true, ..reply.clone() };
     if list.after > 0 && list.generation != 0 && list.generation != usage.generation {
         return Ok(too_old());
     }
-    if list.after > usage.revision {
+    if list.after > 0 && list.after.max(list.deletions_after) > usage.revision {
         return if stale { Err(ReadError::Behind) } else { Ok(too_old()) };
     }
-    if list.after < changes.since && !is_prepared(view, group)? {
+    if list.after < totals.since && !is_prepared(view, group)? {
         return Err(ReadError::NotPrepared);
     }
-    let deletions_after = list.after.max(list.deletions_after);
-    let deletions = if deletions_after == 0 {
-        Vec::new()
-    } else {
+    let deletions_after = match (list.after, list.deletions_after) {
+        (0, 0) => u64::MAX,
         // A client at revision 0 has no scroll from before the feed began.
-        let first = if list.after == 0 { changes.since } else { 0 };
-        match deletions(view, group, tenant, &changes, deletions_after.max(first))? {
-            Some(deletions) => deletions,
-            None => return Ok(too_old()),
-        }
+        (0, after) => after.max(totals.since),
+        (reached, after) => after.max(reached),
     };
+    if !deletions.are_known_after(deletions_after)? {
+        return Ok(too_old());
+    }
+    let deletions = deletions.between(deletions_after, reply.as_of)?;
     let limit = list.limit as usize;
     let page = Page {
         view,
@@ -118,94 +140,131 @@ pub(crate) fn page(
         list,
         pattern: (pattern != Pattern::ALL).then_some(pattern),
         usage,
-        history_start: changes.history_start,
+        history_start: totals.history_start,
+        deletions_after,
+        last_deletions: deletions.iter().map(|next| (&next.scroll[..], next.revision)).collect(),
+        earlier_revisions: HashMap::new(),
         limit: if limit == 0 { PAGE_CHANGES } else { limit.min(PAGE_CHANGES) },
         bytes: 0,
         rows: 0,
         reply,
     };
-    Ok(page.fill(deletions)?)
+    Ok(page.fill(&deletions)?)
 }
 
-/// The deletions after a revision, in order; `None` if some of them may be missing.
-fn deletions(
-    view: &View<'_>,
-    group: GroupId,
-    tenant: &str,
-    changes: &ChangeTotals,
-    after: u64,
-) -> Result<Option<Vec<Deletion>>, StateError> {
-    if after < changes.since {
-        return Ok(None);
+impl Deletions<'_> {
+    /// Number of the oldest deletion that has a row.
+    fn oldest(&self) -> u64 {
+        self.totals.deletions.saturating_sub(DELETIONS_KEPT)
     }
-    let oldest = changes.deletions.saturating_sub(DELETIONS_KEPT);
-    let revision = |number| -> Result<u64, StateError> {
-        let row = view.get(&keys::deletion(group, tenant, number))?;
+
+    fn revision(&self, number: u64) -> Result<u64, StateError> {
+        let row = self.view.get(&keys::deletion(self.group, self.tenant, number))?;
         let row = row.ok_or(StateError::Row { what: "deletion" })?;
         Ok(DeletionRow::decode(&row)?.revision)
-    };
-    // The first deletion after the revision.
-    let (mut low, mut high) = (oldest, changes.deletions);
-    if high > low && revision(high - 1)? <= after {
-        low = high;
     }
-    while low < high {
-        let middle = low.midpoint(high);
-        if revision(middle)? <= after { low = middle + 1 } else { high = middle }
+
+    /// The first revision after which all deletions are recorded, and take at most half the rows.
+    fn resumable_from(&self) -> Result<u64, StateError> {
+        match self.totals.deletions.checked_sub(DELETIONS_KEPT / 2 + 1) {
+            Some(number) => self.revision(number),
+            None => Ok(self.totals.since),
+        }
     }
-    if oldest > 0 && low == oldest && revision(oldest)? > after + 1 {
-        return Ok(None);
+
+    /// Whether the history or these rows have all deletions after a revision.
+    fn are_known_after(&self, revision: u64) -> Result<bool, StateError> {
+        if revision >= self.totals.journal_start() {
+            return Ok(true);
+        }
+        if revision < self.totals.since {
+            return Ok(false);
+        }
+        Ok(self.oldest() == 0 || self.revision(self.oldest())? <= revision + 1)
     }
-    let mut found = Vec::new();
-    if low < changes.deletions {
-        view.for_each(keys::deletions_from(group, tenant, low), |_, row| {
+
+    /// The deletions after one revision and up to another one, in order.
+    fn between(&self, after: u64, last: u64) -> Result<Vec<Deletion>, StateError> {
+        let mut found = Vec::new();
+        let (mut low, mut high) = (self.oldest(), self.totals.deletions);
+        if after >= last || low == high || self.revision(high - 1)? <= after {
+            return Ok(found);
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.revision(middle)? <= after { low = middle + 1 } else { high = middle }
+        }
+        self.view.for_each(keys::deletions_from(self.group, self.tenant, low), |_, row| {
             let DeletionRow { revision, stamp_ms, replaced, scroll } = DeletionRow::decode(row)?;
-            found.push(Deletion { revision, stamp_ms, replaced, scroll: scroll.to_vec() });
-            Ok(true)
+            if revision <= last {
+                found.push(Deletion { revision, stamp_ms, replaced, scroll: scroll.to_vec() });
+            }
+            Ok(revision < last)
         })?;
+        Ok(found)
     }
-    Ok(Some(found))
 }
 
 impl Page<'_> {
-    fn fill(mut self, deletions: Vec<Deletion>) -> Result<ChangesReply, StateError> {
-        let deletions = self.latest(deletions)?;
-        let mut deletions = deletions.into_iter().peekable();
+    fn fill(mut self, deletions: &[Deletion]) -> Result<ChangesReply, StateError> {
+        let before_history = deletions.partition_point(|next| next.revision <= self.history_start);
+        let mut deletions = deletions[..before_history].iter().peekable();
         let log = self.changes;
-        let (start, last) = (self.usage.change_totals().journal_start(), self.usage.revision);
-        let mut ended = !log.for_each(self.list.after, start, last, |record, _| {
-            while let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision) {
-                if !self.add_deletion(&deletion)? {
-                    return Ok(false);
-                }
+        let (start, last) = (self.usage.change_totals().journal_start(), self.reply.as_of);
+        let mut has_room = true;
+        log.for_each(self.list.after, start, last, |record, _| {
+            while has_room
+                && let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision)
+            {
+                has_room = self.add_deletion(deletion)?;
+            }
+            if !has_room || record.revision > last {
+                return Ok(false);
             }
             let lookups = log.take_loaded_bytes() + self.appended.take_cost_bytes();
             self.rows += (record.text.len() + lookups) / ROW_TEXT_BYTES;
-            self.add(record)
+            has_room = self.add(record)?;
+            Ok(has_room)
         })?;
-        while !ended && let Some(deletion) = deletions.next() {
-            ended = !self.add_deletion(&deletion)?;
+        while has_room && let Some(deletion) = deletions.next() {
+            has_room = self.add_deletion(deletion)?;
         }
-        if !ended {
-            self.reply.complete_to = self.usage.revision;
+        if has_room {
+            self.reply.complete_to = last;
         }
         Ok(self.reply)
     }
 
-    /// Those deletions that are the latest change of their scroll. If every change is asked for,
-    /// those that the history does not have.
-    fn latest(&self, deletions: Vec<Deletion>) -> Result<Vec<Deletion>, StateError> {
-        let last: HashMap<Vec<u8>, u64> =
-            deletions.iter().map(|next| (next.scroll.clone(), next.revision)).collect();
-        let mut latest = Vec::new();
-        for deletion in deletions {
-            let is_latest = last.get(&deletion.scroll) == Some(&deletion.revision);
-            let in_history = self.list.every && deletion.revision > self.history_start;
-            if is_latest && !in_history && self.header(&deletion.scroll)?.is_none() {
-                latest.push(deletion);
-            }
+    /// The revision that a scroll had at `as_of`, given its current header; `None` if it did not
+    /// exist then.
+    fn revision_of(
+        &mut self,
+        scroll: &[u8],
+        header: Option<&ScrollHeader>,
+    ) -> Result<Option<u64>, StateError> {
+        let as_of = self.reply.as_of;
+        let current = header.map(|header| header.revision).filter(|revision| *revision <= as_of);
+        if current.is_some() || as_of == self.usage.revision {
+            return Ok(current);
         }
-        Ok(latest)
+        if let Some(known) = self.earlier_revisions.get(scroll) {
+            return Ok(*known);
+        }
+        let key = self.scroll_key(scroll);
+        let version = EarlierVersions::new(self.changes, &key).last_before(as_of + 1)?;
+        let found = version.filter(|version| version.until > as_of).map(|version| version.revision);
+        self.earlier_revisions.insert(scroll.to_vec(), found);
+        Ok(found)
+    }
+
+    /// Whether the client needs a deletion to reach the state at `as_of`.
+    fn needs_deletion(&mut self, scroll: &[u8], revision: u64) -> Result<bool, StateError> {
+        let is_repeated = self.last_deletions.get(scroll).is_some_and(|last| *last > revision);
+        if revision <= self.deletions_after || is_repeated {
+            return Ok(false);
+        }
+        let header = self.header(scroll)?;
+        Ok(self.revision_of(scroll, header.as_ref())?.is_none())
     }
 
     fn scroll_key(&self, scroll: &[u8]) -> Vec<u8> {
@@ -236,17 +295,19 @@ impl Page<'_> {
         change.kind = wire_kind(row.kind).into();
         change.modified_ms = row.stamp_ms;
         if row.kind == ChangeKind::Delete {
-            return Ok(if in_history { self.push(change) } else { self.pass(revision) });
+            let is_listed = in_history || self.needs_deletion(row.scroll, revision)?;
+            return Ok(if is_listed { self.push(change) } else { self.pass(revision) });
         }
-        let current = self.header(row.scroll)?.filter(|header| header.revision == revision);
-        if let Some(header) = current {
+        let header = self.header(row.scroll)?;
+        if let Some(header) = header.as_ref().filter(|header| header.revision == revision) {
             change.length = header.length.into();
             if self.list.texts {
                 change.text = self.text(row.scroll)?;
             }
             return Ok(self.push(change));
         }
-        if !in_history {
+        let is_replaced = self.revision_of(row.scroll, header.as_ref())? != Some(revision);
+        if is_replaced && !in_history {
             return Ok(self.pass(revision));
         }
         let (length, text) = match record.length {
@@ -258,7 +319,11 @@ impl Page<'_> {
             }
         };
         (change.length, change.text) = (length.into(), text);
-        Ok(self.push(change))
+        let has_room = self.push(change);
+        if has_room && is_replaced && self.reply.first_replaced == 0 {
+            self.reply.first_replaced = revision;
+        }
+        Ok(has_room)
     }
 
     /// The text of a scroll, unless it is in parts.
@@ -275,6 +340,9 @@ impl Page<'_> {
         let Some(change) = self.matching(&deletion.scroll, deletion.replaced)? else {
             return Ok(self.pass(deletion.revision));
         };
+        if !self.needs_deletion(&deletion.scroll, deletion.revision)? {
+            return Ok(self.pass(deletion.revision));
+        }
         Ok(self.push(Change {
             revision: deletion.revision,
             kind: schema::ChangeKind::ChangeDelete.into(),

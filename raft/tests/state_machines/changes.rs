@@ -381,12 +381,15 @@ fn missed_deletions_are_noticed() {
     let reply = page(&replica, &old);
     assert_eq!((reply.too_old, reply.changes.len(), reply.complete_to), (false, 9, 4_109));
     replica.run(3, command(vec![delete(&places[4_096])]));
-    let reply = page(&replica, &old);
-    assert_eq!((reply.too_old, reply.revision), (true, 8_197));
-    assert!(!page(&replica, &ListChanges { after: 4_101, ..old.clone() }).too_old);
+    let all = all_changes(&replica, ListChanges { limit: 0, ..old.clone() });
+    assert_eq!(all.len(), 4_097, "the history has more deletions than their rows");
+    replica.run(4, Command { drop_history: true, ..command(vec![delete(&places[4_097])]) });
+    let reply = page(&replica, &ListChanges { after: 4_101, ..old.clone() });
+    assert_eq!((reply.too_old, reply.revision), (true, 8_198));
+    assert!(!page(&replica, &ListChanges { after: 4_102, ..old.clone() }).too_old);
     // A list of all scrolls needs no deletions from before it began.
     let all = all_changes(&replica, ListChanges { limit: 2, ..ListChanges::default() });
-    assert_eq!(all.len(), 3);
+    assert_eq!(all.len(), 2);
     assert!(page(&replica, &ListChanges { after: 9_000, ..old }).too_old);
 }
 

@@ -220,10 +220,6 @@ pub async fn change<S: Shards>(
         }
     };
     check(&result)?;
-    call.app
-        .feeds
-        .yield_to_watchers(&caller.tenant, caller.shard.generation, result.revision)
-        .await;
     let mut response = response::text(sentence(result.bytes));
     let headers = response.headers_mut();
     headers.insert(REVISION, HeaderValue::from(result.revision));

@@ -1,7 +1,7 @@
 //! `watch`: the changes of a tenant as server-sent events, or by long polling.
 //!
 //! A watch may end at any time, for example because the router stops. The client continues with the
-//! last revision that it received.
+//! cursor of the last event that it received.
 
 mod watcher;
 
@@ -21,7 +21,7 @@ use crate::api::describe::{
 };
 use crate::api::{Call, scrolls};
 use crate::auth::Caller;
-use crate::change_feeds::SharedChange;
+use crate::change_feeds::{Cursor, SharedChange};
 use crate::error::ApiError;
 use crate::http::response::{self, BodyError, EVENTS, JSON, Pieces, Response};
 
@@ -30,6 +30,8 @@ pub use watcher::{Watcher, read_changes, read_revision};
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Interval of bookmarks, by which clients notice a broken connection.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(10);
+/// Takes the place of a bookmark while the client's mirror is not consistent.
+const COMMENT: &str = ":\n\n";
 /// Maximum duration of a long poll, in seconds.
 const WAIT_S_MAX: u64 = 300;
 
@@ -50,16 +52,15 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<R
         Some(_) => scrolls::phext(call.query)?,
         None => String::new(),
     };
-    let from = last_revision(call)?;
+    let from = cursor(call)?;
     let list = ListChanges {
-        after: from.unwrap_or(0),
         phext,
         pattern: pattern.to_string(),
         texts: call.query.flag("texts")?,
         every: call.query.flag("every")?,
         ..ListChanges::default()
     };
-    let mut watcher = Watcher::new(call, caller, list, pattern);
+    let mut watcher = Watcher::new(call, caller, from.unwrap_or_default(), list, pattern);
     // The first page decides the status.
     let changes = if from.is_some() {
         watcher.next().await?
@@ -82,18 +83,15 @@ pub fn check_version<S: Shards>(call: &Call<'_, S>) -> Result<(), ApiError> {
     Err(ApiError::NotImplemented { endpoint: "watch", meaning })
 }
 
-/// The revision that the client has reached; `None` if it only wants later changes. A browser
-/// reconnects with the first query and the id of the last event, which is newer.
-fn last_revision<S>(call: &Call<'_, S>) -> Result<Option<u64>, ApiError> {
-    let expected = "the id of an event, which is a revision";
-    match call.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
-        Some(id) => {
-            let revision = id.to_str().ok().and_then(|id| id.trim().parse().ok());
-            let error = ApiError::BadParameter { field: "Last-Event-ID", expected };
-            revision.map(Some).ok_or(error)
-        }
-        None => call.query.number("from"),
-    }
+/// Where the client continues; `None` if it only wants later changes. A browser reconnects with the
+/// first query and the id of the last event, which is newer.
+fn cursor<S>(call: &Call<'_, S>) -> Result<Option<Cursor>, ApiError> {
+    let (field, text) = match call.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
+        Some(id) => ("Last-Event-ID", Some(id.to_str().unwrap_or_default().trim())),
+        None => ("from", call.query.get("from")),
+    };
+    let cursor = text.map(str::parse).transpose();
+    cursor.map_err(|_| ApiError::BadParameter { field, expected: Cursor::EXPECTED })
 }
 
 /// A stream of server-sent events.
@@ -101,13 +99,14 @@ struct Events<S> {
     watcher: Watcher<S>,
     /// Changes that have been read and not sent.
     changes: Changes,
-    is_ready: bool,
+    /// The event to send as soon as the client's mirror is consistent.
+    due_mark: Option<&'static str>,
     next_bookmark: Instant,
 }
 
 fn events<S: Shards>(watcher: Watcher<S>, changes: Changes) -> Pieces {
     let next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
-    let events = Events { watcher, changes, is_ready: false, next_bookmark };
+    let events = Events { watcher, changes, due_mark: Some("ready"), next_bookmark };
     Box::pin(stream::unfold(events, |mut events| async move {
         let piece = events.next().await?;
         Some((Ok::<_, BodyError>(piece), events))
@@ -130,12 +129,14 @@ impl<S: Shards> Events<S> {
             if self.next_bookmark <= Instant::now() {
                 self.watcher.check_key_now().ok()?;
                 self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
-                return Some(self.mark("bookmark"));
+                self.due_mark.get_or_insert("bookmark");
+                if !self.watcher.is_consistent() {
+                    return Some(COMMENT.into());
+                }
             }
-            if self.watcher.is_current() {
-                if !self.is_ready {
-                    self.is_ready = true;
-                    return Some(self.mark("ready"));
+            if self.watcher.is_consistent() {
+                if let Some(name) = self.due_mark.take() {
+                    return Some(self.mark(name));
                 }
                 match tokio::time::timeout_at(self.next_bookmark, self.watcher.wait()).await {
                     Ok(true) => {}
@@ -162,7 +163,7 @@ async fn poll<S: Shards>(
 ) -> Result<Response, ApiError> {
     let deadline = Instant::now() + wait;
     while changes.is_empty() {
-        if watcher.is_current() {
+        if watcher.is_consistent() {
             let is_over = Instant::now() >= deadline;
             if is_over || tokio::time::timeout_at(deadline, watcher.wait()).await != Ok(true) {
                 break;
@@ -173,8 +174,8 @@ async fn poll<S: Shards>(
     Ok(response::live(JSON, document(watcher, changes)))
 }
 
-/// One JSON document with all changes up to the revision at which the watch began. It is streamed,
-/// because there may be many.
+/// One JSON document with the changes up to a revision at which the client's mirror is consistent.
+/// It is streamed, because there may be many.
 fn document<S: Shards>(watcher: Watcher<S>, changes: Changes) -> Pieces {
     let start = (watcher, changes, b"{\"changes\":[".to_vec(), true);
     Box::pin(stream::try_unfold(Some(start), |state| async move {
@@ -185,7 +186,7 @@ fn document<S: Shards>(watcher: Watcher<S>, changes: Changes) -> Pieces {
             }
             piece.extend_from_slice(change.json());
         }
-        if watcher.is_current() {
+        if watcher.is_consistent() {
             let end = format!("],\"revision\":{}}}", watcher.revision());
             piece.extend_from_slice(end.as_bytes());
             return Ok(Some((Bytes::from(piece), None)));
@@ -212,6 +213,7 @@ const CHANGES: &str = r#"{
                     "coordinate": {"type": "string"},
                     "bytes": {"type": "integer"},
                     "modified": {"type": "string"},
+                    "cursor": {"type": "string"},
                     "text": {"type": "string"}
                 }
             }
@@ -234,6 +236,7 @@ const WATCHED: &[Reply] = &[reply(
     &[("text/event-stream", EVENT), ("application/json", CHANGES)],
     "Events `change`, `ready` and `bookmark`, or JSON with `wait`.",
 )];
+const CURSOR: &str = r#"{"type": ["integer", "string"]}"#;
 const SECONDS: &str = r#"{"type": "integer", "minimum": 0, "maximum": 300}"#;
 
 pub static OPERATIONS: &[Operation] = &[operation(
@@ -243,7 +246,7 @@ pub static OPERATIONS: &[Operation] = &[operation(
     &[
         parameter("in", describe::STRING, "A pattern: `1.5.*/3.7.3/*`, `2.1`, `notes/`."),
         parameter("p", describe::STRING, "The phext; all phexts if absent."),
-        parameter("from", describe::NUMBER, "Begin after this revision; 0 lists all scrolls."),
+        parameter("from", CURSOR, "Begin after this revision or cursor; 0 lists all scrolls."),
         parameter("texts", describe::FLAG, "Include texts of up to 1 MiB."),
         parameter("every", describe::FLAG, "Include intermediate changes that the history has."),
         parameter("wait", SECONDS, "Respond in JSON, after at most this many seconds."),

@@ -5,6 +5,7 @@ use ranch_proto::Coordinate;
 use ranch_proto::schema::{Change, ChangeKind};
 use serde::Serialize;
 
+use super::Cursor;
 use crate::forward::ForwardError;
 use crate::http::date;
 
@@ -15,6 +16,8 @@ const END: &[u8] = b"\n\n";
 #[derive(Debug)]
 pub struct SharedChange {
     pub revision: u64,
+    /// Continues a watch after this change.
+    pub cursor: Cursor,
     pub phext: String,
     pub coordinate: Coordinate,
     pub is_deletion: bool,
@@ -34,20 +37,24 @@ struct Data<'a> {
     coordinate: String,
     bytes: u64,
     modified: String,
+    /// Only if the revision is not enough to continue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<Cursor>,
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<&'a str>,
 }
 
 impl SharedChange {
-    /// Formats a change.
+    /// Formats a change. Its cursor is for a client that needs no deletions up to `listed`.
     ///
     /// # Errors
     /// [`ForwardError::InvalidReply`] if its coordinate or text is malformed.
-    pub fn new(change: Change) -> Result<Self, ForwardError> {
+    pub fn new(change: Change, listed: u64) -> Result<Self, ForwardError> {
         let malformed = |_| ForwardError::InvalidReply;
         let coordinate = Coordinate::from_key(&change.coordinate).map_err(malformed)?;
         let text = change.text.as_deref().map(std::str::from_utf8).transpose();
         let is_deletion = change.kind() == ChangeKind::ChangeDelete;
+        let cursor = Cursor::new(change.revision, listed);
         let data = Data {
             revision: change.revision,
             op: if is_deletion { "delete" } else { "write" },
@@ -55,16 +62,27 @@ impl SharedChange {
             coordinate: coordinate.to_string(),
             bytes: change.length,
             modified: date::rfc3339(change.modified_ms),
+            cursor: cursor.listed().map(|_| cursor),
             text: text.map_err(|_| ForwardError::InvalidReply)?,
         };
-        let mut event = format!("event: change\nid: {}\ndata: ", change.revision).into_bytes();
+        let mut event = format!("event: change\nid: {cursor}\ndata: ").into_bytes();
         let json_at = event.len();
         // Neither writing to a Vec nor serializing this struct can fail.
         serde_json::to_writer(&mut event, &data).map_err(|_| ForwardError::InvalidReply)?;
         event.extend_from_slice(END);
         let event = event.into();
         let Change { revision, phext, length, modified_ms, .. } = change;
-        Ok(Self { revision, phext, coordinate, is_deletion, length, modified_ms, event, json_at })
+        Ok(Self {
+            revision,
+            cursor,
+            phext,
+            coordinate,
+            is_deletion,
+            length,
+            modified_ms,
+            event,
+            json_at,
+        })
     }
 
     /// The change as a server-sent event.

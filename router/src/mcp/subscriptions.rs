@@ -88,7 +88,7 @@ impl<S: Shards> Follower<S> {
     fn new(call: &Call<'_, S>, caller: &Caller) -> Self {
         Self {
             app: Arc::clone(call.app),
-            watcher: Watcher::new(call, caller, ListChanges::default(), Pattern::ALL),
+            watcher: Watcher::new(call, caller, 0.into(), ListChanges::default(), Pattern::ALL),
             resources: Vec::new(),
             next_comment: Instant::now() + COMMENT_INTERVAL,
         }
@@ -119,7 +119,7 @@ impl<S: Shards> Follower<S> {
 
     /// The resources that the next changes concern.
     async fn updated(&mut self) -> Vec<String> {
-        if self.watcher.is_current() && !self.watcher.wait().await {
+        if self.watcher.is_consistent() && !self.watcher.wait().await {
             // The shared reader has ended. A new one follows, unless the router stops.
             self.watcher.move_to(self.watcher.revision());
             tokio::time::sleep(ERROR_PAUSE).await;

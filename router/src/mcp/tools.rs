@@ -165,12 +165,15 @@ static DEFINITIONS: &[Definition] = &[
     Definition {
         name: "recent_changes",
         about: "List which scrolls were written or deleted last, in order. To follow what others \
-                do, pass the highest revision that you have seen as `after`.",
+                do, pass `next` or else the highest `revision` of the answer as `after`.",
         effect: Effect::Reads,
         arguments: r#"{
             "phext": {"type": "string", "description": "Default: all phexts."},
             "pattern": {"type": "string", "description": "As for phext_toc."},
-            "after": {"type": "integer", "description": "Only changes after this revision."},
+            "after": {
+                "type": "string",
+                "description": "Only changes after this revision or `next`."
+            },
             "wait": {
                 "type": "integer",
                 "maximum": 50,

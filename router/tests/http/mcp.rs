@@ -356,6 +356,26 @@ async fn agents_follow_what_others_change() {
     assert_eq!(changes(&client, json!({})).await.last(), Some(&63));
 }
 
+#[tokio::test]
+async fn agents_continue_a_listing_after_forgotten_deletions() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    let ops = (1..=600).map(|n| json!({"op": "write", "c": format!("notes/{n}"), "text": "a"}));
+    let batch = json!({"ops": ops.collect::<Vec<_>>()}).to_string();
+    assert_eq!(client.post("/api/v2/batch", batch).await.status.as_u16(), 200);
+    router.shards.state.lock().dropped_until = 600;
+    let (mut after, mut listed) = (json!(0), 0);
+    while !after.is_null() {
+        let answer = answer_of(&client, "recent_changes", json!({"after": after})).await;
+        listed += answer["results"].as_array().unwrap().len();
+        after = answer["next"].clone();
+        assert!(after.is_null() || after == format!("{listed}-600"), "{after}");
+    }
+    assert_eq!(listed, 600);
+    let old = answer_of(&client, "recent_changes", json!({"pattern": "notes/7"})).await;
+    assert_eq!((&old["results"][0]["revision"], &old["revision"]), (&json!(7), &json!(600)));
+}
+
 /// A stream of notifications.
 struct Stream {
     body: Incoming,

@@ -138,6 +138,19 @@ async fn watches_that_cannot_be_served_are_refused_by_name() {
 }
 
 #[tokio::test]
+async fn a_listing_continues_with_its_cursor_after_forgotten_deletions() {
+    let router = filled().await;
+    let client = router.client(WILL);
+    router.shards.state.lock().dropped_until = 4;
+    let listing = client.get("/api/v2/watch?from=0&wait=0").await.json();
+    let cursors = [0, 1, 2].map(|at| listing["changes"][at]["cursor"].as_str());
+    assert_eq!(cursors, [Some("1-5"), Some("3-5"), None]);
+    let rest = ["write x notes/c 4", "ready 5"];
+    Events::open(&client, "from=3-5").await.are(&rest).await;
+    Events::open(&client.with("last-event-id", "3-5"), "from=0").await.are(&rest).await;
+}
+
+#[tokio::test]
 async fn watchers_of_a_tenant_share_one_reader() {
     let router = Router::start().await;
     let client = router.client(WILL);

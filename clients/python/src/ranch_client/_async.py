@@ -142,7 +142,7 @@ class AsyncRanch:
         pattern: str | None = None,
         *,
         phext: str | None = None,
-        since: int | None = None,
+        since: int | str | None = None,
         texts: bool = False,
         every: bool = False,
         on_ready: Callable[[int], object] | None = None,

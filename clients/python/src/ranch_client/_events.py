@@ -78,9 +78,9 @@ class Follower:
 
     def _handle(self, event: dict[str, str]) -> Change | None:
         data: Any = json.loads(event.get("data") or "{}")
-        revision = data.get("revision", event.get("id"))
-        if revision is not None:
-            self._params["from"] = str(revision)
+        cursor = data.get("cursor", data.get("revision", event.get("id")))
+        if cursor is not None:
+            self._params["from"] = str(cursor)
         name = event.get("event")
         if name:
             # A proxy may answer in place of a router, with a stream that has no events.
@@ -100,4 +100,5 @@ class Follower:
             size=change["bytes"],
             modified=parse_time(change["modified"]),
             text=change.get("text"),
+            cursor=change.get("cursor"),
         )

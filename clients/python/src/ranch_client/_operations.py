@@ -271,7 +271,7 @@ class Operations:
         self,
         pattern: str | None,
         phext: str | None,
-        since: int | None,
+        since: int | str | None,
         *,
         texts: bool,
         every: bool,

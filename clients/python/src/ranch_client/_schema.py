@@ -98,6 +98,7 @@ class WatchChange(TypedDict):
 
     bytes: int
     coordinate: str
+    cursor: NotRequired[str]
     modified: str
     op: Literal["write", "delete"]
     p: str

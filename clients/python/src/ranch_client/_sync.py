@@ -165,12 +165,12 @@ class Ranch:
         pattern: str | None = None,
         *,
         phext: str | None = None,
-        since: int | None = None,
+        since: int | str | None = None,
         texts: bool = False,
         every: bool = False,
         on_ready: Callable[[int], object] | None = None,
     ) -> Iterator[Change]:
-        """Follow changes, from now on or since a revision.
+        """Follow changes, from now on or since a revision or the cursor of a change.
 
         0 begins with all scrolls that there are; when they are complete, `on_ready` is called with
         the revision. The watch reconnects by itself. It delivers the latest change of each scroll,

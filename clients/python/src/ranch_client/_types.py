@@ -75,7 +75,10 @@ class Version:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A change of a scroll. `text` is given if the watch asks for texts."""
+    """A change of a scroll. `text` is given if the watch asks for texts.
+
+    A new watch continues after it with `since=change.cursor or change.revision`.
+    """
 
     revision: int
     op: Literal["write", "delete"]
@@ -84,6 +87,7 @@ class Change:
     size: int
     modified: datetime
     text: str | None = None
+    cursor: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,9 @@ use crate::api::Call;
 use crate::app::App;
 use crate::auth::{self, Caller};
 use crate::budget::PAGE_MEMORY_BYTES;
-use crate::change_feeds::{Feed, FeedKey, Publisher, SharedChange};
+use crate::change_feeds::{
+    Cursor, Feed, FeedKey, Position, Publisher, Recent, SharedChange, Window,
+};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 
@@ -30,7 +32,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 /// Pause of a reader that may not wait at the shard.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The position of one client in the changes of its tenant.
+/// Follows the changes of a tenant for one client.
 pub struct Watcher<S> {
     app: Arc<App<S>>,
     caller: Caller,
@@ -38,27 +40,27 @@ pub struct Watcher<S> {
     credentials: HeaderMap,
     /// Epoch of the directory when the key was last checked.
     epoch: u64,
-    /// What the client asks for. `after` is the revision that it has reached.
-    list: ListChanges,
-    pattern: Pattern,
-    /// The tenant's revision when the watch began.
-    first_revision: Option<u64>,
+    position: Position,
     feed: Option<Arc<Feed>>,
     /// The memory of the last page from the shard, until the client asks for more.
     page: Option<Share>,
 }
 
 impl<S: Shards> Watcher<S> {
-    /// A watcher for what `list` asks for. It begins after `list.after`.
-    pub fn new(call: &Call<'_, S>, caller: &Caller, list: ListChanges, pattern: Pattern) -> Self {
+    /// A watcher for what `list` asks for, from a cursor on.
+    pub fn new(
+        call: &Call<'_, S>,
+        caller: &Caller,
+        from: Cursor,
+        list: ListChanges,
+        pattern: Pattern,
+    ) -> Self {
         Self {
             app: Arc::clone(call.app),
             caller: caller.clone(),
             credentials: auth::credentials(call.headers),
             epoch: 0,
-            list: ListChanges { limit: PAGE, ..list },
-            pattern,
-            first_revision: None,
+            position: Position::new(from, ListChanges { limit: PAGE, ..list }, pattern),
             feed: None,
             page: None,
         }
@@ -67,28 +69,25 @@ impl<S: Shards> Watcher<S> {
     /// Moves to the last revision, so that only later changes follow.
     pub async fn skip_to_now(&mut self) -> Result<(), ApiError> {
         let reply = read_revision(&self.app, &self.caller).await?;
-        self.list.after = reply.revision;
-        self.list.generation = reply.generation;
-        self.first_revision = Some(reply.revision);
+        self.position.skip_to_end(&reply);
         Ok(())
     }
 
     /// Moves to a revision, so that the changes after it follow.
     pub fn move_to(&mut self, revision: u64) {
-        self.list =
-            ListChanges { after: revision, generation: 0, deletions_after: 0, ..self.list.clone() };
-        self.first_revision = None;
+        self.position.move_to(revision.into());
         self.feed = None;
     }
 
-    /// The revision up to which the client has everything.
+    /// The revision that the client has reached.
     pub fn revision(&self) -> u64 {
-        self.list.after
+        self.position.revision()
     }
 
-    /// Whether the client has everything that there was when the watch began.
-    pub fn is_current(&self) -> bool {
-        self.first_revision.is_some_and(|first| self.list.after >= first)
+    /// Whether the client has the tenant as it was at [`Self::revision`]. If not, further changes
+    /// are available without waiting.
+    pub fn is_consistent(&self) -> bool {
+        self.position.is_consistent()
     }
 
     /// Further changes that are available now; none if they do not concern the client.
@@ -98,14 +97,12 @@ impl<S: Shards> Watcher<S> {
     pub async fn next(&mut self) -> Result<Vec<Arc<SharedChange>>, ApiError> {
         self.page = None;
         self.check_key()?;
-        let recent = self.feed.as_ref().and_then(|feed| feed.after(self.list.after));
-        if let Some(recent) = recent
-            && let Some(changes) = self.select(&recent.changes)
-        {
-            self.list.after = recent.complete_to;
+        let recent = self.feed.as_ref().and_then(|feed| feed.after(self.revision()));
+        if let Some(changes) = recent.and_then(|recent| self.position.take(&recent)) {
             return Ok(changes);
         }
-        self.read().await
+        let reply = self.read_page(self.position.request()).await?;
+        self.position.accept(reply)
     }
 
     /// Waits for further changes of the tenant. Returns false if the watch ends here and the client
@@ -115,7 +112,7 @@ impl<S: Shards> Watcher<S> {
         let feed = self.feed.take().unwrap_or_else(|| self.join());
         let feed = Arc::clone(self.feed.insert(feed));
         tokio::select! {
-            has_changes = feed.wait(self.list.after) => has_changes,
+            has_changes = feed.wait(self.position.revision()) => has_changes,
             () = self.app.feeds.closed() => false,
         }
     }
@@ -135,55 +132,6 @@ impl<S: Shards> Watcher<S> {
         auth::check_again(&directory, &self.credentials, &self.caller)
     }
 
-    /// Reads a page from the shard.
-    async fn read(&mut self) -> Result<Vec<Arc<SharedChange>>, ApiError> {
-        let reply = self.read_page(self.list.clone()).await?;
-        if reply.too_old {
-            return Err(ApiError::ChangesGone { revision: reply.revision });
-        }
-        // Without progress, this would never end.
-        if reply.complete_to <= self.list.after && reply.complete_to < reply.revision {
-            return Err(ForwardError::InvalidReply.into());
-        }
-        if self.first_revision.is_none() {
-            self.first_revision = Some(reply.revision);
-            if self.list.after == 0 {
-                // The client has no scrolls yet, so it needs no earlier deletions. The first
-                // revision of a tenant is never a deletion.
-                self.list.deletions_after = reply.revision.max(1);
-            }
-        }
-        self.list.after = reply.complete_to;
-        self.list.generation = reply.generation;
-        let changes =
-            reply.changes.into_iter().map(|change| SharedChange::new(change).map(Arc::new));
-        Ok(changes.collect::<Result<_, _>>()?)
-    }
-
-    /// The changes that the client asks for; `None` if only the shard can tell.
-    fn select(&self, changes: &[Arc<SharedChange>]) -> Option<Vec<Arc<SharedChange>>> {
-        let mut selected = Vec::new();
-        for change in changes {
-            if self.matches(change)? {
-                selected.push(Arc::clone(change));
-            }
-        }
-        Some(selected)
-    }
-
-    fn matches(&self, change: &SharedChange) -> Option<bool> {
-        if !self.list.phext.is_empty() && self.list.phext != change.phext {
-            return Some(false);
-        }
-        if self.pattern.matches(&change.coordinate) {
-            return Some(true);
-        }
-        // A scroll from before exact paths belongs to several paths. The shard knows which ones
-        // these are.
-        let may_match = change.is_deletion && self.pattern.matches_legacy(&change.coordinate);
-        (!may_match).then_some(false)
-    }
-
     /// Reads changes within the tenant's memory for pages.
     async fn read_page(&mut self, list: ListChanges) -> Result<ChangesReply, ForwardError> {
         let bytes = if list.texts { 2 * PAGE_MEMORY_BYTES } else { PAGE_MEMORY_BYTES / 2 };
@@ -195,11 +143,11 @@ impl<S: Shards> Watcher<S> {
     }
 
     fn join(&self) -> Arc<Feed> {
-        let texts = self.list.texts;
+        let texts = self.position.wants_texts();
         let (tenant, generation) = (self.caller.tenant.clone(), self.caller.shard.generation);
         let (app, caller) = (Arc::clone(&self.app), self.caller.clone());
         let start = |publisher| follow(app, caller, texts, publisher);
-        self.app.feeds.join(FeedKey { tenant, generation, texts }, self.list.after, start)
+        self.app.feeds.join(FeedKey { tenant, generation, texts }, self.revision(), start)
     }
 }
 
@@ -212,17 +160,8 @@ async fn follow<S: Shards>(app: Arc<App<S>>, caller: Caller, texts: bool, publis
             Some(_) => WAIT_MAX.min(app.options.request_deadline / 2),
             None => Duration::ZERO,
         };
-        let list = ListChanges {
-            after: publisher.end(),
-            generation,
-            // A watcher may have received a scroll that was deleted before this request. The first
-            // revision of a tenant is never a deletion.
-            deletions_after: 1,
-            texts,
-            every: true,
-            wait_ms: wait.as_millis() as u32,
-            ..ListChanges::default()
-        };
+        let wait_ms = wait.as_millis() as u32;
+        let list = ListChanges { generation, wait_ms, ..Window::request(publisher.end(), texts) };
         let read = read_from_leader(&app, &caller, list).await;
         drop(permit);
         match read {
@@ -231,9 +170,8 @@ async fn follow<S: Shards>(app: Arc<App<S>>, caller: Caller, texts: bool, publis
             Ok(Some(reply)) => {
                 generation = reply.generation;
                 let is_idle = reply.changes.is_empty();
-                let changes = reply.changes.into_iter().map(SharedChange::new);
-                let Ok(changes) = changes.collect::<Result<_, _>>() else { return };
-                publisher.publish(changes, reply.complete_to);
+                let Ok(recent) = Recent::try_from(reply) else { return };
+                publisher.publish(recent);
                 if is_idle && wait.is_zero() {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }

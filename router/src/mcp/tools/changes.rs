@@ -1,6 +1,5 @@
 //! The tools for recent changes and earlier versions.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use ranch_proto::schema::ListChanges;
@@ -14,14 +13,17 @@ use crate::api::Call;
 use crate::api::versions::{self, Version};
 use crate::api::watch::{self, Watcher};
 use crate::auth::Caller;
-use crate::change_feeds::SharedChange;
+use crate::change_feeds::{Cursor, SharedChange};
 use crate::error::ApiError;
+use crate::forward::ForwardError;
 use crate::http::date;
 
 /// Number of changes if the agent specifies no start.
 const LATEST: usize = 50;
-/// Numbers of revisions that are searched for them in turn, until there are enough.
-const SEARCHED: [u64; 3] = [LATEST as u64, 1_000, 20_000];
+/// Maximum changes on a page that is read to find them.
+const PAGE: u32 = 500;
+/// Factor by which the searched range of revisions grows while there are too few.
+const RANGE_GROWTH: u64 = 4;
 /// Maximum wait for a change, in seconds. Many clients end a call after a minute.
 const WAIT_S_MAX: u64 = 50;
 
@@ -40,7 +42,7 @@ pub struct History {
 pub struct Recent {
     phext: Option<String>,
     pattern: Option<String>,
-    after: Option<u64>,
+    after: Option<Cursor>,
     wait: Option<u64>,
 }
 
@@ -100,75 +102,97 @@ pub async fn recent_changes<S: Shards>(
     let list = ListChanges { phext, pattern: pattern.to_string(), ..ListChanges::default() };
     let outcome = match after {
         Some(after) => {
-            let watcher = Watcher::new(call, caller, ListChanges { after, ..list }, pattern);
+            let watcher = Watcher::new(call, caller, after, list, pattern);
             following(watcher, Duration::from_secs(wait)).await
         }
         None => latest(call, caller, list).await,
     };
-    let (items, more) = outcome.map_err(|error| match error {
+    outcome.map_err(|error| match error {
         ApiError::ChangesGone { .. } => ToolError::ChangesGone,
         error => error.into(),
-    })?;
-    Ok(items.finish(more))
+    })
 }
 
-/// The changes from the position of a watcher on, in order, and whether there are more. Waits for
-/// one if there is none.
+/// An answer of `recent_changes`.
+struct ChangeList {
+    items: Items,
+    /// The highest revision that the agent knows.
+    seen: u64,
+}
+
+impl ChangeList {
+    /// Adds a change, unless the answer would become too long.
+    fn add(&mut self, change: &SharedChange) -> bool {
+        self.seen = change.revision;
+        self.items.add(serde_json::json!(change.cursor), &ChangeItem::from(change))
+    }
+
+    /// Ends a list that is complete up to a revision. The answer names that revision if it is not
+    /// that of the last change, which may be too old to continue with.
+    fn finish_at(self, revision: u64) -> CallToolResult {
+        if revision > self.seen { self.items.finish_at(revision) } else { self.items.finish(false) }
+    }
+}
+
+/// The changes from the position of a watcher on, in order. Waits for one if there is none.
 async fn following<S: Shards>(
     mut watcher: Watcher<S>,
     wait: Duration,
-) -> Result<(Items, bool), ApiError> {
+) -> Result<CallToolResult, ApiError> {
     let deadline = Instant::now() + wait;
-    let mut items = Items::default();
+    let mut list = ChangeList { items: Items::default(), seen: watcher.revision() };
     loop {
-        for change in watcher.next().await? {
-            if !items.add(change.revision, &ChangeItem::from(&*change)) {
-                return Ok((items, true));
-            }
+        if !watcher.next().await?.iter().all(|change| list.add(change)) {
+            return Ok(list.items.finish(true));
         }
-        if watcher.is_current() {
-            let is_over = !items.is_empty() || Instant::now() >= deadline;
+        if watcher.is_consistent() {
+            let is_over = !list.items.is_empty() || Instant::now() >= deadline;
             if is_over || tokio::time::timeout_at(deadline, watcher.wait()).await != Ok(true) {
-                return Ok((items, false));
+                return Ok(list.finish_at(watcher.revision()));
             }
         }
     }
 }
 
 /// The latest changes, in order.
+///
+/// Shards list changes forwards, and most revisions may be unused or concern other scrolls. So this
+/// goes back in ranges, which grow while they fit on a page, and shrink when they do not.
 async fn latest<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     list: ListChanges,
-) -> Result<(Items, bool), ApiError> {
-    let newest = watch::read_revision(call.app, caller).await?.revision;
-    let mut found = VecDeque::new();
-    for revisions in SEARCHED {
-        let after = newest.saturating_sub(revisions);
-        found.clear();
-        // The first revision of a tenant is never a deletion.
-        let mut list = ListChanges { after, deletions_after: after.max(1), ..list.clone() };
-        loop {
-            let page = watch::read_changes(call.app, caller, list.clone()).await?;
-            if page.too_old && list.deletions_after < newest {
-                // The shard does not have all of these deletions any more.
-                list.deletions_after = newest;
-                continue;
-            }
-            for change in page.changes {
-                found.push_back(SharedChange::new(change)?);
-            }
-            found.drain(..found.len().saturating_sub(LATEST));
-            if page.complete_to <= list.after || page.complete_to >= page.revision {
-                break;
-            }
-            (list.after, list.generation) = (page.complete_to, page.generation);
-        }
-        if found.len() == LATEST || after == 0 {
-            break;
+) -> Result<CallToolResult, ApiError> {
+    let now = watch::read_revision(call.app, caller).await?;
+    let mut found = Vec::new();
+    let (mut end, mut revisions) = (now.revision, LATEST as u64);
+    // The first revision of a tenant is never a deletion.
+    let mut deletions_after = now.resumable_from.max(1);
+    while end > 0 && found.len() < LATEST {
+        let after = end.saturating_sub(revisions);
+        let range = ListChanges { after, deletions_after, limit: PAGE, ..list.clone() };
+        let mut page = watch::read_changes(call.app, caller, range).await?;
+        if page.too_old && deletions_after < page.revision {
+            // The shard does not have all of these deletions any more.
+            deletions_after = page.revision;
+        } else if page.too_old {
+            return Err(ApiError::ChangesGone { revision: page.revision });
+        } else if page.complete_to >= end {
+            page.changes.retain(|change| change.revision <= end);
+            found.extend(page.changes.into_iter().rev());
+            (end, revisions) = (after, revisions.saturating_mul(RANGE_GROWTH));
+        } else if page.complete_to > after {
+            revisions = (end - page.complete_to).div_ceil(2);
+        } else {
+            return Err(ForwardError::InvalidReply.into());
         }
     }
-    let mut items = Items::default();
-    let has_room = found.iter().all(|change| items.add(change.revision, &ChangeItem::from(change)));
-    Ok((items, !has_room))
+    found.truncate(LATEST);
+    let mut list = ChangeList { items: Items::default(), seen: 0 };
+    for change in found.into_iter().rev() {
+        if !list.add(&SharedChange::new(change, deletions_after)?) {
+            return Ok(list.items.finish(true));
+        }
+    }
+    Ok(list.finish_at(now.revision))
 }

@@ -40,6 +40,12 @@ impl Items {
         CallToolResult::success(vec![ContentBlock::text(self.into_json(more))])
     }
 
+    /// A complete answer, with the revision up to which it is complete.
+    pub fn finish_at(self, revision: u64) -> CallToolResult {
+        let json = format!("{{\"results\":[{}],\"next\":null,\"revision\":{revision}}}", self.json);
+        CallToolResult::success(vec![ContentBlock::text(json)])
+    }
+
     /// The answer as JSON.
     pub fn into_json(self, more: bool) -> String {
         let next = serde_json::json!(self.last.filter(|_| more));

@@ -43,6 +43,7 @@ impl State {
         let revision = self.revision(tenant);
         let mut reply =
             ChangesReply { complete_to: revision, revision, generation: 1, ..Default::default() };
+        reply.resumable_from = self.dropped_until;
         let deletions_after = list.after.max(list.deletions_after);
         let is_forgotten = deletions_after > 1 && deletions_after < self.dropped_until;
         if list.after > revision || is_forgotten {
