@@ -63,6 +63,7 @@ impl Appender {
         }
         let blocks = aligned(&mut self.buffer, length);
         let checksum = frame.encode(at.seed, blocks);
+        frame.put_link(at.seed ^ at.segment.salt, blocks);
         write(&self.file, blocks, at.offset as u64)?;
         fail::fail_point!("log_fsync_fails", |_| {
             Err(io::Error::other("a failure injected by a test"))

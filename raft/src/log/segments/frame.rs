@@ -1,14 +1,17 @@
 //! The format of a segment: frames, each with one batch of operations.
 //!
 //! ```text
-//! frame     = checksum u64 | length u32 | sequence u64 | oldest u64 | operation* | padding
+//! frame     = checksum u64 | length u32 | sequence u64 | oldest u64 | operation* | link | padding
 //! operation = kind u8 | key_length u8 | value_length u32 | key | value
 //! ```
 //!
 //! Numbers are big-endian, `length` counts the bytes of the operations, and the padding fills the
-//! last block. The checksum is the XXH3 of everything between it and the padding. Its seed is the
-//! salt of the segment XOR the checksum of the previous frame there. So frames that remain from an
+//! last block. The checksum is the XXH3 of everything between it and the link. Its seed is the salt
+//! of the segment XOR the checksum of the previous frame there. So frames that remain from an
 //! earlier use of the file are invalid, as are all frames after one that was replaced.
+//!
+//! The link repeats that previous checksum, so that a frame can be recognized after a damaged one.
+//! It is absent if the last block has no room for it, and 0 in frames of version 0.2.0.
 
 use bytes::{Buf as _, BufMut as _};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -102,6 +105,20 @@ impl<'a> Frame<'a> {
         let checksum = self.checksum(out, seed);
         out[..CHECKSUM_BYTES].copy_from_slice(&checksum.to_be_bytes());
         checksum
+    }
+
+    /// Adds the link to the encoded frame.
+    pub(super) fn put_link(&self, link: u64, encoded: &mut [u8]) {
+        if let Some(place) = encoded[HEADER_BYTES + self.body.len()..self.size()].first_chunk_mut()
+        {
+            *place = link.to_be_bytes();
+        }
+    }
+
+    /// The link of the encoded frame.
+    pub(super) fn link(&self, encoded: &[u8]) -> Option<u64> {
+        let padding = encoded.get(HEADER_BYTES + self.body.len()..self.size())?;
+        padding.first_chunk().copied().map(u64::from_be_bytes)
     }
 
     /// The frame at the beginning of `bytes` and its checksum; `None` if there is no intact one.

@@ -1,7 +1,8 @@
 //! Reads all frames of a log at startup.
 //!
 //! The log ends before the first frame of the newest segment that is not intact. The watermark
-//! shows whether that frame had been acknowledged. Frames that are missing elsewhere are damage.
+//! shows whether that frame had been acknowledged, and so does any intact frame after it. Frames
+//! that are missing elsewhere are damage.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +11,7 @@ use std::path::Path;
 use rustix::fs::{Advice, fadvise};
 
 use super::file::{Position, SegmentId};
-use super::frame::Frame;
+use super::frame::{BLOCK_BYTES, Frame};
 use super::index::Index;
 use crate::log::engine::EngineError;
 
@@ -34,11 +35,17 @@ impl<'a> Frames<'a> {
         Self { bytes, next: Position::start_of(segment) }
     }
 
-    /// Whether an intact frame continues the next one, which has then been synced.
+    /// Whether an intact frame follows the next one, which has then been synced. The header of a
+    /// damaged frame does not say where that frame ends, so any block may begin the following one.
     fn is_continued(&self) -> bool {
-        let next = self.bytes.get(self.next.offset..).and_then(Frame::decode_unchecked);
-        let after = next.map(|(frame, checksum)| self.next.after(&frame, checksum));
-        after.is_some_and(|next| Self { next, ..*self }.next().is_some())
+        let is_intact = |next| Self { next, ..*self }.next().is_some();
+        (self.next.offset..self.bytes.len()).step_by(BLOCK_BYTES).any(|offset| {
+            let encoded = &self.bytes[offset..];
+            let Some((frame, checksum)) = Frame::decode_unchecked(encoded) else { return false };
+            let seed = self.next.segment.salt ^ frame.link(encoded).unwrap_or(0);
+            let at = Position { offset, seed, ..self.next };
+            is_intact(at) || is_intact(at.after(&frame, checksum))
+        })
     }
 }
 

@@ -141,19 +141,33 @@ fn any_loss_before_the_newest_segment_is_damage() {
 }
 
 #[test]
-fn frames_after_a_replaced_one_do_not_return() {
+fn a_lost_block_before_the_last_frame_is_damage() {
     let dir = Scratch::new();
-    let segments = create(&dir);
-    put(&segments, 1, b"lost");
-    put(&segments, 2, b"lost");
+    let options = LogOptions::default();
+    let segments = Segments::create(dir.path(), &options, 0).unwrap();
+    for (key, bytes) in (0..).zip([9, 9, 2 * BLOCK_BYTES, 9, 9]) {
+        put(&segments, key, &vec![b'x'; bytes]);
+    }
     let file = &files(&dir)[0];
-    flip(file, 1);
-    assert!(reopen(&dir).is_err(), "the next frame shows that this one was synced");
-    let mut bytes = fs::read(file).unwrap();
-    bytes[BLOCK_BYTES..][..BLOCK_BYTES].fill(0);
-    fs::write(file, bytes).unwrap();
-    put(&reopen(&dir).unwrap(), 3, b"new");
-    assert_eq!(rows(&reopen(&dir).unwrap()), [(3, b"new".to_vec())].into());
+    let intact = fs::read(file).unwrap();
+    let open_without = |mut bytes: Vec<u8>, blocks: std::ops::Range<usize>, filler| {
+        bytes[blocks.start * BLOCK_BYTES..blocks.end * BLOCK_BYTES].fill(filler);
+        fs::write(file, bytes).unwrap();
+        Segments::open(dir.path(), &options)
+    };
+    for (first, filler) in (0..6).flat_map(|first| [(first, 0), (first, 0xFF)]) {
+        for end in first + 1..=6 {
+            let opened = open_without(intact.clone(), first..end, filler);
+            assert!(matches!(opened, Err(EngineError::Corrupt { .. })), "{first}..{end}");
+        }
+    }
+    let torn = open_without(intact.clone(), 6..7, 0).unwrap();
+    assert_eq!(rows(&torn).len(), 4, "the last write may not have been acknowledged");
+    let mut without_links = intact;
+    for block in [5, 6] {
+        without_links[block * BLOCK_BYTES + 44..][..8].fill(0);
+    }
+    assert!(open_without(without_links, 2..5, 0).is_err(), "the last two frames are consecutive");
 }
 
 #[test]
