@@ -195,6 +195,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         self.store.shared().cache.shrink(freed);
         if !removed.is_empty() {
             let group = Arc::clone(&self.state);
+            self.state.begin_truncation();
             self.queue(&tail, Write::Truncate { group, removed })?;
             self.load_last_hash(&mut tail);
         }

@@ -29,11 +29,15 @@ struct CommitState {
     latest: Option<LogId>,
     /// The value in the database, or in the batch that is being written.
     saved: Option<LogId>,
+    /// Truncations that the log writer has not reached. Until then, a written entry may have the
+    /// index of `latest` and yet be another one.
+    queued_truncations: usize,
 }
 
 impl GroupState {
     pub(super) fn new(id: GroupId, recovered: &RecoveredLog) -> Self {
-        let committed = CommitState { latest: recovered.committed, saved: recovered.committed };
+        let (latest, saved) = (recovered.committed, recovered.committed);
+        let committed = CommitState { latest, saved, queued_truncations: 0 };
         Self {
             id,
             tail: Mutex::new(Tail::new(recovered)),
@@ -77,16 +81,49 @@ impl GroupState {
         self.committed.lock().latest
     }
 
+    /// Records a truncation before it is queued.
+    pub(super) fn begin_truncation(&self) {
+        self.committed.lock().queued_truncations += 1;
+    }
+
+    /// Records that the log writer has added a truncation to its batch.
+    pub(super) fn end_truncation(&self, written_end: u64) {
+        self.written_end.store(written_end, Ordering::Relaxed);
+        self.committed.lock().queued_truncations -= 1;
+    }
+
     /// Returns the last committed entry if it is written but not yet saved as committed, and marks
     /// it as saved.
     pub(super) fn take_unsaved_committed(&self) -> Option<LogId> {
         let mut committed = self.committed.lock();
         let written_end = self.written_end.load(Ordering::Relaxed);
-        if committed.latest == committed.saved {
+        if committed.latest == committed.saved || committed.queued_truncations > 0 {
             return None;
         }
         let latest = committed.latest.filter(|latest| latest.index < written_end)?;
         committed.saved = Some(latest);
         Some(latest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::schema;
+
+    use super::*;
+    use crate::convert::log_id_from_wire;
+
+    #[test]
+    fn a_commit_is_not_saved_over_entries_that_await_their_truncation() {
+        let state = GroupState::new(GroupId(1), &RecoveredLog::default());
+        state.written_end.store(10, Ordering::Relaxed);
+        state.begin_truncation();
+        let committed = log_id_from_wire(&schema::LogId { term: 2, leader: 1, index: 7 });
+        state.set_committed(Some(committed));
+        assert_eq!(state.take_unsaved_committed(), None, "entry 7 is that of the old leader");
+        state.end_truncation(5);
+        assert_eq!(state.take_unsaved_committed(), None, "entry 7 is not written");
+        state.written_end.store(8, Ordering::Relaxed);
+        assert_eq!(state.take_unsaved_committed(), Some(committed));
     }
 }

@@ -132,7 +132,7 @@ impl Writer {
             Write::Truncate { group, removed } => {
                 crash_point("log_before_truncate");
                 self.delete_entries(&group, removed.start, removed.end);
-                group.written_end.store(removed.start, Relaxed);
+                group.end_truncation(removed.start);
                 Completion::Truncated
             }
             Write::Purge { group, removed, upto } => {
