@@ -107,7 +107,7 @@ groups:
       - alert: RanchDatabaseStopped
         expr: >-
           max by (node, db) (ranch_rocksdb_writes_stopped) > 0
-          or max by (node, db) (ranch_rocksdb_background_errors) > 0
+          or max by (node, db) (delta(ranch_rocksdb_background_errors[5m])) > 0
         for: 2m
         labels: { severity: page }
         annotations:

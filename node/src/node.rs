@@ -255,7 +255,8 @@ fn request_handler(
         faults,
     };
     let data_dir = &options.node.data_dir;
-    let admission = Arc::new(DiskAdmission::new(node, disk));
+    let (log, store) = (context.log.clone(), Arc::clone(&context.store));
+    let admission = Arc::new(DiskAdmission::new(node, disk, log, store));
     let log_positions = LogPositions::open(data_dir, &data.identity.cluster_id);
     let replicas = Arc::new(Replicas::new(context, admission, log_positions));
     let verify_bytes_per_s = mib(config.storage.verify_rate_mb_s);
@@ -325,6 +326,7 @@ impl BackgroundTasks {
         tasks.spawn(periodic_tasks::send_heartbeats(replicas(), heartbeat));
         tasks.spawn(failure_detector::run(replicas(), lease));
         tasks.spawn(periodic_tasks::flush_state(replicas(), flush));
+        tasks.spawn(periodic_tasks::watch_databases(replicas()));
         tasks.spawn(periodic_tasks::purge_logs(replicas(), keep));
         tasks.spawn(periodic_tasks::convert_log(replicas()));
         tasks.spawn(periodic_tasks::collect_garbage(replicas()));

@@ -12,6 +12,7 @@ use ranch_proto::versions::{Feature, SLEEPING_GROUPS_SINCE};
 use ranch_proto::{GroupId, NodeId, ticker};
 use ranch_raft::GroupCore;
 use ranch_raft::group::{HeartbeatTick, RetentionLimits};
+use ranch_raft::state::DatabaseStatus;
 use tokio::time::Instant;
 
 use crate::backup_reader;
@@ -20,6 +21,7 @@ use crate::error::NodeError;
 use crate::options::mib;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
+use crate::storage::disk::Level;
 
 /// Sends the heartbeats of all groups that this node leads at one moment, so that they share
 /// messages on the links.
@@ -102,7 +104,6 @@ pub(crate) async fn flush_state(replicas: Arc<Replicas>, options: FlushOptions) 
     let mut flushed_bytes = replicas.context.log.stats().batch_bytes_sum;
     loop {
         ticker.tick().await;
-        check_background_errors(&replicas).await;
         let log_bytes = replicas.context.log.stats().batch_bytes_sum;
         // On a full disk, an early flush lets the log be purged, which frees space.
         let is_due =
@@ -111,33 +112,64 @@ pub(crate) async fn flush_state(replicas: Arc<Replicas>, options: FlushOptions) 
         if written == 0 || !(is_due || written >= options.log_bytes) {
             continue;
         }
-        (last_flush, flushed_bytes) = (Instant::now(), log_bytes);
-        let store = Arc::clone(&replicas.context.store);
-        let flushed = tokio::task::spawn_blocking(move || store.flush_and_publish()).await;
-        match flushed {
-            Ok(Ok(())) => publish_durable(&replicas, &mut published).await,
-            Ok(Err(error)) => tracing::warn!("cannot flush the state: {error}"),
-            Err(error) => tracing::warn!("the flush did not finish: {error}"),
+        let began = Instant::now();
+        if flush_if_possible(&replicas).await {
+            (last_flush, flushed_bytes) = (began, log_bytes);
+            publish_durable(&replicas, &mut published).await;
         }
     }
 }
 
-/// After a failed flush or compaction, a database may do neither until it is reopened. So the node
-/// ends once the disk has free space. If files are damaged, that is recorded.
-async fn check_background_errors(replicas: &Replicas) {
-    let context = &replicas.context;
-    let state_failed = context.store.background_errors() > 0;
-    if !state_failed && context.log.background_errors() == 0 {
-        return;
+/// Flushes the state store if the disk has space for it. Returns whether all rows are durable.
+pub(crate) async fn flush_if_possible(replicas: &Replicas) -> bool {
+    if replicas.admission.disk().has_stopped_database() {
+        return false;
     }
-    if state_failed && context.damage.recorded().is_none() {
-        let store = Arc::clone(&context.store);
-        // Records any damage that it finds.
-        let _ = tokio::task::spawn_blocking(move || store.verify()).await;
+    let store = Arc::clone(&replicas.context.store);
+    let flush = move || store.has_space_to_flush().then(|| store.flush_and_publish());
+    match tokio::task::spawn_blocking(flush).await {
+        Ok(Some(Ok(()))) => return true,
+        Ok(Some(Err(error))) => tracing::warn!("cannot flush the state: {error}"),
+        Ok(None) => {}
+        Err(error) => tracing::warn!("the flush did not finish: {error}"),
     }
-    if !replicas.admission.disk().is_full() {
-        // If the queue is full, the node ends for another fault.
-        let _ = context.faults.try_send(NodeError::DatabaseStopped);
+    false
+}
+
+/// Has writes rejected while the state database waits for disk space. After any other failure, a
+/// database must be reopened, so the node ends once the disk has free space. If files are damaged,
+/// that is recorded.
+pub(crate) async fn watch_databases(replicas: Arc<Replicas>) {
+    const INTERVAL: Duration = Duration::from_millis(500);
+    /// Time with free space after which a database that has not resumed counts as failed.
+    const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
+
+    let (context, disk) = (&replicas.context, replicas.admission.disk());
+    let mut ticker = ticker(INTERVAL);
+    let mut resume_by = Instant::now() + RESUME_TIMEOUT;
+    loop {
+        ticker.tick().await;
+        let (store, is_damaged) = (Arc::clone(&context.store), context.damage.recorded().is_some());
+        let check = move || {
+            let status = store.status();
+            if status == DatabaseStatus::Failed && !is_damaged {
+                // Records any damage that it finds.
+                let _ = store.verify();
+            }
+            status
+        };
+        // Fails only if the process is ending.
+        let Ok(status) = tokio::task::spawn_blocking(check).await else { continue };
+        disk.set_stopped_database(status == DatabaseStatus::AwaitsSpace);
+        let has_space = disk.measured_level() == Level::Free;
+        if status == DatabaseStatus::Running || !has_space {
+            resume_by = Instant::now() + RESUME_TIMEOUT;
+        }
+        let has_failed = status == DatabaseStatus::Failed || context.log.background_errors() > 0;
+        if has_space && (has_failed || Instant::now() >= resume_by) {
+            // If the queue is full, the node ends for another fault.
+            let _ = context.faults.try_send(NodeError::DatabaseStopped);
+        }
     }
 }
 

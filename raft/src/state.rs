@@ -70,6 +70,7 @@ pub use snapshot::{
     SnapshotStage,
 };
 pub use store::StateStore;
+pub use writer::DatabaseStatus;
 
 use ranch_proto::versions::SupportedVersions;
 

@@ -68,6 +68,19 @@ impl Disk {
         assert!(is_filled, "the disk can be filled");
     }
 
+    /// Takes all space that has become free. Returns whether the node has given up its reserve
+    /// file, and the disk is full nevertheless.
+    fn take_the_rest(&self) -> bool {
+        let has_reserve = self.mount.join("data/reserve").exists();
+        let filler = fs::OpenOptions::new().write(true).open(self.mount.join("filler")).unwrap();
+        for step in [1 << 20, 1 << 12] {
+            let flags = rustix::fs::FallocateFlags::empty();
+            let end = || filler.metadata().unwrap().len();
+            while rustix::fs::fallocate(&filler, flags, end(), step).is_ok() {}
+        }
+        !has_reserve && self.free_bytes() < 1 << 16
+    }
+
     fn free(&self) {
         fs::remove_file(self.mount.join("filler")).unwrap();
     }
@@ -157,6 +170,43 @@ async fn full_disks_refuse_only_writes() {
     accepted.await.unwrap();
     assert!(freed.elapsed() < WRITABLE_WITHIN, "writes succeeded after {:?}", freed.elapsed());
     ranch.add_tenant("another").await.unwrap();
+    wait_until_healthy(&mut ranch).await;
+}
+
+/// R8: another process takes every byte, also those of the reserve, and does so again as soon as
+/// the nodes accept writes.
+#[tokio::test]
+async fn nodes_outlast_disks_without_a_free_byte() {
+    let Some((mut ranch, key, disks, _place)) = ranch_on_disks(DISK_MIB).await else { return };
+    let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
+    for round in 1..=2 {
+        let at = format!("1.1.1/1.1.1/2.1.{round}");
+        assert_eq!(client.write("p", &at, "text").await.unwrap().status, 200);
+        disks.iter().for_each(Disk::fill);
+        let exhausted = until("the reserves to be used up", LIMIT, async || {
+            let status = client.write("p", AT, "more").await.ok()?.status;
+            (disks.iter().all(Disk::take_the_rest) && status == 507).then_some(())
+        });
+        exhausted.await.unwrap();
+        let measured = until("the nodes to report it", LIMIT, async || {
+            let mut admin = ranch.client(Some(ADMIN_KEY));
+            let metrics = admin.get("/api/v2/metrics").await.ok()?.text();
+            let free = metrics.lines().filter(|line| line.starts_with("ranch_disk_free_bytes{"));
+            let free = free.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
+            (free.filter(|bytes| *bytes < 1e6).count() == disks.len()).then_some(())
+        });
+        measured.await.unwrap();
+        assert_eq!(client.read("p", &at).await.unwrap().text(), "text");
+        let deleted = client.delete("p", &at).await.unwrap();
+        assert_eq!(deleted.status, 200, "{}", deleted.text());
+        assert_eq!(client.read("p", &at).await.unwrap().status, 404);
+        disks.iter().for_each(Disk::free);
+        let accepted = until("writes to succeed", LIMIT, async || {
+            (client.write("p", AT, "more").await.ok()?.status == 200).then_some(())
+        });
+        accepted.await.unwrap();
+    }
+    assert!(ranch.node_ids().into_iter().all(|id| ranch.node(id).unwrap().is_running()));
     wait_until_healthy(&mut ranch).await;
 }
 

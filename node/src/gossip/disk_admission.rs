@@ -13,17 +13,23 @@ use parking_lot::RwLock;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{Command, DiskStatus, Gossip, Op, op};
 use ranch_proto::{GroupId, NodeId, ShardError};
+use ranch_raft::log::LogStore;
+use ranch_raft::state::StateStore;
 
 use crate::storage::disk::{Disk, Level};
 
 /// Time for which a leader with a full disk redirects writes to the node that is taking over,
 /// before it rejects them.
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_millis(700);
+/// Bytes of the log's own space that deletions leave for votes and for entries in progress.
+const LOG_SPACE_KEPT: u64 = 2 << 20;
 
 /// The disks of all nodes, as far as this node knows.
 pub(crate) struct DiskAdmission {
     node: NodeId,
     disk: Arc<Disk>,
+    log: LogStore,
+    store: Arc<StateStore>,
     /// Whether any disk is full, this node's or another's.
     any_full: AtomicBool,
     full: RwLock<BTreeSet<NodeId>>,
@@ -42,9 +48,14 @@ struct Shortage {
 }
 
 impl DiskAdmission {
-    pub(crate) fn new(node: NodeId, disk: Arc<Disk>) -> Self {
+    pub(crate) fn new(
+        node: NodeId,
+        disk: Arc<Disk>,
+        log: LogStore,
+        store: Arc<StateStore>,
+    ) -> Self {
         let (full, shortages) = (RwLock::default(), RwLock::default());
-        Self { node, disk, any_full: AtomicBool::new(false), full, shortages }
+        Self { node, disk, log, store, any_full: AtomicBool::new(false), full, shortages }
     }
 
     /// This node's disk.
@@ -52,8 +63,8 @@ impl DiskAdmission {
         &self.disk
     }
 
-    /// Checks that a group led here may accept a write. Writes that free space are accepted until
-    /// the reserve is used up.
+    /// Checks that a group led here may accept a write. Writes that free space may use the
+    /// reserve.
     pub(crate) fn admit(
         &self,
         group: GroupId,
@@ -63,7 +74,7 @@ impl DiskAdmission {
             return Ok(());
         }
         let Some(shortage) = self.shortages.read().get(&group).copied() else { return Ok(()) };
-        if self.disk.level() != Level::Exhausted && frees_space() {
+        if frees_space() && self.has_reserve() {
             return Ok(());
         }
         if !shortage.lacks_majority && shortage.since.elapsed() < TRANSFER_MAX {
@@ -75,11 +86,19 @@ impl DiskAdmission {
     /// Checks that this node's disk has space for entries from a leader, which says whether they
     /// may use the reserve.
     pub(crate) fn admit_entries(&self, use_disk_reserve: bool) -> Result<(), ShardError> {
-        match self.disk.level() {
-            Level::Free => Ok(()),
-            Level::Full if use_disk_reserve => Ok(()),
-            Level::Full | Level::Exhausted => Err(ShardError::DiskFull { node: self.node }),
+        if !self.disk.is_full() || (use_disk_reserve && self.has_reserve()) {
+            return Ok(());
         }
+        Err(ShardError::DiskFull { node: self.node })
+    }
+
+    /// Whether this node can store a write that frees space. Without any free byte, it can while
+    /// the entry fits into the log's files, and its rows into memory.
+    fn has_reserve(&self) -> bool {
+        self.disk.level() != Level::Exhausted
+            || (!self.disk.has_stopped_database()
+                && self.log.allocated_bytes() > LOG_SPACE_KEPT
+                && self.store.has_room_in_memory())
     }
 
     /// Whether a command must free space at once, because a disk is full.

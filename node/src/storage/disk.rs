@@ -1,7 +1,7 @@
 //! Watches the free space on a node's disk, and keeps a reserve.
 //!
-//! A full disk in the middle of a write to the log ends the process, and a database that cannot
-//! flush stops. So a node rejects writes while the reserve is still free for what must continue:
+//! A log that cannot write and a database that cannot flush both wait for space, and their groups
+//! with them. So a node rejects writes while the reserve is still free for what must continue:
 //! votes, flushes, and whatever frees space. A file occupies part of the reserve, to protect it
 //! from other processes that write to the disk. The file is removed when the disk fills up anyway.
 //!
@@ -11,7 +11,7 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
@@ -58,13 +58,15 @@ pub(crate) enum Level {
     Free,
     /// Only writes that free space, and those that they depend on. They use the reserve.
     Full,
-    /// Only votes and flushes.
+    /// Votes and flushes, and deletions while the log has space of its own for them.
     Exhausted,
 }
 
 /// The free space on a node's disk. A thread measures it and ends with the last handle.
 pub(crate) struct Disk {
     level: AtomicU8,
+    /// The state database has stopped for lack of space, and has not resumed yet.
+    has_stopped_database: AtomicBool,
     free: AtomicU64,
     reserve: AtomicU64,
     changed: Notify,
@@ -75,6 +77,7 @@ impl Disk {
     pub(crate) fn watch(dir: &Path, reserve_max: u64) -> Result<Arc<Self>, NodeError> {
         let disk = Arc::new(Self {
             level: AtomicU8::new(Level::Free as u8),
+            has_stopped_database: AtomicBool::new(false),
             free: AtomicU64::new(0),
             reserve: AtomicU64::new(0),
             changed: Notify::new(),
@@ -103,6 +106,26 @@ impl Disk {
 
     /// The kinds of writes that the free space allows.
     pub(crate) fn level(&self) -> Level {
+        if self.has_stopped_database() { Level::Exhausted } else { self.measured_level() }
+    }
+
+    pub(crate) fn has_stopped_database(&self) -> bool {
+        self.has_stopped_database.load(Relaxed)
+    }
+
+    pub(crate) fn set_stopped_database(&self, is_stopped: bool) {
+        if self.has_stopped_database.swap(is_stopped, Relaxed) != is_stopped {
+            if is_stopped {
+                tracing::error!("the state database waits for free disk space: rejecting writes");
+            } else {
+                tracing::info!("the state database no longer waits for disk space");
+            }
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// The level by the free space alone.
+    pub(crate) fn measured_level(&self) -> Level {
         match self.level.load(Relaxed) {
             0 => Level::Free,
             1 => Level::Full,
@@ -189,7 +212,7 @@ impl Watcher {
     }
 
     fn update(&mut self, disk: &Disk) -> io::Result<()> {
-        let before = disk.level();
+        let before = disk.measured_level();
         let allocated = fs::metadata(&self.file).map_or(0, |file| file.blocks() * 512);
         let is_data_due = self.measurements.is_multiple_of(DATA_INTERVAL);
         self.measurements = self.measurements.wrapping_add(1);
@@ -206,7 +229,8 @@ impl Watcher {
         disk.reserve.store(usage.reserve, Relaxed);
         match action {
             FileAction::Remove => fs::remove_file(&self.file)?,
-            FileAction::Allocate if is_data_due && self.can_allocate => {
+            // The file returns before writes do, because the disk may fill up again at once.
+            FileAction::Allocate if (is_data_due || level != before) && self.can_allocate => {
                 match allocate(&self.file, usage.file_bytes) {
                     // Another process was faster. A later measurement decides again.
                     Ok(()) | Err(Errno::NOSPC) => {}
@@ -255,7 +279,7 @@ fn log_level(level: Level, usage: &DiskUsage) {
         ),
         Level::Exhausted => tracing::error!(
             free_mb,
-            "the disk is full and its reserve is used up: rejecting log entries"
+            "the disk is full and its reserve is used up: rejecting all but a few deletions"
         ),
     }
 }

@@ -29,6 +29,12 @@ pub enum EngineError {
         /// The database's message.
         detail: String,
     },
+    /// The disk had no space for a write, and no fsync has failed.
+    #[error("{detail}")]
+    NoSpace {
+        /// The system's message.
+        detail: String,
+    },
     /// Reading or writing failed.
     #[error("{detail}")]
     Failed {
@@ -84,6 +90,9 @@ pub trait LogEngine: Send + Sync + 'static {
     /// When files cannot be read or changed.
     fn collect_garbage(&self, disk: DiskSpace) -> Result<(), EngineError>;
 
+    /// Bytes that can be written in space that the log already occupies.
+    fn allocated_bytes(&self) -> u64;
+
     /// Number of failed writes in the background since the database was opened.
     fn background_errors(&self) -> u64;
 
@@ -109,7 +118,8 @@ pub trait EngineWriter: Send + 'static {
     /// Afterwards the batch is empty.
     ///
     /// # Errors
-    /// When the batch may not be durable. The caller must not retry.
+    /// When the batch may not be durable. The caller may retry only after
+    /// [`EngineError::NoSpace`], which keeps the batch.
     fn commit(&mut self) -> Result<u64, EngineError>;
 }
 
@@ -120,7 +130,11 @@ pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
 
 impl From<io::Error> for EngineError {
     fn from(error: io::Error) -> Self {
-        Self::Failed { detail: error.to_string() }
+        let detail = error.to_string();
+        match error.kind() {
+            io::ErrorKind::StorageFull => Self::NoSpace { detail },
+            _ => Self::Failed { detail },
+        }
     }
 }
 

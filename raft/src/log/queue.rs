@@ -162,4 +162,8 @@ impl WriteQueue {
         self.state.lock().is_closed = true;
         self.ready.notify_one();
     }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
 }

@@ -232,6 +232,8 @@ pub(super) fn engine_error(path: &Path, action: &'static str, source: EngineErro
     match source {
         EngineError::Locked { .. } => LogError::InUse { path },
         EngineError::Corrupt { .. } => LogError::Corrupt { path, source },
-        EngineError::Failed { .. } => LogError::Engine { path, action, source },
+        EngineError::NoSpace { .. } | EngineError::Failed { .. } => {
+            LogError::Engine { path, action, source }
+        }
     }
 }

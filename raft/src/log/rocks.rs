@@ -181,6 +181,10 @@ impl LogEngine for RocksEngine {
         self.blob_gc.adjust(&self.db, disk).map_err(classify)
     }
 
+    fn allocated_bytes(&self) -> u64 {
+        0
+    }
+
     fn background_errors(&self) -> u64 {
         self.db.property_int_value(BACKGROUND_ERRORS).ok().flatten().unwrap_or(0)
     }

@@ -25,13 +25,13 @@ mod tests;
 use std::ops::Bound::{Excluded, Included};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::{Mutex, RwLock};
 use ranch_proto::schema::MetricFamily;
 
 use self::appender::Appender;
-use self::file::ValueReader;
+use self::file::{SegmentId, ValueReader};
 use self::frame::{Batch, Operation};
 use self::index::Index;
 use super::engine::{EngineError, EngineWriter, LogEngine, Row, Visit};
@@ -44,14 +44,16 @@ pub(super) struct Segments {
     dir: PathBuf,
     /// Maximum bytes that the cleaner moves in one run, of which there is one in a second.
     moved_bytes_max: u64,
-    /// Held by the cleaner while it runs.
-    cleaning: Mutex<()>,
+    /// Held by the cleaner while it runs: retired segments that no durable frame excludes yet.
+    cleaning: Mutex<Vec<SegmentId>>,
     /// Held by readers, so that the cleaner can wait for them before it gives up a file.
     reading: RwLock<()>,
     appender: Mutex<Appender>,
     index: RwLock<Index>,
     /// A write has failed, so that the end of the log is unknown.
     has_failed: AtomicBool,
+    /// [`Appender::allocated_bytes`], for callers that must not wait for an fsync.
+    allocated_bytes: AtomicU64,
 }
 
 /// The writing side of [`Segments`].
@@ -86,6 +88,7 @@ impl Segments {
             moved_bytes_max: options.compaction_bytes_per_s,
             cleaning: Mutex::default(),
             reading: RwLock::default(),
+            allocated_bytes: AtomicU64::new(appender.allocated_bytes()),
             appender: Mutex::new(appender),
             index: RwLock::new(index),
             has_failed: AtomicBool::new(false),
@@ -102,7 +105,11 @@ impl Segments {
             return Err(EngineError::Failed { detail: "an earlier write has failed".to_owned() });
         }
         let frame = self.index.read().next_frame(batch);
-        let at = appender.append(&frame).inspect_err(|_| self.has_failed.store(true, Relaxed))?;
+        let result = appender.append(&frame).map_err(EngineError::from);
+        self.allocated_bytes.store(appender.allocated_bytes(), Relaxed);
+        let at = result.inspect_err(|error| {
+            self.has_failed.store(!matches!(error, EngineError::NoSpace { .. }), Relaxed);
+        })?;
         self.index.write().apply(at, &frame)?;
         Ok(frame.sequence)
     }
@@ -138,6 +145,10 @@ impl LogEngine for Segments {
 
     fn collect_garbage(&self, disk: DiskSpace) -> Result<(), EngineError> {
         cleaner::run(self, disk)
+    }
+
+    fn allocated_bytes(&self) -> u64 {
+        self.allocated_bytes.load(Relaxed)
     }
 
     fn background_errors(&self) -> u64 {
@@ -177,7 +188,9 @@ impl EngineWriter for SegmentWriter {
 
     fn commit(&mut self) -> Result<u64, EngineError> {
         let written = self.segments.write(&mut self.segments.appender.lock(), &self.batch);
-        self.batch.clear();
+        if !matches!(written, Err(EngineError::NoSpace { .. })) {
+            self.batch.clear();
+        }
         written
     }
 }

@@ -316,6 +316,12 @@ impl LogStore {
         collected.map_err(|source| self.shared().failure("freeing space in", source))
     }
 
+    /// Bytes that can be written although the disk has no free space.
+    #[must_use]
+    pub fn allocated_bytes(&self) -> u64 {
+        self.shared().engine.read().allocated_bytes()
+    }
+
     /// Number of failed writes in the background since the database was opened.
     #[must_use]
     pub fn background_errors(&self) -> u64 {

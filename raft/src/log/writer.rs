@@ -34,6 +34,9 @@ const POINT_DELETES_MAX: u64 = 128;
 /// A batch that takes this long is limited by the latency of the disk, not by the number of bytes.
 const SLOW_COMMIT: Duration = Duration::from_millis(200);
 
+/// Time between two attempts to write to a full disk.
+const NO_SPACE_PAUSE: Duration = Duration::from_millis(50);
+
 /// Completes a write after its batch is durable.
 enum Completion {
     Appended { group: Arc<GroupState>, number: u64, done: IOFlushed<TypeConfig> },
@@ -218,7 +221,7 @@ impl Writer {
         let started = Instant::now();
         crash_point("log_before_write");
         let bytes = self.engine.size();
-        let sequence = match self.engine.commit() {
+        let sequence = match self.commit_batch() {
             Ok(sequence) => sequence,
             Err(error) => abort("writing", &self.shared.path, &error),
         };
@@ -236,6 +239,22 @@ impl Writer {
         }
         self.shared.queue.release(std::mem::take(&mut self.queued_bytes));
         self.shared.evict();
+    }
+
+    /// Commits the engine's batch. While the disk has no space for it, waits until the log closes.
+    fn commit_batch(&mut self) -> Result<u64, EngineError> {
+        let mut has_waited = false;
+        loop {
+            match self.engine.commit() {
+                Err(EngineError::NoSpace { detail }) if !self.shared.queue.is_closed() => {
+                    if !std::mem::replace(&mut has_waited, true) {
+                        tracing::error!("the log waits for free disk space: {detail}");
+                    }
+                    thread::park_timeout(NO_SPACE_PAUSE);
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Saves the committed log ids that have changed since the last write of their groups.

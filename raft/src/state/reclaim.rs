@@ -95,11 +95,13 @@ impl StateStore {
         let due = scarce || many || removed.bytes >= self.collector.file_bytes();
         let skip = removed.skip_calls > 0;
         removed.skip_calls = removed.skip_calls.saturating_sub(1);
-        if removed.ranges.is_empty() || !due || skip {
+        let is_idle = removed.ranges.is_empty() || !due || skip;
+        drop(removed);
+        // A compaction begins with a flush.
+        if is_idle || !self.has_space_to_flush() {
             return Ok(());
         }
-        let RemovedRanges { ranges, attempts, .. } = std::mem::take(&mut *removed);
-        drop(removed);
+        let RemovedRanges { ranges, attempts, .. } = std::mem::take(&mut *self.removed.lock());
         self.compact("reclaim-tenants".to_owned(), ranges, attempts)
     }
 
@@ -135,6 +137,7 @@ impl StateStore {
     /// before the process ends if a thread may still have the database open: `RocksDB`'s background
     /// work must not outlive its globals.
     pub fn cancel_compactions(&self) {
+        self.writer.close();
         self.search_indexes.close();
         self.db().cancel_all_background_work(true);
         for thread in self.compactions.lock().drain(..) {

@@ -29,7 +29,7 @@ use crate::state::progress::Progress;
 use crate::state::reclaim::RemovedRanges;
 use crate::state::search::IndexCache;
 use crate::state::view::for_each_row;
-use crate::state::writer::Writer;
+use crate::state::writer::{DatabaseStatus, Writer};
 use crate::types::LogId;
 
 /// Format of the whole directory.
@@ -38,12 +38,15 @@ const VERSION_FILE: &str = "VERSION";
 const VERSION_LABEL: &str = "ranch-state ";
 const DATABASE_DIR: &str = "db";
 const STAGING_DIR: &str = "staging";
+/// Disk space that a flush needs beside that for its rows, in bytes.
+const FLUSH_OVERHEAD_BYTES: u64 = 1 << 20;
 
 /// The state database of a node, shared by the state machines and readers of its groups.
 pub struct StateStore {
     db: DB,
     staging: PathBuf,
-    writer: Writer,
+    pub(super) writer: Writer,
+    write_buffer_bytes: u64,
     plain: ReadOptions,
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
@@ -85,6 +88,7 @@ impl StateStore {
             db,
             staging,
             writer: Writer::new(),
+            write_buffer_bytes: options.write_buffer_bytes as u64,
             plain: ReadOptions::default(),
             machines: Mutex::default(),
             large_commands: Arc::default(),
@@ -193,7 +197,29 @@ impl StateStore {
 
     /// Errors of flushes and compactions since the database was opened.
     pub fn background_errors(&self) -> u64 {
-        self.db.property_int_value(BACKGROUND_ERRORS).ok().flatten().unwrap_or(0)
+        self.property(BACKGROUND_ERRORS)
+    }
+
+    /// Whether the database accepts writes. May wait behind other writes.
+    pub fn status(&self) -> DatabaseStatus {
+        self.writer.status(&self.db)
+    }
+
+    /// Whether the disk has space for a flush. Without it, a flush stops the database. Blocks on the
+    /// disk.
+    pub fn has_space_to_flush(&self) -> bool {
+        let needed = self.property("rocksdb.cur-size-all-mem-tables") + FLUSH_OVERHEAD_BYTES;
+        let disk = rustix::fs::statvfs(self.db.path()).ok();
+        disk.is_none_or(|disk| disk.f_bavail * disk.f_frsize >= needed)
+    }
+
+    /// Whether further small writes fit into memory, without starting a flush.
+    pub fn has_room_in_memory(&self) -> bool {
+        self.property("rocksdb.cur-size-active-mem-table") < self.write_buffer_bytes / 4 * 3
+    }
+
+    pub(super) fn property(&self, name: &str) -> u64 {
+        self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
     /// Reads all rows, and records damage. Blocks on the disk for long.

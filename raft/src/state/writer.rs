@@ -3,13 +3,33 @@
 //! A write waits behind large ones, and for seconds while `RocksDB` stalls writes because flushes
 //! or compactions are behind. If the other tasks of its thread waited too, the node would send no
 //! heartbeats and lose its leaderships.
+//!
+//! After a flush has found no disk space, `RocksDB` rejects writes. It checks the disk every five
+//! seconds, and resumes when a write buffer fits. Until then, writes wait here.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use rocksdb::{DB, ErrorKind, WriteBatch, WriteOptions};
 
 use crate::state::batch::SLOW_BYTES;
 use crate::state::run_blocking::run_blocking;
+
+/// Time between two attempts to write while the database waits for disk space.
+const NO_SPACE_PAUSE: Duration = Duration::from_millis(50);
+/// Maximum size of a batch that is copied so that it can be repeated, in bytes.
+const COPIED_BYTES_MAX: usize = 8 << 20;
+
+/// Whether the state database accepts writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DatabaseStatus {
+    /// It does, or only delays them.
+    Running,
+    /// It resumes by itself when the disk has free space.
+    AwaitsSpace,
+    /// It must be opened again.
+    Failed,
+}
 
 /// Writes without a write-ahead log.
 pub(super) struct Writer {
@@ -17,6 +37,8 @@ pub(super) struct Writer {
     failing_if_stalled: WriteOptions,
     /// Number of large writes in progress.
     large_writes: AtomicUsize,
+    /// Writes no longer wait for disk space.
+    is_closing: AtomicBool,
 }
 
 impl Writer {
@@ -27,7 +49,24 @@ impl Writer {
             options.set_no_slowdown(no_slowdown);
             options
         });
-        Self { waiting, failing_if_stalled, large_writes: AtomicUsize::new(0) }
+        Self {
+            waiting,
+            failing_if_stalled,
+            large_writes: AtomicUsize::new(0),
+            is_closing: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn close(&self) {
+        self.is_closing.store(true, Relaxed);
+    }
+
+    pub(super) fn status(&self, db: &DB) -> DatabaseStatus {
+        match db.write_opt(WriteBatch::default(), &self.failing_if_stalled) {
+            Err(error) if is_no_space(&error) => DatabaseStatus::AwaitsSpace,
+            Err(error) if error.kind() != ErrorKind::Incomplete => DatabaseStatus::Failed,
+            Ok(()) | Err(_) => DatabaseStatus::Running,
+        }
     }
 
     pub(super) fn write(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
@@ -35,15 +74,36 @@ impl Writer {
         if !is_large && self.large_writes.load(Relaxed) == 0 {
             // A write consumes its batch even if it fails.
             match db.write_opt(WriteBatch::from_data(batch.data()), &self.failing_if_stalled) {
-                Err(error) if error.kind() == ErrorKind::Incomplete => {}
+                Err(error) if error.kind() == ErrorKind::Incomplete || is_no_space(&error) => {}
                 result => return result,
             }
         }
         self.large_writes.fetch_add(is_large.into(), Relaxed);
-        let result = run_blocking(|| db.write_opt(batch, &self.waiting));
+        let result = run_blocking(|| self.write_waiting(db, batch));
         self.large_writes.fetch_sub(is_large.into(), Relaxed);
         result
     }
+
+    fn write_waiting(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
+        let is_copied = batch.size_in_bytes() <= COPIED_BYTES_MAX;
+        loop {
+            // In place of a larger batch, an empty one waits until the database accepts writes.
+            let attempt =
+                if is_copied { WriteBatch::from_data(batch.data()) } else { WriteBatch::default() };
+            match db.write_opt(attempt, &self.waiting) {
+                Err(error) if is_no_space(&error) && !self.is_closing.load(Relaxed) => {
+                    std::thread::park_timeout(NO_SPACE_PAUSE);
+                }
+                Ok(()) if !is_copied => return db.write_opt(batch, &self.waiting),
+                result => return result,
+            }
+        }
+    }
+}
+
+/// The bindings have no kind for this error.
+fn is_no_space(error: &rocksdb::Error) -> bool {
+    error.kind() == ErrorKind::IOError && error.as_ref().contains("No space left on device")
 }
 
 #[cfg(test)]

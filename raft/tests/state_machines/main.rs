@@ -9,6 +9,7 @@ mod calls;
 mod changes;
 mod crash;
 mod feed;
+mod full_disk;
 mod garbage;
 mod hash;
 mod history;

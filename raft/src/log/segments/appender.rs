@@ -3,6 +3,10 @@
 //! An fdatasync is fastest if the write has changed nothing but existing blocks. So the files of
 //! retired segments are reused, and a new file is filled with zeros ahead of its frames. Writes
 //! bypass the page cache where the file system allows it, since the log is rarely read.
+//!
+//! The space of the newest segment and of one blank file is allocated in advance. So votes and
+//! deletions can be written after another process has filled the disk. A write that finds no space
+//! can be repeated, because it writes its whole frame again. A failed fsync cannot.
 
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
@@ -21,9 +25,11 @@ use crate::log::engine::sync_dir;
 /// Minimum bytes by which a file grows.
 const GROWTH_BYTES: usize = 256 << 10;
 /// Maximum number of files that are kept for reuse.
-const SPARES_MAX: usize = 32;
+pub(super) const SPARES_MAX: usize = 32;
 /// Maximum time that a file is kept for reuse. Logs are purged more often than that.
 const SPARE_AGE_MAX: Duration = Duration::from_secs(20);
+/// The file that becomes the next segment if there is no retired one.
+const BLANK: &str = "blank";
 
 /// The end of the log.
 pub(super) struct Appender {
@@ -31,7 +37,13 @@ pub(super) struct Appender {
     segment_bytes: usize,
     file: File,
     file_bytes: usize,
+    /// Whether the space of the whole segment is allocated.
+    is_allocated: bool,
+    /// The same for the blank file.
+    has_blank: bool,
     end: Position,
+    /// Chosen in advance, so that a second attempt to begin it leaves no other file.
+    next_segment: SegmentId,
     /// Retired segments, and since when.
     spares: VecDeque<(SegmentId, Instant)>,
     buffer: Vec<u8>,
@@ -45,12 +57,38 @@ impl Appender {
     /// Continues after the last frame of a log.
     pub(super) fn resume(dir: &Path, segment_bytes: u64, end: Position) -> io::Result<Self> {
         let segment_bytes = (segment_bytes as usize).next_multiple_of(BLOCK_BYTES);
-        let (file, file_bytes) = open(dir, end.segment, segment_bytes)?;
-        let (dir, spares, buffer) = (dir.to_owned(), VecDeque::new(), Vec::new());
-        Ok(Self { dir, segment_bytes, file, file_bytes, end, spares, buffer })
+        let (file, file_bytes) = open(dir, end.segment)?;
+        Ok(Self {
+            dir: dir.to_owned(),
+            segment_bytes,
+            is_allocated: allocate(&file, segment_bytes),
+            file,
+            file_bytes,
+            has_blank: false,
+            end,
+            next_segment: SegmentId::new(end.segment.number + 1),
+            spares: VecDeque::new(),
+            buffer: Vec::new(),
+        })
     }
 
-    /// Writes and syncs a frame, and returns its position.
+    /// Bytes that can be appended without free disk space.
+    pub(super) fn allocated_bytes(&self) -> u64 {
+        let rest = self.segment_bytes.saturating_sub(self.end.offset);
+        let rest = if self.is_allocated { rest } else { 0 };
+        (rest + usize::from(self.has_blank) * self.segment_bytes) as u64
+    }
+
+    /// Tries to allocate the blank file, unless that is done.
+    pub(super) fn prepare_blank(&mut self) {
+        if !self.has_blank {
+            let file = open_file(&self.dir.join(BLANK));
+            self.has_blank = file.is_ok_and(|file| allocate(&file, self.segment_bytes));
+        }
+    }
+
+    /// Writes and syncs a frame, and returns its position. The error of an fsync never has the kind
+    /// `StorageFull`, so that nobody repeats it.
     pub(super) fn append(&mut self, frame: &Frame<'_>) -> io::Result<Position> {
         if self.end.offset >= self.segment_bytes {
             self.begin_segment()?;
@@ -59,27 +97,33 @@ impl Appender {
         let mut length = frame.size();
         if at.offset + length > self.file_bytes {
             length = length.max(GROWTH_BYTES.min(self.segment_bytes - at.offset));
-            self.file_bytes = at.offset + length;
         }
         let blocks = aligned(&mut self.buffer, length);
         let checksum = frame.encode(at.seed, blocks);
         frame.put_link(at.seed ^ at.segment.salt, blocks);
         write(&self.file, blocks, at.offset as u64)?;
+        self.file_bytes = self.file_bytes.max(at.offset + length);
         fail::fail_point!("log_fsync_fails", |_| {
             Err(io::Error::other("a failure injected by a test"))
         });
-        self.file.sync_data()?;
+        self.file.sync_data().map_err(io::Error::other)?;
         self.end = at.after(frame, checksum);
         Ok(at)
     }
 
     fn begin_segment(&mut self) -> io::Result<()> {
-        let segment = SegmentId::new(self.end.segment.number + 1);
-        if let Some((spare, _)) = self.spares.pop_back() {
+        let segment = self.next_segment;
+        if let Some((spare, _)) = self.spares.back() {
             fs::rename(spare.path(&self.dir), segment.path(&self.dir))?;
+            self.spares.pop_back();
+        } else if self.has_blank {
+            fs::rename(self.dir.join(BLANK), segment.path(&self.dir))?;
+            self.has_blank = false;
         }
-        (self.file, self.file_bytes) = open(&self.dir, segment, self.segment_bytes)?;
+        (self.file, self.file_bytes) = open(&self.dir, segment)?;
+        self.is_allocated = allocate(&self.file, self.segment_bytes);
         self.end = Position::start_of(segment);
+        self.next_segment = SegmentId::new(segment.number + 1);
         crash_point("log_after_new_segment");
         Ok(())
     }
@@ -89,27 +133,31 @@ impl Appender {
         self.spares.extend(retired.into_iter().map(|segment| (segment, Instant::now())));
     }
 
-    /// Gives up the spare files that are not worth their disk space. One stays on a scarce disk, so
-    /// that the log can continue when nothing is free.
-    pub(super) fn take_surplus(&mut self, is_scarce: bool) -> Vec<SegmentId> {
+    /// Gives up the spare files that are not worth their disk space, and all beyond `kept_max`.
+    pub(super) fn take_surplus(&mut self, kept_max: usize) -> Vec<SegmentId> {
         let recent = self.spares.iter().filter(|(_, since)| since.elapsed() < SPARE_AGE_MAX);
-        let kept = if is_scarce { 1 } else { recent.count().min(SPARES_MAX) };
-        let surplus = self.spares.len().saturating_sub(kept);
+        let surplus = self.spares.len() - recent.count().min(kept_max);
         self.spares.drain(..surplus).map(|(segment, _)| segment).collect()
     }
 }
 
 /// Opens or creates a segment, and makes its name durable. Returns the file and its length.
-fn open(dir: &Path, segment: SegmentId, segment_bytes: usize) -> io::Result<(File, usize)> {
-    let file =
-        OpenOptions::new().write(true).create(true).truncate(false).open(segment.path(dir))?;
-    // Keeps room for votes if the disk fills up. The log works without this and the next call,
-    // which not every file system supports.
-    let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, segment_bytes as u64);
+fn open(dir: &Path, segment: SegmentId) -> io::Result<(File, usize)> {
+    let file = open_file(&segment.path(dir))?;
+    // The log works without this, which not every file system supports.
     let _ = fcntl_setfl(&file, OFlags::DIRECT);
-    sync_dir(dir)?;
+    sync_dir(dir).map_err(io::Error::other)?;
     let length = file.metadata()?.len() as usize;
     Ok((file, length))
+}
+
+fn open_file(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(false).open(path)
+}
+
+/// Returns whether the file now occupies this space. Not every file system supports it.
+fn allocate(file: &File, bytes: usize) -> bool {
+    fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes as u64).is_ok()
 }
 
 fn write(file: &File, blocks: &[u8], offset: u64) -> io::Result<()> {

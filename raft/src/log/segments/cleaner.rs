@@ -1,9 +1,12 @@
 //! Frees the oldest segments. Their remaining rows, such as votes and the entries of groups with
 //! few writes, are first written again at the end of the log.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use parking_lot::MutexGuard;
 
 use super::Segments;
+use super::appender::SPARES_MAX;
 use super::file::{Location, SegmentId};
 use super::frame::{Batch, Operation};
 use super::index::Usage;
@@ -23,9 +26,14 @@ const SCARCE_GAIN_MIN: f64 = 0.25;
 type FoundRow<'a> = (&'a [u8], &'a [u8], Location);
 
 pub(super) fn run(segments: &Segments, disk: DiskSpace) -> Result<(), EngineError> {
-    let _cleaning = segments.cleaning.lock();
+    let mut retired = segments.cleaning.lock();
+    let mut appender = segments.appender.lock();
+    appender.prepare_blank();
+    segments.allocated_bytes.store(appender.allocated_bytes(), Relaxed);
+    drop(appender);
+    let spares_max = if disk.scarce { 1 } else { SPARES_MAX };
     let mut moved_bytes = 0;
-    release(segments, disk)?;
+    release(segments, &mut retired, spares_max)?;
     let full = segments.index.read().full_segments();
     let gain_min = if disk.scarce { SCARCE_GAIN_MIN } else { GAIN_MIN };
     for (segment, usage) in worth_freeing(&full, gain_min) {
@@ -36,7 +44,7 @@ pub(super) fn run(segments: &Segments, disk: DiskSpace) -> Result<(), EngineErro
         if usage.live > 0 {
             move_rows(segments, *segment, *usage)?;
             crash_point("log_after_moving_rows");
-            release(segments, disk)?;
+            release(segments, &mut retired, spares_max)?;
         }
         moved_bytes += usage.live;
     }
@@ -101,16 +109,22 @@ fn move_batch(segments: &Segments, rest: &mut &[FoundRow<'_>]) -> Result<(), Eng
 }
 
 /// Retires the oldest segments that have no live rows, and removes the files that are not reused.
-fn release(segments: &Segments, disk: DiskSpace) -> Result<(), EngineError> {
-    let retired = segments.index.write().retire();
+fn release(
+    segments: &Segments,
+    retired: &mut Vec<SegmentId>,
+    spares_max: usize,
+) -> Result<(), EngineError> {
+    retired.extend(segments.index.write().retire());
     if !retired.is_empty() {
         segments.write(&mut segments.appender.lock(), &Batch::default())?;
         crash_point("log_after_retiring");
         // Waits for readers that have found a row before it was moved or deleted.
         drop(segments.reading.write());
-        segments.appender.lock().add_spares(retired);
     }
-    let surplus = segments.appender.lock().take_surplus(disk.scarce);
+    let mut appender = segments.appender.lock();
+    appender.add_spares(std::mem::take(retired));
+    let surplus = appender.take_surplus(spares_max);
+    drop(appender);
     for segment in surplus {
         std::fs::remove_file(segment.path(&segments.dir))?;
     }

@@ -40,6 +40,7 @@ fn rows(segments: &Segments) -> BTreeMap<u8, Vec<u8>> {
 
 fn files(dir: &Scratch) -> Vec<PathBuf> {
     let mut files: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|f| f.unwrap().path()).collect();
+    files.retain(|file| file.extension().is_some());
     files.sort();
     files
 }
