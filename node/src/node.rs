@@ -42,6 +42,7 @@ use crate::server::incoming;
 use crate::server::request_handler::RequestHandler;
 use crate::server::service::Service;
 use crate::storage::disk::Disk;
+use crate::storage::erasure;
 use crate::storage::identity::Identity;
 use crate::storage::open::{NodeData, open_data};
 use crate::storage::recovery;
@@ -330,6 +331,7 @@ impl BackgroundTasks {
         tasks.spawn(periodic_tasks::purge_logs(replicas(), keep));
         tasks.spawn(periodic_tasks::convert_log(replicas()));
         tasks.spawn(periodic_tasks::collect_garbage(replicas()));
+        tasks.spawn(erasure::run(replicas(), Duration::from_secs(config.storage.erase_within_s)));
         tasks.spawn(periodic_tasks::flush_calls(handler()));
         tasks.spawn(periodic_tasks::close_idle_exports(handler()));
         tasks.spawn(prepare_changes::run(replicas()));

@@ -2,6 +2,7 @@
 //! free space on its disk.
 
 pub(crate) mod disk;
+pub(crate) mod erasure;
 pub(crate) mod identity;
 pub(crate) mod open;
 pub(crate) mod recovery;

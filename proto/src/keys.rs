@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! state   shard u32 | kind u8 | rest           big-endian, `rest` by kind, see [`Kind`]
+//!         0xFF × 5 | sequence u64 | key        a range that this node must erase
 //! log     group u64 | tag u8 | index u64       big-endian, 17 bytes always
 //! ```
 //!
@@ -14,16 +15,17 @@ mod log;
 mod read;
 
 pub use bounds::{
-    Bounds, changes_after, dedup_bounds, deletions_from, idempotent_expiry_bounds, kind_bounds,
-    meta_dedup_bounds, phext_bounds, shard_bounds, tenant_bounds, tenant_rows, version_bounds,
+    Bounds, changes_after, dedup_bounds, deletions_from, erasure, erasure_bounds,
+    idempotent_expiry_bounds, kind_bounds, meta_dedup_bounds, phext_bounds, shard_bounds,
+    tenant_bounds, tenant_rows, version_bounds,
 };
 pub use log::{
     LogKey, LogTag, log_bounds, log_committed, log_entry, log_entry_bounds, log_purged, log_vote,
     read_log,
 };
 pub use read::{
-    ScrollKey, coordinate_part, last_number, read_calls, read_expiry, read_head, read_index,
-    read_meta_record, read_phext, read_scroll, read_upload, read_usage, scroll_part,
+    ScrollKey, coordinate_part, last_number, read_calls, read_erasure, read_expiry, read_head,
+    read_index, read_meta_record, read_phext, read_scroll, read_upload, read_usage, scroll_part,
     split_scroll_part,
 };
 

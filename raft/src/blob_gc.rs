@@ -124,19 +124,49 @@ impl BlobGc {
             bytes: read("rocksdb.live-blob-file-size"),
             garbage: read(BLOB_GARBAGE),
         };
-        let mut current = self.settings.lock();
+        // `relocating` holds the lock for long.
+        let Some(mut current) = self.settings.try_lock() else { return Ok(()) };
         let settings = self.options.gc_settings(usage, disk, *current);
         if settings == *current {
             return Ok(());
         }
-        db.set_options(&[
-            ("enable_blob_garbage_collection", &settings.enabled.to_string()),
-            ("blob_garbage_collection_age_cutoff", &settings.age_cutoff.to_string()),
-            ("blob_garbage_collection_force_threshold", &settings.force_threshold.to_string()),
-        ])?;
+        settings.apply(db)?;
         *current = settings;
         tracing::debug!(?settings, ?usage, path = ?db.path(), "changed blob garbage collection");
         Ok(())
+    }
+
+    /// Runs `compact` while compactions relocate the values of the `oldest` of all blob `files`.
+    ///
+    /// # Errors
+    /// When the database rejects the settings.
+    pub(crate) fn relocating(
+        &self,
+        db: &DB,
+        (oldest, files): (usize, usize),
+        compact: impl FnOnce(),
+    ) -> Result<(), rocksdb::Error> {
+        let mut current = self.settings.lock();
+        let before = *current;
+        // RocksDB rounds the number of files down.
+        let age_cutoff = ((oldest as f64 + 0.5) / files as f64).min(1.0);
+        // If a change fails, `adjust` repeats it.
+        *current = GcSettings { enabled: true, age_cutoff, ..before };
+        current.apply(db)?;
+        compact();
+        before.apply(db)?;
+        *current = before;
+        Ok(())
+    }
+}
+
+impl GcSettings {
+    fn apply(self, db: &DB) -> Result<(), rocksdb::Error> {
+        db.set_options(&[
+            ("enable_blob_garbage_collection", &self.enabled.to_string()),
+            ("blob_garbage_collection_age_cutoff", &self.age_cutoff.to_string()),
+            ("blob_garbage_collection_force_threshold", &self.force_threshold.to_string()),
+        ])
     }
 }
 

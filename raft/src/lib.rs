@@ -5,6 +5,7 @@
 
 mod admission;
 pub mod background;
+mod blob_files;
 mod blob_gc;
 pub mod convert;
 mod damage;

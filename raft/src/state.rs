@@ -24,6 +24,7 @@ mod compaction_trigger;
 #[cfg(feature = "failpoints")]
 mod corrupt_row;
 mod earlier_versions;
+mod erasure;
 mod error;
 mod expired_history;
 mod export;
@@ -50,6 +51,7 @@ mod view;
 mod waiters;
 mod writer;
 
+pub use erasure::Erasure;
 pub use error::StateError;
 pub use export::{ExportPiece, ShardExport};
 pub use hash::{HashAt, KindHash, StateHash, hash_at};

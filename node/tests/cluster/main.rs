@@ -11,6 +11,7 @@ mod admission;
 mod catch_up;
 mod changes;
 mod client;
+mod erasure;
 mod history;
 mod limits;
 mod log_capture;

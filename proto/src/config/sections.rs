@@ -95,6 +95,9 @@ section! {
         verify_interval_s: u64 = 3_600,
         /// Maximum rate at which a node reads rows for that, in MiB per second.
         verify_rate_mb_s: u64 = 32,
+        /// Time within which the bytes of a purged tenant leave a node's files, in seconds. The
+        /// node begins to erase them after half of it.
+        erase_within_s: u64 = 3_600,
     }
 }
 

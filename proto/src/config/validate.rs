@@ -172,6 +172,7 @@ fn storage(s: &StorageConfig) -> Result<(), ConfigError> {
         ("snapshot_rate_mb_s", s.snapshot_rate_mb_s, 1 << 20),
         ("disk_reserve_mb", s.disk_reserve_mb, 1 << 30),
         ("verify_rate_mb_s", s.verify_rate_mb_s, 1 << 20),
+        ("erase_within_s", s.erase_within_s, 31_536_000),
     ] {
         ensure_between_1_and(max, &format!("[storage] {name}"), value)?;
     }

@@ -21,6 +21,21 @@ pub fn shard_bounds(group: GroupId) -> Bounds {
     (group.0.to_be_bytes().to_vec(), high)
 }
 
+/// Beginning of the keys that mark ranges for erasure. They belong to no group.
+pub(super) const ERASURE: [u8; 5] = [0xFF; 5];
+
+/// The mark of a range that begins with `low`. `sequence` distinguishes marks of the same range.
+#[must_use]
+pub fn erasure(sequence: u64, low: &[u8]) -> Vec<u8> {
+    [&ERASURE[..], &sequence.to_be_bytes(), low].concat()
+}
+
+/// All marks of ranges to erase.
+#[must_use]
+pub fn erasure_bounds() -> Bounds {
+    (ERASURE.to_vec(), erasure(u64::MAX, &[]))
+}
+
 /// All rows of one kind in a group.
 #[must_use]
 pub fn kind_bounds(group: GroupId, kind: Kind) -> Bounds {

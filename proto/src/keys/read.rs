@@ -27,6 +27,16 @@ pub fn read_head(key: &[u8]) -> Result<(GroupId, Kind), KeyError> {
     Ok((GroupId(u32::from_be_bytes(*group)), kind))
 }
 
+/// The group and the first key of a range that is marked for erasure.
+///
+/// # Errors
+/// If the key is too short.
+pub fn read_erasure(key: &[u8]) -> Result<(GroupId, &[u8]), KeyError> {
+    let low = key.get(super::bounds::ERASURE.len() + size_of::<u64>()..).unwrap_or_default();
+    let group = low.first_chunk().ok_or(KeyError::Truncated { part: "shard" })?;
+    Ok((GroupId(u32::from_be_bytes(*group)), low))
+}
+
 /// The group and the rest of a key, which must have one of `kinds`.
 fn rest<'a>(
     key: &'a [u8],

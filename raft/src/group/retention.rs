@@ -54,6 +54,8 @@ pub struct Retention {
     members: Mutex<BTreeMap<ReplicaId, Member>>,
     /// Index of the last entry that has been or is being purged.
     purged: AtomicU64,
+    /// Index of the last entry that no member may hold back; 0 if there is none.
+    to_erase: AtomicU64,
     retained_for_members: AtomicU64,
     snapshot_bytes: AtomicU64,
 }
@@ -153,6 +155,11 @@ impl Retention {
         self.snapshot_bytes.store(bytes, Relaxed);
     }
 
+    /// Has the log purged up to an index as soon as that is durable, whatever members need.
+    pub fn erase_up_to(&self, index: u64) {
+        self.to_erase.fetch_max(index, Relaxed);
+    }
+
     /// Index of the last entry to purge now; `None` if there is nothing to purge.
     pub(super) fn purge_index(
         &self,
@@ -184,7 +191,8 @@ impl Retention {
 
         let excess_unneeded = excess.map(|upto| upto.min(needed_after));
         let replicated = limits.purge_replicated.min(replicated);
-        let always = limits.purge_always.map(|upto| upto.min(durable));
+        let to_erase = Some(self.to_erase.load(Relaxed)).filter(|index| *index > 0);
+        let always = limits.purge_always.max(to_erase).map(|upto| upto.min(durable));
 
         let without_members = limits.purge_replicated.map(|upto| upto.min(durable)).max(excess);
         let kept_after = excess_unneeded.max(replicated).max(always).unwrap_or(0);

@@ -90,6 +90,12 @@ pub trait LogEngine: Send + Sync + 'static {
     /// When files cannot be read or changed.
     fn collect_garbage(&self, disk: DiskSpace) -> Result<(), EngineError>;
 
+    /// Removes the bytes of all deleted rows from the files, if the engine can do that.
+    ///
+    /// # Errors
+    /// When files cannot be read or changed, or the disk has too little space.
+    fn erase_deleted(&self, disk: DiskSpace) -> Result<(), EngineError>;
+
     /// Bytes that can be written in space that the log already occupies.
     fn allocated_bytes(&self) -> u64;
 

@@ -181,6 +181,11 @@ impl LogEngine for RocksEngine {
         self.blob_gc.adjust(&self.db, disk).map_err(classify)
     }
 
+    /// Reused write-ahead files keep their old bytes. The conversion to segments removes them.
+    fn erase_deleted(&self, _disk: DiskSpace) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     fn allocated_bytes(&self) -> u64 {
         0
     }

@@ -147,6 +147,10 @@ impl LogEngine for Segments {
         cleaner::run(self, disk)
     }
 
+    fn erase_deleted(&self, disk: DiskSpace) -> Result<(), EngineError> {
+        cleaner::replace_all(self, disk)
+    }
+
     fn allocated_bytes(&self) -> u64 {
         self.allocated_bytes.load(Relaxed)
     }

@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use parking_lot::{Mutex, RwLock};
-use ranch_proto::GroupId;
 use ranch_proto::schema::MetricFamily;
+use ranch_proto::{GroupId, keys};
 use tokio::sync::oneshot;
 
 use super::conversion;
@@ -314,6 +314,27 @@ impl LogStore {
     pub fn collect_garbage(&self, disk: DiskSpace) -> Result<(), LogError> {
         let collected = self.shared().engine.read().collect_garbage(disk);
         collected.map_err(|source| self.shared().failure("freeing space in", source))
+    }
+
+    /// Whether the files have an entry of a group up to an index whose purge is not durable. Blocks
+    /// on the disk.
+    ///
+    /// # Errors
+    /// When files cannot be read.
+    pub fn has_entry_up_to(&self, group: GroupId, index: u64) -> Result<bool, LogError> {
+        let (from, to) = keys::log_entry_bounds(group, 0, index + 1);
+        let last = self.shared().engine.read().last(&from, &to);
+        Ok(last.map_err(|source| self.shared().failure("reading", source))?.is_some())
+    }
+
+    /// Removes the bytes of purged and truncated entries from the files, by writing all other
+    /// entries again. Does nothing below cluster version 3. Blocks on the disk.
+    ///
+    /// # Errors
+    /// When files cannot be read or changed, or the disk has too little space.
+    pub fn erase_deleted(&self, disk: DiskSpace) -> Result<(), LogError> {
+        let erased = self.shared().engine.read().erase_deleted(disk);
+        erased.map_err(|source| self.shared().failure("erasing entries of", source))
     }
 
     /// Bytes that can be written although the disk has no free space.

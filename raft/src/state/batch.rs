@@ -113,6 +113,7 @@ impl ApplyBatch {
     }
 
     /// Deletes all rows of a range: those in the database, and those put into this batch so far.
+    /// The node later erases their bytes, which is expensive.
     pub(crate) fn delete_range(&mut self, (low, high): Bounds) {
         self.rows.delete_range(&low, &high);
         self.removed.ranges.push((low, high));
@@ -131,6 +132,9 @@ impl ApplyBatch {
         applied: &SnapshotMeta,
     ) -> Result<(), StateError> {
         self.rows.put(keys::applied(group), encode_applied(applied));
+        for range in &self.removed.ranges {
+            store.mark_for_erasure(range, &mut self.rows);
+        }
         store.write(self.rows)?;
         store.record_removed(self.removed);
         Ok(())

@@ -11,6 +11,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, Range};
 
 use crate::background;
 use crate::blob_gc::DiskSpace;
+use crate::state::erasure::join_ranges;
 use crate::state::error::StateError;
 use crate::state::store::StateStore;
 
@@ -105,7 +106,24 @@ impl StateStore {
         self.compact("reclaim-tenants".to_owned(), ranges, attempts)
     }
 
-    /// Compacts the files with keys in these ranges, one range after the other, on a new thread.
+    /// Compacts the files with keys in these ranges. Ranges without a whole table between them are
+    /// compacted together, so that no table is rewritten for each of many small ranges.
+    pub(super) fn compact_ranges(&self, ranges: Vec<Bounds>) {
+        let tables = self.db().live_files().unwrap_or_default().into_iter();
+        let tables: Vec<_> = tables.filter_map(|file| file.start_key.zip(file.end_key)).collect();
+        let are_joined = |end: &[u8], next: &[u8]| {
+            !tables.iter().any(|(first, last)| end < first.as_slice() && last.as_slice() < next)
+        };
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        // RocksDB may have moved files to the last level unchanged, with the removed rows.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        for (low, high) in join_ranges(ranges, are_joined) {
+            self.db().compact_range_opt(Some(low), Some(high), &options);
+        }
+    }
+
+    /// Compacts the files with keys in these ranges on a new thread.
     fn compact(
         self: &Arc<Self>,
         thread_name: String,
@@ -114,13 +132,7 @@ impl StateStore {
     ) -> Result<(), StateError> {
         let store = Arc::clone(self);
         let compact = move || {
-            let mut options = CompactOptions::default();
-            options.set_exclusive_manual_compaction(false);
-            // RocksDB may have moved files to the last level unchanged, with the removed rows.
-            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-            for (low, high) in &ranges {
-                store.db().compact_range_opt(Some(low), Some(high), &options);
-            }
+            store.compact_ranges(ranges.clone());
             ranges.retain(|range| store.has_data(range));
             store.retry_later(ranges, attempts + 1);
         };

@@ -144,9 +144,10 @@ impl StateStore {
     /// # Errors
     /// When the disk refuses.
     pub fn remove_group(&self, group: GroupId) -> Result<(), StateError> {
-        let (low, high) = keys::shard_bounds(group);
+        let range = keys::shard_bounds(group);
         let mut batch = WriteBatch::default();
-        batch.delete_range(low, high);
+        batch.delete_range(&range.0, &range.1);
+        self.mark_for_erasure(&range, &mut batch);
         self.write(batch)?;
         self.machines.lock().remove(&group);
         self.search_indexes.remove_group(group);
@@ -205,8 +206,8 @@ impl StateStore {
         self.writer.status(&self.db)
     }
 
-    /// Whether the disk has space for a flush. Without it, a flush stops the database. Blocks on the
-    /// disk.
+    /// Whether the disk has space for a flush. Without it, a flush stops the database. Blocks on
+    /// the disk.
     pub fn has_space_to_flush(&self) -> bool {
         let needed = self.property("rocksdb.cur-size-all-mem-tables") + FLUSH_OVERHEAD_BYTES;
         let disk = rustix::fs::statvfs(self.db.path()).ok();

@@ -61,6 +61,10 @@ impl Writer {
         self.is_closing.store(true, Relaxed);
     }
 
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.load(Relaxed)
+    }
+
     pub(super) fn status(&self, db: &DB) -> DatabaseStatus {
         match db.write_opt(WriteBatch::default(), &self.failing_if_stalled) {
             Err(error) if is_no_space(&error) => DatabaseStatus::AwaitsSpace,
@@ -91,7 +95,7 @@ impl Writer {
             let attempt =
                 if is_copied { WriteBatch::from_data(batch.data()) } else { WriteBatch::default() };
             match db.write_opt(attempt, &self.waiting) {
-                Err(error) if is_no_space(&error) && !self.is_closing.load(Relaxed) => {
+                Err(error) if is_no_space(&error) && !self.is_closing() => {
                     std::thread::park_timeout(NO_SPACE_PAUSE);
                 }
                 Ok(()) if !is_copied => return db.write_opt(batch, &self.waiting),

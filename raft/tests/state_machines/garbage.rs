@@ -165,6 +165,78 @@ fn space_of_a_purged_tenant_is_reclaimed_without_further_writes() {
     }
 }
 
+/// Whether a file of the database has the beginning of a text.
+fn is_on_disk(replica: &Replica, text: &str) -> bool {
+    let files = std::fs::read_dir(replica.path().join("db")).unwrap();
+    // Compactions remove files meanwhile.
+    let mut files = files.filter_map(|file| std::fs::read(file.unwrap().path()).ok());
+    files.any(|bytes| String::from_utf8_lossy(&bytes).contains(&text[..24]))
+}
+
+fn erase(replica: &Replica, free_bytes: u64, texts: &[String]) {
+    let (store, disk) = (replica.store(), DiskSpace { free_bytes, scarce: false });
+    let erasure = store.pending_erasure().unwrap().unwrap();
+    assert!(store.erase_from_tables(&erasure));
+    assert!(store.erase_from_blob_files(&erasure, || disk).unwrap());
+    store.finish_erasure(&erasure).unwrap();
+    assert!(store.pending_erasure().unwrap().is_none());
+    let began = Instant::now();
+    while texts.iter().any(|text| is_on_disk(replica, text)) {
+        assert!(began.elapsed() < LIMIT, "a text is left");
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+/// Writes texts of another tenant, and purges that tenant after each text has shared a file with
+/// one of [`TENANT`].
+fn write_and_purge(replica: &mut Replica, texts: &[String]) {
+    let other = |ops| Command { tenant: "ann".into(), ..command(ops) };
+    for (n, secret) in (TEXTS..).zip(texts) {
+        replica.run(1, other(vec![write(&at(n % 2), secret)]));
+        write_all(replica, n..=n, 0);
+    }
+    let generation = Some(TenantGeneration { number: 0, purge: true });
+    replica.run(2, Command { generation, ..other(Vec::new()) });
+    replica.store().flush().unwrap();
+    assert!(texts.iter().all(|text| is_on_disk(replica, text)));
+}
+
+#[test]
+fn purged_texts_are_erased_also_after_a_restart_and_with_little_space() {
+    for free_bytes in [u64::MAX, 3 * FILE_BYTES] {
+        let mut replica = Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() });
+        write_all(&mut replica, 0..200, 0);
+        let texts = [text(1 << 40), text(2 << 40), text(3 << 40), text(4 << 40)[..200].to_owned()];
+        write_and_purge(&mut replica, &texts);
+        replica.crash();
+        erase(&replica, free_bytes, &texts);
+        for n in (0..200).chain(TEXTS..TEXTS + 4) {
+            assert_eq!(replica.text(&at(n)).unwrap(), text(n));
+        }
+    }
+}
+
+#[test]
+fn the_erasure_of_small_texts_rewrites_no_blob_file() {
+    let mut replica = Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() });
+    write_all(&mut replica, 0..200, 0);
+    let texts = [text(1 << 40)[..200].to_owned()];
+    write_and_purge(&mut replica, &texts);
+    let before = blob_files(&replica);
+    erase(&replica, u64::MAX, &texts);
+    assert!(blob_files(&replica).is_superset(&before));
+}
+
+#[test]
+fn rows_that_a_snapshot_replaces_are_erased() {
+    let (mut replica, mut leader) = (replica(), replica());
+    write_all(&mut replica, 0..1, 0);
+    write_all(&mut leader, 1..3, 0);
+    crate::snapshot::install(&mut replica, &crate::snapshot::send(leader.store()));
+    erase(&replica, u64::MAX, &[text(0)]);
+    assert_eq!(replica.text(&at(1)).unwrap(), text(1));
+}
+
 /// The deleted texts are between others, so no blob file is garbage as a whole.
 #[test]
 fn scattered_garbage_is_reclaimed_on_a_scarce_disk() {

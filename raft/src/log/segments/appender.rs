@@ -111,6 +111,11 @@ impl Appender {
         Ok(at)
     }
 
+    /// Makes the next frame begin a new segment. The current one must not be empty.
+    pub(super) fn end_segment(&mut self) {
+        self.end.offset = self.end.offset.max(self.segment_bytes);
+    }
+
     fn begin_segment(&mut self) -> io::Result<()> {
         let segment = self.next_segment;
         if let Some((spare, _)) = self.spares.back() {

@@ -13,7 +13,7 @@ use super::index::Usage;
 use super::replay::{Frames, lost};
 use crate::blob_gc::DiskSpace;
 use crate::log::crash_point::crash_point;
-use crate::log::engine::EngineError;
+use crate::log::engine::{EngineError, sync_dir};
 
 /// Bytes after which a batch of moved rows is written. The log writer waits for one at most.
 const BATCH_BYTES: usize = 256 << 10;
@@ -49,6 +49,30 @@ pub(super) fn run(segments: &Segments, disk: DiskSpace) -> Result<(), EngineErro
         moved_bytes += usage.live;
     }
     Ok(())
+}
+
+/// Moves all rows to new files and removes the old ones. None is reused, because a reused file
+/// keeps old bytes beyond its frames.
+pub(super) fn replace_all(segments: &Segments, disk: DiskSpace) -> Result<(), EngineError> {
+    let mut retired = segments.cleaning.lock();
+    release(segments, &mut retired, 0)?;
+    let mut appender = segments.appender.lock();
+    segments.write(&mut appender, &Batch::default())?;
+    appender.end_segment();
+    segments.write(&mut appender, &Batch::default())?;
+    drop(appender);
+    let full = segments.index.read().full_segments();
+    for (segment, usage) in full {
+        if usage.live + BATCH_BYTES as u64 > disk.free_bytes {
+            let detail = "too little free disk space to move its entries".to_owned();
+            return Err(EngineError::NoSpace { detail });
+        }
+        if usage.live > 0 {
+            move_rows(segments, segment, usage)?;
+        }
+        release(segments, &mut retired, 0)?;
+    }
+    Ok(sync_dir(&segments.dir)?)
 }
 
 /// The oldest segments, as many as give the best balance of freed and moved bytes.

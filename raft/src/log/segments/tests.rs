@@ -189,3 +189,21 @@ fn the_cleaner_changes_nothing_for_concurrent_reads_and_writes() {
     });
     assert_eq!(rows(&reopen(&dir).unwrap()), rows(&segments));
 }
+
+#[test]
+fn erased_rows_are_in_no_file() {
+    let dir = Scratch::new();
+    let segments = create(&dir);
+    put(&segments, 0, b"a vote");
+    for _ in 0..30 {
+        put(&segments, 1, &b"secret".repeat(1_000));
+        segments.collect_garbage(DiskSpace::default()).unwrap();
+    }
+    put(&segments, 1, b"public");
+    let has_secret = |file: &PathBuf| fs::read(file).unwrap().windows(6).any(|at| at == b"secret");
+    assert!(files(&dir).iter().any(has_secret));
+    segments.erase_deleted(DiskSpace::default()).unwrap();
+    assert!(!files(&dir).iter().any(has_secret));
+    let expected = [(0, b"a vote".to_vec()), (1, b"public".to_vec())];
+    assert_eq!(rows(&reopen(&dir).unwrap()), expected.into());
+}

@@ -14,7 +14,7 @@ use std::sync::{Arc, LazyLock};
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd};
-use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
+use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter, WriteBatch};
 
 use crate::state::batch::decode_applied;
 use crate::state::error::StateError;
@@ -199,6 +199,17 @@ impl StagedSnapshot {
 
     /// Replaces all rows of the group by these, durably. Blocks.
     pub(crate) fn ingest(self, store: &StateStore) -> Result<(), StateError> {
+        // The replica may have missed a purge, whose rows the snapshot only hides.
+        let range = keys::shard_bounds(self.group());
+        let is_replacing = store.applied(self.group())?.is_some();
+        let mark = || {
+            let mut batch = WriteBatch::default();
+            store.mark_for_erasure(&range, &mut batch);
+            store.write(batch)
+        };
+        if is_replacing {
+            mark().and_then(|()| store.flush())?;
+        }
         crash_point("state-snapshot-before-ingest");
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
@@ -206,6 +217,7 @@ impl StagedSnapshot {
         let ingested = store.db().ingest_external_file_opts(&options, files);
         ingested.map_err(StateError::engine("ingest a staging file"))?;
         crash_point("state-snapshot-after-ingest");
-        Ok(())
+        // An erasure that began in between has not seen the snapshot.
+        if is_replacing { mark() } else { Ok(()) }
     }
 }

@@ -1,0 +1,152 @@
+//! Erases the bytes of purged tenants and removed replicas from the state and the log of a node.
+//!
+//! The state database has a mark for each removed range. One round serves all marks, and removes
+//! them at its end. So a node that starts with marks begins a round at once, and needs no clock to
+//! keep the deadline across restarts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ranch_proto::{GroupId, ticker};
+use ranch_raft::state::Erasure;
+use tokio::time::Instant;
+
+use crate::error::NodeError;
+use crate::periodic_tasks::flush_if_possible;
+use crate::replicas::Replicas;
+
+/// Maximum time between two checks for marks. It is also the time that followers get to receive
+/// the entries that are about to be purged.
+const INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// Number of checks in the allowed time, if that is short.
+const CHECKS: u32 = 16;
+
+pub(crate) async fn run(replicas: Arc<Replicas>, within: Duration) {
+    let interval = (within / CHECKS).min(INTERVAL_MAX);
+    let mut ticker = ticker(interval);
+    // The last time at which no mark was waiting for a round.
+    let mut clear_at = None::<Instant>;
+    loop {
+        ticker.tick().await;
+        let now = Instant::now();
+        let pending =
+            blocking(&replicas, |replicas| Ok(replicas.context.store.pending_erasure()?));
+        match pending.await {
+            Ok(None) => clear_at = Some(now),
+            Ok(Some(_)) if clear_at.is_some_and(|since| now < since + within / 2) => {}
+            Ok(Some(erasure)) => {
+                let due = clear_at.unwrap_or(now) + within;
+                Round { replicas: &replicas, interval, due }.run(Arc::new(erasure)).await;
+                clear_at = Some(now);
+            }
+            Err(error) => tracing::warn!("cannot find out what to erase: {error}"),
+        }
+    }
+}
+
+struct Round<'a> {
+    replicas: &'a Arc<Replicas>,
+    interval: Duration,
+    /// When it should be complete.
+    due: Instant,
+}
+
+impl Round<'_> {
+    async fn run(&self, erasure: Arc<Erasure>) {
+        let replicas = self.replicas;
+        let applied =
+            |group: &GroupId| Some((*group, replicas.context.store.progress(*group)?.applied()));
+        let last_entries: Vec<_> = erasure.groups.iter().filter_map(applied).collect();
+        tokio::time::sleep(self.interval).await;
+        self.repeat("flush the state", || async { Ok(flush_if_possible(replicas).await) }).await;
+        for (group, index) in last_entries {
+            self.repeat("purge a log", || purge_log(replicas, group, index)).await;
+        }
+        self.step("rewrite the log", &erasure, |replicas, _| {
+            replicas.context.log.erase_deleted(replicas.admission.disk().space())?;
+            Ok(true)
+        })
+        .await;
+        self.step("rewrite tables", &erasure, |replicas, erasure| {
+            Ok(replicas.context.store.erase_from_tables(erasure))
+        })
+        .await;
+        self.step("rewrite blob files", &erasure, |replicas, erasure| {
+            let disk = || replicas.admission.disk().space();
+            Ok(replicas.context.store.erase_from_blob_files(erasure, disk)?)
+        })
+        .await;
+        self.step("remove the marks", &erasure, |replicas, erasure| {
+            replicas.context.store.finish_erasure(erasure)?;
+            Ok(true)
+        })
+        .await;
+        // Without this, the next start may repeat the round.
+        flush_if_possible(replicas).await;
+        tracing::info!(groups = ?erasure.groups, "the bytes of deleted data are erased");
+    }
+
+    /// Repeats blocking work until it returns true.
+    async fn step(
+        &self,
+        what: &str,
+        erasure: &Arc<Erasure>,
+        work: fn(&Replicas, &Erasure) -> Result<bool, NodeError>,
+    ) {
+        let attempt = || {
+            let erasure = Arc::clone(erasure);
+            blocking(self.replicas, move |replicas| work(replicas, &erasure))
+        };
+        self.repeat(what, attempt).await;
+    }
+
+    /// Repeats an attempt until it returns true. A pause is at least as long as the attempt.
+    async fn repeat<F>(&self, what: &str, attempt: impl Fn() -> F)
+    where
+        F: Future<Output = Result<bool, NodeError>>,
+    {
+        let mut has_warned = false;
+        loop {
+            let began = Instant::now();
+            let reason = match attempt().await {
+                Ok(true) => return,
+                Ok(false) => "the disk is nearly full, or a reader still needs the data".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            if Instant::now() >= self.due && !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!("deleted data is not erased in time: cannot {what}: {reason}");
+            }
+            tokio::time::sleep(self.interval.max(began.elapsed())).await;
+        }
+    }
+}
+
+/// Has a group's log purged up to an index. Returns whether that is done.
+async fn purge_log(
+    replicas: &Arc<Replicas>,
+    group: GroupId,
+    index: u64,
+) -> Result<bool, NodeError> {
+    // The removal of a replica marks its rows again.
+    let Some(core) = replicas.core(group) else { return Ok(true) };
+    if index == 0 {
+        return Ok(true);
+    }
+    replicas.context.snapshots.retention(group).erase_up_to(index);
+    // A snapshot only records the durable index. It fails if the replica has stopped.
+    let _ = core.raft().trigger().snapshot().await;
+    blocking(replicas, move |replicas| Ok(!replicas.context.log.has_entry_up_to(group, index)?))
+        .await
+}
+
+async fn blocking<T: Send + 'static>(
+    replicas: &Arc<Replicas>,
+    work: impl FnOnce(&Replicas) -> Result<T, NodeError> + Send + 'static,
+) -> Result<T, NodeError> {
+    let replicas = Arc::clone(replicas);
+    match tokio::task::spawn_blocking(move || work(&replicas)).await {
+        Ok(result) => result,
+        // The process is ending.
+        Err(_) => std::future::pending().await,
+    }
+}
