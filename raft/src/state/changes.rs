@@ -16,7 +16,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{self, Change, ChangesReply, ListChanges};
-use ranch_proto::value::ScrollHeader;
+use ranch_proto::value::{ScrollHeader, WHOLE_MAX};
 
 use crate::state::appended_texts::AppendedTexts;
 use crate::state::change_log::ChangeLog;
@@ -318,6 +318,14 @@ impl Page<'_> {
                 versions.text_at(revision, self.list.texts, &mut self.appended)?
             }
         };
+        if self.list.texts && text.is_none() && u64::from(length) <= WHOLE_MAX {
+            // The history had no room for this text, so a later version must take its place. If it
+            // was the one at `as_of`, the next page is read as of the last revision.
+            if !is_replaced {
+                self.reply.as_of = self.usage.revision;
+            }
+            return Ok(self.pass(revision) && is_replaced);
+        }
         (change.length, change.text) = (length.into(), text);
         let has_room = self.push(change);
         if has_room && is_replaced && self.reply.first_replaced == 0 {

@@ -394,6 +394,20 @@ fn missed_deletions_are_noticed() {
 }
 
 #[test]
+fn a_page_moves_on_to_the_last_revision_if_the_history_lacks_a_text() {
+    let mut replica = Replica::new();
+    let large = |letter: &str| write(PLACES[1], &letter.repeat(600_000));
+    for op in [write(PLACES[0], "small"), large("a"), large("b")] {
+        replica.run(1, within(700_000, vec![op]));
+    }
+    let list = ListChanges { after: 1, as_of: 2, ..ListChanges::default() };
+    let reply = page(&replica, &list);
+    assert_eq!((reply.changes.len(), reply.complete_to, reply.as_of), (1, 2, 2));
+    let reply = page(&replica, &ListChanges { texts: true, ..list });
+    assert_eq!((reply.changes.len(), reply.complete_to, reply.as_of), (0, 2, 3));
+}
+
+#[test]
 fn no_change_is_lost_between_pages_that_are_full_of_texts() {
     let mut replica = Replica::new();
     for place in PLACES {

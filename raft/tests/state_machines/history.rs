@@ -134,11 +134,10 @@ fn a_version_that_cannot_fit_does_not_displace_others() {
     }
     assert!(replica.reader().history_bytes() < 1_000);
     let every = ListChanges { after: 2, every: true, texts: true, ..ListChanges::default() };
-    let changes = all_changes(&replica, every);
-    assert_eq!(
-        changes.iter().map(|it| it.text.is_some()).collect::<Vec<_>>(),
-        [false, false, false, true]
-    );
+    let listed =
+        |list| all_changes(&replica, list).iter().map(|it| it.revision).collect::<Vec<_>>();
+    assert_eq!(listed(every.clone()), [6], "the other changes have no texts");
+    assert_eq!(listed(ListChanges { texts: false, ..every }), [3, 4, 5, 6]);
     // The marker of the text expires like a version.
     idle(&mut replica, START + 1, HISTORY_MS + 2 * HOUR);
     assert_eq!(replica.reader().history_bytes(), 0);
