@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.bytes(["."]);
     // Contains a secret. `join_token` implements `Debug` for it.
     config.skip_debug([".ranch.v1.JoinRequest"]);
+    config.extern_path(".ranch.v1.Envelope", "crate::link::Envelope");
     tonic_prost_build::configure().compile_fds_with_config(files, config)?;
     Ok(())
 }

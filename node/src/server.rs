@@ -2,6 +2,7 @@
 
 pub(crate) mod caller_role;
 pub(crate) mod incoming;
+mod link_requests;
 pub(crate) mod link_server;
 pub(crate) mod metrics;
 pub(crate) mod raft_requests;

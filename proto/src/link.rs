@@ -6,18 +6,24 @@
 //!
 //! - A request is sent at most once.
 //! - If the connection breaks before the reply, the caller gets [`ShardError::Unknown`]. If the
-//!   request was not queued, it gets [`ShardError::Unavailable`] or [`ShardError::Overloaded`].
-//! - Requests sent from one task arrive in the order in which they were sent.
+//!   request was not queued, it gets another error.
+//! - Requests of one [`Flow`] that are sent from one task arrive in the order in which they were
+//!   sent.
+//! - No request and no reply ends the connection, whatever its size.
 //!
 //! [`Links`] holds the links of a process by peer and lane. [`RemoteShards`] implements
 //! [`Shards`](crate::Shards) on top of them, for a router outside of any node. Below a link is a
 //! [`Connection`], which uses TLS or not.
 
+mod active_connection;
 mod addresses;
+mod clock;
 mod connection;
 mod dial;
-mod envelope_stream;
+mod envelope;
 mod filter;
+mod flow;
+mod frame_queue;
 mod framed;
 mod host_names;
 mod join_call;
@@ -27,18 +33,20 @@ mod pending_requests;
 mod remote_shards;
 mod task;
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::Notify;
 
+pub use active_connection::PendingReply;
+pub use clock::{clock_us, expiry};
 pub use connection::{Caller, Connection};
-pub use envelope_stream::EnvelopeStream;
+pub use envelope::Envelope;
 #[cfg(feature = "faults")]
 pub use filter::{Filter, Verdict};
+pub use flow::{Flow, FlowShares};
+pub use frame_queue::{FrameReceiver, FrameSender, FrameTooLarge, Outgoing, frame_queue};
 pub use framed::{Inbound, start_framed};
 pub use host_names::listen;
 pub use join_call::{JoinCallError, ask_to_join};
@@ -46,21 +54,26 @@ pub use links::{Lane, Links};
 pub use peer_liveness::PeerInfo;
 pub use remote_shards::RemoteShards;
 
+use active_connection::ActiveConnection;
 use addresses::Addresses;
 use dial::Dialer;
-use filter::{LinkFilter, OutgoingQueue};
+use filter::LinkFilter;
 use peer_liveness::PeerLiveness;
-use pending_requests::PendingRequests;
 use task::LinkTask;
 
 use crate::ids::NodeId;
 use crate::refusal::ShardError;
-use crate::schema::{Frame, Hello, Reply, Request, WatchRequest, Watcher, frame};
+use crate::schema::{Hello, Reply, Request, WatchRequest, Watcher};
 use crate::tls::Security;
 use crate::versions::SupportedVersions;
 
-/// Maximum size of a message on a link, in bytes: a batch of frames and one more frame.
+/// Maximum size of a message on a link, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of the first message, which has the hello, in bytes.
+const HELLO_BYTES_MAX: usize = 4 << 10;
+/// Time after which bytes that keep arriving count as a sign of life, although their message or its
+/// reply is not complete.
+pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between HTTP/2 pings, which both ends of a connection send. Without them, a process
 /// that only waits for a reply would never notice that the other machine has disappeared.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -116,25 +129,12 @@ pub struct Link {
 /// State that a [`Link`] shares with its [`LinkTask`].
 struct LinkState {
     /// `None` while the link is not connected.
-    active: RwLock<Option<ActiveConnection>>,
+    active: RwLock<Option<Arc<ActiveConnection>>>,
     /// Notified whenever the link has connected.
     connected: Notify,
     /// See [`Links::peer_refused`].
     refused: Arc<Notify>,
     liveness: PeerLiveness,
-}
-
-#[derive(Clone)]
-struct ActiveConnection {
-    queue: OutgoingQueue,
-    pending: Arc<PendingRequests>,
-}
-
-/// A request that has been queued. The future resolves to its reply.
-pub struct PendingReply {
-    id: u64,
-    pending: Arc<PendingRequests>,
-    reply: oneshot::Receiver<Result<Reply, ShardError>>,
 }
 
 impl Link {
@@ -158,41 +158,39 @@ impl Link {
         Self { state, task: tokio::spawn(task.run()) }
     }
 
-    /// Queues a request. Requests are sent in the order of these calls.
+    /// Queues a request at once.
     ///
     /// # Errors
-    /// [`ShardError::Unavailable`] if the link is not connected, and [`ShardError::Overloaded`] if
-    /// too many frames are waiting. The request is not sent in either case.
+    /// [`ShardError::Unavailable`] if the link is not connected, [`ShardError::Overloaded`] if its
+    /// flow has no room, and [`ShardError::Invalid`] if it is too large. It is not sent then.
     pub fn send(&self, request: Request) -> Result<PendingReply, ShardError> {
-        let active = self.state.active.read().clone();
-        let Some(ActiveConnection { queue, pending }) = active else {
-            return Err(not_connected());
-        };
-        let (waiter, reply) = oneshot::channel();
-        let id = pending.add(waiter).ok_or_else(not_connected)?;
-        let frame = Frame { id, body: Some(frame::Body::Request(request)) };
-        if let Err(error) = queue.try_send(frame) {
-            pending.forget(id);
-            return Err(match error {
-                mpsc::error::TrySendError::Full(_) => {
-                    ShardError::Overloaded { detail: "the queue of the link is full".into() }
-                }
-                mpsc::error::TrySendError::Closed(_) => not_connected(),
-            });
+        let (connection, flow) = (self.connection()?, Flow::of(&request));
+        if !connection.queue.has_room(flow) {
+            return Err(queue_full());
         }
-        Ok(PendingReply { id, pending, reply })
+        connection.send(flow, request)
     }
 
-    /// Sends a request and waits for its reply until `deadline`.
+    /// Sends a request when its flow has room, and waits for its reply until `deadline`.
     ///
     /// # Errors
     /// As [`Link::send`], the refusal of the peer, and [`ShardError::Unknown`] if the deadline
     /// passes or the connection breaks before the reply.
     pub async fn call(&self, request: Request, deadline: Instant) -> Result<Reply, ShardError> {
-        let pending = self.send(request)?;
+        let (connection, flow) = (self.connection()?, Flow::of(&request));
+        if !connection.queue.has_room(flow) {
+            let room = tokio::time::timeout_at(deadline.into(), connection.queue.room(flow));
+            Box::pin(room).await.map_err(|_| queue_full())?;
+        }
+        let pending = connection.send(flow, request)?;
+        drop(connection);
         tokio::time::timeout_at(deadline.into(), pending)
             .await
             .unwrap_or_else(|_| Err(unknown("no reply before the deadline")))
+    }
+
+    fn connection(&self) -> Result<Arc<ActiveConnection>, ShardError> {
+        self.state.active.read().clone().ok_or_else(not_connected)
     }
 
     /// Time since the peer last sent anything, replies to pings included, accurate to a few
@@ -259,26 +257,13 @@ impl LinkState {
     /// Ends the current connection, if there is one, and all requests on it.
     fn disconnect(&self, reason: &str) {
         if let Some(active) = self.active.write().take() {
-            active.pending.close(reason);
+            active.close(reason);
         }
     }
 }
 
-impl Future for PendingReply {
-    type Output = Result<Reply, ShardError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.reply)
-            .poll(cx)
-            .map(|result| result.unwrap_or_else(|_| Err(unknown("the link was closed"))))
-    }
-}
-
-impl Drop for PendingReply {
-    fn drop(&mut self) {
-        // Frees the entry if the caller stopped waiting. After a reply there is none.
-        self.pending.forget(self.id);
-    }
+fn queue_full() -> ShardError {
+    ShardError::Overloaded { detail: "the queue of the link is full".into() }
 }
 
 fn not_connected() -> ShardError {

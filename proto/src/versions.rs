@@ -39,6 +39,8 @@ pub const STILL_FOLLOWS_SINCE: u32 = 2;
 pub const FRAMED_LINKS_SINCE: u32 = 3;
 /// First protocol in which heartbeats can say that a group is asleep.
 pub const SLEEPING_GROUPS_SINCE: u32 = 3;
+/// First protocol in which a caller can cancel a request.
+pub const CANCEL_SINCE: u32 = 4;
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +80,8 @@ pub enum Feature {
     TenantWeights,
     /// Nodes limit lists of phexts and replies about many scrolls by their bytes.
     PagedReplies,
+    /// A shard that begins to refuse commands by their age accepts those that it still remembers.
+    RememberedCommandAge,
 }
 
 impl Feature {
@@ -96,7 +100,11 @@ impl Feature {
             | Self::ScrollCounts
             | Self::MetricsKeys
             | Self::LogSegments => 3,
-            Self::Revocations | Self::TextRows | Self::TenantWeights | Self::PagedReplies => 4,
+            Self::Revocations
+            | Self::TextRows
+            | Self::TenantWeights
+            | Self::PagedReplies
+            | Self::RememberedCommandAge => 4,
         }
     }
 }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
+use ranch_proto::link::expiry;
 use ranch_proto::schema::{
     Command, GroupStatus, JoinNode, MembersReply, MetaCommand, MetaResult, MetaStatus,
     NodeStatusReply, Op, PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows,
@@ -169,9 +170,7 @@ impl RequestHandler {
         let replicas = &*self.replicas;
         let (group, target) = (GroupId(request.group), ReplicaId(request.target));
         let call = request.record_call;
-        // Older routers send no expiry.
-        let expires = (request.expires_ms != 0)
-            .then(|| Instant::now() + Duration::from_millis(request.expires_ms.into()));
+        let expires = expiry(&request);
         // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),

@@ -6,12 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
-use ranch_proto::link::{Caller, Connection, EnvelopeStream, Inbound, start_framed};
+use ranch_proto::link::{
+    Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, frame_queue, start_framed,
+};
 use ranch_proto::schema::ranch_server::Ranch;
 use ranch_proto::schema::{
-    Envelope, Frame, Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply,
-    ProbeRequest, RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent,
-    WatchRequest, frame,
+    Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply, ProbeRequest,
+    RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent, WatchRequest, frame,
 };
 use ranch_proto::tls::LogThrottle;
 use ranch_proto::versions::SupportedVersions;
@@ -30,8 +31,6 @@ use crate::server::request_handler::RequestHandler;
 use crate::server::{link_server, revocation};
 use crate::storage::identity::Identity;
 
-/// Maximum replies that wait to be written to one link.
-const REPLIES_MAX: usize = 16_384;
 /// Maximum time between two events of a watch, so that its follower knows that the stream works.
 const WATCH_KEEPALIVE: Duration = Duration::from_secs(1);
 /// Maximum wait for the hello of a peer.
@@ -68,9 +67,9 @@ impl Service {
         ))
     }
 
-    fn hello(&self) -> Frame {
+    fn hello(&self) -> Outgoing {
         let hello = self.replicas().context.links.options().hello();
-        Frame { id: 0, body: Some(frame::Body::Hello(hello)) }
+        Outgoing::small(Flow::LINK, 0, frame::Body::Hello(hello))
     }
 
     /// The role of a caller. Refuses nodes that have been removed from the ranch.
@@ -130,8 +129,9 @@ impl Service {
     /// from its next attempt, which begins with gRPC.
     pub(crate) async fn open_framed_link(&self, connection: Connection) {
         let caller = connection.connect_info();
-        let (out, replies) = mpsc::channel(REPLIES_MAX);
-        if let Err(status) = self.open_link(&caller, start_framed(connection, replies), out).await {
+        let (out, replies) = frame_queue();
+        let inbound = start_framed(connection, replies.with_clock());
+        if let Err(status) = self.open_link(&caller, inbound, out).await {
             tracing::debug!("refused a framed link: {status}");
         }
     }
@@ -141,13 +141,12 @@ impl Service {
         &self,
         caller: &Caller,
         mut inbound: Inbound,
-        out: mpsc::Sender<Frame>,
+        out: FrameSender,
     ) -> Result<(), Status> {
         let role = self.admit(caller)?;
         let hello = self.receive_hello(&mut inbound).await?;
         role.authorize_id(hello.node).map_err(|why| self.refuse(caller, why))?;
-        // The queue is new and empty, so the hello fits.
-        let _ = out.try_send(self.hello());
+        out.push(self.hello());
         let feed = &self.replicas().context.feed;
         let inbound = revocation::until_revoked(inbound, feed, caller.certificate);
         tokio::spawn(link_server::serve(Arc::clone(&self.handler), role, inbound, out));
@@ -169,8 +168,7 @@ impl Service {
     async fn receive_hello(&self, inbound: &mut Inbound) -> Result<Hello, Status> {
         let first = tokio::time::timeout(HELLO_MAX, inbound.next()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no hello came"))?.transpose()?;
-        let mut frames = first.map(|envelope| envelope.frames).unwrap_or_default().into_iter();
-        let Some(frame::Body::Hello(hello)) = frames.next().and_then(|frame| frame.body) else {
+        let Some(hello) = first.and_then(Envelope::hello) else {
             return Err(Status::invalid_argument("a link begins with a hello"));
         };
         let support = SupportedVersions::from_hello(&hello);
@@ -205,9 +203,9 @@ impl Ranch for Service {
         request: Request<Streaming<Envelope>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let caller = caller(&request);
-        let (out, replies) = mpsc::channel(REPLIES_MAX);
+        let (out, replies) = frame_queue();
         self.open_link(&caller, Box::pin(request.into_inner()), out).await?;
-        Ok(Response::new(Box::pin(EnvelopeStream::new(replies).map(Ok))))
+        Ok(Response::new(Box::pin(replies.with_clock().map(Ok))))
     }
 
     async fn watch(

@@ -105,6 +105,18 @@ fn peer_fault(message: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, fault)
 }
 
+fn configure(stream: &TcpStream) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    {
+        /// Maximum unsent bytes in the kernel, where no frame can overtake them.
+        const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
+        // Without the option, small frames only wait longer on a busy link.
+        let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+    }
+    stream.set_nodelay(true)
+}
+
 /// Runs `task` with a timeout. `what` names it in the error.
 async fn with_timeout<T>(
     timeout: Duration,
@@ -126,7 +138,7 @@ impl Connection {
     ) -> io::Result<Self> {
         let connecting = super::host_names::connect(addr);
         let stream = with_timeout(CONNECT_TIMEOUT, "connecting", connecting).await?;
-        stream.set_nodelay(true)?;
+        configure(&stream)?;
         let peer = stream.peer_addr().ok();
         let Security::Tls(credentials) = security else {
             let caller = Caller { addr: peer, ..Caller::default() };
@@ -159,7 +171,7 @@ impl Connection {
         security: &Security,
         throttle: &Arc<LogThrottle>,
     ) -> io::Result<Self> {
-        stream.set_nodelay(true)?;
+        configure(&stream)?;
         let addr = stream.peer_addr().ok();
         let host = addr.map_or_else(|| "?".to_owned(), |addr| addr.ip().to_string());
         let peer = format!("a connection from {host} is refused");

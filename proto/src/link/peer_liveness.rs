@@ -63,9 +63,10 @@ impl PeerLiveness {
         first.is_ok()
     }
 
-    /// Records the peer's hello. Call it before [`PeerLiveness::record_message`], which overwrites
-    /// the time of the previous process's last message.
-    pub(super) fn record_hello(&self, hello: &Hello) -> Result<(), NoCommonProtocol> {
+    /// Records the peer's hello, and returns the negotiated protocol. Call it before
+    /// [`PeerLiveness::record_message`], which overwrites the time of the previous process's last
+    /// message.
+    pub(super) fn record_hello(&self, hello: &Hello) -> Result<u32, NoCommonProtocol> {
         let support = SupportedVersions::from_hello(hello);
         let protocol = SupportedVersions::ours().negotiate(support, &hello.version)?;
         let (version, boot) = (hello.version.clone(), hello.boot);
@@ -76,7 +77,7 @@ impl PeerLiveness {
             let last_message_ms = self.last_message_ms.load(Ordering::Relaxed);
             self.died_ms.store(last_message_ms + 1, Ordering::Relaxed);
         }
-        Ok(())
+        Ok(protocol)
     }
 
     pub(super) fn peer(&self) -> Option<PeerInfo> {

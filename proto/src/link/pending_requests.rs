@@ -36,9 +36,9 @@ impl PendingRequests {
         Some(id)
     }
 
-    /// Removes a request whose caller has stopped waiting.
-    pub(super) fn forget(&self, id: u64) {
-        self.state.lock().waiters.remove(&id);
+    /// Removes a request whose caller has stopped waiting. Returns whether it had no result yet.
+    pub(super) fn forget(&self, id: u64) -> bool {
+        self.state.lock().waiters.remove(&id).is_some()
     }
 
     /// Passes a reply to the caller that waits for it, if there still is one.

@@ -5,28 +5,29 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, iter};
 
-use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
 
+use super::active_connection::ActiveConnection;
 use super::addresses::Addresses;
 use super::dial::{Dialer, PeerChannel};
 use super::filter::LinkFilter;
 use super::framed::{Inbound, start_framed};
-use super::pending_requests::PendingRequests;
-use super::{ActiveConnection, EnvelopeStream, LinkOptions, LinkState, MESSAGE_BYTES_MAX};
+use super::{
+    Flow, FrameReceiver, FrameSender, LinkOptions, LinkState, MESSAGE_BYTES_MAX, Outgoing,
+    frame_queue,
+};
 use crate::ids::NodeId;
 use crate::schema::ranch_client::RanchClient;
-use crate::schema::{Envelope, Frame, Request, frame, request};
+use crate::schema::{Frame, frame};
 use crate::versions::{FRAMED_LINKS_SINCE, NoCommonProtocol};
 
-/// Maximum frames waiting to be sent. Further requests are refused as overload.
-const QUEUE_FRAMES_MAX: usize = 16_384;
 /// Time between two checks of the silence.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Silence of the peer after which the link sends a ping.
 const PING_AFTER: Duration = Duration::from_millis(210);
-/// Silence of the peer after which the link disconnects.
+/// Silence of the peer after which the link disconnects, to which the time of a round trip is
+/// added.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -49,8 +50,10 @@ pub(super) struct LinkTask {
 
 /// A connection on which the peer has introduced itself.
 struct NewConnection {
-    active: ActiveConnection,
+    active: Arc<ActiveConnection>,
     inbound: Inbound,
+    /// Time until the hello of the peer arrived.
+    round_trip: Duration,
 }
 
 /// Why a link could not connect, or why its connection ended.
@@ -71,6 +74,10 @@ pub(super) enum LinkError {
     TlsMismatch { reason: String },
     #[error("the peer closed the stream")]
     Closed,
+    #[error("the peer sent a malformed message: {0}")]
+    Malformed(#[from] prost::DecodeError),
+    #[error("the peer did not begin with a hello")]
+    NoHello,
     #[error("a test blocks connections to the peer")]
     Blocked,
     #[error("the peer has been silent for {DEAD_AFTER:?}")]
@@ -134,12 +141,12 @@ impl LinkTask {
 
     /// Uses a connection until it ends, and returns why.
     async fn serve(&self, addr: &str, connection: NewConnection) -> LinkError {
-        let NewConnection { active, inbound } = connection;
+        let NewConnection { active, inbound, round_trip } = connection;
         tracing::debug!(node = %self.node, peer = %addr, "link up");
         self.addresses.succeeded(addr);
-        *self.state.active.write() = Some(active.clone());
+        *self.state.active.write() = Some(Arc::clone(&active));
         self.state.connected.notify_waiters();
-        self.deliver_replies(&active, inbound).await
+        self.deliver_replies(&active, inbound, DEAD_AFTER + round_trip).await
     }
 
     /// Connects with gRPC, which every version speaks and which explains refusals. Changes to a
@@ -162,7 +169,7 @@ impl LinkTask {
         let channel = self.dialer.dial(self.node, addr).await?;
         let mut client = client_on(&channel);
         let (queue, frames) = self.queue_with_hello();
-        let opening = client.link(EnvelopeStream::new(frames));
+        let opening = client.link(frames);
         let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;
         let response = opened.map_err(|_| LinkError::Silent)?.map_err(|status| {
             self.dialer.warn_refused(self.node, &status);
@@ -171,32 +178,44 @@ impl LinkTask {
         self.receive_hello(queue, Box::pin(response.into_inner())).await
     }
 
-    fn queue_with_hello(&self) -> (mpsc::Sender<Frame>, mpsc::Receiver<Frame>) {
-        let (queue, frames) = mpsc::channel(QUEUE_FRAMES_MAX);
-        let hello = self.options.hello();
-        // The queue is new, so it has room and a receiver.
-        let _ = queue.try_send(Frame { id: 0, body: Some(frame::Body::Hello(hello)) });
+    fn queue_with_hello(&self) -> (FrameSender, FrameReceiver) {
+        let (queue, frames) = frame_queue();
+        queue.push(Outgoing::small(Flow::LINK, 0, frame::Body::Hello(self.options.hello())));
         (queue, frames)
     }
 
     /// Checks that the peer is the expected node: another node may use its address by now.
     async fn receive_hello(
         &self,
-        queue: mpsc::Sender<Frame>,
+        queue: FrameSender,
         mut inbound: Inbound,
     ) -> Result<NewConnection, LinkError> {
+        let began = Instant::now();
         let first = tokio::time::timeout(OPEN_TIMEOUT, inbound.next()).await;
         let first = first.map_err(|_| LinkError::Silent)?.ok_or(LinkError::Closed)?;
         let first = first.map_err(|status| LinkError::Stream { status: Box::new(status) })?;
-        let active =
-            ActiveConnection { queue: self.filter.outgoing(queue), pending: Arc::default() };
-        self.deliver(&active.pending, first)?;
+        let mut frames = first.frames();
+        let Some(frame::Body::Hello(hello)) = frames.next().transpose()?.and_then(|one| one.body)
+        else {
+            return Err(LinkError::NoHello);
+        };
+        if hello.node != self.node.0 {
+            return Err(LinkError::UnexpectedNode { found: NodeId(hello.node) });
+        }
+        let protocol = self.state.liveness.record_hello(&hello)?;
         self.state.liveness.record_message();
-        Ok(NewConnection { active, inbound })
+        let active = ActiveConnection::new(queue, &self.filter, protocol);
+        deliver(&active, frames)?;
+        Ok(NewConnection { active, inbound, round_trip: began.elapsed().min(OPEN_TIMEOUT) })
     }
 
-    /// Delivers replies until the stream ends or the peer is silent for too long.
-    async fn deliver_replies(&self, active: &ActiveConnection, mut inbound: Inbound) -> LinkError {
+    /// Delivers replies until the stream ends or the peer is silent for `dead_after`.
+    async fn deliver_replies(
+        &self,
+        active: &ActiveConnection,
+        mut inbound: Inbound,
+        dead_after: Duration,
+    ) -> LinkError {
         let opened = Instant::now();
         let mut tick = crate::ticker(CHECK_INTERVAL);
         loop {
@@ -205,7 +224,7 @@ impl LinkTask {
                 message = inbound.next() => match message {
                     Some(Ok(_)) if !self.filter.receives() => {}
                     Some(Ok(envelope)) => {
-                        if let Err(error) = self.deliver(&active.pending, envelope) {
+                        if let Err(error) = deliver(active, envelope.frames()) {
                             return error;
                         }
                         self.state.liveness.record_message();
@@ -216,37 +235,31 @@ impl LinkTask {
                 _ = tick.tick() => {
                     // Silence from before this connection does not count.
                     let silence = self.state.liveness.silence().min(opened.elapsed());
-                    if silence >= DEAD_AFTER {
+                    if silence >= dead_after {
                         return LinkError::Silent;
                     }
                     if silence >= PING_AFTER {
-                        ping(active);
+                        active.ping();
                     }
                 }
             }
         }
     }
-
-    fn deliver(&self, pending: &PendingRequests, envelope: Envelope) -> Result<(), LinkError> {
-        for frame in envelope.frames {
-            match frame.body {
-                Some(frame::Body::Reply(reply)) => pending.complete(frame.id, reply),
-                Some(frame::Body::Hello(hello)) if hello.node != self.node.0 => {
-                    return Err(LinkError::UnexpectedNode { found: NodeId(hello.node) });
-                }
-                Some(frame::Body::Hello(hello)) => self.state.liveness.record_hello(&hello)?,
-                Some(frame::Body::Request(_)) | None => {}
-            }
-        }
-        Ok(())
-    }
 }
 
-/// Sends a ping with id 0, whose reply nobody waits for: any message shows that the peer is alive.
-fn ping(active: &ActiveConnection) {
-    let request = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
-    // A full queue needs no ping, and `serve` notices a closed one.
-    let _ = active.queue.try_send(Frame { id: 0, body: Some(frame::Body::Request(request)) });
+fn deliver(
+    active: &ActiveConnection,
+    frames: impl Iterator<Item = Result<Frame, prost::DecodeError>>,
+) -> Result<(), LinkError> {
+    for frame in frames {
+        let Frame { id, body } = frame?;
+        match body {
+            Some(frame::Body::Reply(reply)) => active.pending.complete(id, reply),
+            Some(frame::Body::ClockUs(peer_us)) => active.clock.record(peer_us, Instant::now()),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// A client for the stream of a link or for single calls.

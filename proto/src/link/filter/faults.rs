@@ -16,14 +16,13 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use tokio::sync::mpsc;
-use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::Instant;
 
 use crate::ids::NodeId;
-use crate::link::Lane;
+use crate::link::{FrameSender, Lane, Outgoing};
 use crate::schema::{Frame, Request, frame};
 
-/// Maximum delayed frames of one connection.
+/// Maximum delayed frames of one connection. Further ones are lost.
 const DELAYED_FRAMES_MAX: usize = 16_384;
 
 /// What to do with a request.
@@ -79,7 +78,7 @@ pub(in crate::link) struct LinkFilter {
 
 impl LinkFilter {
     /// Filters the frames that are sent to the queue of a connection.
-    pub(in crate::link) fn outgoing(&self, queue: mpsc::Sender<Frame>) -> OutgoingQueue {
+    pub(in crate::link) fn outgoing(&self, queue: FrameSender) -> OutgoingQueue {
         let (delayed, receiver) = mpsc::channel(DELAYED_FRAMES_MAX);
         tokio::spawn(send_when_due(receiver, queue));
         OutgoingQueue { filter: self.clone(), delayed }
@@ -105,45 +104,41 @@ impl LinkFilter {
     }
 }
 
-/// The filtered queue of a connection. The connection ends when the last clone is dropped.
-#[derive(Clone)]
+/// The filtered queue of a connection. The connection ends when it is dropped.
 pub(in crate::link) struct OutgoingQueue {
     filter: LinkFilter,
     /// Frames with the time at which to send them.
-    delayed: mpsc::Sender<(Instant, Frame)>,
+    delayed: mpsc::Sender<(Instant, Outgoing)>,
 }
 
 impl OutgoingQueue {
-    /// Queues a frame. Succeeds if the filter drops it.
-    #[expect(clippy::result_large_err, reason = "has the signature of `mpsc::Sender::try_send`")]
-    pub(in crate::link) fn try_send(&self, frame: Frame) -> Result<(), TrySendError<Frame>> {
-        let delay = match self.filter.verdict(&frame) {
-            Verdict::Drop => return Ok(()),
+    /// Queues a frame, unless the filter drops it.
+    pub(in crate::link) fn push(&self, outgoing: Outgoing) {
+        let delay = match self.filter.verdict(&outgoing.frame) {
+            Verdict::Drop => return,
             Verdict::Pass => Duration::ZERO,
             Verdict::Delay(delay) => delay,
         };
-        self.delayed.try_send((Instant::now() + delay, frame)).map_err(|error| match error {
-            TrySendError::Full((_, frame)) => TrySendError::Full(frame),
-            TrySendError::Closed((_, frame)) => TrySendError::Closed(frame),
-        })
+        let _ = self.delayed.try_send((Instant::now() + delay, outgoing));
     }
 }
 
 /// Moves frames to the queue of the connection, in order, each not before its time.
-async fn send_when_due(mut delayed: mpsc::Receiver<(Instant, Frame)>, queue: mpsc::Sender<Frame>) {
-    while let Some((due, frame)) = delayed.recv().await {
+async fn send_when_due(mut delayed: mpsc::Receiver<(Instant, Outgoing)>, queue: FrameSender) {
+    while let Some((due, outgoing)) = delayed.recv().await {
         if due > Instant::now() {
             tokio::time::sleep_until(due).await;
         }
-        if queue.send(frame).await.is_err() {
-            return;
-        }
+        queue.push(outgoing);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::StreamExt as _;
+
     use super::*;
+    use crate::link::{Flow, frame_queue};
     use crate::schema::request;
 
     /// Drops pings with the value `false` and delays all other requests on the data lane. Loses
@@ -168,27 +163,27 @@ mod tests {
         }
     }
 
-    fn ping(id: u64, value: bool) -> Frame {
+    fn ping(id: u64, value: bool) -> Outgoing {
         let request = Request { body: Some(request::Body::Ping(value)), ..Request::default() };
-        Frame { id, body: Some(frame::Body::Request(request)) }
+        Outgoing::small(Flow::LINK, id, frame::Body::Request(request))
     }
 
     #[tokio::test]
     async fn frames_keep_their_order_while_some_are_delayed() {
         let slot = FilterSlot::default();
-        let (queue, mut sent) = mpsc::channel(8);
+        let (queue, mut sent) = frame_queue();
         let out = slot.link(NodeId(1), Lane::Data).outgoing(queue);
         slot.set(Arc::new(TestFilter));
         let begun = Instant::now();
         for (id, value) in [(1, true), (2, false), (3, true)] {
-            out.try_send(ping(id, value)).unwrap();
+            out.push(ping(id, value));
         }
         // Not a request, so the filter does not delay it, but it waits for the frames before it.
-        out.try_send(Frame { id: 4, body: None }).unwrap();
+        out.push(Outgoing::small(Flow::LINK, 4, frame::Body::Cancel(true)));
         drop(out);
         let mut ids = Vec::new();
-        while let Some(frame) = sent.recv().await {
-            ids.push(frame.id);
+        while let Some(message) = sent.next().await {
+            ids.extend(message.frames().map(|frame| frame.unwrap().id));
         }
         assert_eq!(ids, [1, 3, 4]);
         assert!(begun.elapsed() >= Duration::from_millis(30));

@@ -1,10 +1,7 @@
 //! The filter of builds without the feature `faults`: it allows everything.
 
-use tokio::sync::mpsc;
-
 use crate::ids::NodeId;
-use crate::link::Lane;
-use crate::schema::Frame;
+use crate::link::{FrameSender, Lane};
 
 /// Holds no filter.
 #[derive(Debug, Default)]
@@ -23,11 +20,11 @@ impl FilterSlot {
 pub(in crate::link) struct LinkFilter;
 
 /// The unfiltered queue of a connection.
-pub(in crate::link) type OutgoingQueue = mpsc::Sender<Frame>;
+pub(in crate::link) type OutgoingQueue = FrameSender;
 
 impl LinkFilter {
     /// Filters the frames that are sent to the queue of a connection.
-    pub(in crate::link) fn outgoing(&self, queue: mpsc::Sender<Frame>) -> OutgoingQueue {
+    pub(in crate::link) fn outgoing(&self, queue: FrameSender) -> OutgoingQueue {
         let Self = self;
         queue
     }
