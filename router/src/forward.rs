@@ -6,8 +6,9 @@
 //! and later ones after short, growing, jittered waits, until the request's deadline. So a client
 //! does not notice an election. If only the connection to the leader is broken, a node that can
 //! reach the leader relays the request. Once an attempt to write got no answer, the outcome is
-//! unknown, whatever later attempts return. If time runs out then, the error says so. A request
-//! that an overloaded node rejects waits here, and is sent again after growing pauses.
+//! unknown, whatever later attempts return. If time runs out then, the error says so. It never says
+//! so before the deadline, because an earlier attempt can be proposed until then. A request that an
+//! overloaded node rejects waits here, and is sent again after growing pauses.
 
 mod applied;
 mod error;
@@ -22,6 +23,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
+use ranch_proto::link::clock_us;
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
     ReadReply, ReadRequest, RecordCall, Reply, Request, TenantCalls, TenantGeneration,
@@ -62,8 +64,6 @@ const RECORD_CALL_MAX: Duration = Duration::from_secs(1);
 enum RequestKind {
     /// Must reach the leader. Without an answer, the outcome is unknown.
     Write,
-    /// A write that was sent before. An earlier attempt may still be in progress.
-    RetriedWrite,
     /// Must reach the leader. Can be repeated.
     Read,
     /// Any replica may serve it.
@@ -298,11 +298,9 @@ impl<S: Shards> Forward<S> {
         limit: Duration,
     ) -> Result<reply::Body, ForwardError> {
         let deadline = Instant::now() + limit;
+        request.expires_at_us = clock_us(deadline);
         let group = GroupId(request.group);
-        let mut policy = match kind {
-            RequestKind::RetriedWrite => RetryPolicy::for_retried_write(),
-            _ => RetryPolicy::new(kind == RequestKind::Write),
-        };
+        let mut policy = RetryPolicy::new(kind == RequestKind::Write);
         let work = work_time(&request);
         let mut longest = FIRST_ATTEMPT_MAX + work;
         loop {
@@ -314,16 +312,19 @@ impl<S: Shards> Forward<S> {
             longest = ATTEMPT_MAX + work;
             // 0 would mean no limit.
             request.deadline_ms = ((until - now).as_millis() as u32).max(1);
-            request.expires_ms = ((deadline - now).as_millis() as u32).max(1);
             let asked = self.choose(group, kind, &mut policy);
             request.relay = asked.is_some_and(|target| target.relay);
             let asked = asked.map(|target| target.node);
             let error = match asked {
                 Some(node) => match body_of(self.shards.call(node, request.clone(), until).await) {
+                    Ok(body) if policy.is_outcome_unknown() && staged::lacks_parts(&body) => {
+                        // An earlier attempt may still arrive, after copies of the parts.
+                        return Err(not_before_expiry(ForwardError::OutcomeUnknown, deadline).await);
+                    }
                     Ok(body) => {
                         let Some(index) = self.answered(group, &body) else { return Ok(body) };
                         if let Next::Stop(verdict) = policy.after_too_old() {
-                            return Err(verdict);
+                            return Err(not_before_expiry(verdict, deadline).await);
                         }
                         if let Some(request::Body::Command(command)) = &mut request.body {
                             command.sent_after = Some(index);
@@ -360,7 +361,7 @@ impl<S: Shards> Forward<S> {
             match next {
                 Next::Stop(verdict) => {
                     tracing::debug!(%group, %error, "a request was refused");
-                    return Err(verdict);
+                    return Err(not_before_expiry(verdict, deadline).await);
                 }
                 Next::AtOnce => {}
                 Next::AfterWait(wait) => {
@@ -447,6 +448,14 @@ impl<S: Shards> Forward<S> {
 
 fn request(group: GroupId, body: request::Body) -> Request {
     Request { group: group.0, body: Some(body), exact_paths: true, ..Request::default() }
+}
+
+/// Holds an unknown outcome back until the write has expired, so that a read can settle it.
+async fn not_before_expiry(verdict: ForwardError, expires: Instant) -> ForwardError {
+    if verdict == ForwardError::OutcomeUnknown {
+        tokio::time::sleep_until(expires.into()).await;
+    }
+    verdict
 }
 
 /// How long a node may take for a request besides waiting and sending.

@@ -117,6 +117,17 @@ impl Client {
         self.add(tenant, limit).await
     }
 
+    /// Adds tenants until one lives on the same shard as this one, and returns it.
+    pub async fn add_neighbour(&self, of: &Tenant, limit: Duration) -> Tenant {
+        for number in 0..100 {
+            let tenant = self.add_tenant(&format!("neighbour-{number}"), limit).await;
+            if tenant.group == of.group {
+                return tenant;
+            }
+        }
+        panic!("no further tenant is placed on shard {}", of.group)
+    }
+
     /// Adds a tenant with a limit of calls per day.
     pub async fn add_limited_tenant(&self, id: &str, calls: u64, limit: Duration) -> Tenant {
         let (id, calls_per_day) = (id.to_owned(), Some(calls));
@@ -220,7 +231,8 @@ fn request_id(id: RequestId) -> Bytes {
     id.0.to_vec().into()
 }
 
-fn append(tenant: &Tenant, id: RequestId, text: &str) -> request::Body {
+/// The command that appends to the tenant's scroll at the origin.
+pub fn append(tenant: &Tenant, id: RequestId, text: &str) -> request::Body {
     let op = Op {
         kind: op::Kind::Append.into(),
         phext: PHEXT.to_owned(),

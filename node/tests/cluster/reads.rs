@@ -1,6 +1,8 @@
 //! Linearizable reads: what they wait for, and when they are refused.
 
 use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use ranch_proto::schema::Vote;
@@ -65,6 +67,45 @@ async fn a_read_is_no_older_than_an_earlier_stale_read() {
     assert_eq!(read, Ok("first;second;".to_owned()));
     fail::remove(APPLY);
     writing.await.expect("it does not panic").expect("a quiet ranch writes");
+    ranch.stop().await;
+}
+
+/// R14: a read does not wait until the leader has applied a committed entry of another tenant.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_does_not_wait_for_the_entry_of_a_neighbour() {
+    const APPLY: &str = "state-before-apply-write";
+
+    let (ranch, tenant, leader) = with_tenant("busy-neighbour").await;
+    let client = ranch.client(leader);
+    let neighbour = client.add_neighbour(&tenant, SOON).await;
+    ranch.wait_until_converged().await;
+    client.read_at(leader, &tenant, false, SOON).await.expect("it leads");
+    let (threads, may_apply) = (format!("node{leader}"), Arc::<AtomicBool>::default());
+    let is_released = Arc::clone(&may_apply);
+    let hold = move || {
+        while std::thread::current().name() == Some(&threads) && !is_released.load(Relaxed) {
+            std::thread::park_timeout(Duration::from_millis(5));
+        }
+    };
+    fail::cfg_callback(APPLY, hold).expect("tests have the fail points");
+    // Large enough to be applied outside of the runtime's workers.
+    let large = "x".repeat(400 << 10);
+    let (written, read) = tokio::join!(
+        client.append_at(leader, &neighbour, RequestId::random(), &large, SOON),
+        async {
+            let follower = others_than(leader)[0];
+            let shown = async || {
+                let stale = client.read_at(follower, &neighbour, true, SOON).await;
+                stale.is_ok_and(|text| !text.is_empty())
+            };
+            wait_until(SOON, shown, || "the follower does not apply it".into()).await;
+            let read = client.read_at(leader, &tenant, false, SOON).await;
+            may_apply.store(true, Relaxed);
+            read
+        }
+    );
+    fail::remove(APPLY);
+    assert_eq!((written, read), (Ok(()), Ok("first;".to_owned())));
     ranch.stop().await;
 }
 

@@ -12,8 +12,10 @@
 //! reads would take as long as writes.
 //!
 //! A follower may also have shown an entry to a client that accepts stale reads, as soon as it knew
-//! that the entry was committed. Later reads here must show the entry, too. Therefore a round waits
-//! until everything that was announced to followers as committed is applied here.
+//! that the entry was committed. Later reads here must show the entry, too. Therefore, after its
+//! round, a read waits for the entries of its tenant that were announced to followers as committed.
+//! It also waits for those whose clients were told that the outcome is unknown; see
+//! [`super::pending_proposals`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +25,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::raft::linearizable_read::Linearizer;
 use openraft::{ReadPolicy, ServerState};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use tokio::sync::{mpsc, oneshot};
@@ -32,7 +35,7 @@ use super::core::{RaftHandle, not_leader};
 use super::pending_proposals::PendingProposals;
 use crate::log::LatestVote;
 use crate::state::Progress;
-use crate::types::Vote;
+use crate::types::{TypeConfig, Vote};
 
 /// Maximum number of waiting reads. Above it, reads fail with `Overloaded`.
 const QUEUE_MAX: usize = 16_384;
@@ -41,11 +44,8 @@ const ROUND_MAX: usize = 4096;
 /// Maximum time for a confirmation by heartbeats. After that, the reads fail and try other
 /// replicas.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time in which a confirmed leader applies the committed entries.
+/// Maximum time in which a confirmed leader applies the entries that a read needs.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum time that a read waits for overdue proposals. It is less than the timeout of a router's
-/// first attempt.
-const PENDING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time for a confirmation by votes. After that, heartbeats are used.
 const VOTES_TIMEOUT: Duration = Duration::from_millis(100);
 /// Time after such a timeout during which only heartbeats are used, because the followers may
@@ -56,7 +56,8 @@ const PREFERRED_TIMEOUT: Duration = Duration::from_millis(20);
 /// One of this many rounds asks all followers, to find the fastest ones.
 const ASK_ALL_ROUNDS: u64 = 64;
 
-type Waiter = oneshot::Sender<Result<(), ShardError>>;
+/// Receives the index that was announced as committed when its round began.
+type Waiter = oneshot::Sender<Result<u64, ShardError>>;
 
 /// Connections from this replica to the others of its group.
 pub trait Followers: Clone + Send + Sync + 'static {
@@ -74,18 +75,50 @@ pub trait Followers: Clone + Send + Sync + 'static {
 pub(super) struct Barrier {
     group: GroupId,
     queue: mpsc::Sender<Waiter>,
+    progress: Arc<Progress>,
+    pending: Arc<PendingProposals>,
 }
 
 impl Barrier {
     /// Starts the barrier of a group.
-    pub(super) fn start<F: Followers>(group: GroupId, leadership: Leadership<F>) -> Self {
+    pub(super) fn start<F: Followers>(
+        group: GroupId,
+        leadership: Leadership<F>,
+        progress: Arc<Progress>,
+    ) -> Self {
         let (queue, waiters) = mpsc::channel(QUEUE_MAX);
+        let pending = Arc::clone(&leadership.pending);
         tokio::spawn(run_rounds(leadership, waiters));
-        Self { group, queue }
+        Self { group, queue, progress, pending }
+    }
+
+    /// Waits until this replica has applied every write of a tenant that was acknowledged or shown
+    /// before this call, and every write with an unknown outcome that will ever be applied. Without
+    /// the hash of a tenant, this holds for all entries.
+    pub(super) async fn wait(&self, tenant: Option<u64>) -> Result<(), ShardError> {
+        let arrived = std::time::Instant::now();
+        let announced = self.wait_for_round().await?;
+        let applied = async {
+            self.pending.wait_for_overdue(tenant, arrived).await;
+            if self.progress.applied() < announced {
+                Box::pin(self.wait_for_announced(tenant, announced)).await;
+            }
+        };
+        timeout(APPLY_TIMEOUT, applied).await.map_err(|_| not_applied())
+    }
+
+    async fn wait_for_announced(&self, tenant: Option<u64>, announced: u64) {
+        let mut applied = self.progress.watch();
+        tokio::select! {
+            // The sender lives as long as `self`.
+            _ = applied.wait_for(|applied| *applied >= announced) => {}
+            () = self.pending.wait_for_index(tenant.unwrap_or_default(), announced),
+                if tenant.is_some() => {}
+        }
     }
 
     /// Waits for a round that begins after this call.
-    pub(super) async fn wait(&self) -> Result<(), ShardError> {
+    async fn wait_for_round(&self) -> Result<u64, ShardError> {
         let (waiter, confirmed) = oneshot::channel();
         self.queue.try_send(waiter).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ShardError::Overloaded {
@@ -99,6 +132,10 @@ impl Barrier {
 
 fn stopping() -> ShardError {
     ShardError::Unavailable { detail: "the replica is stopping".into() }
+}
+
+fn not_applied() -> ShardError {
+    ShardError::unavailable("the leader has not applied its log yet")
 }
 
 async fn run_rounds<F: Followers>(leadership: Leadership<F>, mut waiters: mpsc::Receiver<Waiter>) {
@@ -124,7 +161,6 @@ pub(super) struct Leadership<F> {
     pub(super) replica: ReplicaId,
     pub(super) raft: RaftHandle,
     pub(super) latest_vote: LatestVote,
-    pub(super) progress: Arc<Progress>,
     pub(super) pending: Arc<PendingProposals>,
     pub(super) followers: F,
 }
@@ -143,29 +179,28 @@ struct Confirmer<F> {
 }
 
 impl<F: Followers> Confirmer<F> {
-    /// Confirms leadership with a majority, and waits until everything that was acknowledged or
-    /// shown to clients before this call is applied here.
-    async fn confirm(&mut self) -> Result<(), ShardError> {
-        self.confirm_leadership().await?;
-        // There is a majority, so entries that are still pending after this time will be rejected,
-        // for example because disks are full.
-        let pending = self.leadership.pending.wait_for_overdue();
-        let _ = timeout(PENDING_TIMEOUT, pending).await;
-        Ok(())
-    }
-
-    async fn confirm_leadership(&mut self) -> Result<(), ShardError> {
+    /// Confirms leadership with a majority. Returns the index that followers knew to be committed
+    /// before.
+    async fn confirm(&mut self) -> Result<u64, ShardError> {
+        let announced = self.leadership.followers.announced_commit();
         if self.confirm_by_votes().await {
-            return Ok(());
+            return Ok(announced);
         }
-        let Leadership { replica, raft, latest_vote, .. } = &self.leadership;
+        let Leadership { replica, raft, latest_vote, pending, .. } = &self.leadership;
         let before = latest_vote.latest();
-        confirm_by_heartbeats(raft).await?;
+        let linearizer = confirm_by_heartbeats(raft).await?;
+        if self.ready_vote.is_some_and(|vote| latest_vote.latest() == Some(vote)) {
+            return Ok(announced);
+        }
+        wait_until_applied(raft, linearizer).await?;
         // Votes are recorded before they take effect. So a vote for this replica that has not
         // changed during the confirmation is the vote of the confirmed leadership.
         let is_own = |vote: &Vote| vote.committed && vote.leader_id.node_id == replica.0;
         self.ready_vote = before.filter(|vote| is_own(vote) && latest_vote.latest() == before);
-        Ok(())
+        if let Some(vote) = self.ready_vote {
+            pending.settle_before(vote.leader_id);
+        }
+        Ok(announced)
     }
 
     /// Confirms leadership by asking the followers for their votes. `false` if this is not
@@ -176,8 +211,7 @@ impl<F: Followers> Confirmer<F> {
         if self.heartbeats_until.is_some_and(|until| Instant::now() < until) {
             return false;
         }
-        let Leadership { latest_vote, progress, followers, .. } = &self.leadership;
-        let announced = followers.announced_commit();
+        let Leadership { latest_vote, followers, .. } = &self.leadership;
         self.rounds += 1;
         if self.rounds.is_multiple_of(ASK_ALL_ROUNDS) {
             self.last_majority.clear();
@@ -186,7 +220,7 @@ impl<F: Followers> Confirmer<F> {
             let majority = still_leads(vote, &voters, &self.last_majority, followers).await;
             let Some(majority) = majority else { return false };
             self.last_majority = majority;
-            has_applied(progress, announced).await
+            true
         };
         let confirmed = timeout(VOTES_TIMEOUT, confirmed).await;
         if confirmed.is_err() {
@@ -241,25 +275,27 @@ async fn still_leads<F: Followers>(
     Some(following)
 }
 
-/// Waits until the entry at `index` is applied here. `false` if the state machine has stopped.
-async fn has_applied(progress: &Progress, index: u64) -> bool {
-    progress.applied() >= index
-        || progress.watch().wait_for(|applied| *applied >= index).await.is_ok()
-}
-
 /// Whether `replicas` contains a majority of each set.
 fn is_majority(sets: &[BTreeSet<u64>], replicas: &BTreeSet<u64>) -> bool {
     !sets.is_empty() && sets.iter().all(|set| set.intersection(replicas).count() * 2 > set.len())
 }
 
-/// Confirms leadership with a majority and waits until the read index is applied here.
-pub(super) async fn confirm_by_heartbeats(raft: &RaftHandle) -> Result<(), ShardError> {
+/// Waits until the read index is applied here.
+pub(super) async fn wait_until_applied(
+    raft: &RaftHandle,
+    linearizer: Linearizer<TypeConfig>,
+) -> Result<(), ShardError> {
+    let applied = timeout(APPLY_TIMEOUT, linearizer.await_ready(raft)).await;
+    applied.map_err(|_| not_applied())?.map(drop).map_err(|_| stopping())
+}
+
+/// Confirms leadership with a majority, and returns the read index.
+pub(super) async fn confirm_by_heartbeats(
+    raft: &RaftHandle,
+) -> Result<Linearizer<TypeConfig>, ShardError> {
     let confirmed = timeout(HEARTBEAT_TIMEOUT, raft.get_read_linearizer(ReadPolicy::ReadIndex));
     match confirmed.await {
-        Ok(Ok(linearizer)) => match timeout(APPLY_TIMEOUT, linearizer.await_ready(raft)).await {
-            Ok(applied) => applied.map(drop).map_err(|_| stopping()),
-            Err(_) => Err(ShardError::unavailable("the leader has not applied its log yet")),
-        },
+        Ok(Ok(linearizer)) => Ok(linearizer),
         Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
             let term = raft.metrics().borrow_watched().current_term;
             Err(not_leader(&forward, term))
@@ -278,8 +314,7 @@ mod tests {
     use openraft::vote::RaftLeaderId as _;
 
     use super::*;
-
-    type LeaderId = openraft::alias::LeaderIdOf<crate::types::TypeConfig>;
+    use crate::types::LeaderId;
 
     /// These replicas still follow the leader. The others never answer.
     #[derive(Clone)]

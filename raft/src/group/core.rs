@@ -2,6 +2,7 @@
 //! barrier, membership changes and status.
 
 mod liveness;
+mod submit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,12 +16,12 @@ use ranch_proto::schema::{ApplyProgress, GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 
 use super::apply_lag::ApplyLag;
-use super::barrier::{Barrier, Followers, Leadership, confirm_by_heartbeats};
+use super::barrier::{Barrier, Followers, Leadership, confirm_by_heartbeats, wait_until_applied};
 use super::election_timer::ElectionTimer;
 use super::heartbeats::SLEEP_LEASES;
 use super::members::Members;
 use super::options::GroupOptions;
-use super::pending_proposals::PendingProposals;
+use super::pending_proposals::{PendingProposals, tenant_hash};
 use super::retention::{Retention, RetentionLimits, first_index, replicated_to_all};
 use crate::log::{GroupLog, LatestVote};
 use crate::state::{Progress, SnapshotHandle, StateMachine};
@@ -91,16 +92,15 @@ impl GroupCore {
         let progress = Arc::clone(machine.progress());
         let built = Raft::build(replica.0, config, network, log, machine).await;
         let raft = built.map_err(|fatal| GroupError::Fatal { group, detail: fatal.to_string() })?;
-        let pending = PendingProposals::new();
+        let pending = Arc::<PendingProposals>::default();
         let leadership = Leadership {
             replica,
             raft: raft.clone(),
             latest_vote: latest_vote.clone(),
-            progress: Arc::clone(&progress),
             pending: Arc::clone(&pending),
             followers: followers.clone(),
         };
-        let barrier = Barrier::start(group, leadership);
+        let barrier = Barrier::start(group, leadership, Arc::clone(&progress));
         Ok(Self {
             group,
             replica,
@@ -227,11 +227,6 @@ impl GroupCore {
         &*self.members
     }
 
-    /// Entries that were proposed here and are neither applied nor rejected yet.
-    pub(super) fn pending_proposals(&self) -> &Arc<PendingProposals> {
-        &self.pending
-    }
-
     /// The latest vote of this replica.
     #[must_use]
     pub fn latest_vote(&self) -> &LatestVote {
@@ -242,9 +237,14 @@ impl GroupCore {
     ///
     /// # Errors
     /// [`ShardError::NotLeader`] when this replica does not lead, and [`ShardError::Unavailable`]
-    /// when no majority confirms that it does.
+    /// when no majority confirms that it does, or a write with an unknown outcome is undecided.
     pub async fn read_barrier(&self) -> Result<(), ShardError> {
-        self.barrier.wait().await
+        self.barrier.wait(None).await
+    }
+
+    /// As [`GroupCore::read_barrier`], for the writes of one tenant. The empty id stands for all.
+    pub(super) async fn tenant_read_barrier(&self, tenant: &str) -> Result<(), ShardError> {
+        self.barrier.wait((!tenant.is_empty()).then(|| tenant_hash(tenant))).await
     }
 
     /// As [`GroupCore::read_barrier`], but each replica of the majority answers only after
@@ -255,7 +255,7 @@ impl GroupCore {
     /// As [`GroupCore::read_barrier`].
     pub async fn disk_barrier(&self) -> Result<(), ShardError> {
         self.wake().await;
-        confirm_by_heartbeats(&self.raft).await
+        wait_until_applied(&self.raft, confirm_by_heartbeats(&self.raft).await?).await
     }
 
     /// Creates the group with these members, which include this replica. Does nothing if the group

@@ -1,101 +1,175 @@
-//! Entries that this leader has proposed and that are neither applied nor rejected yet.
+//! Entries that this replica has proposed, and that are not known to be applied or rejected.
 //!
-//! A client whose write has an unknown outcome should read before it writes again. Its entry may
-//! still be in the leader's log, and be committed as soon as a majority is available again. A read
-//! that waited only for committed entries would not show the write, and the client would repeat it.
-//! Therefore reads also wait for old pending entries. A healthy group has none.
+//! A client whose write has an unknown outcome reads before it writes again. Its entry may still be
+//! in the leader's log, and be committed as soon as a majority is available again. So a read waits
+//! for the pending entries whose writers may have been answered. It also waits for those that a
+//! follower may have shown already. In both cases, only entries of the read's tenant count.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use tokio::sync::watch;
+use xxhash_rust::xxh3::xxh3_64;
 
-/// Reads wait for entries that have been pending for longer than this. Entries take longer only if
-/// a majority is missing or very slow.
-pub(super) const OVERDUE_AFTER: Duration = Duration::from_millis(100);
+use crate::types::LeaderId;
 
-/// Pending entries of a group. The proposer adds them, and the read barrier waits for them.
-#[derive(Debug)]
-pub(super) struct PendingProposals {
-    /// Number of each entry and the time when it was proposed, oldest first.
-    entries: Mutex<VecDeque<(u64, Instant)>>,
-    /// Number of the oldest pending entry, or of the next entry if none is pending.
-    oldest: watch::Sender<u64>,
+/// Time after which reads wait for an entry although it has not expired. Its client may have lost
+/// its connection, or have a shorter timeout than the router.
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
+
+/// The value by which commands and reads of one tenant find each other.
+pub(super) fn tenant_hash(tenant: &str) -> u64 {
+    xxh3_64(tenant.as_bytes())
 }
 
-/// An entry that is pending until this is dropped.
+/// A command of a pending entry.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PendingWrite {
+    pub(super) tenant_hash: u64,
+    /// Its client is not told before this moment that the outcome is unknown.
+    pub(super) expires: Instant,
+}
+
+/// Pending entries of a group. The proposer adds them, and the read barrier waits for them.
+#[derive(Debug, Default)]
+pub(super) struct PendingProposals {
+    entries: watch::Sender<Vec<PendingEntry>>,
+    added: AtomicU64,
+}
+
+#[derive(Debug)]
+struct PendingEntry {
+    number: u64,
+    leader: LeaderId,
+    index_min: u64,
+    overdue: Instant,
+    writes: Vec<PendingWrite>,
+}
+
+/// An entry that is pending until it is settled. If this is dropped instead, the entry stays
+/// pending until a later leadership of this replica has decided it.
+#[must_use]
 pub(super) struct PendingProposal {
     proposals: Arc<PendingProposals>,
     number: u64,
 }
 
 impl PendingProposals {
-    pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self { entries: Mutex::default(), oldest: watch::Sender::new(0) })
+    /// Adds an entry that `leader` is about to append at `index_min` or later. `None` if one of the
+    /// writes has expired; the entry must not be proposed then.
+    pub(super) fn add(
+        self: &Arc<Self>,
+        leader: LeaderId,
+        index_min: u64,
+        writes: Vec<PendingWrite>,
+    ) -> Option<PendingProposal> {
+        let number = self.added.fetch_add(1, Ordering::Relaxed);
+        let mut is_in_time = false;
+        // No read waits for a further entry, so none is woken.
+        self.entries.send_if_modified(|entries| {
+            // Read under the lock: a read that has not seen this entry arrived before `now`.
+            let now = Instant::now();
+            is_in_time = writes.iter().all(|write| now < write.expires);
+            if is_in_time {
+                let overdue = now + OVERDUE_AFTER;
+                entries.push(PendingEntry { number, leader, index_min, overdue, writes });
+            }
+            false
+        });
+        is_in_time.then(|| PendingProposal { proposals: Arc::clone(self), number })
     }
 
-    /// Adds an entry that is about to be proposed.
-    pub(super) fn add(self: &Arc<Self>) -> PendingProposal {
-        let mut entries = self.entries.lock();
-        let number = entries.back().map_or_else(|| *self.oldest.borrow(), |(last, _)| last + 1);
-        entries.push_back((number, Instant::now()));
-        PendingProposal { proposals: Arc::clone(self), number }
+    /// Forgets the entries of the leaderships before this one, whose first entry is applied here.
+    pub(super) fn settle_before(&self, leader: LeaderId) {
+        self.remove(|entry| entry.leader < leader);
     }
 
-    fn remove(&self, number: u64) {
-        let mut entries = self.entries.lock();
-        let next = entries.back().map_or(0, |(last, _)| last + 1);
-        entries.retain(|(entry, _)| *entry != number);
-        let oldest = entries.front().map_or(next, |(first, _)| *first);
-        self.oldest.send_replace(oldest);
+    fn remove(&self, is_settled: impl Fn(&PendingEntry) -> bool) {
+        self.entries.send_modify(|entries| entries.retain(|entry| !is_settled(entry)));
     }
 
-    /// Waits for the entries that are overdue when this is called.
-    pub(super) async fn wait_for_overdue(&self) {
-        let overdue = {
-            let entries = self.entries.lock();
-            let is_overdue = |(_, since): &&(u64, Instant)| since.elapsed() >= OVERDUE_AFTER;
-            entries.iter().take_while(is_overdue).last().map(|(number, _)| *number)
+    /// Waits for the writes whose clients may have had an answer when a read `arrived`. Without a
+    /// `tenant` hash, those of all tenants count.
+    pub(super) async fn wait_for_overdue(&self, tenant: Option<u64>, arrived: Instant) {
+        self.wait_for(tenant, |entry, write| entry.overdue.min(write.expires) <= arrived).await;
+    }
+
+    /// Waits for the entries of a tenant that may have an index up to this one.
+    pub(super) async fn wait_for_index(&self, tenant: u64, index: u64) {
+        self.wait_for(Some(tenant), |entry, _| entry.index_min <= index).await;
+    }
+
+    async fn wait_for(
+        &self,
+        tenant: Option<u64>,
+        is_awaited: impl Fn(&PendingEntry, &PendingWrite) -> bool,
+    ) {
+        let blocks = |entry: &PendingEntry| {
+            let is_in_scope =
+                |write: &&PendingWrite| tenant.is_none_or(|tenant| tenant == write.tenant_hash);
+            entry.writes.iter().filter(is_in_scope).any(|write| is_awaited(entry, write))
         };
-        if let Some(last_overdue) = overdue {
-            // The sender lives as long as `self`.
-            let _ = self.oldest.subscribe().wait_for(|oldest| *oldest > last_overdue).await;
-        }
+        // The sender lives as long as `self`.
+        let _ = self.entries.subscribe().wait_for(|entries| !entries.iter().any(blocks)).await;
     }
 }
 
-impl Drop for PendingProposal {
-    fn drop(&mut self) {
-        self.proposals.remove(self.number);
+impl PendingProposal {
+    /// Records that the entry is applied here, or was never appended.
+    pub(super) fn settle(self) {
+        self.proposals.remove(|entry| entry.number == self.number);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use openraft::vote::RaftLeaderId as _;
 
     use super::*;
 
+    const SOON: Duration = Duration::from_millis(900);
+
+    /// Adds an entry of tenant 7 at index 10 or later.
+    fn add(pending: &Arc<PendingProposals>, expires: Instant) -> Option<PendingProposal> {
+        pending.add(LeaderId::new(1, 1), 10, vec![PendingWrite { tenant_hash: 7, expires }])
+    }
+
+    fn waits(wait: impl Future<Output = ()>) -> bool {
+        wait.now_or_never().is_none()
+    }
+
     #[tokio::test]
-    async fn waits_only_for_overdue_entries() {
-        let pending = PendingProposals::new();
-        pending.wait_for_overdue().await;
-        let (first, second) = (pending.add(), pending.add());
-        pending.wait_for_overdue().now_or_never().expect("no entry is overdue");
-        let long_ago = Instant::now().checked_sub(OVERDUE_AFTER).unwrap();
-        pending.entries.lock()[0].1 = long_ago;
-        assert!(pending.wait_for_overdue().now_or_never().is_none());
-        let mut waiting = std::pin::pin!(pending.wait_for_overdue());
-        assert!(waiting.as_mut().now_or_never().is_none());
-        drop(first);
+    async fn read_waits_for_expired_writes_of_its_tenant() {
+        let (pending, now) = (Arc::default(), Instant::now());
+        assert!(add(&pending, now).is_none(), "an expired write is not proposed");
+        let proposal = add(&pending, now + SOON).unwrap();
+        assert!(!waits(pending.wait_for_overdue(Some(7), now)));
+        assert!(!waits(pending.wait_for_overdue(Some(8), now + SOON)));
+        assert!(waits(pending.wait_for_overdue(None, now + SOON)));
+        let mut waiting = std::pin::pin!(pending.wait_for_overdue(Some(7), now + SOON));
+        assert!(waits(waiting.as_mut()));
+        proposal.settle();
         waiting.await;
-        drop(second);
-        let third = pending.add();
-        pending.entries.lock()[0].1 = long_ago;
-        assert!(pending.wait_for_overdue().now_or_never().is_none(), "numbers are not reused");
-        drop(third);
-        pending.wait_for_overdue().now_or_never().expect("no entry is pending");
+    }
+
+    #[tokio::test]
+    async fn read_waits_for_announced_entries_of_its_tenant() {
+        let pending = Arc::default();
+        let _proposal = add(&pending, Instant::now() + SOON).unwrap();
+        assert!(waits(pending.wait_for_index(7, 10)));
+        assert!(!waits(pending.wait_for_index(7, 9)));
+        assert!(!waits(pending.wait_for_index(8, 10)));
+    }
+
+    #[tokio::test]
+    async fn entry_without_a_result_is_pending_until_the_next_leadership() {
+        let pending = Arc::default();
+        drop(add(&pending, Instant::now() + SOON).unwrap());
+        pending.settle_before(LeaderId::new(1, 1));
+        assert!(waits(pending.wait_for_index(7, 10)));
+        pending.settle_before(LeaderId::new(2, 1));
+        assert!(!waits(pending.wait_for_index(7, 10)));
     }
 }

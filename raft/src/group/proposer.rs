@@ -15,10 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::ClientWriteError;
-use openraft::impls::ProgressResponder;
-use openraft::raft::ClientWriteResult;
+use openraft::raft::ClientWriteResponse;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ShardError};
@@ -26,9 +23,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
 use super::command_queue::{Class, CommandQueue, EntryCost, Pressure};
-use super::core::{GroupCore, RaftHandle, not_leader};
+use super::core::GroupCore;
 use super::options::GroupOptions;
-use super::pending_proposals::OVERDUE_AFTER;
+use super::pending_proposals::{PendingWrite, tenant_hash};
 use super::proposal_pause::ProposalPause;
 use super::retries::{Caller, Retries};
 use crate::admission::{Admission, Flow, TURN_TIMEOUT};
@@ -42,9 +39,8 @@ const POLLED_BACKLOG_MIN: Duration = Duration::from_millis(16);
 /// Maximum time that a command without a deadline waits.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
-/// time that the command has. A read after the deadline then finds the entry pending for long
-/// enough to wait for it; see [`super::pending_proposals`].
-const DEADLINE_MARGIN: Duration = OVERDUE_AFTER.saturating_mul(2);
+/// time that the command has. A later proposal would probably end with an unknown outcome.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
 
 /// Encodes the entries of a state machine, and decodes their results.
 pub(super) trait EntryCodec: Send + 'static {
@@ -187,11 +183,10 @@ fn unknown(detail: &str) -> ShardError {
 type Reply<C> = Result<<C as EntryCodec>::Outcome, ShardError>;
 type Submission<C> = (QueuedCommand<C>, oneshot::Sender<Reply<C>>);
 type Replies<C> = Vec<Caller<Reply<C>>>;
-type WriteResult = ClientWriteResult<TypeConfig>;
-/// The result of an entry, which is `None` if the replica stopped, with the senders that wait for
-/// it.
+type WriteResult = Result<ClientWriteResponse<TypeConfig>, ShardError>;
+/// The result of an entry, with the senders that wait for it.
 type InFlightEntry<C> =
-    std::pin::Pin<Box<dyn Future<Output = (Option<WriteResult>, Replies<C>, EntryCost)> + Send>>;
+    std::pin::Pin<Box<dyn Future<Output = (WriteResult, Replies<C>, EntryCost)> + Send>>;
 
 /// The proposer's task.
 struct Batcher<C: EntryCodec> {
@@ -223,7 +218,7 @@ impl<C: EntryCodec> Batcher<C> {
             tokio::select! {
                 biased;
                 Some((result, replies, cost)) = self.in_flight.next() => {
-                    if let Some(Ok(response)) = &result {
+                    if let Ok(response) = &result {
                         let backlogs = self.core.members().backlogs();
                         backlogs.record_entry(response.log_id.index, cost.work);
                         self.pressure.backlog = self.core.majority_backlog();
@@ -280,7 +275,7 @@ impl<C: EntryCodec> Batcher<C> {
         };
         if self.pressure.backlog >= POLLED_BACKLOG_MIN {
             // Fails only if the replica has stopped, which the next proposal reports.
-            let _ = self.raft().trigger().heartbeat().await;
+            let _ = self.core.raft().trigger().heartbeat().await;
         }
         let now = Instant::now();
         let expired = self
@@ -297,6 +292,7 @@ impl<C: EntryCodec> Batcher<C> {
         let (has_majority, now) = (self.core.is_connected_to_majority(), Instant::now());
         let is_leader = self.core.is_leader();
         let mut commands = Vec::with_capacity(entry.len());
+        let mut writes = Vec::with_capacity(entry.len());
         let mut replies = Vec::with_capacity(entry.len());
         for (queued, reply) in entry {
             if !has_majority {
@@ -309,6 +305,8 @@ impl<C: EntryCodec> Batcher<C> {
                 if is_leader && !tenant.is_empty() {
                     self.load.record(tenant, queued.work, now - queued.arrived);
                 }
+                let expires = queued.propose_before;
+                writes.push(PendingWrite { tenant_hash: tenant_hash(tenant), expires });
                 commands.push(queued.command);
                 replies.push(reply);
             }
@@ -316,30 +314,28 @@ impl<C: EntryCodec> Batcher<C> {
         if commands.is_empty() {
             self.waiting.complete(cost);
         } else {
-            self.propose(commands, replies, cost).await;
+            self.propose(commands, writes, replies, cost).await;
         }
     }
 
     /// Proposes one entry.
-    async fn propose(&mut self, commands: Vec<C::Command>, replies: Replies<C>, cost: EntryCost) {
+    async fn propose(
+        &mut self,
+        commands: Vec<C::Command>,
+        writes: Vec<PendingWrite>,
+        replies: Replies<C>,
+        cost: EntryCost,
+    ) {
         let entry = C::encode(self.version.get(), self.next_stamp(), commands);
-        let (responder, result) = ProgressResponder::complete_only();
-        let pending = self.core.pending_proposals().add();
-        let submitted = self.raft().client_write_ff(Proposal(entry), Some(responder)).await;
-        if let Err(fatal) = submitted {
-            self.waiting.complete(cost);
-            self.fail(replies, &unknown(&format!("the replica has stopped: {fatal}")));
-            return;
+        match self.core.submit(Proposal(entry), writes).await {
+            Ok(applied) => {
+                self.in_flight.push(Box::pin(async move { (applied.await, replies, cost) }));
+            }
+            Err(error) => {
+                self.waiting.complete(cost);
+                self.fail(replies, &error);
+            }
         }
-        self.in_flight.push(Box::pin(async move {
-            let result = result.await.ok();
-            drop(pending);
-            (result, replies, cost)
-        }));
-    }
-
-    fn raft(&self) -> &RaftHandle {
-        self.core.raft()
     }
 
     /// The leader's clock in milliseconds, but never less than before.
@@ -350,9 +346,9 @@ impl<C: EntryCodec> Batcher<C> {
     }
 
     /// Sends the results of an entry to the callers.
-    fn acknowledge_writes(&mut self, result: Option<WriteResult>, replies: Replies<C>) {
+    fn acknowledge_writes(&mut self, result: WriteResult, replies: Replies<C>) {
         let error = match result {
-            Some(Ok(response)) => match C::outcomes(response.data) {
+            Ok(response) => match C::outcomes(response.data) {
                 Some(outcomes) if outcomes.len() == replies.len() => {
                     for (reply, outcome) in replies.into_iter().zip(outcomes) {
                         self.retries.reply(reply, Ok(outcome));
@@ -361,11 +357,7 @@ impl<C: EntryCodec> Batcher<C> {
                 }
                 _ => unknown("the state machine gave no answer"),
             },
-            Some(Err(ClientWriteError::ForwardToLeader(forward))) => {
-                not_leader(&forward, self.raft().metrics().borrow_watched().current_term)
-            }
-            Some(Err(error)) => unknown(&error.to_string()),
-            None => unknown("the replica stopped before it answered"),
+            Err(error) => error,
         };
         self.fail(replies, &error);
     }

@@ -146,7 +146,7 @@ impl ShardGroup {
     /// [`ShardError::Overloaded`] if the tenant has too many reads waiting.
     pub async fn read(&self, request: ReadRequest, weight: u32) -> Result<ReadReply, ShardError> {
         if !request.stale {
-            self.core.read_barrier().await?;
+            self.core.tenant_read_barrier(&request.tenant).await?;
         }
         if let Some(Kind::Changes(list)) = &request.kind
             && list.wait_ms > 0

@@ -65,9 +65,9 @@ impl RetryPolicy {
         }
     }
 
-    /// Continues a write that was sent before. An earlier attempt may still be in progress.
-    pub fn for_retried_write() -> Self {
-        Self { outcome_unknown: true, ..Self::new(true) }
+    /// Whether an attempt to write got no answer.
+    pub fn is_outcome_unknown(&self) -> bool {
+        self.outcome_unknown
     }
 
     /// What to do if the shard refuses a write because it may have forgotten the request id. If
@@ -256,10 +256,6 @@ mod tests {
         assert_eq!(policy.after_too_old(), Next::AtOnce);
         policy.after(A, &unknown());
         assert_eq!(policy.after_too_old(), Next::Stop(ForwardError::OutcomeUnknown));
-        assert_eq!(
-            RetryPolicy::for_retried_write().after_too_old(),
-            Next::Stop(ForwardError::OutcomeUnknown)
-        );
     }
 
     #[test]

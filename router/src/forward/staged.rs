@@ -52,20 +52,12 @@ impl<S: Shards> Forward<S> {
         }
         let mib = u32::try_from(cut.length() >> 20).unwrap_or(u32::MAX);
         let until = Instant::now() + self.deadline + TIME_PER_MIB * mib;
-        let mut sent_after = None;
-        for round in 0..ROUNDS {
+        for _ in 0..ROUNDS {
             self.stage(location, &cut, until).await?;
             let mut commit = cut.commit();
-            let kind = if round == 0 {
-                // Read after staging, because that takes long. Later rounds are retries of the
-                // first.
-                sent_after = self.sent_after(location.shard).await;
-                RequestKind::Write
-            } else {
-                RequestKind::RetriedWrite
-            };
-            commit.sent_after = sent_after;
-            let result = self.command_by(location, commit, kind, until).await?;
+            // Read after staging, because that takes long. Earlier rounds were refused.
+            commit.sent_after = self.sent_after(location.shard).await;
+            let result = self.command_by(location, commit, RequestKind::Write, until).await?;
             if !is(&result, OpStatus::OpNotStaged) {
                 return Ok(result);
             }
@@ -176,6 +168,11 @@ fn without_effect(error: ForwardError) -> ForwardError {
         ForwardError::OutcomeUnknown => ForwardError::Unavailable,
         other => other,
     }
+}
+
+/// Whether a reply says that the parts of a command were gone before its commit.
+pub(super) fn lacks_parts(reply: &reply::Body) -> bool {
+    matches!(reply, reply::Body::Command(result) if is(result, OpStatus::OpNotStaged))
 }
 
 /// Whether the command has a single result with this status.

@@ -138,14 +138,17 @@ async fn an_unknown_outcome_is_never_success() {
 
 #[tokio::test]
 async fn a_write_that_is_too_old_is_sent_again_only_if_that_is_safe() {
-    let router = Router::start().await;
+    let deadline = Duration::from_secs(1);
+    let router = Router::with(Options { request_deadline: deadline, ..Router::options() }).await;
     let client = router.client(WILL);
     router.shards.fail_next(&[Fault::TooOld, Fault::Unavailable, Fault::TooOld]);
     client.post("/api/v2/insert", "once").await.is(200, "Inserted 4 bytes");
     assert_eq!(writes(&router).0.len(), 1, "one request id");
     for lost in [Fault::LostRequest, Fault::LostAnswer] {
         router.shards.fail_next(&[lost, Fault::TooOld]);
+        let sent = Instant::now();
         let reply = client.post("/api/v2/insert", "+").await;
+        assert!(sent.elapsed() >= deadline, "the first attempt could still be proposed");
         assert_eq!(reply.status.as_u16(), 503);
         assert!(reply.text().contains("outcome: unknown"), "{}", reply.text());
     }

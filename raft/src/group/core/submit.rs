@@ -1,0 +1,63 @@
+//! Gives entries to openraft, so that none takes effect after a read has missed it.
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::ClientWriteError;
+use openraft::impls::ProgressResponder;
+use openraft::raft::ClientWriteResponse;
+use ranch_proto::{ReplicaId, ShardError};
+
+use super::{GroupCore, not_leader};
+use crate::group::pending_proposals::PendingWrite;
+use crate::types::{LeaderId, Proposal, TypeConfig};
+
+impl GroupCore {
+    /// Proposes an entry with these writes, unless one of them has expired. The returned future
+    /// resolves when the entry is applied here, and must be polled until then.
+    ///
+    /// The entry is bound to the leadership that this replica had before the expiry was checked. So
+    /// however long it waits for openraft, no later leadership of this replica appends it.
+    pub(in crate::group) async fn submit(
+        &self,
+        entry: Proposal,
+        writes: Vec<PendingWrite>,
+    ) -> Result<
+        impl Future<Output = Result<ClientWriteResponse<TypeConfig>, ShardError>> + use<>,
+        ShardError,
+    > {
+        let (leader, index_min) = self.next_entry()?;
+        let pending = self.pending.add(leader, index_min, writes);
+        let pending = pending.ok_or_else(|| ShardError::unavailable("a command has expired"))?;
+        let (responder, result) = ProgressResponder::complete_only();
+        let submitted = self.raft.write(entry).with_leader(leader).responder(responder).await;
+        submitted.map_err(|fatal| unknown(format!("the replica has stopped: {fatal}")))?;
+        let raft = self.raft.clone();
+        Ok(async move {
+            let result = match result.await {
+                Ok(Ok(response)) => Ok(response),
+                Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
+                    Err(not_leader(&forward, raft.metrics().borrow_watched().current_term))
+                }
+                Ok(Err(error)) => return Err(unknown(error.to_string())),
+                Err(_) => return Err(unknown("the replica stopped before it answered".to_owned())),
+            };
+            pending.settle();
+            result
+        })
+    }
+
+    /// The leadership of this replica, and the lowest index that its next entry can get.
+    fn next_entry(&self) -> Result<(LeaderId, u64), ShardError> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.state == ServerState::Leader {
+            return Ok((metrics.vote.leader_id, metrics.last_log_index.map_or(0, |last| last + 1)));
+        }
+        let leader = metrics.current_leader.map(|id| ReplicaId(id).node());
+        Err(ShardError::NotLeader { leader, term: metrics.current_term })
+    }
+}
+
+fn unknown(detail: String) -> ShardError {
+    ShardError::Unknown { detail }
+}
