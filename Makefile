@@ -60,6 +60,7 @@ bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, 
 
 # Scenarios of `make chaos`, about a minute each.
 SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone power-cut-all full-disk \
+    unknown-outcomes \
     bit-rot-minority stale-backup rolling-restart rolling-upgrade swap-addresses cert-rotation \
     grow-shrink replace-dead kill-while-moving slow-follower big-shard-moves flood \
     noisy-neighbour mixed

@@ -22,7 +22,9 @@
 //!    ([`past`]);
 //! 10. a watcher receives changes in the order of their revisions, each is a write to that scroll,
 //!     and none is missing, except if a later one had replaced it by then ([`changes`]);
-//! 11. a search finds what was written before it, and nothing of other tenants ([`found`]).
+//! 11. a search finds what was written before it, and nothing of other tenants ([`found`]);
+//! 12. a write that was answered with an unknown outcome does not take effect after a later read or
+//!     write of its scroll ([`late`]).
 //!
 //! A write of unknown outcome may appear or not. A read that ends with such a write reveals its
 //! revision, and from then on the same rules apply to it. If a history has several explanations,
@@ -33,6 +35,7 @@ mod batches;
 mod changes;
 mod found;
 mod index;
+mod late;
 mod order;
 mod past;
 mod quota;
@@ -91,6 +94,7 @@ pub fn check(history: &[Operation]) -> Result<Summary, Vec<Violation>> {
         replay::scroll(&index, scroll, &mut violations);
         swaps::scroll(&index, scroll, &mut violations);
         past::scroll(&index, scroll, &mut violations);
+        late::scroll(&index, scroll, &mut violations);
         violations.extend(missing_final_read(&index, scroll));
     }
     batches::check(&index, &mut violations);

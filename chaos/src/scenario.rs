@@ -25,6 +25,7 @@ const CATALOG: [(&str, &str); 37] = [
     ("one-way", include_str!("../scenarios/one-way.toml")),
     ("bridge", include_str!("../scenarios/bridge.toml")),
     ("router-cut", include_str!("../scenarios/router-cut.toml")),
+    ("unknown-outcomes", include_str!("../scenarios/unknown-outcomes.toml")),
     ("flaky-links", include_str!("../scenarios/flaky-links.toml")),
     ("clock-skew", include_str!("../scenarios/clock-skew.toml")),
     ("slow-follower", include_str!("../scenarios/slow-follower.toml")),

@@ -34,6 +34,26 @@ fn a_correct_history_passes_and_is_summarized() {
 }
 
 #[test]
+fn reported_unknown_outcome_is_settled_by_the_next_operation() {
+    let unknown = |action, status| {
+        HistoryBuilder::default().write(0, "a", 1).add(10, action, Outcome::Unknown { status })
+    };
+    let reported = |action| unknown(action, Some(503));
+    reported(write("b")).read(20, 1, &["a"]).passes();
+    reported(write("b")).read(12, 1, &["a"]).read(30, 2, &["b"]).passes();
+    reported(append("b")).append(20, "c", 3).read(30, 3, &["a", "b", "c"]).passes();
+    reported(write("b")).read(20, 1, &["a"]).stale(Some(1)).read(30, 2, &["b"]).passes();
+    unknown(write("b"), None).read(20, 1, &["a"]).read(30, 2, &["b"]).passes();
+    for late in [
+        reported(write("b")).read(20, 1, &["a"]).read(30, 2, &["b"]),
+        reported(write("b")).write(20, "c", 2).read(30, 3, &["b"]),
+        reported(append("b")).read(20, 1, &["a"]).append(30, "c", 3).read(40, 3, &["a", "b", "c"]),
+    ] {
+        assert_fails!(late, Violation::AppliedLate { .. });
+    }
+}
+
+#[test]
 fn operations_side_by_side_may_go_either_way() {
     let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).until(50);
     start().read(20, 1, &["a"]).until(30).read(60, 2, &["a", "b"]).passes();

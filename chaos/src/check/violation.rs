@@ -103,6 +103,17 @@ pub enum Violation {
         /// The token.
         token: String,
     },
+    /// A write took effect after its unknown outcome had been reported and settled.
+    #[error(
+        "R3: {write} was applied after revision {revision}, which was current after its outcome \
+         had been reported as unknown"
+    )]
+    AppliedLate {
+        /// Describes the write.
+        write: String,
+        /// The revision that a later read showed, or that a later write got.
+        revision: u64,
+    },
     /// A read shows text that nobody wrote, or only a part of a line.
     #[error("R1: a read of {scroll} shows {token:?}, which nobody wrote")]
     Phantom {
@@ -408,6 +419,7 @@ impl Violation {
             Self::RevisionShared { .. }
             | Self::Duplicated { .. }
             | Self::RefusedYetApplied { .. }
+            | Self::AppliedLate { .. }
             | Self::RepeatedDifferently { .. }
             | Self::PartialBatch { .. } => Promise::R3,
             Self::WrongScroll { .. } | Self::ForeignResult { .. } => Promise::R4,
