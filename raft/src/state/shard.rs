@@ -470,7 +470,7 @@ impl Machine for ShardMachine {
         let now = self.clock.advance(stamp_ms);
         let time = EntryTime { index, stamp_ms, age_ms: now.age_ms, expiry: now.expiry };
         if entry.version >= Feature::CommandAge.since() {
-            self.dedup.begin_refusing(index);
+            self.dedup.begin_refusing(index, entry.version);
         }
         if index.is_multiple_of(BATCH_ALIGNMENT) {
             for component in self.components() {

@@ -15,6 +15,7 @@ use std::collections::{HashMap, VecDeque};
 
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::keys::{self, Kind};
+use ranch_proto::versions::Feature;
 
 use crate::state::batch::ApplyBatch;
 use crate::state::error::StateError;
@@ -135,13 +136,20 @@ impl DedupWindow {
         self.seen.insert(id, outcome);
     }
 
-    /// Starts to refuse commands by their age from the entry `index` on. Entries forgotten before
-    /// were not recorded, so all earlier ones count as forgotten.
-    pub(super) fn begin_refusing(&mut self, index: u64) {
-        if self.forgotten.is_none() {
-            self.forgotten = Some(index.saturating_sub(1));
-            self.forgotten_changed = true;
+    /// Starts to refuse commands by their age from the entry `index` on, which has this cluster
+    /// version. Entries forgotten before were not recorded, but they precede those in the window.
+    pub(super) fn begin_refusing(&mut self, index: u64, version: u32) {
+        if self.forgotten.is_some() {
+            return;
         }
+        let first_remembered = match self.entries.front() {
+            _ if version < Feature::RememberedCommandAge.since() => index,
+            // A window that has forgotten an entry keeps at least this many operations.
+            Some(first) if self.ops >= OPS_MIN => first.index,
+            _ => 0,
+        };
+        self.forgotten = Some(first_remembered.saturating_sub(1));
+        self.forgotten_changed = true;
     }
 
     /// Writes the row of the current entry, and forgets the oldest entries.
@@ -264,7 +272,7 @@ mod tests {
         let store = StateStore::open(dir.path(), StateOptions::default()).unwrap();
         let mut window = DedupWindow::load(&store, GROUP).unwrap();
         let mut batch = ApplyBatch::default();
-        window.begin_refusing(5);
+        window.begin_refusing(5, 3);
         assert!(window.may_have_forgotten(3, 5), "earlier entries count as forgotten");
         assert!(!window.may_have_forgotten(4, 5));
         assert!(window.may_have_forgotten(5, 5), "no command is sent after the current entry");
@@ -284,6 +292,23 @@ mod tests {
         let loaded = DedupWindow::load(&store, GROUP).unwrap();
         assert_eq!((loaded.forgotten, loaded.bytes), (Some(5), window.bytes));
         assert_eq!(loaded.seen, window.seen);
+    }
+
+    /// R7: commands in flight can be retried while the cluster version rises.
+    #[test]
+    fn version_4_refuses_only_commands_from_before_the_window() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StateStore::open(dir.path(), StateOptions::default()).unwrap();
+        let forgotten_after = |ops_per_entry| {
+            let mut window = DedupWindow::load(&store, GROUP).unwrap();
+            for index in 3..16 {
+                add(&mut window, index, ops_per_entry, &mut ApplyBatch::default());
+            }
+            window.begin_refusing(20, 4);
+            window.forgotten
+        };
+        assert_eq!(forgotten_after(1), Some(0));
+        assert_eq!(forgotten_after(10_000), Some(5), "the window has the entries 6 to 15");
     }
 
     #[test]
