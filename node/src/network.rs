@@ -28,6 +28,7 @@ use ranch_raft::convert::{
     entry_to_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire,
 };
 use ranch_raft::group::Retention;
+use ranch_raft::runtime::VOTE_TIMEOUT;
 use ranch_raft::state::SnapshotHandle;
 use ranch_raft::types::{LogId, TypeConfig, Vote};
 
@@ -149,9 +150,9 @@ impl Peer {
     async fn call(
         &self,
         body: request::Body,
-        option: &RPCOption,
+        timeout: Duration,
     ) -> Result<Reply, RPCError<TypeConfig>> {
-        let deadline = Instant::now() + option.soft_ttl();
+        let deadline = Instant::now() + timeout;
         let request = self.request(body);
         self.link(Lane::Control)?.call(request, deadline).await.map_err(|e| rpc_error(&e))
     }
@@ -160,7 +161,6 @@ impl Peer {
         &self,
         rpc: VoteRequest<TypeConfig>,
         pre_vote: bool,
-        option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let message = wire::VoteRequest {
             vote: Some(vote_to_wire(&rpc.vote)),
@@ -168,7 +168,7 @@ impl Peer {
             leadership_transfer: rpc.leadership_transfer,
             pre_vote,
         };
-        match self.call(request::Body::Vote(message), option).await?.body {
+        match self.call(request::Body::Vote(message), VOTE_TIMEOUT).await?.body {
             Some(reply::Body::Vote(wire::VoteReply { vote: Some(vote), granted, last })) => {
                 let last = last.as_ref().map(log_id_from_wire);
                 Ok(VoteResponse::new(vote_from_wire(&vote), last, granted))
@@ -186,14 +186,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let reply = self.call(self.append(&rpc), &option).await?;
+        let reply = self.call(self.append(&rpc), option.soft_ttl()).await?;
         append_from_wire(&reply)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<
@@ -216,8 +216,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             } else {
                 commit_delay::coalesce(input.map(commit_delay::throttle())).right_stream()
             };
+            // A heartbeat that waits for a slow disk must not delay the next one.
+            let is_heartbeat = peer.appends == Lane::Control;
+            let timeout = if is_heartbeat { option.hard_ttl() } else { APPEND_MAX };
             // `send_append` queues the request before it returns, which keeps openraft's order.
-            let sent = input.map(move |rpc| peer.send_append(&link, &rpc));
+            let sent = input.map(move |rpc| peer.send_append(&link, &rpc, timeout));
             let results = sent.buffered(IN_FLIGHT_MAX);
             let until_error = results.scan(false, |ended, result| {
                 let is_running = !*ended;
@@ -231,17 +234,17 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(rpc, false, &option).await
+        self.vote_call(rpc, false).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.vote_call(rpc, true, &option).await
+        self.vote_call(rpc, true).await
     }
 
     async fn full_snapshot(
@@ -280,7 +283,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             to: *req.to_node_id(),
             last: req.last_log_id().map(log_id_to_wire),
         };
-        match self.call(request::Body::Transfer(message), &option).await?.body {
+        match self.call(request::Body::Transfer(message), option.soft_ttl()).await?.body {
             Some(reply::Body::Transfer(done)) if done.refused.is_empty() => Ok(Ok(())),
             Some(reply::Body::Transfer(done)) => Err(unreachable(&done.refused)),
             _ => Err(unexpected("a transfer of leadership")),
@@ -313,6 +316,7 @@ impl Peer {
         &self,
         link: &Link,
         rpc: &AppendEntriesRequest<TypeConfig>,
+        timeout: Duration,
     ) -> impl Future<Output = AppendResult> + use<> {
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
@@ -327,7 +331,7 @@ impl Peer {
         let (followers, target) = (Arc::clone(&self.network.followers), self.target);
         async move {
             let sent = sent.map_err(|error| rpc_error(&error))?;
-            let reply = tokio::time::timeout(APPEND_MAX, sent)
+            let reply = tokio::time::timeout(timeout, sent)
                 .await
                 .map_err(|_| network("an append was not answered in time"))?;
             refuses.store(matches!(reply, Err(ShardError::DiskFull { .. })), Relaxed);

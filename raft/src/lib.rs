@@ -13,6 +13,7 @@ pub mod group;
 pub mod log;
 mod rocks;
 mod rocks_metrics;
+pub mod runtime;
 pub mod state;
 pub mod types;
 

@@ -48,7 +48,7 @@ mod test_support;
 pub use engine::EngineError;
 pub use error::{DamagedRow, LogError};
 pub use group_log::GroupLog;
-pub use latest_vote::LatestVote;
+pub use latest_vote::{LatestVote, VoteWrite};
 pub use options::LogOptions;
 pub use reader::GroupLogReader;
 pub use record::RecordError;

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
+use openraft::alias::{EntryOf, LeaderIdOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use ranch_proto::schema::{CommandResult, MetaResult};
 
 openraft::declare_raft_types!(
@@ -16,7 +16,7 @@ openraft::declare_raft_types!(
         R = ApplyResult,
         NodeId = u64,
         Node = openraft::EmptyNode,
-        AsyncRuntime = openraft::impls::TokioRuntime,
+        AsyncRuntime = crate::runtime::PatientRuntime,
 );
 
 /// An encoded entry for the group's state machine, as proposed by a leader.
@@ -59,6 +59,8 @@ impl fmt::Display for ApplyResult {
 
 /// Id of an entry: term, leader and index.
 pub type LogId = LogIdOf<TypeConfig>;
+/// A term and its candidate or leader. Later leaderships are greater.
+pub type LeaderId = LeaderIdOf<TypeConfig>;
 /// A vote for a candidate. It becomes committed when the candidate is elected.
 pub type Vote = VoteOf<TypeConfig>;
 /// An entry of a group's log.

@@ -11,7 +11,8 @@
 //! prevents needless elections. Reads do not depend on it, since they ask a majority.
 //!
 //! This is safe, because it only starts a Pre-Vote, which every voter refuses that still hears from
-//! the leader. The voters start one after the other, so that they do not split the vote.
+//! the leader. The voters start one after the other, so that they do not split the vote. One that has
+//! voted waits for the result, which takes long on slow disks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -76,7 +77,8 @@ pub(crate) async fn run(replicas: Arc<Replicas>, lease: Duration) {
             let overdue = detector.election_overdue(&failure);
             let delay = if core.is_apply_lagging() { LAGGING_DELAY } else { Duration::ZERO };
             let wait = stagger_position(&core).map(|position| delay + STAGGER * position);
-            if detector.may_retry() && wait.is_some_and(|wait| overdue >= Some(wait)) {
+            let is_due = detector.may_retry() && wait.is_some_and(|wait| overdue >= Some(wait));
+            if is_due && !core.awaits_election_result() {
                 detector.record_attempt();
                 // Fails only if the replica has stopped, which ends the node elsewhere.
                 let _ = core.raft().trigger().elect(true).await;

@@ -22,5 +22,7 @@ mod reads;
 mod restarts;
 mod silent_peer;
 mod sleep;
+mod slow_disks;
 mod slow_network;
 mod stalled;
+mod unknown_outcomes;

@@ -3,17 +3,39 @@
 //! The timer wakes its group twenty times a second, which is most of the work of an idle node. A
 //! leader does not need it, because the node sends its heartbeats. A follower does not need it
 //! before the lease of its leader has expired, or while the group is asleep.
+//!
+//! A replica that has voted does not stand for election while that election may still succeed. How
+//! long this is depends on the speed of its disk, and on the number of elections that have failed.
+//! With a fast disk, the first election causes no wait.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use super::core::RaftHandle;
+use crate::log::VoteWrite;
 
-/// When a replica last heard from its leader.
+/// Writes that an election needs after a replica's own vote: the vote of another replica, that of
+/// the winner, and one to spare.
+const ELECTION_WRITES: u32 = 3;
+/// Additional wait after the second election in a row. It doubles with each further one.
+const BACKOFF_MIN: Duration = Duration::from_millis(300);
+/// Maximum time that a replica waits for others that are slow but connected.
+pub(super) const PATIENCE_MAX: Duration = Duration::from_secs(4);
+
+/// When a replica last heard from its leader, and how many elections it has seen since.
 #[derive(Debug, Default)]
 pub(super) struct ElectionTimer {
     last_append: Mutex<Option<Append>>,
+    elections: Mutex<Elections>,
+}
+
+#[derive(Debug, Default)]
+struct Elections {
+    /// The latest term, if one is known.
+    term: Option<u64>,
+    /// Terms that have begun since this replica last had a leader.
+    count: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +56,26 @@ impl ElectionTimer {
     pub(super) fn record_append(&self, arrived: Instant, sleep: Option<Duration>) {
         let mut last = self.last_append.lock();
         *last = Some(Append { arrived, sleep }).max(*last);
+        self.elections.lock().count = 0;
+    }
+
+    /// Counts an election if the term has changed.
+    pub(super) fn record_term(&self, term: u64, is_leader: bool) {
+        let mut elections = self.elections.lock();
+        let is_new = elections.term.replace(term).is_some_and(|before| before != term);
+        elections.count = if is_leader { 0 } else { elections.count + u32::from(is_new) };
+    }
+
+    /// Whether the election in which this replica has last voted may still succeed.
+    pub(super) fn awaits_result(&self, vote: Option<VoteWrite>, now: Instant) -> bool {
+        let Some(VoteWrite { began, ended }) = vote else { return false };
+        let Some(ended) = ended else { return true };
+        if self.last_append.lock().is_some_and(|last| last.arrived >= began) {
+            return false;
+        }
+        let doublings = self.elections.lock().count.checked_sub(2);
+        let backoff = doublings.map_or(Duration::ZERO, |times| BACKOFF_MIN * (1 << times.min(8)));
+        now < ended + PATIENCE_MAX.min((ended - began) * ELECTION_WRITES + backoff)
     }
 
     /// Whether the leader has put the group to sleep, and its next heartbeat is not overdue.
@@ -50,5 +92,36 @@ impl ElectionTimer {
         }
         let has_leader = is_leader || last.is_some_and(|last| now < last.expires(lease));
         raft.runtime_config().tick(!has_leader);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The wait after a vote that took this long to store, in milliseconds.
+    fn wait_ms(timer: &ElectionTimer, began: Instant, write_ms: u64) -> u64 {
+        let ended = began + Duration::from_millis(write_ms);
+        let vote = Some(VoteWrite { began, ended: Some(ended) });
+        let waits = |ms: &u64| timer.awaits_result(vote, ended + Duration::from_millis(*ms));
+        (0..60_000).take_while(waits).count() as u64
+    }
+
+    #[test]
+    fn wait_grows_with_slow_disks_and_failed_elections() {
+        let (timer, now) = (ElectionTimer::default(), Instant::now());
+        assert!(!timer.awaits_result(None, now));
+        assert!(timer.awaits_result(Some(VoteWrite { began: now, ended: None }), now));
+        assert_eq!([1, 250, 13_000].map(|ms| wait_ms(&timer, now, ms)), [3, 750, 4_000]);
+        let waits = [1, 2, 3, 3, 4, 5, 6, 7, 8].map(|term| {
+            timer.record_term(term, false);
+            wait_ms(&timer, now, 0)
+        });
+        assert_eq!(waits, [0, 0, 300, 300, 600, 1_200, 2_400, 4_000, 4_000]);
+
+        timer.record_append(now, None);
+        assert_eq!(wait_ms(&timer, now, 250), 0, "the election has a winner");
+        timer.record_term(9, false);
+        assert_eq!(wait_ms(&timer, now + PATIENCE_MAX, 1), 3);
     }
 }

@@ -10,11 +10,14 @@
 //!
 //! In a bridge partition, the remaining followers of a leader without a majority can only vote for
 //! another one while it is muted. openraft's own option for this would also mute a leader that
-//! wakes up.
+//! wakes up. A majority that is connected but does not answer is probably waiting for its disks, and
+//! gets more time.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+use super::election_timer::PATIENCE_MAX;
 
 /// Leases without a change after which a group falls asleep.
 const IDLE_LEASES: u32 = 5;
@@ -50,6 +53,8 @@ pub(super) struct LeaderState {
     pub(super) progress: (Option<u64>, Option<u64>),
     /// When the last message was sent that a majority has acknowledged.
     pub(super) acked: Option<Instant>,
+    /// A majority answers pings.
+    pub(super) is_connected: bool,
     /// All members are connected, have all entries, and support sleeping.
     pub(super) may_sleep: bool,
 }
@@ -148,7 +153,8 @@ impl Schedule {
         if self.is_asleep() {
             return false;
         }
-        let is_muted = unanswered.checked_sub(lease).is_some_and(|lost| {
+        let patience = if leader.is_connected { lease.max(PATIENCE_MAX) } else { lease };
+        let is_muted = unanswered.checked_sub(patience).is_some_and(|lost| {
             (lost.as_millis() / (lease * MUTED_LEASES).as_millis()).is_multiple_of(2)
         });
         let was_muted = self.mode == Mode::Muted;
@@ -178,6 +184,7 @@ mod tests {
                     term: 1,
                     progress: (None, None),
                     acked: None,
+                    is_connected: true,
                     may_sleep: true,
                 },
                 tick: HeartbeatTick { number: 0, interval, now },
@@ -220,9 +227,18 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_without_a_majority_wakes_and_is_muted_half_of_the_time() {
+    fn leader_waits_longer_for_a_connected_majority() {
         let mut leader = Leader::asleep();
         leader.has_majority = false;
+        assert_eq!(leader.run(22), "................x.....");
+        assert_eq!(leader.run(40), "x.".repeat(20));
+        assert_eq!(leader.run(12), "............");
+    }
+
+    #[test]
+    fn a_leader_without_a_majority_wakes_and_is_muted_half_of_the_time() {
+        let mut leader = Leader::asleep();
+        (leader.has_majority, leader.state.is_connected) = (false, false);
         assert_eq!(leader.run(28), "................x.....x.x.x.");
         for _ in 0..5 {
             assert_eq!(leader.run(12), "............");

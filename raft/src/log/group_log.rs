@@ -7,6 +7,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{BufMut, BytesMut};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -17,7 +18,7 @@ use tokio::sync::oneshot;
 use super::crash_point::crash_point;
 use super::error::LogError;
 use super::group_state::GroupState;
-use super::latest_vote::LatestVote;
+use super::latest_vote::{LatestVote, VoteWrite};
 use super::queue::{QueueClosed, Write};
 use super::reader::GroupLogReader;
 use super::record::{self, RecordHash};
@@ -159,11 +160,15 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         let (done, saved) = oneshot::channel();
         let group = Arc::clone(&self.state);
         self.state.record_vote(*vote);
+        let began = Instant::now();
+        *self.state.vote_write.lock() = Some(VoteWrite { began, ended: None });
         {
             let tail = self.state.tail.lock();
             self.queue(&tail, Write::Vote { group, vote: *vote, done })?;
         }
-        Ok(saved.await.map_err(|_| self.closed())?)
+        saved.await.map_err(|_| self.closed())?;
+        *self.state.vote_write.lock() = Some(VoteWrite { began, ended: Some(Instant::now()) });
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use ranch_proto::GroupId;
 
+use super::latest_vote::VoteWrite;
 use super::tail::{RecoveredLog, Tail};
 use crate::types::{LogId, Vote};
 
@@ -21,6 +22,8 @@ pub(super) struct GroupState {
     committed: Mutex<CommitState>,
     /// The latest vote that has been or will be stored.
     latest_vote: Mutex<Option<Vote>>,
+    /// `None` until this process stores a vote.
+    pub(super) vote_write: Mutex<Option<VoteWrite>>,
 }
 
 /// Id of the last committed entry.
@@ -45,6 +48,7 @@ impl GroupState {
             durable_append: AtomicU64::new(0),
             committed: Mutex::new(committed),
             latest_vote: Mutex::new(recovered.vote),
+            vote_write: Mutex::new(None),
         }
     }
 

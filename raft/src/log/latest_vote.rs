@@ -1,6 +1,7 @@
 //! The latest vote of a replica, which decides whether it still follows a leader.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::group_state::GroupState;
 use crate::types::Vote;
@@ -12,6 +13,15 @@ use crate::types::Vote;
 #[derive(Clone)]
 pub struct LatestVote(Arc<GroupState>);
 
+/// When a vote was written to the disk.
+#[derive(Clone, Copy, Debug)]
+pub struct VoteWrite {
+    /// When it was queued.
+    pub began: Instant,
+    /// When it was durable; `None` until then.
+    pub ended: Option<Instant>,
+}
+
 impl LatestVote {
     pub(super) fn new(state: &Arc<GroupState>) -> Self {
         Self(Arc::clone(state))
@@ -21,6 +31,12 @@ impl LatestVote {
     #[must_use]
     pub fn latest(&self) -> Option<Vote> {
         self.0.latest_vote()
+    }
+
+    /// When the latest vote was written; `None` if that was before this process started.
+    #[must_use]
+    pub fn write(&self) -> Option<VoteWrite> {
+        *self.0.vote_write.lock()
     }
 
     /// Whether the replica has neither voted for nor followed a later leader than this one.

@@ -29,6 +29,7 @@ impl GroupCore {
     }
 
     fn leader_state(&self, ready: &[NodeId]) -> Option<LeaderState> {
+        let is_connected = self.is_connected_to_majority();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader {
@@ -48,7 +49,7 @@ impl GroupCore {
             acked_ago(&metrics).and_then(|ago| Instant::now().checked_sub(ago))
         };
         let (term, progress) = (metrics.current_term, (last, applied));
-        Some(LeaderState { term, progress, acked, may_sleep })
+        Some(LeaderState { term, progress, acked, is_connected, may_sleep })
     }
 
     /// Wakes a sleeping group and renews its leader's lease, without which openraft accepts no
@@ -92,7 +93,18 @@ impl GroupCore {
             self.members.heartbeats().stop();
         }
         self.apply_lag.lock().update(committed, applied, now);
+        let term = self.latest_vote.latest().map_or(0, |vote| vote.leader_id.term);
+        self.election_timer.record_term(term, is_leader);
+        // Also ignores the ticks that have queued up while openraft waited for the disk.
+        self.raft.runtime_config().elect(!self.awaits_election_result());
         self.election_timer.update(&self.raft, is_leader, self.lease(), now);
+    }
+
+    /// Whether this replica has voted in an election that may still succeed. Another election would
+    /// end that one.
+    #[must_use]
+    pub fn awaits_election_result(&self) -> bool {
+        self.election_timer.awaits_result(self.latest_vote.write(), Instant::now())
     }
 
     /// Whether this replica applies entries so late that another one should lead.
