@@ -15,7 +15,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 37] = [
+const CATALOG: [(&str, &str); 38] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),

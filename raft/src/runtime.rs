@@ -1,9 +1,10 @@
 //! openraft's runtime: tokio, except that openraft does not give up on slow replicas.
 //!
 //! openraft abandons a request for a vote after the minimum election timeout. A voter answers only
-//! when its vote is on disk, so with slower disks or links no candidate could ever win. openraft has
-//! no setting for this. It uses [`AsyncRuntime::timeout`] only for requests to other replicas and
-//! while it stops, so this runtime extends those timeouts, and the network sets the shorter ones.
+//! when its vote is on disk, so with slower disks or links no candidate could ever win. openraft
+//! has no setting for this. It uses [`AsyncRuntime::timeout`] only for requests to other replicas
+//! and while it stops, so this runtime extends those timeouts, and the network sets the shorter
+//! ones.
 
 use std::time::Duration;
 

@@ -11,8 +11,8 @@
 //! prevents needless elections. Reads do not depend on it, since they ask a majority.
 //!
 //! This is safe, because it only starts a Pre-Vote, which every voter refuses that still hears from
-//! the leader. The voters start one after the other, so that they do not split the vote. One that has
-//! voted waits for the result, which takes long on slow disks.
+//! the leader. The voters start one after the other, so that they do not split the vote. One that
+//! has voted waits for the result, which takes long on slow disks.
 
 use std::collections::HashMap;
 use std::sync::Arc;

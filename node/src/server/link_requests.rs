@@ -7,8 +7,8 @@
 //!
 //! The reads and commands of tenants have further rules, so that no tenant blocks the link. Each
 //! flow has a share of the memory for pending requests. A request makes no progress while earlier
-//! replies of its flow fill their share of the outgoing queue. It is dropped when its caller cancels
-//! it, or no longer waits for it.
+//! replies of its flow fill their share of the outgoing queue. It is dropped when its caller
+//! cancels it, or no longer waits for it.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -74,8 +74,8 @@ impl LinkRequests {
         self.internal < INTERNAL_MAX
     }
 
-    /// Records that a message or a part of one has arrived. If that goes on without any reply, sends
-    /// a pong: the caller's pings may be waiting behind its other messages.
+    /// Records that a message or a part of one has arrived. If that goes on without any reply,
+    /// sends a pong: the caller's pings may be waiting behind its other messages.
     pub(super) fn record_arrival(&mut self, now: Instant) {
         if now - *self.unanswered_since.get_or_insert(now) >= PROGRESS_INTERVAL {
             self.reply_at_once(0, reply::Body::Pong(true));

@@ -55,7 +55,8 @@ impl Reading {
 }
 
 impl PeerClock {
-    /// Records a reading that has arrived `now`. One that was delayed does not replace a better one.
+    /// Records a reading that has arrived `now`. One that was delayed does not replace a better
+    /// one.
     pub(super) fn record(&self, peer_us: u64, now: Instant) {
         let (own_us, mut best) = (clock_us(now), self.0.lock());
         if peer_us >= best.map_or(START_US, |best| best.peer_us_min(own_us)) {

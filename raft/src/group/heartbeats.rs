@@ -10,8 +10,8 @@
 //!
 //! In a bridge partition, the remaining followers of a leader without a majority can only vote for
 //! another one while it is muted. openraft's own option for this would also mute a leader that
-//! wakes up. A majority that is connected but does not answer is probably waiting for its disks, and
-//! gets more time.
+//! wakes up. A majority that is connected but does not answer is probably waiting for its disks,
+//! and gets more time.
 
 use std::time::{Duration, Instant};
 

@@ -462,7 +462,8 @@ impl Machine for ShardMachine {
         let is_first = self.clock.is_new();
         let records_changes = self.changes_state.begin_entry(entry.version, is_first, batch)?;
         let stamp_ms = entry.stamp_ms;
-        // The shard keeps the feature even if a later leader has not learnt the cluster version yet.
+        // The shard keeps the feature even if a later leader has not learnt the cluster version
+        // yet.
         if records_changes && entry.version >= Feature::TextRows.since() {
             self.clock.start_history_clock(stamp_ms);
         }
