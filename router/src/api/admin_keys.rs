@@ -60,7 +60,7 @@ pub const COMPONENT: (&str, &str) = (
     "properties": {
         "key_id": {"type": "string"},
         "api_key": {"type": "string", "description": "Only when the key is created."},
-        "role": {"type": "string", "enum": ["admin"]},
+        "role": {"type": "string", "pattern": "^admin$"},
         "label": {"type": ["string", "null"]},
         "status": {"type": "string", "enum": ["active", "expired"]},
         "expires_at": {"type": ["string", "null"], "format": "date-time"},
@@ -78,7 +78,7 @@ const NEW_KEY: &str = r#"{
     "type": "object",
     "additionalProperties": false,
     "properties": {
-        "role": {"type": "string", "enum": ["admin"]},
+        "role": {"type": "string", "pattern": "^admin$"},
         "label": {"type": ["string", "null"], "maxLength": 100},
         "expires_at": {"type": ["string", "null"], "format": "date-time"},
         "key": {"type": ["string", "null"], "minLength": 16}
