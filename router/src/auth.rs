@@ -119,31 +119,6 @@ pub fn credentials(headers: &HeaderMap) -> HeaderMap {
     names.filter_map(|name| headers.get(&name).cloned().map(|value| (name, value))).collect()
 }
 
-/// Checks the key of a request that takes long, which may have lost its access meanwhile.
-///
-/// # Errors
-/// As [`identify`] and [`on_behalf_of`], and [`ApiError::Unauthorized`] if another tenant has the
-/// id now.
-pub fn check_again(
-    directory: &Directory,
-    credentials: &HeaderMap,
-    caller: &Caller,
-) -> Result<(), ApiError> {
-    // A request without a key was accepted on behalf of the open tenant.
-    let identity = if has_key(credentials) {
-        identify(directory, credentials)?
-    } else {
-        without_key(directory, &caller.tenant)?
-    };
-    let now = match identity {
-        Identity::Tenant(now) => now,
-        Identity::Admin => on_behalf_of(directory, &caller.tenant)?,
-        Identity::Metrics => return Err(ApiError::MetricsKey),
-    };
-    let is_same = now.tenant == caller.tenant && now.shard == caller.shard;
-    if is_same { Ok(()) } else { Err(ApiError::Unauthorized) }
-}
-
 fn caller(tenant: &TenantRecord, may_write: bool) -> Result<Caller, ApiError> {
     if !tenant.enabled {
         return Err(ApiError::TenantDisabled);

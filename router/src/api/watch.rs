@@ -127,7 +127,6 @@ impl<S: Shards> Events<S> {
                 }
             }
             if self.next_bookmark <= Instant::now() {
-                self.watcher.check_key_now().ok()?;
                 self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
                 self.due_mark.get_or_insert("bookmark");
                 if !self.watcher.is_consistent() {

@@ -80,7 +80,7 @@ enum StreamEvent {
     Updated(Vec<String>),
     /// A comment.
     Nothing,
-    /// The end: the router stops, or the key is not valid any more.
+    /// The end: the router stops.
     End,
 }
 
@@ -102,8 +102,7 @@ impl<S: Shards> Follower<S> {
             }
             if self.next_comment <= Instant::now() {
                 self.next_comment = Instant::now() + COMMENT_INTERVAL;
-                let is_valid = self.watcher.check_key_now().is_ok();
-                return if is_valid { StreamEvent::Nothing } else { StreamEvent::End };
+                return StreamEvent::Nothing;
             }
             let until = self.next_comment;
             if self.resources.is_empty() {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderMap;
 use prost::Message as _;
 use ranch_proto::schema::{ChangesReply, ListChanges, ReadRequest, read_reply, read_request};
 use ranch_proto::shares::Share;
@@ -11,7 +10,7 @@ use ranch_proto::{Pattern, Shards};
 
 use crate::api::Call;
 use crate::app::App;
-use crate::auth::{self, Caller};
+use crate::auth::Caller;
 use crate::budget::PAGE_MEMORY_BYTES;
 use crate::change_feeds::{
     Cursor, Feed, FeedKey, Position, Publisher, Recent, SharedChange, Window,
@@ -36,10 +35,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Watcher<S> {
     app: Arc<App<S>>,
     caller: Caller,
-    /// The headers with the client's key.
-    credentials: HeaderMap,
-    /// Epoch of the directory when the key was last checked.
-    epoch: u64,
     position: Position,
     feed: Option<Arc<Feed>>,
     /// The memory of the last page from the shard, until the client asks for more.
@@ -58,8 +53,6 @@ impl<S: Shards> Watcher<S> {
         Self {
             app: Arc::clone(call.app),
             caller: caller.clone(),
-            credentials: auth::credentials(call.headers),
-            epoch: 0,
             position: Position::new(from, ListChanges { limit: PAGE, ..list }, pattern),
             feed: None,
             page: None,
@@ -93,10 +86,9 @@ impl<S: Shards> Watcher<S> {
     /// Further changes that are available now; none if they do not concern the client.
     ///
     /// # Errors
-    /// If the key is not valid any more, if changes may be missing, or if the shard does not reply.
+    /// If changes may be missing, or if the shard does not reply.
     pub async fn next(&mut self) -> Result<Vec<Arc<SharedChange>>, ApiError> {
         self.page = None;
-        self.check_key()?;
         let recent = self.feed.as_ref().and_then(|feed| feed.after(self.revision()));
         if let Some(changes) = recent.and_then(|recent| self.position.take(&recent)) {
             return Ok(changes);
@@ -115,21 +107,6 @@ impl<S: Shards> Watcher<S> {
             has_changes = feed.wait(self.position.revision()) => has_changes,
             () = self.app.feeds.closed() => false,
         }
-    }
-
-    /// Checks the client's key again if the directory has changed.
-    fn check_key(&mut self) -> Result<(), ApiError> {
-        if self.app.shards.directory().read().epoch == self.epoch {
-            return Ok(());
-        }
-        self.check_key_now()
-    }
-
-    /// Checks the client's key again. It may have expired.
-    pub fn check_key_now(&mut self) -> Result<(), ApiError> {
-        let directory = self.app.shards.directory().read();
-        self.epoch = directory.epoch;
-        auth::check_again(&directory, &self.credentials, &self.caller)
     }
 
     /// Reads changes within the tenant's memory for pages.
