@@ -4,18 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream;
 use ranch_proto::ShardError;
-use ranch_proto::link::Inbound;
 use ranch_proto::schema::{Request, request::Body};
 use ranch_proto::tls::CertificateId;
 use ranch_raft::state::MetaFeed;
 
 use crate::server::caller_role::CallerRole;
 
-/// Time for which a revoked link still gets the replies to earlier requests. Routers that have a
-/// new certificate by now then learn the outcomes of their writes.
+/// Time for which a link outlives its certificate, so that the router that has sent the revocation
+/// gets the reply.
 const REPLY_GRACE: Duration = Duration::from_millis(200);
 
 pub(crate) fn is_revoked(feed: &MetaFeed, certificate: CertificateId) -> bool {
@@ -32,20 +29,21 @@ pub(crate) async fn revoked(feed: Arc<MetaFeed>, certificate: Option<Certificate
     }
 }
 
-/// The messages of a link until its certificate is revoked.
-pub(crate) fn until_revoked(
-    inbound: Inbound,
-    feed: &Arc<MetaFeed>,
+/// Serves a link until its certificate is revoked, whatever the link waits for then.
+pub(crate) async fn limit_link(
+    served: impl Future<Output = ()>,
+    feed: Arc<MetaFeed>,
     certificate: Option<CertificateId>,
-) -> Inbound {
-    if certificate.is_none() {
-        return inbound;
-    }
-    let grace = stream::unfold((), |()| async {
+) {
+    let end = async {
+        revoked(feed, certificate).await;
         tokio::time::sleep(REPLY_GRACE).await;
-        None
-    });
-    Box::pin(inbound.take_until(revoked(Arc::clone(feed), certificate)).chain(grace))
+    };
+    tokio::select! {
+        biased;
+        () = end => {}
+        () = served => {}
+    }
 }
 
 /// Refuses requests for data from a removed node. Its links stay open for some seconds, so that it

@@ -147,9 +147,9 @@ impl Service {
         let hello = self.receive_hello(&mut inbound).await?;
         role.authorize_id(hello.node).map_err(|why| self.refuse(caller, why))?;
         out.push(self.hello());
-        let feed = &self.replicas().context.feed;
-        let inbound = revocation::until_revoked(inbound, feed, caller.certificate);
-        tokio::spawn(link_server::serve(Arc::clone(&self.handler), role, inbound, out));
+        let feed = Arc::clone(&self.replicas().context.feed);
+        let served = link_server::serve(Arc::clone(&self.handler), role, inbound, out);
+        tokio::spawn(revocation::limit_link(served, feed, caller.certificate));
         Ok(())
     }
 
