@@ -167,7 +167,8 @@ groups:
 
       - alert: RanchTenantOverloaded
         # Bursts are normal. Other tenants are not affected.
-        expr: sum by (tenant) (rate(ranch_router_tenant_rejections_total[5m])) > 1
+        expr: >-
+          sum by (tenant) (rate(ranch_router_tenant_rejections_total{tenant!="_other"}[5m])) > 1
         for: 30m
         labels: { severity: ticket }
         annotations:

@@ -5,11 +5,12 @@
 //! and for large texts. Small requests need only the first share, so they never wait.
 
 use std::num::NonZero;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ranch_proto::shares::{Owner, Share, Shares};
 
 use crate::options::Options;
+use crate::tenant_loads;
 
 /// Maximum bytes of a text or parsed body that needs no share, and that an async worker processes.
 pub const SMALL_BYTES: u64 = 32 << 10;
@@ -102,11 +103,14 @@ impl Budget {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, BudgetExhausted> {
         let thread = self.in_time(self.threads.take(owner, 1)).await?;
+        let began = Instant::now();
         let running = tokio::task::spawn_blocking(move || {
             let _thread = thread;
             work()
         });
-        running.await.map_err(|error| match error.try_into_panic() {
+        let result = running.await;
+        tenant_loads::charge(began.elapsed(), Duration::ZERO);
+        result.map_err(|error| match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
             // The runtime is shutting down.
             Err(_) => BudgetExhausted,
@@ -114,6 +118,9 @@ impl Budget {
     }
 
     async fn in_time<T>(&self, waiting: impl Future<Output = T>) -> Result<T, BudgetExhausted> {
-        tokio::time::timeout(self.wait_max, waiting).await.map_err(|_| BudgetExhausted)
+        let began = Instant::now();
+        let result = tokio::time::timeout(self.wait_max, waiting).await;
+        tenant_loads::charge(Duration::ZERO, began.elapsed());
+        result.map_err(|_| BudgetExhausted)
     }
 }

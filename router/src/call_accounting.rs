@@ -17,6 +17,7 @@ use crate::call_token::{self, State};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::response::Response;
+use crate::tenant_loads;
 
 /// Interval at which pending calls are sent.
 const SEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,6 +30,8 @@ pub async fn counted<S: Shards>(
     served: impl Future<Output = Result<Response, ApiError>>,
 ) -> Result<Response, ApiError> {
     let state = if caller.counted { State::Pending } else { State::Recorded };
+    let served =
+        tenant_loads::on_account(app.metrics.tenants.clone(), caller.tenant.clone(), served);
     let (outcome, state) = call_token::with_token(method, caller.limited, state, served).await;
     match state {
         State::Recorded => {}

@@ -39,6 +39,7 @@ use retry_policy::{Next, RetryPolicy, Target};
 
 use crate::call_token;
 use crate::metrics::Metrics;
+use crate::tenant_loads;
 
 /// Maximum duration of the first attempt. An election is over by then, so the next attempt finds
 /// the successor of a leader that hangs or is cut off.
@@ -366,7 +367,11 @@ impl<S: Shards> Forward<S> {
                 Next::AtOnce => {}
                 Next::AfterWait(wait) => {
                     let left = deadline.saturating_duration_since(Instant::now());
-                    tokio::time::sleep(jittered(wait).min(left)).await;
+                    let pause = jittered(wait).min(left);
+                    if is_overloaded {
+                        tenant_loads::charge(Duration::ZERO, pause);
+                    }
+                    tokio::time::sleep(pause).await;
                 }
             }
         }

@@ -1,16 +1,38 @@
-//! Collects the work, waiting time and rejections of tenants from all nodes and from this router.
+//! Charges tenants for their work and waiting time in this router, and collects these counters from
+//! all nodes and from this router.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ranch_proto::schema::{Request, TenantLoads, reply, request};
+use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{NodeId, Shards};
 
 use crate::app::App;
 
 /// Maximum wait for the counters of a node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+tokio::task_local! {
+    /// The counters of this router, and the tenant of the current request.
+    static ACCOUNT: (TenantLoad, String);
+}
+
+/// Charges a tenant for everything that [`charge`] reports during a request.
+pub fn on_account<F: Future>(
+    load: TenantLoad,
+    tenant: String,
+    request: F,
+) -> impl Future<Output = F::Output> {
+    ACCOUNT.scope((load, tenant), request)
+}
+
+/// Charges the tenant of the current request.
+pub fn charge(work: Duration, waited: Duration) {
+    // Requests of administrators and background tasks have no tenant.
+    let _ = ACCOUNT.try_with(|(load, tenant)| load.record(tenant, work, waited));
+}
 
 /// The counters of all processes at one moment, without those of purged tenants.
 #[derive(Debug, Default)]

@@ -141,6 +141,8 @@ async fn every_expression_finds_metrics_and_labels() {
         let answer = client.write("q", "1.1.1/1.1.1/1.1.1", "x".repeat(bytes)).await.unwrap();
         assert_eq!(answer.status, status, "{}", answer.text());
     }
+    // A router has metrics of a tenant once it has computed something for it.
+    assert_eq!(client.get("/api/v2/search?re=x").await.unwrap().status, 200);
     let metrics = admin.get("/api/v2/metrics").await.unwrap().text();
 
     let queries: Vec<_> = panels().into_iter().chain(alerts()).collect();

@@ -304,8 +304,10 @@ impl RequestHandler {
             }
             None => None,
         };
+        let id = command.tenant.clone();
         let result =
             shard.propose(command, admission.weight, expires).await.map(reply::Body::Command);
+        self.count_rejection(&id, &result);
         self.calls.undo_if_redirected(recorded, &result);
         result
     }
@@ -343,11 +345,18 @@ impl RequestHandler {
             None => None,
         };
         let result = shard.read(read, weight).await.map(reply::Body::Read);
+        self.count_rejection(&id, &result);
         // If the id was reused meanwhile, the reply could contain the text of the new tenant.
         let is_same = self.admit(TenantRef { generation, ..tenant });
         let result = result.and_then(|body| is_same.map(|_| body));
         self.calls.undo_if_redirected(recorded, &result);
         result
+    }
+
+    fn count_rejection(&self, tenant: &str, result: &HandlerResult) {
+        if matches!(result, Err(ShardError::Overloaded { .. })) {
+            self.replicas.context.tenant_load.reject(tenant);
+        }
     }
 
     fn admit(&self, tenant: TenantRef<'_>) -> Result<TenantAdmission, ShardError> {

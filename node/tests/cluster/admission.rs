@@ -105,5 +105,9 @@ async fn excess_bulk_writes_are_rejected_and_small_ones_overtake_them() {
     assert!(accepted > 0 && rejected > 0 && accepted + rejected == WRITES, "{results:?}");
     assert!(accepted_before_small < accepted, "the small write waited for all bulk writes");
     assert_eq!(applied_writes(&client, &tenant).await, before + accepted + 1);
+    let loads = client.ask(leader, tenant.group, request::Body::TenantLoads(true), SOON).await;
+    let Ok(reply::Body::TenantLoads(loads)) = loads else { panic!("{loads:?}") };
+    let load = loads.tenants[&tenant.id];
+    assert!(load.rejections == rejected as u64 && load.work_ns > 0 && load.wait_ns > 0, "{load:?}");
     ranch.stop().await;
 }

@@ -8,7 +8,7 @@ use ranch_proto::versions::Feature;
 use ranch_router::Options;
 use serde_json::{Value, json};
 
-use crate::support::{ADMIN, Router, WILL};
+use crate::support::{ADMIN, ANN, Fault, Router, WILL};
 use crate::tenants_file::{FileDirectory, follow};
 
 async fn patch(router: &Router, body: Value) -> (u16, Value) {
@@ -88,6 +88,22 @@ async fn a_loud_tenant_has_metrics_although_it_stores_nothing() {
         "ranch_tenant_rejections_total{node=\"1\",tenant=\"ann\"} 1",
     ];
     assert_eq!(lines, expected);
+}
+
+#[tokio::test]
+async fn the_router_charges_tenants_for_computations_and_pauses() {
+    let router = Router::start().await;
+    router.learn_leaders().await;
+    router.shards.fail_next(&[Fault::Overloaded]);
+    router.client(WILL).get("/api/v2/select").await.is(200, "");
+    assert_eq!(router.client(ANN).get("/api/v2/search?re=a(").await.status.as_u16(), 400);
+    let metrics = router.client(ADMIN).get("/api/v2/metrics").await;
+    let seconds = |kind: &str, tenant: &str| {
+        let series = format!("ranch_router_tenant_{kind}_seconds_total{{tenant=\"{tenant}\"}} ");
+        let value = metrics.text().lines().find_map(|line| line.strip_prefix(&series));
+        value.map_or(0.0, |value| value.parse().unwrap())
+    };
+    assert!(seconds("wait", "will") > 0.0 && seconds("work", "ann") > 0.0, "{}", metrics.text());
 }
 
 #[tokio::test]
