@@ -69,6 +69,9 @@ use crate::versions::SupportedVersions;
 
 /// Maximum size of a message on a link, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of a message that the dialling side of a framed link accepts, in bytes. Nodes below
+/// cluster version 4 do not limit their replies; their longest list of phexts has about 25 MB.
+const REPLY_BYTES_MAX: usize = 32 << 20;
 /// Maximum size of the first message, which has the hello, in bytes.
 const HELLO_BYTES_MAX: usize = 4 << 10;
 /// Time after which bytes that keep arriving count as a sign of life, although their message or its

@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
 use ranch_proto::link::{
-    Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, frame_queue, start_framed,
+    Caller, Connection, Envelope, Flow, FrameSender, Inbound, MESSAGE_BYTES_MAX, Outgoing,
+    frame_queue, start_framed,
 };
 use ranch_proto::schema::ranch_server::Ranch;
 use ranch_proto::schema::{
@@ -130,7 +131,7 @@ impl Service {
     pub(crate) async fn open_framed_link(&self, connection: Connection) {
         let caller = connection.connect_info();
         let (out, replies) = frame_queue();
-        let inbound = start_framed(connection, replies.with_clock());
+        let inbound = start_framed(connection, replies.with_clock(), MESSAGE_BYTES_MAX);
         if let Err(status) = self.open_link(&caller, inbound, out).await {
             tracing::debug!("refused a framed link: {status}");
         }

@@ -15,7 +15,7 @@ use super::filter::LinkFilter;
 use super::framed::{Inbound, start_framed};
 use super::{
     Flow, FrameReceiver, FrameSender, LinkOptions, LinkState, MESSAGE_BYTES_MAX, Outgoing,
-    frame_queue,
+    REPLY_BYTES_MAX, frame_queue,
 };
 use crate::ids::NodeId;
 use crate::schema::ranch_client::RanchClient;
@@ -162,7 +162,7 @@ impl LinkTask {
         drop(grpc);
         let connection = self.dialer.dial_framed(self.node, addr).await?;
         let (queue, frames) = self.queue_with_hello();
-        self.receive_hello(queue, start_framed(connection, frames)).await
+        self.receive_hello(queue, start_framed(connection, frames, REPLY_BYTES_MAX)).await
     }
 
     async fn connect_grpc(&self, addr: &str) -> Result<NewConnection, LinkError> {

@@ -7,7 +7,6 @@ use prost::Message as _;
 use ranch_proto::Shards;
 use ranch_proto::schema::{GetScroll, Scroll};
 use ranch_proto::shares::Share;
-use ranch_proto::versions::Feature;
 
 use crate::api::source::Source;
 use crate::error::ApiError;
@@ -19,8 +18,6 @@ const READ_MAX: u64 = 16 << 20;
 const REPLY_BYTES: u32 = 1 << 20;
 /// Maximum bytes of addresses in one read, so that it fits into a message between processes.
 const ADDRESSES_MAX: usize = 6 << 20;
-/// The same for older nodes, whose replies repeat the addresses and have up to 5 MiB of texts.
-const ECHOED_ADDRESSES_MAX: usize = 3 << 19;
 /// Maximum attempts while large texts keep changing.
 const ATTEMPTS: u32 = 8;
 
@@ -44,16 +41,16 @@ pub async fn read<S: Shards>(
         return Err(ApiError::BadParameter { field: "ops", expected });
     }
     for _ in 0..ATTEMPTS {
-        let Some(mut snapshot) = first_reply(source, addresses).await? else { continue };
-        let bytes = snapshot.scrolls.iter().flatten().map(|scroll| scroll.length).sum::<u64>();
+        let (mut scrolls, applied) = source.many(addresses, REPLY_BYTES).await?;
+        let bytes = scrolls.iter().flatten().map(|scroll| scroll.length).sum::<u64>();
         if bytes > READ_MAX {
             return Err(ApiError::BatchReadsTooMuch { limit: READ_MAX });
         }
         if bytes > REPLY_BYTES.into() {
             source.budget().grow(share, held + bytes, held + bytes).await?;
         }
-        if add_texts(source, addresses, &mut snapshot.scrolls).await? {
-            return Ok(snapshot);
+        if add_texts(source, addresses, &mut scrolls).await? {
+            return Ok(Snapshot { scrolls, applied });
         }
     }
     Err(ForwardError::Unavailable.into())
@@ -62,37 +59,6 @@ pub async fn read<S: Shards>(
 /// Size of an address in a request, with its key and length.
 fn encoded_bytes(address: &GetScroll) -> usize {
     3 + address.encoded_len()
-}
-
-/// The revisions of all scrolls; `None` if they must be read again.
-async fn first_reply<S: Shards>(
-    source: &Source<S>,
-    addresses: &[GetScroll],
-) -> Result<Option<Snapshot>, ForwardError> {
-    let bytes = addresses.iter().map(encoded_bytes).sum::<usize>();
-    if source.allows(Feature::PagedReplies) || bytes <= ECHOED_ADDRESSES_MAX {
-        let (scrolls, applied) = source.many(addresses, REPLY_BYTES).await?;
-        return Ok(Some(Snapshot { scrolls, applied }));
-    }
-    // Older nodes need several requests. A second round shows that nothing changed between them.
-    let longest = addresses.iter().map(encoded_bytes).max().unwrap_or(1);
-    let groups = addresses.chunks(ECHOED_ADDRESSES_MAX / longest);
-    let mut snapshot = Snapshot { scrolls: Vec::new(), applied: None };
-    for group in groups.clone() {
-        let (scrolls, applied) = source.many(group, REPLY_BYTES).await?;
-        snapshot.scrolls.extend(scrolls);
-        snapshot.applied = snapshot.applied.or(applied);
-    }
-    let mut again = Vec::new();
-    for group in groups {
-        again.extend(source.many(group, 1).await?.0.iter().map(|scroll| revision(scroll.as_ref())));
-    }
-    let is_same = snapshot.scrolls.iter().map(|scroll| revision(scroll.as_ref())).eq(again);
-    Ok(is_same.then_some(snapshot))
-}
-
-fn revision(scroll: Option<&Scroll>) -> u64 {
-    scroll.map_or(0, |scroll| scroll.revision)
 }
 
 /// Reads the texts that the first reply omitted; false if one of the scrolls has changed since.
