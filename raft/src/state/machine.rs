@@ -213,9 +213,13 @@ impl StateMachine {
     /// Whether the entries before this one are written without it.
     fn begins_batch(&self, entry: &Entry) -> bool {
         let index = entry.log_id.index;
+        let is_required = match &entry.payload {
+            EntryPayload::Normal(proposal) => self.machine.begins_batch(&proposal.0),
+            EntryPayload::Blank | EntryPayload::Membership(_) => false,
+        };
         index.is_multiple_of(BATCH_ALIGNMENT)
             || self.progress.barriers().is_just_before(index)
-            || matches!(&entry.payload, EntryPayload::Normal(it) if self.machine.begins_batch(&it.0))
+            || is_required
     }
 
     /// Pauses for threads that need the rows as they are now.

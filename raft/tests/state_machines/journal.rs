@@ -52,7 +52,7 @@ fn check_trimmed(replica: &Replica, log: &Log) {
             (own.clone().take(kept.len()).cloned().collect(), own.skip(kept.len()).collect());
         assert_changes(&kept, &newest, false);
         for (at, event) in newest.iter().enumerate() {
-            // A text that the budget cannot hold is dropped alone, with the versions it begins with.
+            // A text over the budget is dropped at once, with the versions it begins with.
             let grown = newest[..=at].iter().rev().map_while(|later| {
                 later
                     .text

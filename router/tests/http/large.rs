@@ -21,7 +21,8 @@ async fn large_scrolls_are_written_and_read_in_parts() {
     let (path, text) = (format!("/api/v2/write/{A}"), text());
     router.learn_leaders().await;
     client.post(&path, text.clone()).await.is(200, &format!("Updated {} bytes", text.len()));
-    assert_eq!(router.shards.take_calls().len(), text.len().div_ceil(511 << 10) + 1);
+    let parts = text.len().div_ceil(ranch_proto::value::UPLOADED_PART_BYTES);
+    assert_eq!(router.shards.take_calls().len(), parts + 2, "with the trial and the commit");
     client.post(&format!("/api/v2/insert?c={A}"), "end").await.is(200, "Inserted 3 bytes");
     let whole = format!("{text}end");
     let read = client.get(&format!("/api/v2/read/{A}")).await;

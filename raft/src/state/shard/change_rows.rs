@@ -53,7 +53,7 @@ pub(crate) struct ChangeRow<'a> {
     pub(crate) kept_bytes: u32,
     /// Bytes that the version counts beside its text.
     pub(crate) overhead: u16,
-    /// The rows of that text, if it has its own. Without `kept_bytes`, the text was dropped at once.
+    /// The rows of that text, if it has its own. Without `kept_bytes`, it was dropped at once.
     pub(crate) rows: Option<TextRows>,
     /// The part of the scroll's key after the tenant.
     pub(crate) scroll: &'a [u8],

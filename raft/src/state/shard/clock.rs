@@ -4,8 +4,8 @@
 //! A leader whose clock jumps a year ahead stamps entries a year ahead. By stamps alone, everything
 //! remembered for twenty minutes would expire at once, and a retry would apply a second time. So
 //! each entry ages the shard by at most [`STEP_MAX_MS`], and the age never decreases. If entries
-//! are rare, the age falls behind, and things are remembered longer. Earlier versions of scrolls must
-//! not stay longer, so they have a [`HistoryClock`].
+//! are rare, the age falls behind, and things are remembered longer. Earlier versions of scrolls
+//! must not stay longer, so they have a [`HistoryClock`].
 //!
 //! ```text
 //! clock = 0x01 stamp_ms u64 age_ms u64                                 big-endian

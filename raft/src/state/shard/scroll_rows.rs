@@ -1,7 +1,7 @@
 //! Writes the rows of scrolls: a header, and a body with the text or with a manifest.
 //!
 //! A text with rows of its own is written by [`NewText`], which reads nothing. An append is a merge
-//! operand for the last chunk, and `RocksDB` concatenates the operands when it flushes and compacts.
+//! operand for the last chunk, and `RocksDB` concatenates them when it flushes and compacts.
 //!
 //! Before cluster version 4, an append rewrites the last part of a text, and stores the hash of the
 //! whole text. For scrolls that grow repeatedly, the state of that hash is kept and continued.
@@ -107,7 +107,7 @@ impl ScrollRowWriter {
         self.delete_parts(key, parts..old_length.map_or(0, parts_of), batch);
     }
 
-    /// Writes header and manifest of a scroll whose text is in its rows. `written` has the beginning
+    /// Writes header and manifest of a scroll whose text is in its rows. `written` has the start
     /// and the hash of the text in its parts, unless the database has the scroll with that text.
     pub(super) fn put_manifest(
         &mut self,

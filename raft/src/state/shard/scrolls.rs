@@ -111,7 +111,7 @@ pub(super) struct BatchScrolls {
     slots: Vec<Slot>,
     loaded_bytes: usize,
     writer: ScrollRowWriter,
-    /// Whether the shard applies entries with `Feature::TextRows`. It is the same for a whole batch.
+    /// Whether the shard uses `Feature::TextRows`. It is the same for a whole batch.
     pub(super) has_text_rows: bool,
 }
 

@@ -228,7 +228,7 @@ impl Staging {
         Ok(read(&self.store.get(&key)?.ok_or(StateError::Row { what: "upload" })?))
     }
 
-    /// Deletes the upload of a command that is finished. `keeps_parts` says that a scroll uses them.
+    /// Deletes the upload of a finished command. `keeps_parts` says that a scroll uses them.
     pub(super) fn remove(
         &mut self,
         tenant: &str,

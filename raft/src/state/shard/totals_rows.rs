@@ -67,6 +67,12 @@ impl SizeTotals {
         Self { names_after: revision, ..Self::default() }
     }
 
+    fn decode(numbers: &[u8]) -> Result<Self, StateError> {
+        let [names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms] =
+            decode_numbers(numbers, "usage")?;
+        Ok(Self { names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms })
+    }
+
     /// Records a size of the tenant, and returns its largest one in this period and the previous.
     pub(crate) fn record_peak(&mut self, used_bytes: u64, now_ms: u64) -> u64 {
         if now_ms.abs_diff(self.period_start_ms) >= HISTORY_MS {
@@ -174,15 +180,7 @@ impl UsageRow {
             [version @ (VERSION_WITH_CHANGES | VERSION_WITH_SIZES), numbers @ ..] => {
                 let (numbers, rest) = numbers.split_at(numbers.len().min(12 * 8));
                 if *version == VERSION_WITH_SIZES {
-                    let [names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms] =
-                        decode_numbers(rest, WHAT)?;
-                    sizes = Some(SizeTotals {
-                        names_after,
-                        name_bytes,
-                        peak_bytes,
-                        previous_peak_bytes,
-                        period_start_ms,
-                    });
+                    sizes = Some(SizeTotals::decode(rest)?);
                 } else if !rest.is_empty() {
                     return Err(StateError::Row { what: WHAT });
                 }
