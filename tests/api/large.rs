@@ -67,6 +67,11 @@ async fn the_largest_scroll_is_stored_read_and_removed() {
     let mut client = ranch.client(Some(&key));
     let read = client.select("large", AT).await.unwrap();
     assert!(read.status == 200 && read.body == whole);
+    // The shard stores no hash for an appended text.
+    let hash = checksum(&whole);
+    assert!(client.get("/api/v2/seed?p=large").await.unwrap().text().contains(&hash));
+    let known = client.get(&format!("/api/v2/fetch?p=large&c={AT}&has=1&h={hash}")).await.unwrap();
+    assert!(known.body.ends_with(br#""unchanged":true}"#));
     let removed = client.delete("large", AT).await.unwrap();
     assert_answer(&removed, 200, &format!("Removed {} bytes", whole.len()));
     assert_answer(&client.get("/api/v2/get?p=large").await.unwrap(), 200, "");
@@ -107,6 +112,27 @@ async fn a_large_batch_is_atomic() {
     assert_eq!((status, &answer["failed"]), (412, &20.into()));
     let (_, answer) = send(serde_json::json!({"ops": ops("read")})).await;
     assert_eq!(answer["results"][3]["revision"], 4, "nothing was applied");
+}
+
+/// Together they load more than one log entry may, so the leader proposes some of them again.
+#[tokio::test]
+async fn concurrent_batches_that_read_much_all_get_their_answers() {
+    const BATCHES: usize = 12;
+    let (ranch, key) = ranch_with("will").await;
+    let mut client = ranch.client(Some(&key));
+    client.send(Method::PUT, &resource("write", "b", AT), &[], text(1 << 20)).await.unwrap();
+    let read = serde_json::json!({"op": "read", "p": "b", "c": AT});
+    let append =
+        serde_json::json!({"op": "append", "p": "b", "c": "log/a", "text": "x", "if_rev": 0});
+    let body = serde_json::json!({"ops": [read, read, read, read, append]}).to_string();
+    let batches = (0..BATCHES).map(async |_| {
+        let mut client = ranch.client(Some(&key));
+        client.send(Method::POST, "/api/v2/batch", &[], body.clone()).await.unwrap().status
+    });
+    let mut statuses = futures_util::future::join_all(batches).await;
+    statuses.sort_unstable();
+    assert_eq!((statuses[0], &statuses[1..]), (200, &[412; BATCHES - 1][..]));
+    assert_answer(&client.read("b", "log/a").await.unwrap(), 200, "x");
 }
 
 #[tokio::test]
