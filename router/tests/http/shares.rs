@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use http::Method;
+use hyper_util::client::legacy::Client as Pool;
+use hyper_util::rt::TokioExecutor;
 use ranch_proto::Shards as _;
 use ranch_router::Options;
 use serde_json::json;
@@ -89,6 +91,22 @@ async fn streams_of_one_connection_count_against_the_memory() {
     assert_others_are_served(&router).await;
     drop(watches);
     wait_for_status(&router, "/api/v2/load", 200).await;
+}
+
+#[tokio::test]
+async fn unread_responses_without_a_key_are_limited() {
+    let router = Router::with(Options { memory_bytes: 8 << 20, ..Router::options() }).await;
+    let client = Pool::builder(TokioExecutor::new())
+        .http2_only(true)
+        .http2_initial_stream_window_size(0)
+        .build_http::<String>();
+    let mut unread = Vec::new();
+    for _ in 0..100 {
+        let uri = format!("http://{}/api/v2/load", router.addr).parse().unwrap();
+        unread.push(client.get(uri).await.unwrap());
+    }
+    assert_eq!((unread[0].status().as_u16(), unread[99].status().as_u16()), (401, 503));
+    assert_others_are_served(&router).await;
 }
 
 #[tokio::test]
