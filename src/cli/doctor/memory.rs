@@ -91,7 +91,10 @@ pub fn inspect(pids: &[u32]) -> Memory {
     }
     let own = [std::process::id()];
     let grouped = if pids.is_empty() { &own[..] } else { pids };
-    memory.limit = grouped.iter().filter_map(|pid| cgroup_limit(*pid)).min();
+    // Version 1 of control groups shows a huge number if there is no limit.
+    let total = proc_bytes(&read("/proc/meminfo".to_owned()), "MemTotal:").unwrap_or(0);
+    let limits = grouped.iter().filter_map(|pid| cgroup_limit(*pid));
+    memory.limit = limits.filter(|limit| *limit < total).min();
     memory
 }
 
