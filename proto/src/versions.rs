@@ -82,6 +82,8 @@ pub enum Feature {
     PagedReplies,
     /// A shard that begins to refuse commands by their age accepts those that it still remembers.
     RememberedCommandAge,
+    /// Routers divide a batch with an idempotency key into commands with keys of their own.
+    SplitKeyedBatches,
 }
 
 impl Feature {
@@ -104,6 +106,7 @@ impl Feature {
             | Self::TextRows
             | Self::TenantWeights
             | Self::PagedReplies
+            | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,
         }
     }

@@ -203,6 +203,10 @@ impl ShardMachine {
             return Ok(refuse(command, OpStatus::OpTenantGone));
         }
         if let Some(part) = &command.stage {
+            // A router may learn the cluster version before the leader does.
+            if part.is_text && !self.clock.has_history_clock() {
+                return Ok(postponed());
+            }
             // Not remembered: to stage a part again changes nothing.
             let status = self.staging.stage(&command.tenant, part, time.age_ms, batch);
             return Ok(single_status(status));

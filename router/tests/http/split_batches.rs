@@ -1,5 +1,6 @@
 //! Large batches that are not atomic reach their shard as several commands.
 
+use ranch_proto::Shards as _;
 use serde_json::{Value, json};
 
 use crate::support::{Fault, Router, TINY, WILL};
@@ -47,6 +48,16 @@ async fn a_retry_with_the_same_key_completes_a_batch() {
     client.get("/api/v2/select?c=1.1.1/1.1.1/1.1.1000").await.is(200, "999,");
     assert_eq!(client.post("/api/v2/batch", appends(2..=2_000)).await.status.as_u16(), 422);
     client.get("/api/v2/select?c=1.1.1/1.1.1/1.1.2000").await.is(200, "");
+}
+
+#[tokio::test]
+async fn a_batch_with_a_key_stays_whole_while_older_routers_may_get_its_retry() {
+    let router = Router::start().await;
+    router.shards.directory().write().cluster.as_mut().unwrap().version = 3;
+    let client = router.client(WILL).with("idempotency-key", "k");
+    let reply = client.post("/api/v2/batch", appends(1..=1_000)).await;
+    assert_eq!(statuses(&reply.json()), [200; 1_000]);
+    assert_eq!(router.shards.state.lock().applied, 1);
 }
 
 #[tokio::test]

@@ -18,6 +18,7 @@ use ranch_proto::schema::{
     read_request,
 };
 use ranch_proto::value::SCROLL_COST;
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, RequestId, Shards};
 
 use crate::api::scrolls::hash;
@@ -54,7 +55,10 @@ pub async fn execute<S: Shards>(
     command: Command,
 ) -> Result<Vec<Outcome>, ForwardError> {
     let parts = plan(&command);
+    // An older router would execute a retry of the batch as one command.
+    let is_allowed = || app.shards.directory().read().allows(Feature::SplitKeyedBatches);
     if parts.len() > 1
+        && (command.idempotency.is_none() || is_allowed())
         && let Some(outcomes) = execute_parts(app, caller, &command, &parts).await?
     {
         return Ok(outcomes);
