@@ -106,13 +106,12 @@ fn the_rows_of_uploads_do_not_depend_on_batches() {
     let (parts, commit) = upload(command(vec![write(A, &text())]));
     let (other_parts, other_commit) = upload(command(vec![write("log/b", &text())]));
     // The leader learns the cluster version after the router.
+    let mut entries = vec![entry_without_text_rows(1, vec![parts[0].clone(), commit.clone()])];
     let pairs = parts.into_iter().zip(other_parts);
-    let mut entries: Vec<_> =
-        pairs.map(|(one, other)| entry_without_text_rows(1, vec![one, other])).collect();
-    entries.push(entry_without_text_rows(1, vec![commit.clone()]));
+    entries.extend(pairs.map(|(one, other)| entry(1, vec![one, other])));
     entries.push(entry(2, vec![commit, command(vec![append(A, "!")]), other_commit]));
     let (mut together, mut apart) = (Replica::new(), Replica::new());
-    assert!(is_postponed(&together.apply(&entries)[PARTS as usize][0]));
+    assert!(together.apply(&entries)[0].iter().all(is_postponed));
     for entry in &entries {
         apart.apply(std::slice::from_ref(entry));
         apart.reopen();
