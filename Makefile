@@ -76,7 +76,7 @@ soak: build tools ## Inject faults of every kind for a given time: make soak ARG
 campaign: build tools ## Run every scenario with many seeds, and print a summary: make campaign ARGS="--seeds 20".
 	@scripts/campaign $(ARGS)
 
-bugs: deps tools ## Reintroduce known bugs, and check that a test catches each: make bugs ARGS="03 07".
+bugs: deps tools ## Apply the seeded bugs, and check that a test catches each: make bugs ARGS="03 07".
 	cargo run --locked --quiet --package ranch-chaos -- bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
 
 deny: ## Check licences, advisories and banned crates of all dependencies.

@@ -1,4 +1,4 @@
-//! The bank of bugs: known bugs as patches, each with the test or scenario that must catch it. It
+//! The bank of bugs: seeded bugs as patches, each with the test or scenario that must catch it. It
 //! tests the harness itself: a bug that is not caught shows a gap.
 //!
 //! `chaos/bugs/NN-name.patch` reintroduces a bug; `NN-name.toml` describes it and names its

@@ -30,7 +30,7 @@ enum Command {
     Run(RunArgs),
     /// List the scenarios.
     List,
-    /// Apply known bugs, one at a time, and check that each is caught.
+    /// Apply seeded bugs, one at a time, and check that each is caught.
     Bugs(BugsArgs),
     /// Check a saved history.
     Check {
