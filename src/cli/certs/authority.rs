@@ -153,7 +153,8 @@ pub fn existing_names(certs: &CertFiles, subject: &Subject) -> Vec<String> {
     read.ok().and_then(|all| all.into_iter().next()).map(|leaf| leaf.names).unwrap_or_default()
 }
 
-/// Checks that a renewal would not replace the certificate of another ranch or node.
+/// Checks that a renewal would not replace the certificate of another ranch. It does repair a file
+/// that holds the certificate of another node of this one.
 pub fn check_identity(
     certs: &CertFiles,
     config: &Config,
@@ -161,7 +162,7 @@ pub fn check_identity(
 ) -> Result<(), CertsError> {
     let (path, expected) = (certs.cert(subject.stem()), subject.identity(config));
     match read(&path).ok().and_then(|all| all.into_iter().next()?.identity) {
-        Some(found) if found != expected => {
+        Some(found) if found.cluster != expected.cluster => {
             let (found, expected) = (found.to_string(), expected.to_string());
             Err(CertsError::OtherIdentity { path, found, expected })
         }
