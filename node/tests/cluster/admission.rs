@@ -96,7 +96,9 @@ async fn excess_bulk_writes_are_rejected_and_small_ones_overtake_them() {
     let count = |(): &()| accepted_so_far.set(accepted_so_far.get() + 1);
     let bulk_writes = join_all((0..WRITES).map(|_| async { append(&bulk).await.inspect(count) }));
     let small_write = async { append(";").await.map(|()| accepted_so_far.get()) };
-    let (results, small) = tokio::join!(bulk_writes, small_write);
+    let (results, small, light) =
+        tokio::join!(bulk_writes, small_write, append(&bulk[..BULK_BYTES / 8]));
+    light.expect("a lighter bulk write does not wait behind the others");
     let accepted_before_small = small.expect("the small write is not rejected");
     ranch.network.heal();
     let is_rejected = |result: &&Result<_, _>| matches!(result, Err(ShardError::Overloaded { .. }));
@@ -104,7 +106,7 @@ async fn excess_bulk_writes_are_rejected_and_small_ones_overtake_them() {
     let accepted = results.iter().flatten().count();
     assert!(accepted > 0 && rejected > 0 && accepted + rejected == WRITES, "{results:?}");
     assert!(accepted_before_small < accepted, "the small write waited for all bulk writes");
-    assert_eq!(applied_writes(&client, &tenant).await, before + accepted + 1);
+    assert_eq!(applied_writes(&client, &tenant).await, before + accepted + 2);
     let loads = client.ask(leader, tenant.group, request::Body::TenantLoads(true), SOON).await;
     let Ok(reply::Body::TenantLoads(loads)) = loads else { panic!("{loads:?}") };
     let load = loads.tenants[&tenant.id];

@@ -19,6 +19,9 @@ const READ_BYTES: u64 = 4 << 10;
 const EXPIRY: Duration = Duration::from_millis(5);
 /// Maximum work of a small command, which never waits for a turn: 16 KiB, or 24 operations.
 pub(crate) const SMALL_MAX: Duration = Duration::from_micros(270);
+/// Maximum work of a light command: 128 KiB, or 200 operations. It takes turns with the heavier
+/// commands of its tenant instead of waiting behind them.
+pub(crate) const LIGHT_MAX: Duration = Duration::from_micros(2_100);
 /// Maximum scrolls of a small read.
 const SMALL_SCROLLS_MAX: u32 = 128;
 /// Work of a read of one scroll.

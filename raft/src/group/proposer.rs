@@ -28,7 +28,7 @@ use super::options::GroupOptions;
 use super::pending_proposals::{PendingWrite, tenant_hash};
 use super::proposal_pause::ProposalPause;
 use super::retries::{Caller, Retries};
-use crate::admission::{Admission, Flow, TURN_TIMEOUT};
+use crate::admission::{Admission, Flow, TURN_TIMEOUT, work};
 use crate::types::{ApplyResult, Proposal, TypeConfig};
 
 /// Interval at which a group with waiting bulk commands or a backlog checks its pressure.
@@ -149,10 +149,10 @@ impl<C: EntryCodec> Proposer<C> {
         let left = deadline.map_or(WAIT_MAX, |deadline| deadline.saturating_duration_since(now));
         let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
         let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
+        // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.
+        let flow = if work > work::LIGHT_MAX { flow } else { flow.sibling() };
         let queued = QueuedCommand { command, flow, work, arrived: now, propose_before };
-        // The tenant's small commands have a share of their own, which its bulk cannot use up.
-        let owner = if Class::of(work) == Class::Small { flow.sibling() } else { flow };
-        let _memory = self.admission.reserve_memory(owner, size)?;
+        let _memory = self.admission.reserve_memory(flow, size)?;
         // Another replica names the leader at once.
         let _turn = if queued.is_tenants_bulk() && self.core.is_leader() {
             Some(Box::pin(self.admission.writes.take(flow, work)).await?)
