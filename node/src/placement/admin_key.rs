@@ -1,5 +1,5 @@
-//! Adds the admin key of this node's configuration to the directory. So whoever can restart a node
-//! can get access again after all keys were lost.
+//! Adds the admin key of this node's configuration to the directory. So anyone who can restart a
+//! node can get access again after all keys were lost.
 
 use std::sync::Once;
 

@@ -55,7 +55,7 @@ pub(crate) struct SizeTotals {
     pub(crate) names_after: u64,
     /// Sum of `name_cost` over these scrolls.
     pub(crate) name_bytes: u64,
-    /// Most bytes used in the current period. A period lasts as long as versions are kept.
+    /// Peak usage in the current period. A period lasts as long as versions are kept.
     peak_bytes: u64,
     previous_peak_bytes: u64,
     period_start_ms: u64,

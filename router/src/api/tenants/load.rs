@@ -16,7 +16,7 @@ use crate::http::response::{self, Response};
 use crate::tenant_loads::{LoadSample, sample};
 
 const SECONDS_DEFAULT: u64 = 2;
-/// Longest interval, well below the timeouts of clients and proxies.
+/// Maximum interval, well below the timeouts of clients and proxies.
 const SECONDS_MAX: u64 = 30;
 
 pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
