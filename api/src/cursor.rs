@@ -26,7 +26,8 @@ pub struct Cursor {
 pub struct CursorError;
 
 impl Cursor {
-    pub(crate) const EXPECTED: &str = "a revision, or the cursor of a change like 520-9200";
+    /// The accepted forms, for error messages.
+    pub const EXPECTED: &str = "a revision, or the cursor of a change like 520-9200";
 
     /// The cursor of a client that needs no deletions up to `listed`.
     pub fn new(revision: u64, listed: u64) -> Self {

@@ -5,7 +5,6 @@
 //! crate of the workspace. It defines everything that is stored or sent, with a version for each
 //! format and tests of the exact bytes.
 
-pub mod admin;
 pub mod api_key;
 pub mod backup;
 pub mod calls;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use ranch_api::admin::Cluster;
 use ranch_proto::Shards;
-use ranch_proto::admin::Cluster;
 
 use crate::budget::Budget;
 use crate::change_feeds::ChangeFeeds;

@@ -6,7 +6,6 @@
 //! dropped some of them, it reads from the shard until it has caught up.
 
 mod change;
-mod cursor;
 mod position;
 mod window;
 
@@ -18,8 +17,8 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinHandle;
 
 pub use change::SharedChange;
-pub use cursor::{Cursor, CursorError};
 pub use position::Position;
+pub use ranch_api::Cursor;
 pub use window::{Recent, Window};
 
 /// Maximum changes of a feed.

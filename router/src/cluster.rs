@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_proto::admin::{Cluster, Node, Shard, split_build_name};
+use ranch_api::admin::{Cluster, Node, Shard, split_build_name};
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, Shards, hex};
 

@@ -10,7 +10,7 @@
 //! - everything in memory counts for a tenant's share of one budget;
 //! - the status and the message of every error come from one table, [`error`].
 
-// Public for the command line, and for tests with the state machine.
+// Public for tests with the state machine.
 #[doc(hidden)]
 pub mod change_feeds;
 pub mod error;

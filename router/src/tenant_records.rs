@@ -6,9 +6,6 @@ use ranch_proto::schema::{KeyRecord, Role};
 
 use crate::http::date;
 
-/// Bytes of a megabyte, as in every quota.
-pub const MB: f64 = 1_048_576.0;
-
 /// A key as the meta group stores it. Its id is derived from the hash, which reveals nothing.
 pub fn key_record(hash: KeyHash, tenant: &str, role: Role) -> KeyRecord {
     let [a, b, c, d, ..] = hash.0;

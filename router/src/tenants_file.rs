@@ -10,87 +10,20 @@
 //!
 //! A file that cannot be parsed changes nothing, and is never written to.
 
-mod access;
 mod apply;
 mod edits;
 mod plan;
 mod render;
 mod service;
-mod shapes;
 mod sidecar;
 mod sync;
-mod syntax;
 
-use ranch_proto::api_key::{KeyHash, Secret};
-use ranch_proto::{Directory, hex};
+use ranch_api::tenants_file::FileError;
 use serde::Serialize;
 
 pub use service::TenantsFile;
-pub use shapes::{Fault, FileError, parse, read};
 
 use crate::forward::ForwardError;
-
-/// Prefix of the hash of a key in a tenants file. 64 hex digits follow.
-pub const HASH_PREFIX: &str = "blake3:";
-
-/// A key in a tenants file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FileKey {
-    /// The key itself.
-    Plain(Secret),
-    /// Its hash, which is useless outside this cluster.
-    Hash(KeyHash),
-}
-
-/// A tenant in a tenants file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileTenant {
-    /// A valid id.
-    pub id: String,
-    /// Its keys.
-    pub keys: Vec<FileKey>,
-    /// Its quota, if the file has one.
-    pub quota: Option<Quota>,
-    /// Whether it has access, if the file says so.
-    pub enabled: Option<bool>,
-    /// Where SQ stored its phexts. Only needed to migrate them.
-    pub data_dir: Option<String>,
-}
-
-/// The storage quota of a tenant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Quota {
-    /// No limit.
-    Unlimited,
-    /// Maximum bytes.
-    Bytes(u64),
-}
-
-/// The contents of a tenants file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FileContents {
-    /// In the order of the file, or by id if the file has no order.
-    pub tenants: Vec<FileTenant>,
-    /// An admin key.
-    pub admin_key: Option<FileKey>,
-    /// Edits take effect only at startup and on request.
-    pub by_hand: bool,
-    /// Disabling most tenants is intended.
-    pub confirmed: bool,
-    /// Entries that are ignored. Nothing changes for their tenants.
-    pub rejected: Vec<RejectedEntry>,
-    /// Likely mistakes that have no effect.
-    pub warnings: Vec<String>,
-}
-
-/// An entry that may be meant to restrict access in an unknown way.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RejectedEntry {
-    /// Its tenant.
-    pub id: String,
-    /// What is wrong, and where.
-    pub error: FileError,
-}
 
 /// The result of a synchronisation with the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -189,36 +122,4 @@ impl TenantsFileError {
     fn io(action: &'static str) -> impl FnOnce(std::io::Error) -> Self {
         move |error| Self::Io { action, reason: error.to_string() }
     }
-}
-
-impl FileKey {
-    /// The key itself, if the file contains it.
-    #[must_use]
-    pub fn into_plain(self) -> Option<Secret> {
-        match self {
-            Self::Plain(secret) => Some(secret),
-            Self::Hash(_) => None,
-        }
-    }
-
-    /// The hash by which this cluster knows the key; `None` before it is bootstrapped.
-    fn hash(&self, directory: &Directory) -> Option<KeyHash> {
-        match self {
-            Self::Plain(secret) => directory.hash_key(secret.expose()),
-            Self::Hash(hash) => Some(*hash),
-        }
-    }
-
-    /// The key as the file contains it.
-    fn as_written(&self) -> String {
-        match self {
-            Self::Plain(secret) => secret.expose().to_owned(),
-            Self::Hash(hash) => hash_text(hash),
-        }
-    }
-}
-
-/// The hash of a key as a file contains it.
-fn hash_text(hash: &KeyHash) -> String {
-    format!("{HASH_PREFIX}{}", hex::encode(&hash.0))
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use ranch_proto::admin::BackupResult;
+use ranch_api::admin::BackupResult;
 use serde_json::json;
 
 pub use error::BackupError;

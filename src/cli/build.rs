@@ -4,7 +4,7 @@
 
 use std::sync::OnceLock;
 
-use ranch_proto::admin::build_name;
+use ranch_api::admin::build_name;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ranch_api::admin::Verdict;
 use ranch_proto::Coordinate;
-use ranch_proto::admin::Verdict;
 use ranch_proto::config::ConfigError;
 
 use super::backup::BackupError;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use clap::Command;
 #[cfg(feature = "server")]
-use ranch_proto::admin::ClusterResponse;
-use ranch_proto::admin::Node;
+use ranch_api::admin::ClusterResponse;
+use ranch_api::admin::Node;
 use ranch_proto::config::{NodeConfig, SECTIONS};
 
 #[cfg(feature = "server")]

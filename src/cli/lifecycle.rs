@@ -3,7 +3,7 @@
 
 use clap::{Args, Subcommand};
 use http::Method;
-use ranch_proto::admin::NodeResponse;
+use ranch_api::admin::NodeResponse;
 use serde_json::Value;
 
 use super::error::CliError;

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use ranch_api::tenants_file;
 use ranch_proto::config::Config;
 use ranch_proto::link::{LinkOptions, RemoteShards};
 use ranch_proto::tls::Security;
 use ranch_proto::{GroupId, NodeId, Shards, memory};
-use ranch_router::{Options, tenants_file};
+use ranch_router::Options;
 use tokio::net::TcpListener;
 
 use super::error::CliError;

@@ -31,6 +31,7 @@ pub enum ServerError {
     Node(#[from] ranch_node::NodeError),
     #[error("the embedded router failed: {reason}")]
     Task { reason: String },
+    #[cfg(feature = "server")]
     #[error(transparent)]
     Router(#[from] ranch_router::RouterError),
 }

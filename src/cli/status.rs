@@ -1,7 +1,7 @@
 //! `ranch status`: the machines, the shards, and what is wrong, in words.
 
 use clap::Args;
-use ranch_proto::admin::{ClusterResponse, LastBackup, Moves, Node, Router, Shard};
+use ranch_api::admin::{ClusterResponse, LastBackup, Moves, Node, Router, Shard};
 use serde_json::Value;
 
 use super::error::CliError;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use http::Method;
-use ranch_proto::admin::{FinishUpgradeResponse, NodeResponse, Router};
+use ranch_api::admin::{FinishUpgradeResponse, NodeResponse, Router};
 use ranch_proto::versions::VersionRange;
 
 use super::error::CliError;
@@ -339,7 +339,7 @@ impl Upgrade<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::admin::Versions;
+    use ranch_api::admin::Versions;
 
     use super::*;
 

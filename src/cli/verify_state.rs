@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use http::Method;
-use ranch_proto::admin::{Verdict, VerifiedShard, VerifyResponse};
+use ranch_api::admin::{Verdict, VerifiedShard, VerifyResponse};
 use serde_json::Value;
 
 use super::error::CliError;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use ranch_api::Cursor;
 use ranch_proto::Pattern;
 use ranch_proto::api_key::Secret;
-use ranch_router::change_feeds::Cursor;
 use serde::Deserialize;
 
 use super::api::PhextClient;

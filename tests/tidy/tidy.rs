@@ -13,13 +13,14 @@ use serde_json::Value;
 use sources::{Source, files, root};
 
 /// Crates of this workspace, each with those it may depend on.
-const DEPENDENCIES: [(&str, &[&str]); 8] = [
+const DEPENDENCIES: [(&str, &[&str]); 9] = [
     ("ranch-proto", &[]),
     ("ranch-raft", &["ranch-proto", "ranch-search"]),
     ("ranch-node", &["ranch-proto", "ranch-raft"]),
-    ("ranch-router", &["ranch-proto", "ranch-search"]),
+    ("ranch-api", &["ranch-proto"]),
+    ("ranch-router", &["ranch-api", "ranch-proto", "ranch-search"]),
     ("ranch-chaos", &["ranch-proto"]),
-    ("ranch", &["ranch-node", "ranch-proto", "ranch-raft", "ranch-router"]),
+    ("ranch", &["ranch-api", "ranch-node", "ranch-proto", "ranch-raft", "ranch-router"]),
     ("ranch-search", &[]),
     ("ranch-tidy", &[]),
 ];

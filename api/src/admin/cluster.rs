@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ranch_proto::hex;
+use ranch_proto::schema::RouterStatus;
+use ranch_proto::versions::VersionRange;
 use serde::{Deserialize, Serialize};
-
-use crate::hex;
-use crate::schema::RouterStatus;
-use crate::versions::VersionRange;
 
 /// The response: the status of the cluster and the tenants on it.
 #[derive(Clone, Debug, Deserialize, Serialize)]

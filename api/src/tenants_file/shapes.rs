@@ -27,7 +27,7 @@ use serde_json::{Map, Value};
 
 use super::access::concerns_access;
 use super::{FileContents, FileKey, FileTenant, HASH_PREFIX, Quota, RejectedEntry, syntax};
-use crate::tenant_records::MB;
+use crate::MB;
 
 /// An error in a file, with its place.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -336,14 +336,14 @@ impl Reader {
 }
 
 /// The fields that may contain the key of an entry, the preferred one first.
-pub(super) const KEYS: [&str; 3] = ["api_key", "api_key_hash", "token"];
+pub const KEYS: [&str; 3] = ["api_key", "api_key_hash", "token"];
 
 /// The fields that say whether a tenant has access.
-pub(super) const ACCESS: [&str; 2] = ["enabled", "active"];
+pub const ACCESS: [&str; 2] = ["enabled", "active"];
 /// The field with the storage quota.
 pub(super) const QUOTA: &str = "quota_mb";
 /// Confirms that most tenants are to be disabled.
-pub(super) const CONFIRMATION: &str = "confirm_removals";
+pub const CONFIRMATION: &str = "confirm_removals";
 /// Maximum bytes of an unknown field's name in a message.
 const NAME_MAX: usize = 32;
 /// Minimum length of a key that an operator chooses.
@@ -363,7 +363,7 @@ fn unknown(value: (&str, &Value), at: &str) -> String {
 
 /// Whether an entry has an unknown field that may concern access, or fields that contradict each
 /// other. Such an entry is never written to.
-pub(super) fn is_ambiguous(element: &Map<String, Value>) -> bool {
+pub fn is_ambiguous(element: &Map<String, Value>) -> bool {
     const KNOWN: [&str; 8] =
         ["id", "api_key", "api_key_hash", "token", "port", "data_dir", "name", QUOTA];
     let is_known = |name: &str| KNOWN.contains(&name) || ACCESS.contains(&name);
@@ -373,25 +373,25 @@ pub(super) fn is_ambiguous(element: &Map<String, Value>) -> bool {
 }
 
 /// The value of a list element that is not a tenant but confirms removals.
-pub(super) fn confirmation(element: &Map<String, Value>) -> Option<&Value> {
+pub fn confirmation(element: &Map<String, Value>) -> Option<&Value> {
     element.get(CONFIRMATION).filter(|_| element.len() == 1)
 }
 
 /// The id of an element of a list: its `id`, the last component of its directory or, without one,
 /// its name, as in the file of SQ's gateway.
-pub(super) fn list_id(element: &Map<String, Value>) -> Option<&str> {
+pub fn list_id(element: &Map<String, Value>) -> Option<&str> {
     let value = |name: &str| element.get(name).and_then(Value::as_str);
     let directory = || value("data_dir").and_then(last_component);
     value("id").or_else(directory).or_else(|| value("name"))
 }
 
 /// The id of an entry in SQ's shape: its name, or the last component of its directory.
-pub(super) fn sq_id<'a>(name: Option<&'a str>, directory: Option<&'a str>) -> Option<&'a str> {
+pub fn sq_id<'a>(name: Option<&'a str>, directory: Option<&'a str>) -> Option<&'a str> {
     [name, directory].into_iter().flatten().find(|id| is_tenant_id(id))
 }
 
 /// A key or its hash.
-pub(super) fn file_key(text: &str, at: &str) -> Result<FileKey, FileError> {
+pub fn file_key(text: &str, at: &str) -> Result<FileKey, FileError> {
     let Some(digits) = text.strip_prefix(HASH_PREFIX) else {
         return Ok(FileKey::Plain(Secret::new(text)));
     };
@@ -435,7 +435,7 @@ fn quota(element: &Map<String, Value>, at: &str) -> Result<Option<Quota>, FileEr
     }
 }
 
-pub(super) fn last_component(path: &str) -> Option<&str> {
+pub fn last_component(path: &str) -> Option<&str> {
     path.trim_end_matches(['/', '\\']).rsplit(['/', '\\']).next().filter(|name| !name.is_empty())
 }
 

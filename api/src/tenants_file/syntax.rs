@@ -16,7 +16,7 @@ use super::shapes::{ACCESS, Fault, FileError, KEYS, QUOTA};
 ///
 /// # Errors
 /// [`Fault::Text`] or [`Fault::Syntax`].
-pub(super) fn parse(text: &[u8]) -> Result<Value, FileError> {
+pub fn parse(text: &[u8]) -> Result<Value, FileError> {
     let fault = |fault| FileError { at: "the file".to_owned(), fault };
     let text = decoded(text).map_err(fault)?;
     if is_toml(&text) {
@@ -28,7 +28,7 @@ pub(super) fn parse(text: &[u8]) -> Result<Value, FileError> {
 }
 
 /// Replaces the value `old` in the text of a file by `new`. `None` if nothing changes.
-pub(super) fn rewrite(text: &[u8], old: &Value, new: &Value) -> Option<Vec<u8>> {
+pub fn rewrite(text: &[u8], old: &Value, new: &Value) -> Option<Vec<u8>> {
     let text = decoded(text).ok()?;
     if !is_toml(&text) {
         let mut text = serde_json::to_vec_pretty(new).ok()?;

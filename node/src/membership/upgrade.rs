@@ -1,7 +1,6 @@
 //! Which cluster versions all nodes can write: by their records, and by what the running processes
 //! say. The two differ while a node is being upgraded. Stand-alone routers must support them, too.
 
-use ranch_proto::admin::Router;
 use ranch_proto::link::{Lane, PeerInfo};
 use ranch_proto::schema::{MetaResult, MetaStatus, NodeRecord, RaiseVersion};
 use ranch_proto::versions::SupportedVersions;
@@ -33,12 +32,12 @@ fn router_blocking_reason(
         return None;
     }
     let nodes: Vec<NodeId> = nodes.iter().map(|node| NodeId(node.id)).collect();
-    let router = Router::from(&replicas.routers.lacking(version, &nodes)?);
+    let router = replicas.routers.lacking(version, &nodes)?;
     Some(format!(
         "the router at {} runs version {}, which does not support cluster version {version}: \
          upgrade it, or stop it",
         router.host,
-        router.build()
+        router.process.as_ref().map_or("0.2.0 or older", |process| process.version.as_str())
     ))
 }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use ranch_api::admin::{ClusterResponse, TenantShard};
 use ranch_proto::Shards;
-use ranch_proto::admin::{ClusterResponse, TenantShard};
 
 use crate::api::describe::{self, HttpMethod, Operation, Reply, operation, reply};
 use crate::api::tenants::restore;

@@ -6,7 +6,7 @@ mod last;
 use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http::header::HeaderValue;
-use ranch_proto::admin::{BackupInfo, ExportPiece, ExportedTenant, ShardExport};
+use ranch_api::admin::{BackupInfo, ExportPiece, ExportedTenant, ShardExport};
 use ranch_proto::backup::{CHUNK_BYTES_MAX, PART_BYTES, encode_records};
 use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{self, ExportReply, ExportRequest, Record, TenantRecord, record};

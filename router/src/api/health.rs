@@ -2,8 +2,8 @@
 //! tenants and must be cheap.
 
 use http::StatusCode;
+use ranch_api::admin::{Backlog, Cluster};
 use ranch_proto::Shards;
-use ranch_proto::admin::{Backlog, Cluster};
 use serde::Serialize;
 
 use crate::api::describe::{self, HttpMethod, Operation, operation, reply};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use ranch_proto::admin::{NodeResponse, TransferResponse};
+use ranch_api::admin::{NodeResponse, TransferResponse};
 use ranch_proto::schema::{
     DrainNode, MetaStatus, NodeRecord, Record, meta_command::Action, record,
 };

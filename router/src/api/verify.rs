@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use http::StatusCode;
-use ranch_proto::admin::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};
+use ranch_api::admin::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};
 use ranch_proto::schema::{ReplicaHash, VerifyResult, verify_result};
 use ranch_proto::{GroupId, ReplicaId, Shards, hex};
 

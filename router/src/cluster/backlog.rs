@@ -1,8 +1,8 @@
 //! The backlogs of replicas: entries that are committed, but not applied yet. A replica with a
 //! backlog has a complete log, but would have to apply it before it could serve as a leader.
 
+use ranch_api::admin::Backlog;
 use ranch_proto::NodeId;
-use ranch_proto::admin::Backlog;
 use ranch_proto::schema::GroupStatus;
 
 /// Time after which late applying is a problem, in milliseconds. The number of entries says little,

@@ -1,7 +1,7 @@
 //! The result of the last backup, from the directory.
 
+use ranch_api::admin::LastBackup;
 use ranch_proto::Directory;
-use ranch_proto::admin::LastBackup;
 use ranch_proto::schema::MetricFamily;
 use ranch_proto::versions::Feature;
 

@@ -1,6 +1,6 @@
 //! Progress of the moves of replicas, with an estimate of the remaining time.
 
-use ranch_proto::admin::{Moves, Moving};
+use ranch_api::admin::{Moves, Moving};
 use ranch_proto::schema::{GroupStatus, NodeRecord, ShardRecord};
 use ranch_proto::{Directory, ReplicaId};
 

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ranch_api::admin::Node;
 use ranch_proto::Directory;
-use ranch_proto::admin::Node;
 
 /// Beginnings of the settings for which the value on a group's leader decides, or which the nodes
 /// of a group must agree on.

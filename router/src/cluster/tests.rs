@@ -1,7 +1,7 @@
 //! The status of clusters in various states.
 
+use ranch_api::admin::{Moves, Moving, Versions};
 use ranch_proto::ReplicaId;
-use ranch_proto::admin::{Moves, Moving, Versions};
 use ranch_proto::schema::record::Entity;
 use ranch_proto::schema::{
     ClusterRecord, NodeRecord, Record, ReplicaHash, ReplicaProgress, ShardRecord, SnapshotTransfer,
@@ -356,7 +356,7 @@ fn routers_are_listed_and_old_ones_delay_the_next_version() {
         summarize(&directory, &replies.collect())
     };
     let waiting = cluster_at(FORMATS.max - 1);
-    let builds: Vec<_> = waiting.routers.iter().map(ranch_proto::admin::Router::build).collect();
+    let builds: Vec<_> = waiting.routers.iter().map(ranch_api::admin::Router::build).collect();
     assert_eq!(builds, ["9+abc", "0.2.0 or older"]);
     assert_eq!((waiting.next_version, waiting.notes.len()), (None, 1), "{:?}", waiting.notes);
     assert!(waiting.notes[0].contains("until the router at b"), "{:?}", waiting.notes);

@@ -1,7 +1,7 @@
 //! The versions that nodes and routers support, and why the cluster is not at the newest one.
 
+use ranch_api::admin::{Cluster, Router, Versions};
 use ranch_proto::Directory;
-use ranch_proto::admin::{Cluster, Router, Versions};
 use ranch_proto::schema::{NodeRecord, NodeStatusReply};
 use ranch_proto::versions::SupportedVersions;
 

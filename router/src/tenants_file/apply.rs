@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use ranch_api::tenants_file::FileContents;
 use ranch_proto::schema::{FileEntries, FileEntry, MetaCommand, MetaStatus, meta_command::Action};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId, Shards};
 
 use super::edits::Edits;
 use super::plan::{Change, Kind, Plan, plan};
-use super::{FileContents, Summary, TenantsFileError};
+use super::{Summary, TenantsFileError};
 use crate::audit::{self, Details};
 use crate::forward::Forward;
 use crate::wait_for_directory::wait_for_directory;

@@ -12,13 +12,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ranch_api::tenants_file::{FileContents, FileKey, Quota};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::hex;
 use ranch_proto::schema::{FileEntry, FileState};
 use xxhash_rust::xxh3::xxh3_128;
-
-use super::{FileContents, FileKey, Quota};
 
 /// Maximum states of an entry. The first is the operator's edit and is never dropped.
 const STATES_MAX: usize = 8;

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use ranch_api::tenants_file::{FileContents, FileKey, FileTenant, Quota};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::patch_tenant::Field;
@@ -10,8 +11,8 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 
+use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
-use super::{FileContents, FileKey, FileTenant, Quota, TenantsFileError};
 use crate::http::date;
 use crate::tenant_records::key_record;
 

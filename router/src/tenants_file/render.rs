@@ -4,17 +4,16 @@
 
 use std::collections::{HashMap, HashSet};
 
+use ranch_api::MB;
+use ranch_api::tenants_file::shapes::{
+    ACCESS, CONFIRMATION, KEYS, confirmation, file_key, is_ambiguous, last_component, list_id,
+    sq_id,
+};
+use ranch_api::tenants_file::{FileKey, hash_text};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{Role, TenantRecord};
 use serde_json::{Map, Value, json};
-
-use super::shapes::{
-    ACCESS, CONFIRMATION, KEYS, confirmation, file_key, is_ambiguous, last_component, list_id,
-    sq_id,
-};
-use super::{FileKey, hash_text};
-use crate::tenant_records::MB;
 
 /// Generations of the tenants when a file and the directory last agreed.
 pub(super) type Generations = HashMap<String, u64>;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_api::tenants_file::{shapes, syntax};
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, TenantRecord};
 use ranch_proto::{Directory, Shards, hex};
@@ -17,7 +18,7 @@ use super::edits::{Edits, States, after_edit, after_write_back, edits, states};
 use super::plan::{Change, Kind, patch};
 use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
-use super::{Summary, TenantsFileError, shapes, syntax};
+use super::{Summary, TenantsFileError};
 use crate::forward::Forward;
 use crate::wait_for_directory::wait_for_directory;
 

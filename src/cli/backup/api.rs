@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use prost::Message;
-use ranch_proto::admin::{
+use ranch_api::admin::{
     BackupInfo, BackupResult, BeginRestoreResponse, ExistingTenants, ExpectedTotals, ExportPiece,
     FinishRestoreResponse, ShardExport,
 };

@@ -5,7 +5,7 @@
 //! {"begun":…,"cluster_id":…,"records":…,"shards":[…],"tenants":[…]}
 //! ```
 
-use ranch_proto::admin::ExportedTenant;
+use ranch_api::admin::ExportedTenant;
 use ranch_proto::backup::{DIGEST_BYTES, Digest, digest};
 use ranch_proto::hex;
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use ranch_proto::admin::{ExistingTenants, ExpectedTotals};
+use ranch_api::admin::{ExistingTenants, ExpectedTotals};
 use ranch_proto::hex;
 use ranch_proto::schema::{KeyRecord, RestoreTenant, RestoredFrom, TenantRecord};
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use ranch_proto::admin::{ExportPiece, ShardExport};
+use ranch_api::admin::{ExportPiece, ShardExport};
 use ranch_proto::backup::{self, digest};
 use ranch_proto::hex;
 use ranch_proto::schema::{Record, record::Entity};

@@ -1,6 +1,6 @@
 //! Reports the problems and notes of `ranch status`.
 
-use ranch_proto::admin::Node;
+use ranch_api::admin::Node;
 use serde::Deserialize;
 
 use super::finding::Finding;

@@ -7,8 +7,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ranch_api::MB;
+use ranch_api::tenants_file::{self, FileKey, FileTenant, Quota};
 use ranch_proto::api_key::Secret;
-use ranch_router::tenants_file::{self, FileKey, FileTenant, Quota};
 
 use super::super::api::NewTenant;
 use super::super::error::CliError;
@@ -21,8 +22,6 @@ use super::{ImportError, Problem, Totals};
 const DEFAULT_TENANT: &str = "default";
 /// Name of the tenants file in a data directory, without its extension.
 const TENANTS_FILE: &str = "tenants";
-/// Bytes of a megabyte, as quotas count them.
-const MB: f64 = 1_048_576.0;
 
 /// A tenant with its data.
 pub struct TenantData {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ranch_proto::admin::ClusterResponse;
+use ranch_api::admin::ClusterResponse;
 
 use super::super::error::CliError;
 use super::super::http::Call;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use http::Method;
-use ranch_proto::admin::{TokenRequest, TokenResponse};
+use ranch_api::admin::{TokenRequest, TokenResponse};
 use serde_json::{Value, json};
 
 use super::super::error::CliError;

@@ -1,7 +1,7 @@
 //! `ranch tenant top`: which tenants load the cluster at the moment.
 
 use clap::Args;
-use ranch_proto::admin::{LoadResponse, TenantRates};
+use ranch_api::admin::{LoadResponse, TenantRates};
 
 use super::super::error::CliError;
 use super::super::http::Call;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use ranch_proto::admin::{Node, Versions, build_name};
+use ranch_api::admin::{Node, Versions, build_name};
 use ranch_proto::versions::{SupportedVersions, VersionRange};
 use serde::{Deserialize, Serialize};
 

@@ -2,11 +2,11 @@
 
 use std::ops::Deref;
 
-use ranch_proto::admin::{Cluster, ClusterResponse, Shard};
+use ranch_api::admin::{Cluster, ClusterResponse, Shard};
 
 use super::super::http::{Call, ClientError, Http};
 
-pub use ranch_proto::admin::Node;
+pub use ranch_api::admin::Node;
 
 /// Maximum entries that a replica may lack while another node is stopped.
 const LAG_MAX: u64 = 1_000;

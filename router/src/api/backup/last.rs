@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use ranch_api::admin;
+use ranch_proto::Shards;
 use ranch_proto::schema::{BackupResult, meta_command::Action};
 use ranch_proto::versions::Feature;
-use ranch_proto::{Shards, admin};
 
 use crate::api::Call;
 use crate::api::tenants::{input, propose};

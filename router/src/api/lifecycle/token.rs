@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use http::StatusCode;
-use ranch_proto::admin::{TokenRequest, TokenResponse};
+use ranch_api::admin::{TokenRequest, TokenResponse};
 use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Shards, join_token};

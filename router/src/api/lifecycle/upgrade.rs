@@ -1,8 +1,8 @@
 //! Raises the cluster version by hand, for clusters with `hold_version`.
 
 use http::StatusCode;
+use ranch_api::admin::FinishUpgradeResponse;
 use ranch_proto::Shards;
-use ranch_proto::admin::FinishUpgradeResponse;
 use ranch_proto::schema::{RaiseVersion, meta_command::Action, record};
 
 use super::propose;

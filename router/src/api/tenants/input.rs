@@ -1,12 +1,12 @@
 //! Validates JSON bodies from administrators. No message quotes a value, because it may be a key.
 
+use ranch_api::MB;
 use ranch_proto::schema::Profile;
 use ranch_proto::tenant_load::WEIGHT_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::error::ApiError;
-use crate::tenant_records::MB;
 
 /// Behaviour of a tenant's `insert` and `select`.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Shards;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::schema::{KeyRecord, RemoveKey, Role, meta_command::Action, record};
@@ -17,7 +18,6 @@ use crate::forward::ForwardError;
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::tenant_records::key_record;
-use crate::tenants_file::HASH_PREFIX;
 
 /// Maximum length of a label, in characters.
 const LABEL_MAX: usize = 100;

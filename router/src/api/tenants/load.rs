@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
-use ranch_proto::admin::{LoadResponse, TenantRates};
+use ranch_api::admin::{LoadResponse, TenantRates};
 use ranch_proto::schema::{LoadCounters, TenantLoads};
 use ranch_proto::{Directory, Shards};
 

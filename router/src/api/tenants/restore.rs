@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use prost::Message;
-use ranch_proto::admin::{
+use ranch_api::admin::{
     BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals, FinishRestoreResponse,
 };
 use ranch_proto::backup::{self, CHUNK_BYTES_MAX};

@@ -70,7 +70,7 @@ fn new_tenants_have_the_shape_of_the_file() {
         let file = rendered(&file, &directory, &Generations::new());
         assert_eq!(file.pointer(at), Some(&expected), "{file}");
         // The parser reads it as the same tenants.
-        let contents = crate::tenants_file::parse(file.to_string().as_bytes()).unwrap();
+        let contents = ranch_api::tenants_file::parse(file.to_string().as_bytes()).unwrap();
         let ids: Vec<_> = contents.tenants.iter().map(|tenant| tenant.id.as_str()).collect();
         assert_eq!(ids, ["a", "b"]);
         assert!(contents.warnings.is_empty());

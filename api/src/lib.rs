@@ -1,0 +1,13 @@
+//! What routers and their clients share: the JSON of requests and responses, and the parser of
+//! tenants files.
+//!
+//! This crate does no I/O. The command line depends on it, so a client needs no router.
+
+pub mod admin;
+mod cursor;
+pub mod tenants_file;
+
+pub use cursor::{Cursor, CursorError};
+
+/// Bytes of a megabyte, as in every quota.
+pub const MB: f64 = 1_048_576.0;
