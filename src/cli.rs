@@ -13,7 +13,6 @@ mod doctor;
 mod download;
 mod error;
 mod export;
-mod http;
 mod import;
 mod ineffective;
 #[cfg(feature = "server")]
@@ -43,7 +42,6 @@ mod tenant;
 mod text_folder;
 #[cfg(feature = "server")]
 mod tls;
-mod trust;
 #[cfg(feature = "server")]
 mod up;
 #[cfg(feature = "server")]
@@ -55,6 +53,9 @@ mod watch;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use ranch_http_client as http;
+#[cfg(test)]
+use ranch_http_client::test_server;
 
 use error::CliError;
 
@@ -283,7 +284,5 @@ impl Command {
     }
 }
 
-#[cfg(test)]
-mod test_server;
 #[cfg(test)]
 mod tests;

@@ -10,11 +10,11 @@ use ranch_api::admin::{
     BackupInfo, BackupResult, BeginRestoreResponse, ExistingTenants, ExpectedTotals, ExportPiece,
     FinishRestoreResponse, ShardExport,
 };
+use ranch_http_client::{Call, ClientError, Http};
 use ranch_proto::schema::RestoreTenant;
 use serde::de::DeserializeOwned;
 
-use super::super::http::{Call, ClientError, Http};
-use super::super::output;
+use crate::console::Console;
 
 /// Pause between attempts: the first and the longest one. It doubles in between.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
@@ -25,28 +25,29 @@ const NOTICE_MIN: Duration = Duration::from_secs(3);
 pub struct Api {
     http: Http,
     /// How long a request is retried.
-    pub wait_max: Duration,
+    pub(crate) wait_max: Duration,
+    pub(crate) console: Console,
 }
 
 impl Api {
     /// Creates a client that retries each request for `wait_max`.
-    pub fn new(http: Http, wait_max: Duration) -> Self {
-        Self { http, wait_max }
+    pub fn new(http: Http, wait_max: Duration, console: Console) -> Self {
+        Self { http, wait_max, console }
     }
 
     /// Describes the ranch to back up.
-    pub async fn info(&self) -> Result<BackupInfo, ClientError> {
+    pub(crate) async fn info(&self) -> Result<BackupInfo, ClientError> {
         self.request_json(&call(Method::GET, "backup", "starting the backup")).await
     }
 
     /// Opens an export of a shard.
-    pub async fn open(&self, shard: u32) -> Result<ShardExport, ClientError> {
+    pub(crate) async fn open(&self, shard: u32) -> Result<ShardExport, ClientError> {
         let what = format!("opening an export of shard {shard}");
         self.request_json(&call(Method::POST, &format!("backup/copies?shard={shard}"), &what)).await
     }
 
     /// Reads one piece of an export, without retries.
-    pub async fn read_piece(
+    pub(crate) async fn read_piece(
         &self,
         export: &ShardExport,
         number: u64,
@@ -57,7 +58,7 @@ impl Api {
     }
 
     /// Reads the bytes of a chunk, or a `part` of them given by offset and length, without retries.
-    pub async fn bytes(
+    pub(crate) async fn bytes(
         &self,
         export: &ShardExport,
         number: u64,
@@ -71,19 +72,19 @@ impl Api {
     }
 
     /// Closes an export. Its node closes it after some time in any case.
-    pub async fn close(&self, export: &ShardExport) {
+    pub(crate) async fn close(&self, export: &ShardExport) {
         let path = format!("backup/copies/{}", export.name);
         let _ = self.http.ask(&call(Method::DELETE, &path, "closing an export")).await;
     }
 
     /// Reads the records of tenants and keys.
-    pub async fn records(&self) -> Result<Bytes, ClientError> {
+    pub(crate) async fn records(&self) -> Result<Bytes, ClientError> {
         self.request_bytes(&call(Method::GET, "backup/records", "reading the tenants")).await
     }
 
     /// Reports the result of a run. A failure is reported without retries, since the ranch may be
     /// its cause.
-    pub async fn report(&self, result: &BackupResult) -> Result<(), ClientError> {
+    pub(crate) async fn report(&self, result: &BackupResult) -> Result<(), ClientError> {
         let what = "reporting the result of the backup";
         let mut call = call(Method::POST, "backup/result", what);
         call.headers.push(("content-type", "application/json".to_owned()));
@@ -101,12 +102,12 @@ impl Api {
     }
 
     /// Lists the tenants.
-    pub async fn tenants(&self) -> Result<ExistingTenants, ClientError> {
+    pub(crate) async fn tenants(&self) -> Result<ExistingTenants, ClientError> {
         self.request_json(&call(Method::GET, "restore", "listing the tenants")).await
     }
 
     /// Purges a tenant. Returns whether that is finished.
-    pub async fn purge(&self, tenant: &str) -> Result<bool, ClientError> {
+    pub(crate) async fn purge(&self, tenant: &str) -> Result<bool, ClientError> {
         let what = format!("deleting tenant {tenant}");
         let path = format!("tenants/{tenant}?purge=true");
         let state: serde_json::Value =
@@ -115,7 +116,7 @@ impl Api {
     }
 
     /// Starts to restore a tenant.
-    pub async fn begin(
+    pub(crate) async fn begin(
         &self,
         tenant: &str,
         request: &RestoreTenant,
@@ -127,7 +128,7 @@ impl Api {
     }
 
     /// Restores the scrolls of a chunk; `shared_paths` is that of the backup's records.
-    pub async fn put(
+    pub(crate) async fn put(
         &self,
         tenant: &str,
         chunk: Bytes,
@@ -142,7 +143,7 @@ impl Api {
     }
 
     /// Has the ranch verify a restored tenant, and activate it.
-    pub async fn finish(
+    pub(crate) async fn finish(
         &self,
         tenant: &str,
         expected: &ExpectedTotals,
@@ -167,7 +168,7 @@ impl Api {
             match self.http.ask_bytes(call).await {
                 Err(error) if error.is_transient() && started.elapsed() < self.wait_max => {
                     if !reported && started.elapsed() > NOTICE_MIN {
-                        output::notice(&format!("{error}; retrying"));
+                        self.console.notice(&format!("{error}; retrying"));
                         reported = true;
                     }
                     tokio::time::sleep(pause).await;
@@ -183,11 +184,4 @@ fn call(method: Method, path: &str, what: &str) -> Call {
     let mut call = Call::new(method, format!("/api/v2/admin/{path}"), what.to_owned());
     call.headers.push(("accept", "application/json".to_owned()));
     call
-}
-
-impl ClientError {
-    /// Whether the object does not exist any more, or is not in the expected state.
-    pub fn is_conflict(&self) -> bool {
-        matches!(self, Self::Refused { status, .. } if *status == StatusCode::CONFLICT)
-    }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::manifest::Manifest;
+use crate::manifest::Manifest;
 
 /// The beginning of each name that `ranch backup` chooses; `0` stands for any digit.
 const NAME_FORM: &str = "0000-00-00T00-00-00Z";

@@ -5,9 +5,9 @@
 //! lock                    locked by processes that use the directory
 //! chunks/ab/cdef…         chunks by the hex of their digest
 //! chunks/ab/cdef….copy    second copy of the tenants' records, which every restore needs
-//! checked                 when each chunk was last read, see [`super::scrub`]
-//! backups/NAME/manifest   one backup, see [`super::manifest`]
-//! backups/NAME/sequence   its position among the backups, see [`super::catalog`]
+//! checked                 when each chunk was last read, see [`crate::scrub`]
+//! backups/NAME/manifest   one backup, see [`crate::manifest`]
+//! backups/NAME/sequence   its position among the backups, see [`crate::catalog`]
 //! ```
 //!
 //! A chunk gets its name when it is complete, and a manifest when all its chunks are on disk. An
@@ -25,11 +25,11 @@ use std::time::UNIX_EPOCH;
 use ranch_proto::backup::{DIGEST_BYTES, Digest, digest};
 use ranch_proto::hex;
 
-use super::super::{atomic_file, platform};
-use super::catalog::{self, CatalogEntry, Origin};
-use super::error::BackupError;
-use super::manifest::{ChunkRef, Manifest};
-use super::scrub::CheckedChunks;
+use crate::catalog::{self, CatalogEntry, Origin};
+use crate::error::BackupError;
+use crate::manifest::{ChunkRef, Manifest};
+use crate::platform;
+use crate::scrub::CheckedChunks;
 
 const FORMAT: &str = "ranch-backup 1\n";
 const FORMAT_FILE: &str = "ranch-backup";
@@ -460,7 +460,12 @@ fn create_file(path: &Path) -> io::Result<File> {
 }
 
 fn write_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    atomic_file::write(path, bytes, atomic_file::PRIVATE)
+    let dir = path.parent().unwrap_or(path);
+    let mut file = tempfile::Builder::new().prefix(".ranch-").suffix(PART).tempfile_in(dir)?;
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    platform::sync_dir(dir)
 }
 
 #[cfg(test)]
@@ -470,7 +475,7 @@ mod tests {
     fn manifest(chunks: &[&ChunkRef]) -> Manifest {
         let records = chunks[0].clone();
         let chunks = chunks.iter().map(|chunk| (*chunk).clone()).collect();
-        let tenant = super::super::manifest::StoredTenant { chunks, ..Default::default() };
+        let tenant = crate::manifest::StoredTenant { chunks, ..Default::default() };
         Manifest {
             begun: String::new(),
             version: String::new(),

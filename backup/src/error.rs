@@ -3,13 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ranch_http_client::ClientError;
 use ranch_proto::backup;
-
-use super::super::http::ClientError;
 
 /// Why a backup could not be taken, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
     #[error("cannot {action} {}: {source}{}", path.display(), remedy(source))]
     File {
         /// Such as "write".

@@ -9,14 +9,12 @@ use ranch_api::admin::{ExistingTenants, ExpectedTotals};
 use ranch_proto::hex;
 use ranch_proto::schema::{KeyRecord, RestoreTenant, RestoredFrom, TenantRecord};
 
-use super::super::error::CliError;
-use super::super::output;
-use super::api::Api;
-use super::dir::{BackupDir, StoredBackup};
-use super::error::BackupError;
-use super::manifest::StoredTenant;
-use super::rate_limiter::RateLimiter;
-use super::verify::{BackupRecords, Verifier};
+use crate::api::Api;
+use crate::dir::{BackupDir, StoredBackup};
+use crate::error::BackupError;
+use crate::manifest::StoredTenant;
+use crate::rate_limiter::RateLimiter;
+use crate::verify::{BackupRecords, Verifier};
 
 /// Maximum concurrent chunks of one tenant.
 const AT_ONCE: usize = 2;
@@ -89,32 +87,32 @@ impl<'a> Restore<'a> {
         dir: &'a BackupDir,
         stored: &'a StoredBackup,
         mb_per_s: f64,
-    ) -> Result<Self, CliError> {
+    ) -> Result<Self, BackupError> {
         let records = BackupRecords::read(dir, &stored.manifest.records)?;
         Ok(Self { api, dir, stored, records, limiter: RateLimiter::new(mb_per_s) })
     }
 
     /// Restores all intact tenants into an empty ranch.
-    pub async fn all(&self) -> Result<RestoreSummary, CliError> {
+    pub async fn all(&self) -> Result<RestoreSummary, BackupError> {
         let tenants: Vec<&StoredTenant> = self.stored.manifest.tenants.iter().collect();
         let (tenants, mut damaged) = self.verify(tenants);
         if tenants.is_empty() && !damaged.is_empty() {
-            return Err(damaged.remove(0).1.into());
+            return Err(damaged.remove(0).1);
         }
         let there = self.api.tenants().await?;
         let others = self.other_tenants(&there);
         if !others.is_empty() {
             let more = if others.len() > NAMED { " …" } else { "" };
             let tenants = others[..others.len().min(NAMED)].join(", ") + more;
-            return Err(BackupError::NotEmpty { tenants }.into());
+            return Err(BackupError::NotEmpty { tenants });
         }
         let demo = there.untouched_demo && tenants.iter().any(|tenant| tenant.tenant_id == DEMO);
         // The backup has a tenant `demo` that was used.
         if demo && !self.api.purge(DEMO).await? {
-            return Err(BackupError::StillThere { tenant: DEMO.to_owned() }.into());
+            return Err(BackupError::StillThere { tenant: DEMO.to_owned() });
         }
         let bytes = tenants.iter().flat_map(|tenant| &tenant.chunks).map(|chunk| chunk.bytes);
-        let bar = output::progress_bytes(bytes.sum(), "restore");
+        let bar = self.api.console.progress(bytes.sum(), "restore");
         let jobs = tenants.into_iter().map(|tenant| {
             self.tenant(TenantRestore { tenant, name: &tenant.tenant_id, is_single: false }, &bar)
         });
@@ -132,7 +130,7 @@ impl<'a> Restore<'a> {
     }
 
     /// Restores one tenant into a ranch that may have others.
-    pub async fn one(&self, one: &TenantSelection) -> Result<RestoreSummary, CliError> {
+    pub async fn one(&self, one: &TenantSelection) -> Result<RestoreSummary, BackupError> {
         let tenants = &self.stored.manifest.tenants;
         let tenant = tenants.iter().find(|tenant| tenant.tenant_id == one.tenant);
         let tenant = tenant.ok_or_else(|| BackupError::NoTenant {
@@ -141,18 +139,20 @@ impl<'a> Restore<'a> {
         })?;
         if let Some((tenant, fault)) = self.verify(vec![tenant]).1.pop() {
             if let Some(backup) = self.damaged(tenant, &fault).whole_in {
-                output::notice(&format!("tenant {} is intact in backup {backup}", one.tenant));
+                self.api
+                    .console
+                    .notice(&format!("tenant {} is intact in backup {backup}", one.tenant));
             }
-            return Err(fault.into());
+            return Err(fault);
         }
         let there = self.api.tenants().await?;
         let known = there.tenants.iter().find(|known| known.tenant_id == one.name);
         let mine = hex::encode(&self.stored.digest);
         if known.is_some_and(|known| known.whole || known.backup.as_ref() != Some(&mine)) {
-            return Err(BackupError::TenantExists { tenant: one.name.clone() }.into());
+            return Err(BackupError::TenantExists { tenant: one.name.clone() });
         }
         let bytes = tenant.chunks.iter().map(|chunk| chunk.bytes).sum();
-        let bar = output::progress_bytes(bytes, "restore");
+        let bar = self.api.console.progress(bytes, "restore");
         let done =
             self.tenant(TenantRestore { tenant, name: &one.name, is_single: true }, &bar).await?;
         bar.finish_and_clear();
@@ -179,7 +179,7 @@ impl<'a> Restore<'a> {
         tenants: Vec<&'t StoredTenant>,
     ) -> (Vec<&'t StoredTenant>, Vec<(&'t StoredTenant, BackupError)>) {
         let bytes = tenants.iter().flat_map(|tenant| &tenant.chunks).map(|chunk| chunk.bytes);
-        let bar = output::progress_bytes(bytes.sum(), "verify");
+        let bar = self.api.console.progress(bytes.sum(), "verify");
         let mut verifier = Verifier::new(self.dir, &bar);
         let (mut whole, mut damaged) = (Vec::new(), Vec::new());
         for tenant in tenants {
@@ -227,7 +227,7 @@ impl<'a> Restore<'a> {
         &self,
         restore: TenantRestore<'_>,
         bar: &ProgressBar,
-    ) -> Result<RestoreSummary, CliError> {
+    ) -> Result<RestoreSummary, BackupError> {
         let TenantRestore { tenant, name, is_single } = restore;
         let begun = self.api.begin(name, &self.begin(restore)?).await?;
         let none = RestoreSummary { keys: begun.keys, ..self.empty_summary() };
@@ -239,7 +239,7 @@ impl<'a> Restore<'a> {
             self.limiter.wait(chunk.bytes).await;
             self.api.put(name, bytes, self.records.shared_paths).await?;
             bar.inc(chunk.bytes);
-            Ok::<(), CliError>(())
+            Ok::<(), BackupError>(())
         });
         chunks.buffer_unordered(self.limiter.concurrency(AT_ONCE)).try_collect::<Vec<()>>().await?;
         let expected = ExpectedTotals {
@@ -252,7 +252,7 @@ impl<'a> Restore<'a> {
         };
         let finished = self.api.finish(name, &expected).await?;
         if finished.status == "disabled" {
-            output::notice(&format!("tenant {name} is disabled, as in the backup"));
+            self.api.console.notice(&format!("tenant {name} is disabled, as in the backup"));
         }
         Ok(RestoreSummary {
             restored: 1,
@@ -266,7 +266,7 @@ impl<'a> Restore<'a> {
     fn begin(
         &self,
         TenantRestore { tenant, name, is_single }: TenantRestore<'_>,
-    ) -> Result<RestoreTenant, CliError> {
+    ) -> Result<RestoreTenant, BackupError> {
         let record = self.records.tenants.get(&tenant.tenant_id);
         let record = record.ok_or_else(|| BackupError::Tenant {
             tenant: tenant.tenant_id.clone(),

@@ -19,11 +19,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::super::output;
-use super::dir::{BackupDir, StoredBackup};
-use super::error::BackupError;
-use super::manifest::{ChunkRef, Manifest};
-use super::rate_limiter::RateLimiter;
+use crate::console::Console;
+use crate::dir::{BackupDir, StoredBackup};
+use crate::error::BackupError;
+use crate::manifest::{ChunkRef, Manifest};
+use crate::rate_limiter::RateLimiter;
 
 /// Maximum seconds between two reads of a chunk.
 const AGE_MAX_S: u64 = 30 * 24 * 3600;
@@ -119,13 +119,17 @@ impl Scrubber {
     }
 
     /// Reads the chunks that are due, and then all others if it finds new damage.
-    pub async fn read_part(&mut self, limiter: &RateLimiter) -> Result<(), BackupError> {
+    pub async fn read_part(
+        &mut self,
+        limiter: &RateLimiter,
+        console: Console,
+    ) -> Result<(), BackupError> {
         let due = self.log.due(&self.stored, self.keep, self.now_s);
         (self.log.run, self.log.at_s) = (self.log.run + 1, self.now_s);
         let stored = self.stored.iter().map(|(digest, bytes)| (digest.clone(), *bytes));
         let (now, later): (Vec<_>, Vec<_>) =
             stored.partition(|(digest, _)| due.contains(digest) || self.has_changed(digest));
-        let bar = output::progress_bytes(now.iter().map(|(_, bytes)| bytes).sum(), "check");
+        let bar = console.progress(now.iter().map(|(_, bytes)| bytes).sum(), "check");
         let (mut is_new, mut saved) = (false, Instant::now());
         for (digest, bytes) in now {
             is_new |= self.read(ChunkRef { digest, bytes }, limiter).await?;

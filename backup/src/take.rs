@@ -12,20 +12,18 @@ use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_api::admin::{ExportPiece, ShardExport};
+use ranch_http_client::ClientError;
 use ranch_proto::backup::{self, digest};
 use ranch_proto::hex;
 use ranch_proto::schema::{Record, record::Entity};
 
-use super::super::error::CliError;
-use super::super::http::ClientError;
-use super::super::output;
-use super::api::Api;
-use super::catalog::name_of;
-use super::dir::BackupDir;
-use super::error::BackupError;
-use super::manifest::{ChunkRef, Manifest, StoredShard, StoredTenant};
-use super::rate_limiter::RateLimiter;
-use super::scrub::Loss;
+use crate::api::Api;
+use crate::catalog::name_of;
+use crate::dir::BackupDir;
+use crate::error::BackupError;
+use crate::manifest::{ChunkRef, Manifest, StoredShard, StoredTenant};
+use crate::rate_limiter::RateLimiter;
+use crate::scrub::Loss;
 
 /// Maximum shards that are read concurrently, so that requests and disk writes overlap.
 const CONCURRENT_SHARDS: usize = 4;
@@ -90,10 +88,10 @@ pub async fn take(
     dir: &Arc<BackupDir>,
     known: HashSet<String>,
     limiter: &RateLimiter,
-) -> Result<(BackupSummary, Manifest), CliError> {
+) -> Result<(BackupSummary, Manifest), BackupError> {
     let started = Instant::now();
     let info = api.info().await?;
-    let bar = output::progress_bytes(0, "backup");
+    let bar = api.console.progress(0, "backup");
     let run = BackupRun {
         api,
         dir,
@@ -157,7 +155,7 @@ fn tenants(records: &[Record], shards: Vec<ShardProgress>) -> Vec<StoredTenant> 
 }
 
 impl BackupRun<'_> {
-    async fn open(&self, shard: u32) -> Result<ShardProgress, CliError> {
+    async fn open(&self, shard: u32) -> Result<ShardProgress, BackupError> {
         let export =
             self.api.open(shard).await.map_err(|source| self.unavailable(shard, source))?;
         Ok(ShardProgress {
@@ -170,25 +168,25 @@ impl BackupRun<'_> {
         })
     }
 
-    fn unavailable(&self, shard: u32, source: ClientError) -> CliError {
+    fn unavailable(&self, shard: u32, source: ClientError) -> BackupError {
         if !source.is_transient() {
             return source.into();
         }
         let seconds = self.api.wait_max.as_secs();
-        BackupError::ShardUnavailable { shard, seconds, source: Box::new(source) }.into()
+        BackupError::ShardUnavailable { shard, seconds, source: Box::new(source) }
     }
 
     /// Reads the next piece of a shard. If its export is lost, usually with its node, it opens
     /// another one. Stored chunks need not be fetched again.
-    async fn step(&self, shard: &mut ShardProgress) -> Result<(), CliError> {
+    async fn step(&self, shard: &mut ShardProgress) -> Result<(), BackupError> {
         let started = Instant::now();
         loop {
             match self.read_piece(shard).await {
                 Ok(()) => return Ok(()),
-                Err(CliError::Client(error)) if error.is_conflict() => {
+                Err(BackupError::Client(error)) if error.is_conflict() => {
                     return self.restart(shard, error).await;
                 }
-                Err(CliError::Client(error)) if error.is_transient() => {
+                Err(BackupError::Client(error)) if error.is_transient() => {
                     if started.elapsed() > RETRY_MAX {
                         return self.restart(shard, error).await;
                     }
@@ -203,12 +201,14 @@ impl BackupRun<'_> {
         &self,
         progress: &mut ShardProgress,
         why: ClientError,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), BackupError> {
         let shard = progress.export.shard;
         if progress.exports_opened >= EXPORTS_MAX {
             return Err(self.unavailable(shard, why));
         }
-        output::notice(&format!("lost the export of shard {shard} ({why}): starting it again"));
+        self.api
+            .console
+            .notice(&format!("lost the export of shard {shard} ({why}): starting it again"));
         *progress = ShardProgress {
             exports_opened: progress.exports_opened + 1,
             ..self.open(shard).await?
@@ -216,7 +216,7 @@ impl BackupRun<'_> {
         Ok(())
     }
 
-    async fn read_piece(&self, shard: &mut ShardProgress) -> Result<(), CliError> {
+    async fn read_piece(&self, shard: &mut ShardProgress) -> Result<(), BackupError> {
         let number = shard.number;
         match self.api.read_piece(&shard.export, number).await? {
             ExportPiece::Chunk { digest, bytes } => {
@@ -249,7 +249,7 @@ impl BackupRun<'_> {
         export: &ShardExport,
         number: u64,
         bytes: u64,
-    ) -> Result<Bytes, CliError> {
+    ) -> Result<Bytes, BackupError> {
         let Some(most) = self.limiter.part_bytes() else {
             return Ok(self.api.bytes(export, number, None).await?);
         };
@@ -260,7 +260,7 @@ impl BackupRun<'_> {
             self.limiter.wait(length).await;
             let part = self.api.bytes(export, number, Some((offset, length))).await?;
             if part.is_empty() {
-                return Err(BackupError::Transfer.into());
+                return Err(BackupError::Transfer);
             }
             // Routers of earlier versions return the whole chunk.
             whole.extend_from_slice(&part);
@@ -272,8 +272,8 @@ impl BackupRun<'_> {
     async fn store_or_repair(
         &self,
         chunk: &ChunkRef,
-        fetch: impl AsyncFnOnce() -> Result<Bytes, CliError>,
-    ) -> Result<bool, CliError> {
+        fetch: impl AsyncFnOnce() -> Result<Bytes, BackupError>,
+    ) -> Result<bool, BackupError> {
         // A chunk that is not in a backup may have been damaged by a crash.
         let here = self.dir.has(chunk)
             && (self.known.borrow().contains(&chunk.digest) || self.dir.chunk(chunk).is_ok());

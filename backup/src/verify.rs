@@ -9,9 +9,9 @@ use ranch_proto::backup;
 use ranch_proto::schema::{KeyRecord, Record, TenantRecord, record::Entity};
 use ranch_proto::versions::Feature;
 
-use super::dir::{BackupDir, StoredBackup};
-use super::error::BackupError;
-use super::manifest::{ChunkRef, Manifest, StoredTenant};
+use crate::dir::{BackupDir, StoredBackup};
+use crate::error::BackupError;
+use crate::manifest::{ChunkRef, Manifest, StoredTenant};
 
 /// Totals of a chunk. It is read once, even if several backups need it.
 #[derive(Clone, Default)]

@@ -31,6 +31,40 @@ pub enum ClientError {
     Unexpected { what: String, reason: String, url: String },
 }
 
+impl ClientError {
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == StatusCode::NOT_FOUND)
+    }
+
+    /// Whether the object does not exist any more, or is not in the expected state.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == StatusCode::CONFLICT)
+    }
+
+    /// Whether a precondition of the request did not hold.
+    pub fn is_precondition(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == StatusCode::PRECONDITION_FAILED)
+    }
+
+    /// Whether the request or its response is too large.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == StatusCode::PAYLOAD_TOO_LARGE)
+    }
+
+    /// Whether a retry of the same request may succeed.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Refused { status, .. } => matches!(status.as_u16(), 429 | 502 | 503 | 504),
+            Self::Unreachable { .. } | Self::Broken { .. } | Self::TimedOut { .. } => true,
+            Self::Url { .. }
+            | Self::Ca { .. }
+            | Self::Untrusted { .. }
+            | Self::NoKey
+            | Self::Unexpected { .. } => false,
+        }
+    }
+}
+
 struct StatusAndDetail<'a>(StatusCode, &'a str);
 
 impl std::fmt::Display for StatusAndDetail<'_> {

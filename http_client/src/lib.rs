@@ -4,6 +4,9 @@
 
 mod error;
 mod retry;
+#[cfg(any(test, feature = "test-server"))]
+pub mod test_server;
+mod trust;
 
 use std::time::Duration;
 
@@ -20,8 +23,7 @@ use ranch_proto::api_key::Secret;
 use ranch_proto::config::is_loopback;
 
 pub use error::ClientError;
-
-use super::trust::{self, Trust};
+pub use trust::Trust;
 
 /// Maximum time until a response begins. A router answers or gives up well before.
 const ANSWER_MAX: Duration = Duration::from_mins(1);
@@ -35,7 +37,6 @@ const PLAIN: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').
 /// An HTTP request.
 #[derive(Clone)]
 pub struct Call {
-    /// The method.
     pub method: Method,
     /// Path with its query, relative to the router's address.
     pub path: String,
@@ -64,6 +65,7 @@ pub struct Http {
     authorization: Option<HeaderValue>,
     with_retries: bool,
     notices: retry::RateLimitNotices,
+    notify: fn(&str),
 }
 
 impl Http {
@@ -95,14 +97,22 @@ impl Http {
             authorization,
             with_retries: false,
             notices: retry::RateLimitNotices::default(),
+            notify: |_| {},
         })
     }
 
     /// Returns a client whose [`Http::ask_bytes`] retries while the ranch is overloaded or
     /// unreachable, or limits the caller. Each change has an `Idempotency-Key`, so that it applies
     /// once.
+    #[must_use]
     pub fn with_retries(self) -> Self {
         Self { with_retries: true, ..self }
+    }
+
+    /// Returns a client that calls `notify` with a message when it waits for a rate limit.
+    #[must_use]
+    pub fn with_notices(self, notify: fn(&str)) -> Self {
+        Self { notify, ..self }
     }
 
     /// Address of the router, without a slash at the end.

@@ -9,7 +9,6 @@ use http::{HeaderMap, Method, StatusCode};
 use parking_lot::Mutex;
 use ranch_proto::RequestId;
 
-use super::super::output;
 use super::{Call, ClientError, Http};
 
 /// Maximum time for retries while the ranch is unreachable or overloaded.
@@ -64,7 +63,7 @@ impl Http {
                 }
                 if self.notices.is_due() {
                     let (what, seconds) = (&call.what, wait.as_secs());
-                    output::notice(&format!(
+                    (self.notify)(&format!(
                         "{what}: the tenant's rate limit is reached; waiting {seconds} s, and \
                          again whenever that is necessary"
                     ));
@@ -105,8 +104,8 @@ fn requested_wait(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::test_server;
     use super::*;
+    use crate::test_server;
 
     const LIMITED: &str = "HTTP/1.1 429 Slow\r\nconnection: close\r\nretry-after: 1\r\n\
                            content-length: 4\r\n\r\nslow";

@@ -1,9 +1,12 @@
 //! An HTTP server for tests with scripted responses, one for each connection.
 
+// A test fails by panicking.
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc)]
+
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::http::Http;
+use crate::{Http, Trust};
 
 /// Starts a server that sends these responses in turn, whatever the request. Returns a client for
 /// it.
@@ -16,7 +19,7 @@ pub async fn start(answers: Vec<&'static str>) -> Http {
             answer(stream, text).await;
         }
     });
-    Http::new(&format!("http://{addr}"), &super::trust::Trust::System, None).unwrap()
+    Http::new(&format!("http://{addr}"), &Trust::System, None).unwrap()
 }
 
 /// Reads a whole request, and sends the response.

@@ -17,7 +17,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use super::http::ClientError;
+use crate::ClientError;
 
 /// How to verify a router.
 #[derive(Clone, Debug, Default)]

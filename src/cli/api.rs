@@ -179,35 +179,6 @@ pub struct Page {
     pub long: bool,
 }
 
-impl ClientError {
-    fn is_not_found(&self) -> bool {
-        matches!(self, Self::Refused { status, .. } if *status == StatusCode::NOT_FOUND)
-    }
-
-    /// Whether a precondition of the request did not hold.
-    pub fn is_precondition(&self) -> bool {
-        matches!(self, Self::Refused { status, .. } if *status == StatusCode::PRECONDITION_FAILED)
-    }
-
-    /// Whether the request or its response is too large.
-    pub fn is_too_large(&self) -> bool {
-        matches!(self, Self::Refused { status, .. } if *status == StatusCode::PAYLOAD_TOO_LARGE)
-    }
-
-    /// Whether a retry of the same request may succeed.
-    pub fn is_transient(&self) -> bool {
-        match self {
-            Self::Refused { status, .. } => matches!(status.as_u16(), 429 | 502 | 503 | 504),
-            Self::Unreachable { .. } | Self::Broken { .. } | Self::TimedOut { .. } => true,
-            Self::Url { .. }
-            | Self::Ca { .. }
-            | Self::Untrusted { .. }
-            | Self::NoKey
-            | Self::Unexpected { .. } => false,
-        }
-    }
-}
-
 /// One page of the scrolls of a phext, in order.
 #[derive(Debug, Deserialize)]
 pub struct EntryPage {

@@ -1,40 +1,25 @@
-//! `ranch backup`, `verify` and `restore`: backups of a running ranch. All backups in a directory
-//! share their chunks, and each can be restored into the same ranch or another one.
+//! `ranch backup`, `verify` and `restore`: arguments and output. The crate `backup` does the work.
 
-mod api;
-mod catalog;
-mod dir;
-mod error;
-mod manifest;
-mod rate_limiter;
-mod restore;
-mod scrub;
-mod take;
-mod verify;
-
-use std::collections::HashSet;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
-use ranch_api::admin::BackupResult;
+use ranch_backup::{
+    Api, BackupDir, BackupError, BackupOptions, BackupSummary, Console, DamagedTenant, PruneResult,
+    Restore, RestoreSummary, RunResult, StoredBackup, TenantSelection, Verifier, parse_rate,
+};
 use serde_json::json;
 
-pub use error::BackupError;
-
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::options::{AdminArgs, local_path};
 use super::output::{self, human_bytes};
 use super::platform;
 use super::tenant::parse_tenant_id;
-use api::Api;
-use dir::{BackupDir, PruneResult, StoredBackup};
-use rate_limiter::{RateLimiter, parse_rate};
-use restore::{DamagedTenant, Restore, RestoreSummary, TenantSelection};
-use scrub::Scrubber;
-use take::BackupSummary;
-use verify::Verifier;
+
+const CONSOLE: Console =
+    Console { print_notice: output::notice, create_bar: output::progress_bytes };
+
+impl CommandError for BackupError {}
 
 /// Arguments of `ranch backup`.
 #[derive(Debug, Args)]
@@ -125,10 +110,9 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
         platform::lower_priority();
     }
     let (http, _) = args.admin.http()?;
-    let api = Api::new(http, Duration::from_secs(args.patience_s));
-    let run = run(&args, &api).await;
-    report(&api, &run).await;
-    let RunResult { taken, pruned } = run?;
+    let api = Api::new(http, Duration::from_secs(args.patience_s), CONSOLE);
+    let options = BackupOptions { dir: args.dir, keep: args.keep, rate_mb_s: args.rate_mb_s };
+    let RunResult { taken, pruned } = ranch_backup::back_up(&api, &options).await?;
     if args.json {
         output::json(&taken)?;
     } else {
@@ -152,62 +136,6 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
         return Err(BackupError::NotReadBack { name: taken.name }.into());
     }
     Ok(())
-}
-
-/// A run that stored a backup.
-struct RunResult {
-    taken: BackupSummary,
-    /// Result of removing old backups, if `--keep` is given.
-    pruned: Result<Option<PruneResult>, BackupError>,
-}
-
-/// Checks stored chunks, takes a backup, and removes old ones.
-async fn run(args: &BackupArgs, api: &Api) -> Result<RunResult, CliError> {
-    let started = Instant::now();
-    let dir = Arc::new(BackupDir::open_or_create(&args.dir)?);
-    let limiter = RateLimiter::new(args.rate_mb_s);
-    let mut scrubber = Scrubber::open(&dir, args.keep)?;
-    scrubber.read_part(&limiter).await?;
-    let before = scrubber.damaged();
-    let (mut taken, manifest) = take::take(api, &dir, scrubber.intact(), &limiter).await?;
-    scrubber.add(&manifest, &limiter).await?;
-    let damaged = scrubber.damaged();
-    taken.repaired_chunks = before.difference(&damaged).count();
-    taken.is_damaged = manifest.chunks().any(|chunk| damaged.contains(&chunk.digest));
-    let prune = |keep| dir.prune(&manifest.cluster_id, keep as usize, &damaged);
-    let pruned = args.keep.map(prune).transpose();
-    if !damaged.is_empty() {
-        taken.lost = scrub::losses(&dir, &damaged)?;
-    }
-    taken.seconds = started.elapsed().as_secs_f64();
-    Ok(RunResult { taken, pruned })
-}
-
-/// Reports the result of a run, for `ranch status` and alerts.
-async fn report(api: &Api, run: &Result<RunResult, CliError>) {
-    let report = match run {
-        // The other process reports its own result.
-        Err(CliError::Backup(BackupError::InUse { .. })) => return,
-        Err(error) => {
-            BackupResult { stored: false, failure: Some(error.to_string()), damaged_chunks: 0 }
-        }
-        Ok(RunResult { taken, pruned }) => {
-            let unreadable = || BackupError::NotReadBack { name: taken.name.clone() }.to_string();
-            let failure = taken.is_damaged.then(unreadable);
-            let chunks: HashSet<_> = taken.lost.iter().map(|loss| &loss.chunk).collect();
-            BackupResult {
-                stored: !taken.is_damaged,
-                failure: failure.or_else(|| pruned.as_ref().err().map(ToString::to_string)),
-                damaged_chunks: chunks.len() as u64,
-            }
-        }
-    };
-    let reported = api.report(&report).await;
-    if let (true, Err(error)) = (report.stored, reported) {
-        output::notice(&format!(
-            "cannot report this backup, so `ranch status` and alerts do not show it: {error}"
-        ));
-    }
 }
 
 fn report_backup(taken: &BackupSummary) {
@@ -309,7 +237,7 @@ pub fn verify(args: VerifyArgs) -> Result<(), CliError> {
 /// Restores a backup, or one tenant of it.
 pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
-    let api = Api::new(http, Duration::from_secs(args.patience_s));
+    let api = Api::new(http, Duration::from_secs(args.patience_s), CONSOLE);
     let dir = BackupDir::open(&args.dir)?;
     let stored = dir.backup(args.backup.as_deref())?;
     let restore = Restore::new(&api, &dir, &stored, args.rate_mb_s)?;

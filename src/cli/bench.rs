@@ -23,7 +23,7 @@ use clap::{Args, ValueEnum};
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
 
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::local::LocalConfig;
 use super::options::{AdminArgs, parse_secret};
 use super::output;
@@ -168,6 +168,8 @@ pub enum BenchError {
     )]
     TenantsLeft { ids: String, reason: String },
 }
+
+impl CommandError for BenchError {}
 
 /// Measures, and prints the results.
 pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {

@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 use ranch_proto::config::Config;
 use ranch_proto::tls::{CA_STEM, CertFiles, TlsError};
 
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::local::LocalConfig;
 use super::options::LocalArgs;
 use super::output;
@@ -215,6 +215,8 @@ pub enum CertsError {
     #[error(transparent)]
     File(#[from] TlsError),
 }
+
+impl CommandError for CertsError {}
 
 /// Executes a subcommand.
 pub async fn run(command: &CertsCommand) -> Result<(), CliError> {

@@ -1,30 +1,35 @@
 //! Errors that end a command. Each is one sentence that names the object and the remedy.
 
+use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ranch_api::admin::Verdict;
+use ranch_http_client::ClientError;
 use ranch_proto::Coordinate;
 use ranch_proto::config::ConfigError;
 
-use super::backup::BackupError;
-use super::bench::BenchError;
-#[cfg(feature = "server")]
-use super::certs::CertsError;
-use super::export::ExportError;
-use super::http::ClientError;
-use super::import::ImportError;
-use super::server::ServerError;
-use super::tenant::ArchiveError;
-#[cfg(feature = "server")]
-use super::{up::UpError, upgrade::UpgradeError};
-
+pub const FAILURE: u8 = 1;
 /// Exit status of a process that must not be restarted: `EX_CONFIG` of `sysexits.h`. The units in
 /// `deploy/` contain the same number.
-const NO_RESTART: u8 = 78;
+pub const NO_RESTART: u8 = 78;
 /// Exit status of a node that was removed from its ranch and must never be restarted.
 pub const NODE_REMOVED: u8 = 79;
+
+/// An error type of one command. `?` converts it to a [`CliError`], so that this module needs no
+/// knowledge of the commands.
+pub trait CommandError: Error + Send + Sync + 'static {
+    fn exit_status(&self) -> u8 {
+        FAILURE
+    }
+}
+
+impl<E: CommandError> From<E> for CliError {
+    fn from(error: E) -> Self {
+        Self::Command { exit_status: error.exit_status(), error: Box::new(error) }
+    }
+}
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -33,27 +38,9 @@ pub enum CliError {
     Config(#[from] ConfigError),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error(transparent)]
-    #[cfg(feature = "server")]
-    Certs(#[from] CertsError),
-    #[error(transparent)]
-    Import(#[from] ImportError),
-    #[error(transparent)]
-    Export(#[from] ExportError),
-    #[error(transparent)]
-    Archive(#[from] ArchiveError),
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    #[error(transparent)]
-    #[cfg(feature = "server")]
-    Up(#[from] UpError),
-    #[error(transparent)]
-    #[cfg(feature = "server")]
-    Upgrade(#[from] UpgradeError),
-    #[error(transparent)]
-    Backup(#[from] BackupError),
-    #[error(transparent)]
-    Bench(#[from] BenchError),
+    /// An error of one command, see [`CommandError`].
+    #[error("{error}")]
+    Command { error: Box<dyn Error + Send + Sync>, exit_status: u8 },
     #[error("the search takes too long: search fewer scrolls with --in or --phext")]
     SlowSearch,
     #[error("no scroll at {at} in {phext}")]
@@ -141,54 +128,15 @@ impl CliError {
 
     /// Exit status of the process.
     pub fn exit_code(&self) -> ExitCode {
-        match self {
-            #[cfg(feature = "server")]
-            Self::Server(ServerError::Node(ranch_node::NodeError::Removed { .. })) => {
-                ExitCode::from(NODE_REMOVED)
-            }
-            _ if self.is_final() => ExitCode::from(NO_RESTART),
-            _ => ExitCode::FAILURE,
-        }
-    }
-
-    /// Whether the same command fails until somebody changes something, so that a service manager
-    /// must not restart it.
-    fn is_final(&self) -> bool {
-        match self {
-            Self::Config(_) | Self::EmptyKeyFile { .. } => true,
-            Self::Server(error) => error.is_final(),
-            _ => false,
-        }
+        ExitCode::from(match self {
+            Self::Command { exit_status, .. } => *exit_status,
+            Self::Config(_) | Self::EmptyKeyFile { .. } => NO_RESTART,
+            _ => FAILURE,
+        })
     }
 
     /// Whether the reader of the output has closed it.
     pub fn is_broken_pipe(&self) -> bool {
         matches!(self, Self::Output { source } if source.kind() == io::ErrorKind::BrokenPipe)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn code(error: impl Into<CliError>) -> String {
-        format!("{:?}", error.into().exit_code())
-    }
-
-    #[test]
-    fn only_errors_that_need_an_operator_prevent_restarts() {
-        let must_not = format!("{:?}", ExitCode::from(NO_RESTART));
-        let gone = ranch_node::NodeError::Removed { id: ranch_proto::NodeId(4) };
-        assert_eq!(code(ServerError::from(gone)), format!("{:?}", ExitCode::from(NODE_REMOVED)));
-        let unknown = ConfigError::Environment {
-            variable: "RANCH_X".to_owned(),
-            value: String::new(),
-            detail: String::new(),
-        };
-        assert_eq!(code(unknown), must_not);
-        let may_pass = format!("{:?}", ExitCode::FAILURE);
-        assert_eq!(code(ServerError::from(ranch_node::NodeError::RolledBack)), may_pass);
-        let in_use = io::Error::from(io::ErrorKind::AddrInUse);
-        assert_eq!(code(super::super::server::listen_error("a:1", "addr", in_use)), may_pass);
     }
 }

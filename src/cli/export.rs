@@ -17,7 +17,7 @@ use ranch_proto::phext::{DEFAULT_PHEXT, DELIMITERS, delimiters_between};
 
 use super::api::{Entry, Op, PhextClient};
 use super::download::Destination;
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::import::has_chain_byte;
 use super::jsonl::{self, Line};
 use super::options::{ClientArgs, local_path};
@@ -123,6 +123,8 @@ pub enum ExportError {
     )]
     Cut { at: String, phext: String },
 }
+
+impl CommandError for ExportError {}
 
 /// Exports one phext.
 pub async fn run(args: ExportArgs) -> Result<(), CliError> {

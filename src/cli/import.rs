@@ -21,7 +21,7 @@ use clap::{Args, ValueEnum};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::PhextReadError;
 
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::http::{Call, ClientError, Http};
 use super::options::{AdminArgs, AdminKeyArg, ClientArgs, LocalArgs};
 use super::output;
@@ -174,6 +174,8 @@ pub enum ImportError {
     )]
     Missing { name: String, missing: usize, first: Coordinate },
 }
+
+impl CommandError for ImportError {}
 
 /// Imports a file, a directory, an archive or an SQ installation.
 pub async fn run(args: ImportArgs) -> Result<(), CliError> {

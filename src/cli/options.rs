@@ -7,10 +7,9 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use ranch_proto::api_key::Secret;
 
 use super::error::CliError;
-use super::http::{ClientError, Http, is_loopback_url};
+use super::http::{ClientError, Http, Trust, is_loopback_url};
 use super::local::{LocalConfig, is_url_of_this_machine};
-use super::trust::Trust;
-use super::{key_file, local};
+use super::{key_file, local, output};
 
 /// Address of a router that has the default settings.
 const DEFAULT_URL: &str = "http://127.0.0.1:1337";
@@ -84,7 +83,7 @@ impl UrlArgs {
 
     /// Creates a client that presents a key.
     pub fn http(&self, key: Option<&Secret>) -> Result<Http, ClientError> {
-        Http::new(self.url(), &self.trust(), key)
+        Ok(Http::new(self.url(), &self.trust(), key)?.with_notices(output::notice))
     }
 }
 

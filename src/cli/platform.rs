@@ -1,7 +1,7 @@
 //! Functions whose implementation depends on the operating system. Servers need Linux; the client
 //! also runs on macOS and Windows.
 
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
@@ -16,17 +16,11 @@ pub fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize>
     std::os::windows::fs::FileExt::seek_read(file, buffer, offset)
 }
 
-/// Lets only the owner access a new file. On Windows, it has the permissions of its directory.
-pub fn owner_only(options: &mut OpenOptions) -> &mut OpenOptions {
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(options, 0o600);
-    options
-}
-
 /// Creates a directory that only its owner can access, because it contains tenants' texts. The mode
 /// of an existing directory is not changed. On Windows, it has the permissions of its parent.
+#[cfg(feature = "server")]
 pub fn create_private_dir(dir: &Path) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
+    let mut builder = std::fs::DirBuilder::new();
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.recursive(true).create(dir)
@@ -60,35 +54,6 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
 #[cfg(windows)]
 pub fn sync_dir(_: &Path) -> io::Result<()> {
     Ok(())
-}
-
-/// Starts to write a file back to the disk; [`finish_sync`] waits for it.
-pub fn begin_sync(file: &File) -> io::Result<()> {
-    if cfg!(target_os = "linux") {
-        drop_cached(file);
-        return Ok(());
-    }
-    // Only Linux can sync all files of a disk together, so each is synced by itself.
-    file.sync_all()
-}
-
-/// Waits until all files are durable that [`begin_sync`] got and that are on the disk of `dir`.
-#[cfg(target_os = "linux")]
-pub fn finish_sync(dir: &Path) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(File::open(dir)?)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub fn finish_sync(_: &Path) -> io::Result<()> {
-    Ok(())
-}
-
-/// Makes the next read of a file read the disk, where the system supports this.
-pub fn drop_cached(file: &File) {
-    #[cfg(target_os = "linux")]
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
-    #[cfg(not(target_os = "linux"))]
-    let _ = file;
 }
 
 /// Gives way to other processes: lowers the priority of this thread and of those that it starts.

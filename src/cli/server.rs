@@ -6,6 +6,10 @@ use std::path::PathBuf;
 use ranch_proto::tls::TlsError;
 use tokio::net::TcpListener;
 
+#[cfg(feature = "server")]
+use super::error::NODE_REMOVED;
+use super::error::{CommandError, FAILURE, NO_RESTART};
+
 /// Errors that prevent a node or router from starting, or end it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
@@ -36,14 +40,16 @@ pub enum ServerError {
     Router(#[from] ranch_router::RouterError),
 }
 
-impl ServerError {
-    /// Whether a restart fails in the same way until an operator changes something.
-    pub fn is_final(&self) -> bool {
+impl CommandError for ServerError {
+    /// A service manager must not restart a process that would fail in the same way.
+    fn exit_status(&self) -> u8 {
         match self {
-            Self::Tenants { .. } | Self::UnknownNode { .. } => true,
+            Self::Tenants { .. } | Self::UnknownNode { .. } => NO_RESTART,
             #[cfg(feature = "server")]
-            Self::Node(error) => error.is_final(),
-            _ => false,
+            Self::Node(ranch_node::NodeError::Removed { .. }) => NODE_REMOVED,
+            #[cfg(feature = "server")]
+            Self::Node(error) if error.is_final() => NO_RESTART,
+            _ => FAILURE,
         }
     }
 }
@@ -65,7 +71,12 @@ pub fn listen_error(addr: &str, key: &str, source: io::Error) -> ServerError {
 
 #[cfg(test)]
 mod tests {
+    use std::process::ExitCode;
+
+    use ranch_proto::config::ConfigError;
+
     use super::*;
+    use crate::cli::error::CliError;
 
     #[tokio::test]
     async fn a_port_in_use_is_reported_with_its_key() {
@@ -74,5 +85,26 @@ mod tests {
         let error = listen(&addr, "[router] listen").await.unwrap_err().to_string();
         assert!(error.starts_with(&format!("{addr} is in use")), "{error}");
         assert!(error.ends_with("change [router] listen in ranch.toml"), "{error}");
+    }
+
+    fn code(error: impl Into<CliError>) -> String {
+        format!("{:?}", error.into().exit_code())
+    }
+
+    #[test]
+    fn only_errors_that_need_an_operator_prevent_restarts() {
+        let must_not = format!("{:?}", ExitCode::from(NO_RESTART));
+        let gone = ranch_node::NodeError::Removed { id: ranch_proto::NodeId(4) };
+        assert_eq!(code(ServerError::from(gone)), format!("{:?}", ExitCode::from(NODE_REMOVED)));
+        let unknown = ConfigError::Environment {
+            variable: "RANCH_X".to_owned(),
+            value: String::new(),
+            detail: String::new(),
+        };
+        assert_eq!(code(unknown), must_not);
+        let may_pass = format!("{:?}", ExitCode::FAILURE);
+        assert_eq!(code(ServerError::from(ranch_node::NodeError::RolledBack)), may_pass);
+        let in_use = io::Error::from(io::ErrorKind::AddrInUse);
+        assert_eq!(code(listen_error("a:1", "addr", in_use)), may_pass);
     }
 }

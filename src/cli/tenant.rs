@@ -5,7 +5,6 @@ mod change;
 mod keys;
 mod top;
 
-pub use archive::ArchiveError;
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;

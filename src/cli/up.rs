@@ -18,7 +18,7 @@ use clap::Args;
 use http_body_util::BodyExt as _;
 use tokio::sync::oneshot;
 
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::http::{Call, Http};
 use super::options::{AdminKeyArg, LocalArgs};
 use super::server::ServerError;
@@ -78,6 +78,8 @@ pub enum UpError {
     )]
     NotReady { seconds: u64, logs: PathBuf },
 }
+
+impl CommandError for UpError {}
 
 /// Starts this machine's nodes and router, and runs them until it is asked to stop.
 pub async fn run(args: UpArgs) -> Result<(), CliError> {

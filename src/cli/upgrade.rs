@@ -14,7 +14,7 @@ use http::Method;
 use ranch_api::admin::{FinishUpgradeResponse, NodeResponse, Router};
 use ranch_proto::versions::VersionRange;
 
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::http::{Call, Http, percent_encode};
 use super::options::AdminArgs;
 use super::output;
@@ -96,6 +96,8 @@ pub enum UpgradeError {
     #[error("cannot restart {name}: {reason}. Solve the problem and run this command again")]
     NotRestarted { name: String, reason: String },
 }
+
+impl CommandError for UpgradeError {}
 
 /// The status of the ranch, if it allows an upgrade to this binary.
 async fn healthy_status(http: &Http, binary: &Binary) -> Result<ClusterStatus, CliError> {

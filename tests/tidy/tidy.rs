@@ -13,14 +13,27 @@ use serde_json::Value;
 use sources::{Source, files, root};
 
 /// Crates of this workspace, each with those it may depend on.
-const DEPENDENCIES: [(&str, &[&str]); 9] = [
+const DEPENDENCIES: [(&str, &[&str]); 11] = [
     ("ranch-proto", &[]),
     ("ranch-raft", &["ranch-proto", "ranch-search"]),
     ("ranch-node", &["ranch-proto", "ranch-raft"]),
     ("ranch-api", &["ranch-proto"]),
     ("ranch-router", &["ranch-api", "ranch-proto", "ranch-search"]),
     ("ranch-chaos", &["ranch-proto"]),
-    ("ranch", &["ranch-api", "ranch-node", "ranch-proto", "ranch-raft", "ranch-router"]),
+    ("ranch-http-client", &["ranch-proto"]),
+    ("ranch-backup", &["ranch-api", "ranch-http-client", "ranch-proto"]),
+    (
+        "ranch",
+        &[
+            "ranch-api",
+            "ranch-backup",
+            "ranch-http-client",
+            "ranch-node",
+            "ranch-proto",
+            "ranch-raft",
+            "ranch-router",
+        ],
+    ),
     ("ranch-search", &[]),
     ("ranch-tidy", &[]),
 ];

@@ -10,9 +10,8 @@ use ranch_proto::config::{Config, NodeConfig, host_and_port};
 
 use super::finding::Finding;
 use super::peers::ProbeResult;
-use crate::cli::http::{Call, ClientError, Http};
+use crate::cli::http::{Call, ClientError, Http, Trust};
 use crate::cli::local;
-use crate::cli::trust::Trust;
 
 /// Whether it is possible to listen on an address.
 type BindResult = Result<(), ErrorKind>;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::super::download::Destination;
-use super::super::error::CliError;
+use super::super::error::{CliError, CommandError};
 use super::super::http::{Call, Http};
 use super::super::options::{AdminArgs, local_path};
 use super::super::output;
@@ -49,6 +49,8 @@ pub enum ArchiveError {
     )]
     Empty { id: String, path: PathBuf },
 }
+
+impl CommandError for ArchiveError {}
 
 /// Downloads the archive. An existing file is replaced once the archive is complete.
 pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {

@@ -10,8 +10,8 @@ use ranch_proto::config::host_and_port;
 use ranch_proto::tls::Security;
 
 use super::super::error::CliError;
+use super::super::http::Trust;
 use super::super::local::{ADMIN_KEY_FILE, DEMO_KEY_FILE, LocalConfig, ROUTER_URL_FILE};
-use super::super::trust::Trust;
 use super::super::{key_file, platform, router, server, tls};
 use super::child::ChildSpec;
 use super::control::ROUTER;
