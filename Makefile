@@ -33,7 +33,7 @@ install: ## Install binary, systemd units, user: make install DESTDIR=/tmp/root 
 	@scripts/install
 
 test: deps tools verify ## Run all checks of CI: verify, all tests, documentation examples, clients, explorer.
-	@scripts/deps clients proxies
+	@scripts/deps clients proxies s3
 	scripts/nextest $(ARGS)
 	NEXTEST_PROFILE=tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 	cargo test --workspace --locked --doc --quiet

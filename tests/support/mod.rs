@@ -3,6 +3,8 @@
 // Each suite is a separate crate and uses only some of the helpers.
 #![allow(dead_code)]
 
+pub mod programs;
+
 use std::ffi::OsStr;
 use std::process::Output;
 use std::time::Duration;
