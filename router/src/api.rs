@@ -10,8 +10,10 @@ pub(crate) mod explorer;
 pub(crate) mod health;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
+pub(crate) mod markdown;
 pub(crate) mod metrics;
 pub(crate) mod openapi;
+pub(crate) mod overview;
 pub(crate) mod pages;
 pub(crate) mod phexts;
 pub(crate) mod reload;
@@ -69,6 +71,8 @@ pub(crate) enum Route<'a> {
     Search,
     /// The tenant's changes.
     Watch,
+    /// Parses Markdown for the explorer.
+    Markdown,
     /// Reloads the tenants file.
     Reload,
     /// Administration.
@@ -199,6 +203,7 @@ impl<'a> Route<'a> {
                 .or_else(|| (name == "phexts").then_some(Self::Phexts))
                 .or_else(|| (name == "search").then_some(Self::Search))
                 .or_else(|| (name == "watch").then_some(Self::Watch))
+                .or_else(|| (name == "markdown").then_some(Self::Markdown))
                 .or_else(|| (name == "list").then_some(Self::Rest(rest::Endpoint::List, "")))
                 .or_else(|| (name == "openapi.json").then_some(Self::OpenApi))
                 .or_else(|| (name == "reload").then_some(Self::Reload)),
@@ -216,6 +221,7 @@ impl<'a> Route<'a> {
             | Self::Rest(..)
             | Self::Batch
             | Self::Phexts
+            | Self::Markdown
             | Self::Mcp
             | Self::Search
             | Self::Watch => Audience::Tenants,
@@ -239,6 +245,7 @@ impl<'a> Route<'a> {
             Self::Rest(endpoint, _) => endpoint.methods().usage(method),
             Self::Batch => batch::METHODS.usage(method),
             Self::Admin(endpoint) => endpoint.methods().usage(method),
+            Self::Markdown => Methods::ASK_BY_POST.usage(method),
             Self::Reload => Methods::POST.usage(method),
             Self::Mcp => mcp::METHODS.usage(method),
             Self::Explorer(_) | Self::WellKnown | Self::Nothing => Err(ApiError::NotFound),
@@ -281,6 +288,7 @@ impl<'a> Route<'a> {
             | Self::Phexts
             | Self::Search
             | Self::Watch
+            | Self::Markdown
             | Self::OpenApi
             | Self::Mcp
             | Self::WellKnown

@@ -230,6 +230,9 @@ async fn serve<S: Shards>(
         (Route::Search, Some(caller)) => Box::pin(api::search::respond(&call, caller)).await,
         (Route::Watch, Some(caller)) => Box::pin(api::watch::respond(&call, caller)).await,
         (Route::Batch, Some(caller)) => Box::pin(api::batch::respond(&call, caller, body)).await,
+        (Route::Markdown, Some(caller)) => {
+            Box::pin(api::markdown::respond(&call, caller, body)).await
+        }
         (Route::Mcp, Some(caller)) => Box::pin(mcp::respond(&call, caller, body)).await,
         (Route::Admin(endpoint), _) => Box::pin(api::admin::respond(&call, endpoint, body)).await,
         (Route::OpenApi, _) => Ok(api::openapi::respond()),

@@ -30,6 +30,7 @@ mod call_token;
 mod cluster;
 mod dispatch;
 mod http;
+mod markdown;
 mod mcp;
 mod metrics;
 mod open_tenant;

@@ -32,6 +32,10 @@ pub enum Endpoint<'a> {
     Tenants,
     /// Work, waiting time and rejections of tenants.
     Load,
+    /// What the console polls.
+    Overview,
+    /// Finds and sorts tenants.
+    Usage,
     AddTenant,
     /// Shows, changes, disables or deletes a tenant.
     Tenant(&'a str),
@@ -75,6 +79,8 @@ impl<'a> Endpoint<'a> {
             None if path == "cluster" => Some(Self::Cluster),
             None if path == "tenants" => Some(Self::Tenants),
             None if path == "load" => Some(Self::Load),
+            None if path == "overview" => Some(Self::Overview),
+            None if path == "usage" => Some(Self::Usage),
             None | Some("") => None,
             Some("add") => Some(Self::AddTenant),
             Some(tenant) => match tenant.split_once('/') {
@@ -97,6 +103,8 @@ impl<'a> Endpoint<'a> {
             | Self::Metrics
             | Self::Tenants
             | Self::Load
+            | Self::Overview
+            | Self::Usage
             | Self::TenantStats(_)
             | Self::Archive(_) => Methods::READ,
             Self::Lifecycle(_) => lifecycle::Endpoint::METHODS,
@@ -131,6 +139,8 @@ pub async fn respond<S: Shards>(
         Endpoint::AdminKey(key) => admin_keys::revoke(call, key).await,
         Endpoint::Tenants => Ok(tenants::show::list(call)),
         Endpoint::Load => tenants::load::respond(call).await,
+        Endpoint::Overview => Ok(super::overview::respond(call).await),
+        Endpoint::Usage => tenants::usage::respond(call).await,
         Endpoint::AddTenant => {
             let body = read(call, body).await?;
             tenants::add::add(call, &body).await

@@ -2,7 +2,7 @@
 //! come from the leaders of their shards, the others from each node and from this router.
 
 mod load;
-mod tenants;
+pub(super) mod tenants;
 
 use std::time::{Duration, Instant};
 
@@ -65,7 +65,7 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
     response::of(CONTENT_TYPE, bytes::Bytes::from(page.render()))
 }
 
-async fn nodes<S: Shards>(call: &Call<'_, S>) -> Vec<(NodeId, Option<NodeStatusReply>)> {
+pub(super) async fn nodes<S: Shards>(call: &Call<'_, S>) -> Vec<(NodeId, Option<NodeStatusReply>)> {
     let shards = &*call.app.shards;
     let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
     let deadline = Instant::now() + ANSWER_MAX;

@@ -67,6 +67,8 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         .chain([lifecycle::OPERATIONS, verify::OPERATIONS, reload::OPERATIONS, OPERATIONS])
         .chain([backup::OPERATIONS, tenants::restore::OPERATIONS, phexts::OPERATIONS])
         .chain([search::OPERATIONS, watch::OPERATIONS, admin_keys::OPERATIONS])
+        .chain([super::markdown::OPERATIONS, super::overview::OPERATIONS])
+        .chain([tenants::usage::OPERATIONS])
         .flatten()
 }
 

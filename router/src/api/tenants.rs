@@ -12,6 +12,7 @@ pub(crate) mod purge;
 pub(crate) mod restore;
 pub(crate) mod schemas;
 pub(crate) mod show;
+pub(crate) mod usage;
 
 use bytes::Bytes;
 use ranch_proto::schema::{

@@ -9,6 +9,7 @@ mod support;
 mod admin;
 mod batch;
 mod connections;
+mod console;
 mod delta;
 mod explorer;
 mod failover;

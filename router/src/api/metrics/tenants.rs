@@ -134,7 +134,7 @@ pub async fn families<S: Shards>(app: &App<S>) -> Vec<MetricFamily> {
 }
 
 /// The usage of all tenants of a shard, page by page.
-async fn usages<S: Shards>(
+pub async fn usages<S: Shards>(
     app: &App<S>,
     shard: GroupId,
 ) -> Result<Vec<(String, Usage)>, ForwardError> {
