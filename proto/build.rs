@@ -5,6 +5,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(["schema/link.proto"], ["schema"])?;
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
+    // Rare, and too large for every operation and change.
+    config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     // Contains a secret. `join_token` implements `Debug` for it.
     config.skip_debug([".ranch.v1.JoinRequest"]);
     config.extern_path(".ranch.v1.Envelope", "crate::link::Envelope");

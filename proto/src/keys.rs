@@ -11,6 +11,7 @@
 //! the contents of a buffer, which a batch can then reuse.
 
 mod bounds;
+mod expiry;
 mod log;
 mod read;
 
@@ -19,6 +20,7 @@ pub use bounds::{
     idempotent_expiry_bounds, kind_bounds, meta_dedup_bounds, phext_bounds, shard_bounds,
     tenant_bounds, tenant_rows, version_bounds,
 };
+pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};
 pub use log::{
     LogKey, LogTag, log_bounds, log_committed, log_entry, log_entry_bounds, log_purged, log_vote,
     read_log,
@@ -60,6 +62,11 @@ pub enum Kind {
     /// A chunk of what was appended to a text in parts. Rest: as for [`Kind::Header`], then `since
     /// u64 chunk u32`.
     AppendedChunk = 0x27,
+    /// An empty row that orders a tenant's scrolls by their deadlines. Rest: `tenant 0x00
+    /// expires_ms u64 phext 0x00 coordinate`.
+    ExpiryQueue = 0x28,
+    /// The clock by which a tenant's scrolls expire. Rest: `tenant 0x00`.
+    ExpiryClock = 0x29,
     /// Request ids of one log entry. Rest: `index u64`.
     Dedup = 0x30,
     /// The result of a command with an idempotency key. Rest: `tenant 0x00 key[16]`.
@@ -138,7 +145,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 22] = [
+    const ALL: [Self; 24] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -150,6 +157,8 @@ impl Kind {
         Self::Version,
         Self::Journal,
         Self::AppendedChunk,
+        Self::ExpiryQueue,
+        Self::ExpiryClock,
         Self::Dedup,
         Self::Idempotent,
         Self::IdempotentExpiry,
@@ -184,6 +193,8 @@ impl Kind {
             | Self::Version
             | Self::Journal
             | Self::AppendedChunk
+            | Self::ExpiryQueue
+            | Self::ExpiryClock
             | Self::Idempotent
             | Self::Upload
             | Self::Staged => Owner::Tenant,

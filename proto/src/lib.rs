@@ -7,6 +7,7 @@
 
 pub mod api_key;
 pub mod backup;
+pub mod boot_clock;
 pub mod calls;
 pub mod config;
 pub mod coordinate;

@@ -76,6 +76,8 @@ pub enum Feature {
     /// Shards store a long text once and append to it in chunks. They limit what an entry loads,
     /// count long names towards the quota, and let earlier versions expire without writes.
     TextRows,
+    /// Scrolls can expire, and changes are recorded with their details.
+    Expiry,
     /// Tenants have weights.
     TenantWeights,
     /// Nodes limit lists of phexts and replies about many scrolls by their bytes.
@@ -104,6 +106,7 @@ impl Feature {
             | Self::LogSegments => 3,
             Self::Revocations
             | Self::TextRows
+            | Self::Expiry
             | Self::TenantWeights
             | Self::PagedReplies
             | Self::SplitKeyedBatches

@@ -44,6 +44,7 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
         name: context.node_config.name.clone(),
         addr: context.node_config.addr.clone(),
         oldest_router: replicas.routers.oldest_follower(),
+        clock: None,
     }
 }
 

@@ -38,7 +38,7 @@ pub fn read_erasure(key: &[u8]) -> Result<(GroupId, &[u8]), KeyError> {
 }
 
 /// The group and the rest of a key, which must have one of `kinds`.
-fn rest<'a>(
+pub(super) fn rest<'a>(
     key: &'a [u8],
     kinds: &[Kind],
     expected: &'static str,
@@ -54,14 +54,14 @@ fn text<'a>(bytes: &'a [u8], part: &'static str) -> Result<&'a str, KeyError> {
     str::from_utf8(bytes).map_err(|_| KeyError::NotUtf8 { part })
 }
 
-fn ended_text<'a>(rest: &mut &'a [u8], part: &'static str) -> Result<&'a str, KeyError> {
+pub(super) fn ended_text<'a>(rest: &mut &'a [u8], part: &'static str) -> Result<&'a str, KeyError> {
     let end = rest.iter().position(|&byte| byte == TEXT_END);
     let (ended, after) = rest.split_at(end.ok_or(KeyError::Truncated { part })?);
     *rest = &after[1..];
     text(ended, part)
 }
 
-fn number(rest: &mut &[u8], part: &'static str) -> Result<u64, KeyError> {
+pub(super) fn number(rest: &mut &[u8], part: &'static str) -> Result<u64, KeyError> {
     let (bytes, after) = rest.split_first_chunk().ok_or(KeyError::Truncated { part })?;
     *rest = after;
     Ok(u64::from_be_bytes(*bytes))

@@ -421,6 +421,7 @@ fn shown(place: &ScrollKey, (revision, text): &(u64, Bytes), with_text: bool) ->
         line_cut: first_line.len() < whole.len(),
         text: (with_text && parts == 0).then(|| text.clone()),
         parts: if with_text { parts } else { 0 },
+        ..Scroll::default()
     }
 }
 

@@ -30,6 +30,7 @@ impl LoggedChange {
             modified_ms: EPOCH_MS + self.revision,
             length: self.text.len() as u64,
             text: has_text.then(|| self.text.clone()),
+            details: None,
         }
     }
 }

@@ -1,0 +1,137 @@
+//! The clocks by which scrolls expire: the time since each machine has booted.
+//!
+//! Nobody can set such a clock, and it continues while a process restarts. But readings of two
+//! boots cannot be compared, so each reading names its boot. Nodes tell each other their readings,
+//! and so each node knows a lower bound of the other clocks, also after their machines have failed.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::schema::BootTime;
+
+/// Another clock is assumed to lose one millisecond in this many. NTP slews each by at most half.
+const DRIFT_PERIOD_MS: u64 = 1_000;
+
+/// The clock of this machine, and what it knows of the others.
+pub struct BootClocks {
+    boot: u64,
+    read_ms: Box<dyn Fn() -> u64 + Send + Sync>,
+    others: Mutex<HashMap<u64, Observation>>,
+}
+
+/// Another clock showed at least `theirs_ms` when this one showed `ours_ms`.
+#[derive(Clone, Copy)]
+struct Observation {
+    theirs_ms: u64,
+    ours_ms: u64,
+}
+
+impl Observation {
+    fn lower_bound(self, now_ms: u64) -> u64 {
+        let elapsed = now_ms.saturating_sub(self.ours_ms);
+        self.theirs_ms.saturating_add(elapsed - elapsed / DRIFT_PERIOD_MS)
+    }
+}
+
+impl BootClocks {
+    /// A clock that `read_ms` reads. Clocks with the same `boot` must show the same time.
+    #[must_use]
+    pub fn new(boot: u64, read_ms: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { boot, read_ms: Box::new(read_ms), others: Mutex::default() }
+    }
+
+    /// The clock of the kernel. Where that is unavailable, a clock that ends with this process.
+    #[must_use]
+    pub fn of_this_machine() -> Self {
+        Self::of_kernel().unwrap_or_else(|| {
+            let start = std::time::Instant::now();
+            let boot = xxh3_64(&crate::RequestId::random().0);
+            Self::new(boot, move || start.elapsed().as_millis() as u64)
+        })
+    }
+
+    #[cfg(target_os = "linux")]
+    fn of_kernel() -> Option<Self> {
+        use rustix::time::{ClockId, clock_gettime};
+
+        let mut id = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+        // A time namespace shifts the clock.
+        id.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
+        Some(Self::new(xxh3_64(&id), || {
+            let now = clock_gettime(ClockId::Boottime);
+            now.tv_sec.unsigned_abs() * 1_000 + now.tv_nsec.unsigned_abs() / 1_000_000
+        }))
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    const fn of_kernel() -> Option<Self> {
+        None
+    }
+
+    #[must_use]
+    pub fn now(&self) -> BootTime {
+        BootTime { boot: self.boot, ms: (self.read_ms)() }
+    }
+
+    /// Records a reading that another node has sent. A delayed one changes nothing.
+    pub fn observe(&self, reading: BootTime) {
+        let mut others = self.others.lock();
+        let new = Observation { theirs_ms: reading.ms, ours_ms: (self.read_ms)() };
+        let known = others.entry(reading.boot).or_insert(new);
+        if known.lower_bound(new.ours_ms) < new.theirs_ms {
+            *known = new;
+        }
+    }
+
+    /// A time that the clock of `boot` had reached when this one showed `now`. `None` if this node
+    /// has never heard of that clock.
+    #[must_use]
+    pub fn lower_bound(&self, boot: u64, now: BootTime) -> Option<BootTime> {
+        if boot == now.boot {
+            return Some(now);
+        }
+        let known = *self.others.lock().get(&boot)?;
+        Some(BootTime { boot, ms: known.lower_bound(now.ms) })
+    }
+}
+
+impl fmt::Debug for BootClocks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BootClocks").field("boot", &self.boot).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+    use super::*;
+
+    #[test]
+    fn another_clock_is_never_overestimated() {
+        let time = Arc::new(AtomicU64::new(500));
+        let read = Arc::clone(&time);
+        let clocks = BootClocks::new(1, move || read.load(Relaxed));
+        let bound = || clocks.lower_bound(2, clocks.now()).map(|time| time.ms);
+        assert_eq!(bound(), None);
+        clocks.observe(BootTime { boot: 2, ms: 70_000 });
+        time.store(10_500, Relaxed);
+        assert_eq!(bound(), Some(79_990), "the other clock may be slower");
+        clocks.observe(BootTime { boot: 2, ms: 71_000 });
+        assert_eq!(bound(), Some(79_990), "a delayed message");
+        clocks.observe(BootTime { boot: 2, ms: 79_995 });
+        assert_eq!(bound(), Some(79_995));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn processes_of_one_machine_share_their_clock() {
+        let first = BootClocks::of_this_machine().now();
+        let second = BootClocks::of_this_machine().now();
+        assert!(first.boot == second.boot && 0 < first.ms && first.ms <= second.ms);
+    }
+}
