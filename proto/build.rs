@@ -9,7 +9,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     // Contains a secret. `join_token` implements `Debug` for it.
     config.skip_debug([".ranch.v1.JoinRequest"]);
-    config.extern_path(".ranch.v1.Envelope", "crate::link::Envelope");
-    tonic_prost_build::configure().compile_fds_with_config(files, config)?;
+    config.compile_fds(files)?;
     Ok(())
 }

@@ -14,7 +14,7 @@ use ranch_proto::backup::PART_BYTES;
 use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{ExportReply, ExportRequest, ExportedChunk};
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::state::{ExportPiece, ShardExport, StateError};
+use ranch_store::{ExportPiece, ShardExport, StateError};
 
 use crate::replicas::Replicas;
 

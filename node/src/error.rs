@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use ranch_proto::{GroupId, NodeId};
 use ranch_raft::group::GroupError;
 use ranch_raft::log::LogError;
-use ranch_raft::state::StateError;
+use ranch_store::StateError;
 
 /// An error that prevents a node from running.
 #[derive(Debug, thiserror::Error)]

@@ -21,7 +21,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use ranch_proto::link::{Lane, Link, Links};
+use ranch_net::link::{Lane, Link, Links};
 use ranch_proto::schema::{self as wire, Reply, Request, append_reply, reply, request};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::convert::{
@@ -29,8 +29,8 @@ use ranch_raft::convert::{
 };
 use ranch_raft::group::Retention;
 use ranch_raft::runtime::VOTE_TIMEOUT;
-use ranch_raft::state::SnapshotHandle;
 use ranch_raft::types::{LogId, TypeConfig, Vote};
+use ranch_store::SnapshotHandle;
 
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::network::followers::FollowerState;

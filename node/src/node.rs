@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
-use ranch_proto::config::Config;
-use ranch_proto::directory::SharedDirectory;
-use ranch_proto::link::{
+use ranch_net::link::{
     KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LinkOptions, Links, MESSAGE_BYTES_MAX,
 };
-use ranch_proto::schema::ranch_server::RanchServer;
+use ranch_net::service::ranch_server::RanchServer;
+use ranch_proto::config::Config;
+use ranch_proto::directory::SharedDirectory;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::group::{self, Timers};
-use ranch_raft::state::MetaFeed;
 use ranch_raft::{Admission, GroupCore};
+use ranch_store::MetaFeed;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -42,10 +42,9 @@ use crate::server::incoming;
 use crate::server::request_handler::RequestHandler;
 use crate::server::service::Service;
 use crate::storage::disk::Disk;
-use crate::storage::erasure;
 use crate::storage::identity::Identity;
 use crate::storage::open::{NodeData, open_data};
-use crate::storage::recovery;
+use crate::storage::{erasure, recovery};
 use crate::verify;
 
 /// Maximum time for each step of an orderly stop.
@@ -78,7 +77,7 @@ impl Node {
 
     async fn open(options: NodeOptions) -> Result<Self, NodeError> {
         let addr = options.node.bind_addr();
-        let listener = ranch_proto::link::listen(addr).await;
+        let listener = ranch_net::link::listen(addr).await;
         let listener =
             listener.map_err(|source| NodeError::Listen { addr: addr.to_owned(), source })?;
         let reserve = mib(options.config.storage.disk_reserve_mb);
@@ -133,7 +132,7 @@ impl Node {
 
     /// Sets a filter for everything that this node sends and receives from now on.
     #[cfg(feature = "faults")]
-    pub fn set_filter(&self, filter: Arc<dyn ranch_proto::link::Filter>) {
+    pub fn set_filter(&self, filter: Arc<dyn ranch_net::link::Filter>) {
         self.handler.replicas.context.links.set_filter(filter);
     }
 

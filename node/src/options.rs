@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ranch_net::tls::Security;
 use ranch_proto::api_key::Secret;
 use ranch_proto::config::{Config, NodeConfig};
 use ranch_proto::memory::NodeMemory;
-use ranch_proto::tls::Security;
 
 /// Options of [`crate::Node::start`].
 #[derive(Clone, Debug)]

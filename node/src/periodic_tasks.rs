@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_net::link::Lane;
 use ranch_proto::config::StorageConfig;
-use ranch_proto::link::Lane;
 use ranch_proto::versions::{Feature, SLEEPING_GROUPS_SINCE};
 use ranch_proto::{GroupId, NodeId, ticker};
 use ranch_raft::GroupCore;
 use ranch_raft::group::{HeartbeatTick, RetentionLimits};
-use ranch_raft::state::DatabaseStatus;
+use ranch_store::DatabaseStatus;
 use tokio::time::Instant;
 
 use crate::backup_reader;

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock};
+use ranch_net::link::Links;
 use ranch_proto::config::NodeConfig;
-use ranch_proto::link::Links;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};
 use ranch_raft::log::LogStore;
-use ranch_raft::state::{MetaFeed, StateMachine, StateStore};
-use ranch_raft::{Admission, DamageMarker, GroupCore};
+use ranch_raft::{Admission, GroupCore};
+use ranch_store::{DamageMarker, MetaFeed, StateMachine, StateStore};
 use tokio::sync::{mpsc, watch};
 
 use crate::error::NodeError;

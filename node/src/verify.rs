@@ -26,7 +26,7 @@ use ranch_proto::schema::{
     DivergentRows, MetricFamily, RowsHash, VerifyResult, VerifyRowsReply, verify_result::Verdict,
 };
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_raft::state::StateStore;
+use ranch_store::StateStore;
 use tokio::sync::{Notify, watch};
 
 use quarantine_file::QuarantineFile;

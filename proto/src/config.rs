@@ -51,6 +51,11 @@ pub struct Config {
     pub nodes: Vec<NodeConfig>,
 }
 
+/// File name without extension of the trusted CA certificates, and of the key that signs new ones.
+pub const CA_STEM: &str = "ca";
+/// File name without extension of a router's certificate and key.
+pub const ROUTER_STEM: &str = "router";
+
 /// Sections and their keys, in the order of `ranch.toml`.
 pub const SECTIONS: [(&str, &[&str]); 8] = [
     ("cluster", ClusterConfig::KEYS),

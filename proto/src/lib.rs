@@ -1,5 +1,5 @@
 //! Types and formats that all processes of a ranch share: ids, coordinates, keys, commands, the
-//! directory, the configuration, the links between processes, and the [`Shards`] trait.
+//! directory, the configuration, and the [`Shards`] trait.
 //!
 //! This crate does not access databases, does not know the Raft algorithm, and depends on no other
 //! crate of the workspace. It defines everything that is stored or sent, with a version for each
@@ -16,7 +16,6 @@ pub mod hex;
 pub mod ids;
 pub mod join_token;
 pub mod keys;
-pub mod link;
 pub mod memory;
 pub mod metrics;
 mod patch;
@@ -33,7 +32,6 @@ pub mod stage;
 pub mod tenant_load;
 pub mod text_file;
 mod ticker;
-pub mod tls;
 pub mod value;
 pub mod versions;
 

@@ -1,5 +1,5 @@
 //! The interface through which a router accesses the nodes.
-//! [`RemoteShards`](crate::link::RemoteShards) implements it with links. A router that is embedded
+//! `RemoteShards` in `ranch-net` implements it with links. A router that is embedded
 //! in a node uses that node directly.
 
 mod any;

@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::fair_queue::{FairQueue, Flow};
 pub(crate) use self::turns::{TURN_TIMEOUT, Turn, Turns};
-use crate::state::StateStore;
+use ranch_store::StateStore;
 
 /// Work of bulk writes in progress for each processor. It includes the time for replication.
 const WRITES_PER_PROCESSOR: Duration = Duration::from_millis(128);

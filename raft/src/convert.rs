@@ -9,9 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::EmptyNode;
-use openraft::EntryPayload;
 use openraft::vote::RaftLeaderId;
+use openraft::{EmptyNode, EntryPayload};
 use ranch_proto::schema as wire;
 
 use crate::types::{Entry, LogId, Membership, Proposal, SnapshotMeta, StoredMembership, Vote};
@@ -119,12 +118,18 @@ pub fn snapshot_meta_from_wire(meta: &wire::SnapshotMeta) -> Result<SnapshotMeta
 
 /// Encodes an entry. The payload's bytes are shared, not copied.
 pub fn entry_to_wire(entry: &Entry) -> wire::Entry {
+    let ranch_store::Entry { log_id, payload } = entry_to_store(entry);
+    wire::Entry { log_id: Some(log_id), payload: Some(payload) }
+}
+
+/// Converts an entry to the form in which a state machine applies it.
+pub fn entry_to_store(entry: &Entry) -> ranch_store::Entry {
     let payload = match &entry.payload {
         EntryPayload::Blank => wire::entry::Payload::Blank(true),
         EntryPayload::Normal(proposal) => wire::entry::Payload::Normal(proposal.0.clone()),
         EntryPayload::Membership(m) => wire::entry::Payload::Membership(membership_to_wire(m)),
     };
-    wire::Entry { log_id: Some(log_id_to_wire(&entry.log_id)), payload: Some(payload) }
+    ranch_store::Entry { log_id: log_id_to_wire(&entry.log_id), payload }
 }
 
 /// Decodes an entry.

@@ -20,7 +20,7 @@
 //!
 //! Deliberately absent: repair. The other replicas refill a replica whose log is damaged.
 
-mod conversion;
+mod compat;
 mod crash_point;
 mod directory;
 mod engine;
@@ -33,7 +33,6 @@ mod queue;
 mod reader;
 mod record;
 mod recovery;
-mod rocks;
 mod segments;
 mod size_index;
 mod stats;

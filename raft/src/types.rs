@@ -7,7 +7,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use openraft::alias::{EntryOf, LeaderIdOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
-use ranch_proto::schema::{CommandResult, MetaResult};
+use ranch_store::ApplyResult;
 
 openraft::declare_raft_types!(
     /// Types of all groups, for shards and the meta group alike.
@@ -32,28 +32,6 @@ impl fmt::Debug for Proposal {
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
-    }
-}
-
-/// Result of applying an entry, with one result for each command in order.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub enum ApplyResult {
-    /// A blank or membership entry.
-    #[default]
-    Nothing,
-    /// Results of a shard's commands.
-    Commands(Vec<CommandResult>),
-    /// Results of the meta group's commands.
-    Meta(Vec<MetaResult>),
-}
-
-impl fmt::Display for ApplyResult {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Nothing => f.write_str("nothing"),
-            Self::Commands(results) => write!(f, "{} command results", results.len()),
-            Self::Meta(results) => write!(f, "{} meta results", results.len()),
-        }
     }
 }
 

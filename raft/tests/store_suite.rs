@@ -12,14 +12,15 @@ use openraft::{EntryPayload, OptionalSend, StorageError};
 use ranch_proto::GroupId;
 use ranch_raft::TypeConfig;
 use ranch_raft::log::{GroupLog, LogOptions, LogStore};
-use ranch_raft::state::{SnapshotBuilder, SnapshotHandle, StateMachine, StateOptions, StateStore};
+use ranch_raft::state_adapter::{SnapshotAdapter, StateAdapter};
 use ranch_raft::types::{Entry, LogId, SnapshotMeta, StoredMembership};
+use ranch_store::{SnapshotHandle, StateMachine, StateOptions, StateStore};
 use tempfile::TempDir;
 
 /// The state machine, with blank entries for skipped indexes. The suite's fixtures skip some, but
 /// Raft never does, and the state machine rejects it.
 struct WithoutGaps {
-    machine: StateMachine,
+    machine: StateAdapter,
 }
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotHandle>;
@@ -43,7 +44,7 @@ fn fill_gap(
 
 impl RaftStateMachine<TypeConfig> for WithoutGaps {
     type SnapshotData = SnapshotHandle;
-    type SnapshotBuilder = SnapshotBuilder;
+    type SnapshotBuilder = SnapshotAdapter;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         self.machine.applied_state().await
@@ -58,11 +59,11 @@ impl RaftStateMachine<TypeConfig> for WithoutGaps {
         self.machine.apply(Box::pin(filled)).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotAdapter> {
         self.machine.try_create_snapshot_builder(force).await
     }
 
-    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotAdapter {
         self.machine.get_snapshot_builder().await
     }
 
@@ -88,7 +89,7 @@ impl StoreBuilder<TypeConfig, GroupLog, WithoutGaps, TempDir> for Builder {
         logs.allow_segments().unwrap();
         let states = StateStore::open(dir.path().join("state"), StateOptions::default()).unwrap();
         let (machine, _) = StateMachine::shard(&states, GroupId(1)).unwrap();
-        Ok((dir, logs.group(GroupId(1)).unwrap(), WithoutGaps { machine }))
+        Ok((dir, logs.group(GroupId(1)).unwrap(), WithoutGaps { machine: StateAdapter(machine) }))
     }
 }
 

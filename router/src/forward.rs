@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
-use ranch_proto::link::clock_us;
+use ranch_net::link::clock_us;
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
     ReadReply, ReadRequest, RecordCall, Reply, Request, TenantCalls, TenantGeneration,
@@ -34,12 +34,11 @@ use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
-use applied::AppliedIndexes;
-use retry_policy::{Next, RetryPolicy, Target};
-
 use crate::call_token;
 use crate::metrics::Metrics;
 use crate::tenant_loads;
+use applied::AppliedIndexes;
+use retry_policy::{Next, RetryPolicy, Target};
 
 /// Maximum duration of the first attempt. An election is over by then, so the next attempt finds
 /// the successor of a leader that hangs or is cut off.

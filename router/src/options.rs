@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_net::tls::CertificateHealth;
 use ranch_proto::config::{LimitsConfig, RouterConfig};
 use ranch_proto::memory;
-use ranch_proto::tls::CertificateHealth;
 
 use crate::http::https::HttpsFiles;
 

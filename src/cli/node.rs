@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use clap::Args;
+use ranch_net::tls::Security;
 use ranch_node::{Node, NodeOptions};
 use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::tls::Security;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 

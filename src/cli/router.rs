@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use clap::Args;
 use ranch_api::tenants_file;
+use ranch_net::link::{LinkOptions, RemoteShards};
+use ranch_net::tls::Security;
 use ranch_proto::config::Config;
-use ranch_proto::link::{LinkOptions, RemoteShards};
-use ranch_proto::tls::Security;
 use ranch_proto::{GroupId, NodeId, Shards, memory};
 use ranch_router::Options;
 use tokio::net::TcpListener;

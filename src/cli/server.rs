@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use ranch_proto::tls::TlsError;
+use ranch_net::tls::TlsError;
 use tokio::net::TcpListener;
 
 #[cfg(feature = "server")]

@@ -9,7 +9,7 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Layout, Ranch};
 use ranch_proto::GroupId;
 use ranch_proto::keys::Kind;
-use ranch_raft::state::{StateOptions, StateStore};
+use ranch_store::{StateOptions, StateStore};
 
 use crate::support::{
     cli, launch, ranch_with, refusal, stdout, wait_until_applied, wait_until_balanced,

@@ -5,9 +5,9 @@ use std::fs;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
+use ranch_net::link::Lane;
+use ranch_net::tls::Identity;
 use ranch_proto::NodeId;
-use ranch_proto::link::Lane;
-use ranch_proto::tls::Identity;
 use serde_json::Value;
 
 use crate::growing_ranch::GrowingRanch;

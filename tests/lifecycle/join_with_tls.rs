@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use ranch_chaos::process::Process;
 use ranch_chaos::wait::until;
-use ranch_proto::link::{JoinCallError, ask_to_join};
+use ranch_net::link::{JoinCallError, ask_to_join};
+use ranch_net::tls::Security;
 use ranch_proto::schema::{JoinRequest, NodeRecord};
-use ranch_proto::tls::Security;
 use ranch_proto::versions::SupportedVersions;
 
 use crate::growing_ranch::{GrowingRanch, leads, loads};

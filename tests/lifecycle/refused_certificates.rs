@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
-use ranch_proto::link::{Lane, LinkOptions, Links};
+use ranch_net::link::{Lane, LinkOptions, Links};
+use ranch_net::tls::{CertFiles, Identity, Material, Security};
 use ranch_proto::schema::{Request, Vote, VoteRequest, request};
-use ranch_proto::tls::{CertFiles, Identity, Material, Security};
 use ranch_proto::{NodeId, ReplicaId, ShardError};
 
 use crate::LIMIT;
@@ -56,7 +56,7 @@ async fn wait_for_log(ranch: &mut Ranch, ids: &[u32], what: &str) {
 }
 
 /// Waits for a link to node 1.
-pub async fn wait_for_link(links: &Links, lane: Lane) -> Arc<ranch_proto::link::Link> {
+pub async fn wait_for_link(links: &Links, lane: Lane) -> Arc<ranch_net::link::Link> {
     let link = links.get(NodeId(1), lane).unwrap();
     let probe = async || link.is_connected().then_some(());
     until("a link", LIMIT, probe).await.unwrap();
@@ -198,7 +198,7 @@ async fn machines_with_invalid_certificates_are_refused() {
 pub fn expire(dir: &Path, stem: &str, identity: &str) {
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let pem = read("ca.crt");
-    let ca = ranch_proto::tls::certificates(dir, pem.as_bytes()).unwrap();
+    let ca = ranch_net::tls::certificates(dir, pem.as_bytes()).unwrap();
     let mut params = rcgen::CertificateParams::default();
     let name = ca[0].common_name.clone().unwrap();
     params.distinguished_name.push(rcgen::DnType::CommonName, name);

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use serde_json::Value;
+
 use sources::{Source, files, root};
 
 /// Crates of this workspace, each with those it may depend on.
@@ -214,7 +215,7 @@ fn members_change_by_joint_configurations() {
 fn state_machines_are_deterministic() {
     let mut faults = Vec::new();
     let state: Vec<_> =
-        files(&["rs"]).into_iter().filter(|file| file.path.starts_with("raft/src/state")).collect();
+        files(&["rs"]).into_iter().filter(|file| file.path.starts_with("store/src")).collect();
     assert!(!state.is_empty(), "the state machines have moved: change this path");
     for file in state {
         for (number, line) in file.text.lines().enumerate() {

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use ranch_proto::schema::{
-    ChangesReply, Command, Entry, GetVersion, ListChanges, LogId, Op, OpResult, OpStatus, Restored,
+    ChangesReply, Command, GetVersion, ListChanges, LogId, Op, OpResult, OpStatus, Restored,
     RestoredTotals, ShardEntry, TenantGeneration, entry::Payload, get_version::At, op::Kind,
 };
 use ranch_proto::versions::FORMATS;
 use ranch_proto::{Coordinate, GroupId, RequestId};
-use ranch_raft::convert::entry_from_wire;
-use ranch_raft::state::{ShardReader, StateMachine, StateOptions, StateStore};
-use ranch_raft::types::ApplyResult;
+use ranch_store::{ApplyResult, Entry, ShardReader, StateMachine, StateOptions, StateStore};
 
 const TENANT: &str = "will";
 const PHEXT: &str = "index";
@@ -153,11 +151,11 @@ impl Tenant {
         self.next_index += 1;
         let entry =
             ShardEntry { version: FORMATS.max, stamp_ms: index + 1, commands: vec![command] };
-        let entry = entry_from_wire(Entry {
-            log_id: Some(LogId { term: 1, leader: 1, index }),
-            payload: Some(Payload::Normal(entry.encode_to_vec().into())),
-        });
-        let applied = self.machine.replay([entry.unwrap()]).unwrap().remove(0);
+        let entry = Entry {
+            log_id: LogId { term: 1, leader: 1, index },
+            payload: Payload::Normal(entry.encode_to_vec().into()),
+        };
+        let applied = self.machine.replay([entry]).unwrap().remove(0);
         let ApplyResult::Commands(mut results) = applied else { panic!("{applied}") };
         let results = results.remove(0).results;
         assert!(results.iter().all(|result| result.status() == OpStatus::OpOk), "{results:?}");

@@ -14,7 +14,7 @@ use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{Command, DiskStatus, Gossip, Op, op};
 use ranch_proto::{GroupId, NodeId, ShardError};
 use ranch_raft::log::LogStore;
-use ranch_raft::state::StateStore;
+use ranch_store::StateStore;
 
 use crate::storage::disk::{Disk, Level};
 

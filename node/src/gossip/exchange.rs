@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_proto::link::Lane;
+use ranch_net::link::Lane;
 use ranch_proto::schema::{Gossip, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
 

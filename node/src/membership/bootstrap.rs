@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ranch_net::link::{Lane, Links};
 use ranch_proto::api_key::{KeyHash, Secret};
 use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::link::{Lane, Links};
 use ranch_proto::placement::place_replicas;
 use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, MetaCommand, MetaResult, MetaStatus, NodeRecord,

@@ -1,7 +1,7 @@
 //! Which cluster versions all nodes can write: by their records, and by what the running processes
 //! say. The two differ while a node is being upgraded. Stand-alone routers must support them, too.
 
-use ranch_proto::link::{Lane, PeerInfo};
+use ranch_net::link::{Lane, PeerInfo};
 use ranch_proto::schema::{MetaResult, MetaStatus, NodeRecord, RaiseVersion};
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{NodeId, ShardError};

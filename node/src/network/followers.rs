@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use ranch_net::link::{Lane, PendingReply};
 use ranch_proto::ReplicaId;
-use ranch_proto::link::{Lane, PendingReply};
 use ranch_proto::schema::{Reply, reply, request};
 use ranch_proto::versions::STILL_FOLLOWS_SINCE;
 use ranch_raft::convert::vote_to_wire;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::GroupCore;
-use ranch_raft::state::StateError;
+use ranch_store::StateError;
 
 use super::{Replicas, joined};
 use crate::error::NodeError;

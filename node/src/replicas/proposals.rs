@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ranch_proto::link::Lane;
+use ranch_net::link::Lane;
 use ranch_proto::schema::{MetaCommand, MetaResult, Request, meta_command::Action, reply, request};
 use ranch_proto::{GroupId, NodeId, RequestId, ShardError};
 

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_proto::link::Lane;
+use ranch_net::link::Lane;
 use ranch_proto::{GroupId, ReplicaId, ticker};
 use ranch_raft::GroupCore;
 

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 
 use openraft::alias::SnapshotOf;
 use parking_lot::Mutex;
-use ranch_proto::link::Links;
+use ranch_net::link::Links;
 use ranch_proto::schema::{
     SnapshotHead, SnapshotPart, SnapshotReply, SnapshotTransfer, snapshot_part::Content,
 };
 use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::convert::{
-    snapshot_meta_from_wire, snapshot_meta_to_wire, vote_from_wire, vote_to_wire,
+    log_id_from_wire, snapshot_meta_from_wire, snapshot_meta_to_wire, vote_from_wire, vote_to_wire,
 };
 use ranch_raft::group::{GroupCore, Retention};
-use ranch_raft::state::{SnapshotPiece, SnapshotSink, SnapshotSource, StateError, StateStore};
 use ranch_raft::types::{SnapshotMeta, TypeConfig, Vote};
+use ranch_store::{SnapshotPiece, SnapshotSink, SnapshotSource, StateError, StateStore};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -143,7 +143,7 @@ impl SnapshotSender {
         self.transfers.lock().insert(receiver, progress);
         let _transfer = TransferGuard { sender: self, receiver };
         let source = SnapshotSource::open(&self.store, group).await?;
-        let last = source.meta().last_log_id;
+        let last = source.meta().last.as_ref().map(log_id_from_wire);
         if last.is_some_and(|id| id.leader_id > vote.leader_id) {
             return Err(SendError::Superseded);
         }
@@ -154,7 +154,7 @@ impl SnapshotSender {
             from: from.0,
             target: target.0,
             vote: Some(vote_to_wire(&vote)),
-            meta: Some(snapshot_meta_to_wire(source.meta())),
+            meta: Some(source.meta().clone()),
             version: VERSION,
         };
         let (parts, outgoing) = mpsc::channel(2);
@@ -263,7 +263,7 @@ impl IncomingSnapshot {
         core: &GroupCore,
     ) -> Result<SnapshotReply, Status> {
         let group = core.group();
-        let sink = SnapshotSink::open(store, group, self.meta.clone());
+        let sink = SnapshotSink::open(store, group, snapshot_meta_to_wire(&self.meta));
         let mut sink = sink.map_err(|error| refuse(&error))?;
         let staged = loop {
             match next(&mut parts).await? {

@@ -1,8 +1,8 @@
 //! Authorizes callers by their certificates: a node may speak only for itself, and a router may not
 //! act as a node. Without TLS the caller is unknown and may do everything; see `[tls]`.
 
+use ranch_net::tls::{Identity, Role};
 use ranch_proto::schema::{JoinNode, MetaCommand, Request, Vote, meta_command, request};
-use ranch_proto::tls::{Identity, Role};
 use ranch_proto::{NodeId, ReplicaId, ShardError};
 
 /// The role of a caller, by its certificate.

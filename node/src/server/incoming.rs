@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use ranch_proto::link::Connection;
-use ranch_proto::tls::Security;
+use ranch_net::link::Connection;
+use ranch_net::tls::Security;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;

@@ -19,8 +19,8 @@ use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
+use ranch_net::link::{Flow, FlowShares, FrameSender, Outgoing, PROGRESS_INTERVAL};
 use ranch_proto::ShardError;
-use ranch_proto::link::{Flow, FlowShares, FrameSender, Outgoing, PROGRESS_INTERVAL};
 use ranch_proto::schema::{Reply, Request, frame, op, reply, request};
 
 /// Maximum pending requests that are not those of tenants. Beyond that the link is not read, and

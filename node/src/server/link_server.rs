@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use ranch_proto::link::{Envelope, Flow, FrameSender, Inbound};
+use ranch_net::link::{Envelope, Flow, FrameSender, Inbound};
 use ranch_proto::schema::{Frame, Reply, Request, frame};
 
 use crate::membership::removed_node::CLEARING_MAX;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
+use ranch_net::link::expiry;
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
-use ranch_proto::link::expiry;
 use ranch_proto::schema::{
     Command, GroupStatus, JoinNode, MembersReply, MetaCommand, MetaResult, MetaStatus,
     NodeStatusReply, Op, PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows,

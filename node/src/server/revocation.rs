@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_net::tls::CertificateId;
 use ranch_proto::ShardError;
 use ranch_proto::schema::{Request, request::Body};
-use ranch_proto::tls::CertificateId;
-use ranch_raft::state::MetaFeed;
+use ranch_store::MetaFeed;
 
 use crate::server::caller_role::CallerRole;
 

@@ -6,16 +6,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
-use ranch_proto::link::{
+use ranch_net::link::{
     Caller, Connection, Envelope, Flow, FrameSender, Inbound, MESSAGE_BYTES_MAX, Outgoing,
     frame_queue, start_framed,
 };
-use ranch_proto::schema::ranch_server::Ranch;
+use ranch_net::service::ranch_server::Ranch;
+use ranch_net::tls::LogThrottle;
 use ranch_proto::schema::{
     Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply, ProbeRequest,
     RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent, WatchRequest, frame,
 };
-use ranch_proto::tls::LogThrottle;
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::sync::mpsc;

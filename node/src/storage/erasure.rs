@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::{GroupId, ticker};
-use ranch_raft::state::Erasure;
+use ranch_store::Erasure;
 use tokio::time::Instant;
 
 use crate::error::NodeError;

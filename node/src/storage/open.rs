@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ranch_proto::link::Links;
+use ranch_net::link::Links;
 use ranch_proto::{GroupId, NodeId};
-use ranch_raft::DamageMarker;
+use ranch_raft::convert::log_id_from_wire;
 use ranch_raft::log::{LogOptions, LogStore};
-use ranch_raft::state::{StateOptions, StateStore};
+use ranch_store::{DamageMarker, StateOptions, StateStore};
 
 use crate::error::NodeError;
 use crate::options::{NodeOptions, mib};
@@ -126,7 +126,7 @@ fn check(
         }
     }
     for group in log.groups_with_data().into_iter().filter(is_kept) {
-        if let Some(applied) = store.applied(group)?
+        if let Some(applied) = store.applied(group)?.as_ref().map(log_id_from_wire)
             && log.skip_to_applied(group, applied)?
         {
             tracing::warn!(%group, %applied, "the log was behind the state and continues after it");

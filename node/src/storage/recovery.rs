@@ -8,11 +8,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_net::link::{Lane, Links};
 use ranch_proto::directory::Directory;
-use ranch_proto::link::{Lane, Links};
 use ranch_proto::schema::{ProbeRequest, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::DamageMarker;
+use ranch_store::DamageMarker;
 
 use crate::error::NodeError;
 use crate::storage::disk::Disk;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ranch_proto::ReplicaId;
 use ranch_proto::schema::{ReplicaHash, RowsHash, VerifyResult, verify_result::Verdict};
-use ranch_raft::state::KindHash;
+use ranch_store::KindHash;
 
 /// The answer of a replica that was asked for its hash.
 #[derive(Clone, Debug, PartialEq)]

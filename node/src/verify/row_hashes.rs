@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use ranch_proto::schema::{KindHash, RowsHash, rows_hash::State};
 use ranch_proto::{GroupId, ReplicaId};
-use ranch_raft::background;
-use ranch_raft::state::{HashAt, StateError, StateStore, hash_at};
+use ranch_store::background;
+use ranch_store::{HashAt, StateError, StateStore, hash_at};
 use tokio::sync::watch;
 
 use super::POLL_MAX;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use ranch_net::link::{Filter, Lane, Verdict};
 use ranch_proto::NodeId;
-use ranch_proto::link::{Filter, Lane, Verdict};
 use ranch_proto::schema::{Request, request};
 
 /// The network of a ranch. Without faults at first.

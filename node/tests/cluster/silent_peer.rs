@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use ranch_proto::link::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LinkOptions, Links};
+use ranch_net::link::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LinkOptions, Links};
+use ranch_net::tls::Security;
 use ranch_proto::schema::WatchRequest;
-use ranch_proto::tls::Security;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};

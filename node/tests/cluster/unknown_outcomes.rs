@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_proto::link::{Filter, Lane, LinkOptions, Links, Verdict, clock_us};
+use ranch_net::link::{Filter, Lane, LinkOptions, Links, Verdict, clock_us};
+use ranch_net::tls::Security;
 use ranch_proto::schema::{Request, request};
-use ranch_proto::tls::Security;
 use ranch_proto::{NodeId, RequestId};
 
 use crate::client::append;

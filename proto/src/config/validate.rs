@@ -7,9 +7,9 @@ use std::hash::Hash;
 use super::error::ConfigError;
 use super::sections::{ClusterConfig, LimitsConfig, NodeConfig, PlacementConfig, StorageConfig};
 use super::{Config, host_and_port, is_loopback};
+use crate::config::{CA_STEM, ROUTER_STEM};
 use crate::ids::is_tenant_id;
 use crate::memory::MEMORY_MB_MIN;
-use crate::tls::{CA_STEM, ROUTER_STEM};
 use crate::value::SCROLL_MAX;
 
 /// Maximum shards of a ranch. Each costs memory and heartbeats on every node.

@@ -28,13 +28,13 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::Linearizer;
 use openraft::{ReadPolicy, ServerState};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
+use ranch_store::Progress;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::core::{RaftHandle, not_leader};
 use super::pending_proposals::PendingProposals;
 use crate::log::LatestVote;
-use crate::state::Progress;
 use crate::types::{TypeConfig, Vote};
 
 /// Maximum number of waiting reads. Above it, reads fail with `Overloaded`.

@@ -14,6 +14,7 @@ use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ServerState};
 use parking_lot::Mutex;
 use ranch_proto::schema::{ApplyProgress, GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
+use ranch_store::{Progress, SnapshotHandle, StateMachine};
 
 use super::apply_lag::ApplyLag;
 use super::barrier::{Barrier, Followers, Leadership, confirm_by_heartbeats, wait_until_applied};
@@ -24,7 +25,7 @@ use super::options::GroupOptions;
 use super::pending_proposals::{PendingProposals, tenant_hash};
 use super::retention::{Retention, RetentionLimits, first_index, replicated_to_all};
 use crate::log::{GroupLog, LatestVote};
-use crate::state::{Progress, SnapshotHandle, StateMachine};
+use crate::state_adapter::StateAdapter;
 use crate::types::TypeConfig;
 
 /// Minimum number of entries to purge before a learner is added. A new learner receives a shorter
@@ -32,7 +33,7 @@ use crate::types::TypeConfig;
 const LEARNER_PURGE_MIN: u64 = 64;
 
 /// The openraft handle of a group.
-pub type RaftHandle = Raft<TypeConfig, StateMachine>;
+pub type RaftHandle = Raft<TypeConfig, StateAdapter>;
 
 /// Why a group cannot run or change its members.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +91,7 @@ impl GroupCore {
         let latest_vote = log.latest_vote();
         let followers = network.clone();
         let progress = Arc::clone(machine.progress());
-        let built = Raft::build(replica.0, config, network, log, machine).await;
+        let built = Raft::build(replica.0, config, network, log, StateAdapter(machine)).await;
         let raft = built.map_err(|fatal| GroupError::Fatal { group, detail: fatal.to_string() })?;
         let pending = Arc::<PendingProposals>::default();
         let leadership = Leadership {

@@ -8,6 +8,7 @@ use openraft::RaftNetworkFactory;
 use prost::Message as _;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, meta_command::Action};
 use ranch_proto::{ReplicaId, ShardError};
+use ranch_store::{ApplyResult, MetaFeed, SnapshotHandle, StateMachine};
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
@@ -17,8 +18,7 @@ use super::proposer::{EntryCodec, Proposer};
 use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::admission::work;
 use crate::log::GroupLog;
-use crate::state::{MetaFeed, SnapshotHandle, StateMachine};
-use crate::types::{ApplyResult, TypeConfig};
+use crate::types::TypeConfig;
 
 struct MetaCodec;
 

@@ -19,6 +19,7 @@ use openraft::raft::ClientWriteResponse;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ShardError};
+use ranch_store::ApplyResult;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
@@ -29,7 +30,7 @@ use super::pending_proposals::{PendingWrite, tenant_hash};
 use super::proposal_pause::ProposalPause;
 use super::retries::{Caller, Retries};
 use crate::admission::{Admission, Flow, TURN_TIMEOUT, work};
-use crate::types::{ApplyResult, Proposal, TypeConfig};
+use crate::types::{Proposal, TypeConfig};
 
 /// Interval at which a group with waiting bulk commands or a backlog checks its pressure.
 const PRESSURE_INTERVAL: Duration = Duration::from_millis(5);

@@ -13,6 +13,7 @@ use ranch_proto::schema::{
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
 use ranch_proto::{ReplicaId, ShardError};
+use ranch_store::{ApplyResult, ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed};
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
@@ -23,8 +24,7 @@ use super::reads::Reads;
 use super::transfer_leadership::{TransferError, transfer_leadership};
 use crate::admission::work;
 use crate::log::GroupLog;
-use crate::state::{ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed};
-use crate::types::{ApplyResult, TypeConfig};
+use crate::types::TypeConfig;
 
 struct ShardCodec;
 

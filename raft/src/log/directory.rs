@@ -15,10 +15,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::compat::rocks_engine::RocksEngine;
 use super::crash_point::crash_point;
 use super::engine::{Engine, EngineError, EngineWriter as _, LogEngine, sync_dir};
 use super::options::LogOptions;
-use super::rocks::RocksEngine;
 use super::segments::Segments;
 
 const LOCK: &str = "lock";

@@ -11,8 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ranch_proto::schema::MetricFamily;
-
-use crate::blob_gc::DiskSpace;
+use ranch_store::DiskSpace;
 
 /// A failure of the database, by its consequence for the log.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! Options of the log store.
 
-use crate::blob_gc::BlobOptions;
-use crate::rocks;
+use ranch_store::rocks;
+use ranch_store::rocks::blob_gc::BlobOptions;
 
 /// Minimum size of an entry in a blob file. Compactions would rewrite such an entry about five
 /// times before it is purged. Smaller entries are hardly larger than their keys.

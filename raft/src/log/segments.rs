@@ -29,6 +29,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::{Mutex, RwLock};
 use ranch_proto::schema::MetricFamily;
+use ranch_store::DiskSpace;
+use ranch_store::rocks::metrics::{self, BACKGROUND_ERRORS, BLOB_BYTES, BLOB_GARBAGE, KEYS};
 
 use self::appender::Appender;
 use self::file::{SegmentId, ValueReader};
@@ -36,8 +38,6 @@ use self::frame::{Batch, Operation};
 use self::index::Index;
 use super::engine::{EngineError, EngineWriter, LogEngine, Row, Visit};
 use super::options::LogOptions;
-use crate::blob_gc::DiskSpace;
-use crate::rocks_metrics::{self, BACKGROUND_ERRORS, BLOB_BYTES, BLOB_GARBAGE, KEYS};
 
 /// The open segments of a directory. Locks are taken in the order of the fields.
 pub(super) struct Segments {
@@ -163,7 +163,7 @@ impl LogEngine for Segments {
     fn metrics(&self) -> Vec<MetricFamily> {
         let index = self.index.read();
         let usage = index.usage();
-        rocks_metrics::families_of("log", |property| match property {
+        metrics::families_of("log", |property| match property {
             KEYS => Some(index.row_count()),
             BLOB_BYTES => Some(usage.written),
             BLOB_GARBAGE => Some(usage.garbage()),

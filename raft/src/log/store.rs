@@ -9,9 +9,10 @@ use std::thread;
 use parking_lot::{Mutex, RwLock};
 use ranch_proto::schema::MetricFamily;
 use ranch_proto::{GroupId, keys};
+use ranch_store::{DamageMarker, DiskSpace};
 use tokio::sync::oneshot;
 
-use super::conversion;
+use super::compat::conversion;
 use super::directory::{Format, LogDirectory};
 use super::engine::{Engine, EngineError, EngineWriter, LogEngine, sync_dir};
 use super::error::LogError;
@@ -24,8 +25,6 @@ use super::stats::{Counters, LogStats};
 use super::tail::RecoveredLog;
 use super::watermark::Watermark;
 use super::writer::Writer;
-use crate::blob_gc::DiskSpace;
-use crate::damage::DamageMarker;
 use crate::types::LogId;
 
 /// Name of the watermark file in the log directory.

@@ -9,6 +9,7 @@ mod cache;
 mod conversion;
 mod crash;
 mod damage;
+mod full_disk;
 mod latest_vote;
 mod refusal;
 mod space;

@@ -6,13 +6,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use openraft::EntryPayload;
-use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
+use openraft::{EntryPayload, RaftLogReader};
 use ranch_proto::GroupId;
-use ranch_raft::DiskSpace;
 use ranch_raft::log::{GroupLog, LogOptions, LogStore};
 use ranch_raft::types::{Entry, Proposal};
+use ranch_store::DiskSpace;
 
 use super::support::*;
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
-use ranch_proto::tls::Stream;
+use ranch_net::tls::Stream;
 use tokio::time::{Instant, Sleep};
 
 use crate::http::connection_limit::Slot;

@@ -13,8 +13,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::Watcher;
+use ranch_net::tls::Stream;
 use ranch_proto::Shards;
-use ranch_proto::tls::Stream;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ranch_proto::tls::Stream;
+use ranch_net::tls::Stream;
 use tokio::io::{AsyncWrite, Interest, ReadBuf};
 use tokio::time::{Instant, Sleep};
 

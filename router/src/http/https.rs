@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_proto::tls::{
+use ranch_net::tls::{
     Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key, provider,
 };
 use tokio::io::AsyncWriteExt as _;

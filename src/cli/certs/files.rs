@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use ranch_proto::tls::CertFiles;
+use ranch_net::tls::CertFiles;
 
 use super::super::error::CliError;
 use super::super::{atomic_file, platform};

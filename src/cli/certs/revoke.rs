@@ -6,7 +6,7 @@ use std::path::Path;
 
 use clap::Args;
 use http::Method;
-use ranch_proto::tls::{CertFiles, CertificateId, certificates};
+use ranch_net::tls::{CertFiles, CertificateId, certificates};
 use serde_json::Value;
 
 use super::super::error::CliError;

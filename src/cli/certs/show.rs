@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use ranch_net::tls::{CA_STEM, CertFiles, EXPIRY_NEAR, certificates, now_s};
 use ranch_proto::config::Config;
-use ranch_proto::tls::{CA_STEM, CertFiles, EXPIRY_NEAR, certificates, now_s};
 use serde::Serialize;
 use time::OffsetDateTime;
 
@@ -66,7 +66,7 @@ fn ca_rows(certs: &CertFiles) -> Vec<CertRow> {
 
 fn subject_rows(config: &Config, certs: &CertFiles, subject: &Subject) -> Vec<CertRow> {
     let path = certs.cert(subject.stem());
-    let mut lines = read(&path, ranch_proto::tls::Certificate::owner);
+    let mut lines = read(&path, ranch_net::tls::Certificate::owner);
     let expected = subject.identity(config).to_string();
     if let Some(line) = lines.first_mut().filter(|line| !line.expires.is_empty()) {
         if line.whose != expected {
@@ -88,7 +88,7 @@ fn key_problem(key: &Path) -> Option<String> {
 }
 
 /// Lists the certificates of a file. If it cannot be read, one line describes the problem.
-fn read(path: &Path, whose: impl Fn(&ranch_proto::tls::Certificate) -> String) -> Vec<CertRow> {
+fn read(path: &Path, whose: impl Fn(&ranch_net::tls::Certificate) -> String) -> Vec<CertRow> {
     let file = path.display().to_string();
     let fault = |problem: String| CertRow {
         file: file.clone(),

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use clap::Parser as _;
-use ranch_proto::tls::{Identity, Material};
+use ranch_net::tls::{Identity, Material};
 
 use super::*;
 
@@ -60,7 +60,7 @@ fn certificates_are_created_once() {
     opens(dir, "node2", "ranch://the%20farm/node/2").unwrap();
     opens(dir, "router", "ranch://the%20farm/router").unwrap();
     let path = dir.join("certs/router.crt");
-    let router = ranch_proto::tls::certificates(&path, made["router.crt"].as_bytes()).unwrap();
+    let router = ranch_net::tls::certificates(&path, made["router.crt"].as_bytes()).unwrap();
     for name in ["127.0.0.1", "localhost", "ranch.example.org"] {
         assert!(router[0].names.iter().any(|known| known == name), "{:?}", router[0].names);
     }
@@ -207,6 +207,6 @@ fn an_unlisted_node_needs_an_unused_id() {
     opens(dir, "late", "ranch://the%20farm/node/4").unwrap();
 }
 
-fn certificates_at(path: &Path) -> Vec<ranch_proto::tls::Certificate> {
-    ranch_proto::tls::certificates(path, &fs::read(path).unwrap()).unwrap()
+fn certificates_at(path: &Path) -> Vec<ranch_net::tls::Certificate> {
+    ranch_net::tls::certificates(path, &fs::read(path).unwrap()).unwrap()
 }

@@ -7,7 +7,7 @@ use ranch_proto::config::{Config, NodeConfig};
 
 use super::finding::Finding;
 
-/// Maximum files that a node opens by itself: 512 of its state (`raft/src/state/options.rs`), its
+/// Maximum files that a node opens by itself: 512 of its state (`store/src/db/options.rs`), its
 /// logs, a few connections to each other node, and a reserve of the same size.
 const NODE_FILES: u64 = 1_024;
 

@@ -6,9 +6,9 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use ranch_net::link::{LinkOptions, Links};
 use ranch_proto::NodeId;
 use ranch_proto::config::{Config, NodeConfig};
-use ranch_proto::link::{LinkOptions, Links};
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use tokio::net::TcpStream;
 

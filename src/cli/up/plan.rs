@@ -5,9 +5,9 @@ use std::net::{TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ranch_net::tls::Security;
 use ranch_proto::api_key::Secret;
 use ranch_proto::config::host_and_port;
-use ranch_proto::tls::Security;
 
 use super::super::error::CliError;
 use super::super::http::Trust;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use ranch_proto::link::{FrameReceiver, MESSAGE_BYTES_MAX, frame_queue};
+use ranch_net::link::{FrameReceiver, MESSAGE_BYTES_MAX, frame_queue};
 use ranch_proto::schema::{
     AppendRequest, Command, Frame, Gossip, ListChanges, ReadRequest, read_request,
 };

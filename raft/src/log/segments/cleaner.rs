@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::MutexGuard;
+use ranch_store::DiskSpace;
 
 use super::Segments;
 use super::appender::SPARES_MAX;
@@ -11,7 +12,6 @@ use super::file::{Location, SegmentId};
 use super::frame::{Batch, Operation};
 use super::index::Usage;
 use super::replay::{Frames, lost};
-use crate::blob_gc::DiskSpace;
 use crate::log::crash_point::crash_point;
 use crate::log::engine::{EngineError, sync_dir};
 

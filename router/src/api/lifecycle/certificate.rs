@@ -1,9 +1,9 @@
 //! Revokes the certificate of a router or node.
 
 use http::StatusCode;
+use ranch_net::tls::CertificateId;
 use ranch_proto::Shards;
 use ranch_proto::schema::meta_command::Action;
-use ranch_proto::tls::CertificateId;
 use serde_json::json;
 
 use super::propose;

@@ -234,9 +234,9 @@ impl MemoryShards {
         body: request::Body,
     ) -> Result<reply::Body, ShardError> {
         let leader = *self.leader.lock();
-        let stale = matches!(&body, request::Body::Read(read) if read.stale);
+        let is_stale_read = matches!(&body, request::Body::Read(read) if read.stale);
         let reached = relay && leader.is_some();
-        if !reached && leader != Some(node.0) && !stale {
+        if !reached && leader != Some(node.0) && !is_stale_read {
             return Err(ShardError::NotLeader { leader: leader.map(NodeId), term: 1 });
         }
         self.record_call(record_call, &body)?;

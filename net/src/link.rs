@@ -1,0 +1,278 @@
+//! Links: long-lived, multiplexed connections between the processes of a ranch.
+//!
+//! A [`Link`] carries requests to one peer over one bidirectional stream and reconnects by itself.
+//! Many requests can be in flight: ids match replies to them, and frames that are waiting are sent
+//! as one message. Invariants:
+//!
+//! - A request is sent at most once.
+//! - If the connection breaks before the reply, the caller gets [`ShardError::Unknown`]. If the
+//!   request was not queued, it gets another error.
+//! - Requests of one [`Flow`] that are sent from one task arrive in the order in which they were
+//!   sent.
+//! - No request and no reply ends the connection, whatever its size.
+//!
+//! [`Links`] holds the links of a process by peer and lane. [`RemoteShards`] implements
+//! [`Shards`](ranch_proto::Shards) on top of them, for a router outside of any node. Below a link
+//! is a [`Connection`], which uses TLS or not.
+
+mod active_connection;
+mod addresses;
+mod clock;
+mod connection;
+mod dial;
+mod envelope;
+mod filter;
+mod flow;
+mod frame_queue;
+mod framed;
+mod host_names;
+mod join_call;
+mod links;
+mod peer_liveness;
+mod pending_requests;
+mod remote_shards;
+mod task;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+
+pub use active_connection::PendingReply;
+pub use clock::{clock_us, expiry};
+pub use connection::{Caller, Connection};
+pub use envelope::Envelope;
+#[cfg(feature = "faults")]
+pub use filter::{Filter, Verdict};
+pub use flow::{Flow, FlowShares};
+pub use frame_queue::{FrameReceiver, FrameSender, FrameTooLarge, Outgoing, frame_queue};
+pub use framed::{Inbound, start_framed};
+pub use host_names::listen;
+pub use join_call::{JoinCallError, ask_to_join};
+pub use links::{Lane, Links};
+pub use peer_liveness::PeerInfo;
+pub use remote_shards::RemoteShards;
+
+use active_connection::ActiveConnection;
+use addresses::Addresses;
+use dial::Dialer;
+use filter::LinkFilter;
+use peer_liveness::PeerLiveness;
+use task::LinkTask;
+
+use crate::tls::Security;
+use ranch_proto::ids::NodeId;
+use ranch_proto::refusal::ShardError;
+use ranch_proto::schema::{Hello, Reply, Request, WatchRequest, Watcher};
+use ranch_proto::versions::SupportedVersions;
+
+/// Maximum size of a message on a link, in bytes.
+pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of a message that the dialling side of a framed link accepts, in bytes. Nodes below
+/// cluster version 4 do not limit their replies; their longest list of phexts has about 25 MB.
+const REPLY_BYTES_MAX: usize = 32 << 20;
+/// Maximum size of the first message, which has the hello, in bytes.
+const HELLO_BYTES_MAX: usize = 4 << 10;
+/// Time after which bytes that keep arriving count as a sign of life, although their message or its
+/// reply is not complete.
+pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between HTTP/2 pings, which both ends of a connection send. Without them, a process
+/// that only waits for a reply would never notice that the other machine has disappeared.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which an unanswered HTTP/2 ping closes the connection.
+pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How a process introduces itself on its links, and how it protects them.
+#[derive(Clone, Debug)]
+pub struct LinkOptions {
+    /// Id of the node; 0 for a router.
+    pub node: u32,
+    /// Release version of the binary.
+    pub version: String,
+    /// Random number that the process chose when it started.
+    pub boot: u64,
+    /// Empty until it is known.
+    pub cluster_id: Arc<RwLock<bytes::Bytes>>,
+    /// Protection of all connections.
+    pub security: Security,
+}
+
+impl LinkOptions {
+    /// The hello that this process sends first, at either end of a link.
+    #[must_use]
+    pub fn hello(&self) -> Hello {
+        let supported = SupportedVersions::ours();
+        Hello {
+            protocol: supported.protocols.min,
+            cluster_id: self.cluster_id.read().clone(),
+            node: self.node,
+            version: self.version.clone(),
+            boot: self.boot,
+            versions: Some(supported.to_wire()),
+        }
+    }
+
+    /// The request for the changes of the directory after `epoch`.
+    #[must_use]
+    pub fn watch_request(&self, epoch: u64) -> WatchRequest {
+        let (node, version, boot) = (self.node, self.version.clone(), self.boot);
+        let format_max = SupportedVersions::ours().formats.max;
+        let caller = Some(Watcher { node, version, boot, format_max });
+        WatchRequest { epoch, cluster_id: self.cluster_id.read().clone(), caller }
+    }
+}
+
+/// A link to one peer. Dropping it closes the connection.
+pub struct Link {
+    state: Arc<LinkState>,
+    task: tokio::task::JoinHandle<()>,
+}
+
+/// State that a [`Link`] shares with its [`LinkTask`].
+struct LinkState {
+    /// `None` while the link is not connected.
+    active: RwLock<Option<Arc<ActiveConnection>>>,
+    /// Notified whenever the link has connected.
+    connected: Notify,
+    /// See [`Links::peer_refused`].
+    refused: Arc<Notify>,
+    liveness: PeerLiveness,
+}
+
+impl Link {
+    /// Starts a link to `node`, which is expected at one of `addresses`.
+    #[must_use]
+    fn start(
+        node: NodeId,
+        addresses: Arc<Addresses>,
+        options: LinkOptions,
+        dialer: Dialer,
+        filter: LinkFilter,
+        refused: Arc<Notify>,
+    ) -> Self {
+        let state = Arc::new(LinkState {
+            active: RwLock::new(None),
+            connected: Notify::new(),
+            refused,
+            liveness: PeerLiveness::new(),
+        });
+        let task = LinkTask { node, addresses, options, dialer, filter, state: Arc::clone(&state) };
+        Self { state, task: tokio::spawn(task.run()) }
+    }
+
+    /// Queues a request at once.
+    ///
+    /// # Errors
+    /// [`ShardError::Unavailable`] if the link is not connected, [`ShardError::Overloaded`] if its
+    /// flow has no room, and [`ShardError::Invalid`] if it is too large. It is not sent then.
+    pub fn send(&self, request: Request) -> Result<PendingReply, ShardError> {
+        let (connection, flow) = (self.connection()?, Flow::of(&request));
+        if !connection.queue.has_room(flow) {
+            return Err(queue_full());
+        }
+        connection.send(flow, request)
+    }
+
+    /// Sends a request when its flow has room, and waits for its reply until `deadline`.
+    ///
+    /// # Errors
+    /// As [`Link::send`], the refusal of the peer, and [`ShardError::Unknown`] if the deadline
+    /// passes or the connection breaks before the reply.
+    pub async fn call(&self, request: Request, deadline: Instant) -> Result<Reply, ShardError> {
+        let (connection, flow) = (self.connection()?, Flow::of(&request));
+        if !connection.queue.has_room(flow) {
+            let room = tokio::time::timeout_at(deadline.into(), connection.queue.room(flow));
+            Box::pin(room).await.map_err(|_| queue_full())?;
+        }
+        let pending = connection.send(flow, request)?;
+        drop(connection);
+        tokio::time::timeout_at(deadline.into(), pending)
+            .await
+            .unwrap_or_else(|_| Err(unknown("no reply before the deadline")))
+    }
+
+    fn connection(&self) -> Result<Arc<ActiveConnection>, ShardError> {
+        self.state.active.read().clone().ok_or_else(not_connected)
+    }
+
+    /// Time since the peer last sent anything, replies to pings included, accurate to a few
+    /// milliseconds. Counts from the start of the link if the peer never has.
+    #[must_use]
+    pub fn silence(&self) -> Duration {
+        self.state.liveness.silence()
+    }
+
+    /// If the peer has restarted: when its previous process last sent anything.
+    #[must_use]
+    pub fn peer_died_at(&self) -> Option<Instant> {
+        self.state.liveness.died_at()
+    }
+
+    /// Since when nothing listens where the peer answered last, so that its process must have
+    /// ended. `None` if that is not known, for example if the whole machine cannot be reached.
+    #[must_use]
+    pub fn refused_since(&self) -> Option<Instant> {
+        self.state.liveness.refused_since()
+    }
+
+    /// The process at the other end, from its last hello.
+    #[must_use]
+    pub fn peer(&self) -> Option<PeerInfo> {
+        self.state.liveness.peer()
+    }
+
+    /// The negotiated protocol version; `None` before the first hello of the peer.
+    #[must_use]
+    pub fn protocol(&self) -> Option<u32> {
+        self.state.liveness.protocol()
+    }
+
+    /// Waits until the link is connected.
+    pub async fn connected(&self) {
+        loop {
+            let connected = self.state.connected.notified();
+            tokio::pin!(connected);
+            // Registers for notifications before the check, so that none is missed in between.
+            connected.as_mut().enable();
+            if self.is_connected() {
+                return;
+            }
+            connected.await;
+        }
+    }
+
+    /// Whether the link is connected now.
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        self.state.active.read().is_some()
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.task.abort();
+        self.state.disconnect("the link was closed");
+    }
+}
+
+impl LinkState {
+    /// Ends the current connection, if there is one, and all requests on it.
+    fn disconnect(&self, reason: &str) {
+        if let Some(active) = self.active.write().take() {
+            active.close(reason);
+        }
+    }
+}
+
+fn queue_full() -> ShardError {
+    ShardError::Overloaded { detail: "the queue of the link is full".into() }
+}
+
+fn not_connected() -> ShardError {
+    ShardError::Unavailable { detail: "no connection to the node".into() }
+}
+
+fn unknown(detail: &str) -> ShardError {
+    ShardError::Unknown { detail: detail.into() }
+}

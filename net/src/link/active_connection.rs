@@ -1,0 +1,161 @@
+//! The caller's end of a connection: queues requests, and cancels those that nobody waits for.
+
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+
+use ranch_proto::refusal::ShardError;
+use ranch_proto::schema::{Reply, Request, frame, request};
+use ranch_proto::versions::CANCEL_SINCE;
+use tokio::sync::oneshot;
+
+use super::clock::PeerClock;
+use super::filter::{LinkFilter, OutgoingQueue};
+use super::flow::Flow;
+use super::frame_queue::{FrameSender, Outgoing};
+use super::pending_requests::PendingRequests;
+use super::{not_connected, unknown};
+
+/// A connection on which the peer has introduced itself.
+pub(super) struct ActiveConnection {
+    pub(super) queue: FrameSender,
+    pub(super) pending: PendingRequests,
+    pub(super) clock: PeerClock,
+    filtered: OutgoingQueue,
+    protocol: u32,
+}
+
+/// A request that has been queued. The future resolves to its reply. Dropping it earlier cancels
+/// the request, if that is a read or command of a tenant.
+pub struct PendingReply {
+    id: u64,
+    flow: Flow,
+    connection: Weak<ActiveConnection>,
+    reply: oneshot::Receiver<Result<Reply, ShardError>>,
+}
+
+impl ActiveConnection {
+    pub(super) fn new(queue: FrameSender, filter: &LinkFilter, protocol: u32) -> Arc<Self> {
+        let (pending, clock) = (PendingRequests::default(), PeerClock::default());
+        Arc::new(Self { filtered: filter.outgoing(queue.clone()), queue, pending, clock, protocol })
+    }
+
+    /// Queues a request, whether or not its flow has room.
+    pub(super) fn send(
+        self: &Arc<Self>,
+        flow: Flow,
+        mut request: Request,
+    ) -> Result<PendingReply, ShardError> {
+        self.clock.translate(&mut request);
+        let (waiter, reply) = oneshot::channel();
+        let id = self.pending.add(waiter).ok_or_else(not_connected)?;
+        let outgoing = Outgoing::new(flow, id, frame::Body::Request(request)).map_err(|error| {
+            self.pending.forget(id);
+            ShardError::invalid(format!("the request is too large: {error}"))
+        })?;
+        self.filtered.push(outgoing);
+        Ok(PendingReply { id, flow, connection: Arc::downgrade(self), reply })
+    }
+
+    /// Sends a ping with id 0, whose reply nobody waits for: any message shows that the peer is
+    /// alive.
+    pub(super) fn ping(&self) {
+        let request = Request { body: Some(request::Body::Ping(true)), ..Request::default() };
+        if self.queue.has_room(Flow::LINK) {
+            self.filtered.push(Outgoing::small(Flow::LINK, 0, frame::Body::Request(request)));
+        }
+    }
+
+    /// Ends the connection and all requests on it.
+    pub(super) fn close(&self, reason: &str) {
+        self.pending.close(reason);
+        self.queue.abandon();
+    }
+
+    fn cancel(&self, flow: Flow, id: u64) {
+        let is_unanswered = self.pending.forget(id) && flow.is_tenant();
+        if is_unanswered && !self.queue.remove(id) && self.protocol >= CANCEL_SINCE {
+            self.filtered.push(Outgoing::small(flow, id, frame::Body::Cancel(true)));
+        }
+    }
+}
+
+impl Future for PendingReply {
+    type Output = Result<Reply, ShardError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.reply)
+            .poll(cx)
+            .map(|result| result.unwrap_or_else(|_| Err(unknown("the link was closed"))))
+    }
+}
+
+impl Drop for PendingReply {
+    fn drop(&mut self) {
+        if let Some(connection) = self.connection.upgrade() {
+            connection.cancel(self.flow, self.id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::StreamExt as _;
+
+    use super::*;
+    use crate::link::filter::FilterSlot;
+    use crate::link::{FrameReceiver, Lane, MESSAGE_BYTES_MAX, frame_queue};
+    use ranch_proto::ids::NodeId;
+    use ranch_proto::schema::{AppendRequest, Frame, ReadRequest};
+
+    fn connect(protocol: u32) -> (Arc<ActiveConnection>, FrameReceiver) {
+        let (queue, sent) = frame_queue();
+        let filter = FilterSlot::default().link(NodeId(1), Lane::Data);
+        (ActiveConnection::new(queue, &filter, protocol), sent)
+    }
+
+    fn send(
+        connection: &Arc<ActiveConnection>,
+        body: request::Body,
+    ) -> Result<PendingReply, ShardError> {
+        let request = Request { body: Some(body), ..Request::default() };
+        connection.send(Flow::of(&request), request)
+    }
+
+    fn read(tenant: &str) -> request::Body {
+        request::Body::Read(ReadRequest { tenant: tenant.to_owned(), ..ReadRequest::default() })
+    }
+
+    /// The frames that follow a request whose caller leaves after it was sent.
+    async fn after_leaving(protocol: u32, body: request::Body, is_answered: bool) -> Vec<Frame> {
+        let (connection, mut sent) = connect(protocol);
+        let pending = send(&connection, body).unwrap();
+        assert_eq!(sent.next().await.unwrap().frames().count(), 1);
+        if is_answered {
+            connection.pending.complete(pending.id, Reply::default());
+        }
+        drop(pending);
+        drop(connection);
+        let rest: Vec<_> = sent.collect().await;
+        rest.into_iter().flat_map(crate::link::Envelope::frames).map(Result::unwrap).collect()
+    }
+
+    #[tokio::test]
+    async fn only_unanswered_requests_of_tenants_are_cancelled() {
+        let cancel = Frame { id: 1, body: Some(frame::Body::Cancel(true)) };
+        assert_eq!(after_leaving(CANCEL_SINCE, read("a"), false).await, [cancel]);
+        assert_eq!(after_leaving(CANCEL_SINCE, read("a"), true).await, []);
+        assert_eq!(after_leaving(CANCEL_SINCE - 1, read("a"), false).await, []);
+        let append = request::Body::Append(AppendRequest::default());
+        assert_eq!(after_leaving(CANCEL_SINCE, append, false).await, []);
+    }
+
+    #[tokio::test]
+    async fn oversized_request_fails_only_itself() {
+        let (connection, mut sent) = connect(CANCEL_SINCE);
+        let oversized = send(&connection, read(&"a".repeat(MESSAGE_BYTES_MAX)));
+        assert!(matches!(oversized, Err(ShardError::Invalid { .. })));
+        let next = send(&connection, read("a")).unwrap();
+        assert_eq!(sent.next().await.unwrap().frames().next().unwrap().unwrap().id, next.id);
+    }
+}

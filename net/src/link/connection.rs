@@ -1,0 +1,318 @@
+//! A connection between two processes, with or without TLS, on either side. With TLS, the handshake
+//! identifies the other process. Faults are logged in words that name the remedy, each kind once a
+//! minute.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use ranch_proto::ids::NodeId;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tonic::transport::server::Connected;
+
+use super::framed::PREFACE;
+use crate::tls::{
+    Certificate, CertificateId, Identity, LogThrottle, Security, Stream, explain_io, lacks_tls,
+};
+
+/// Timeout for connecting.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for the TLS handshake, on the side that connects.
+const CLIENT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for the TLS handshake, on the side that accepts.
+const SERVER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Limits on reading from a peer that was refused; see [`close_refused`].
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+const DRAIN_BYTES_MAX: u64 = 64 << 10;
+/// First byte that a TLS client sends, and first byte with which a TLS server refuses plain text:
+/// the record types of a handshake and of an alert.
+const TLS_HANDSHAKE: u8 = 0x16;
+const TLS_ALERT: u8 = 0x15;
+
+/// The process at the other end of an accepted connection.
+#[derive(Clone, Debug, Default)]
+pub struct Caller {
+    /// Its address.
+    pub addr: Option<SocketAddr>,
+    /// The identity in its certificate; `None` without TLS.
+    pub identity: Option<Identity>,
+    /// The id of its certificate; `None` without TLS.
+    pub certificate: Option<CertificateId>,
+}
+
+/// A connection that has been established, including the TLS handshake.
+pub struct Connection {
+    stream: Stream,
+    caller: Caller,
+    /// Set until the first byte arrives on a connection without TLS: the byte that a peer that uses
+    /// TLS would send first.
+    first_tls_byte: Option<u8>,
+    faults: FaultReporter,
+}
+
+/// Logs the faults of a connection and keeps the last one.
+#[derive(Clone)]
+pub(super) struct FaultReporter {
+    /// How log lines name the peer.
+    peer: String,
+    throttle: Arc<LogThrottle>,
+    last: Arc<Mutex<Option<PeerFault>>>,
+}
+
+/// Why a peer cannot be talked to, as a sentence with "it" for the peer.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct PeerFault {
+    pub(super) message: String,
+    /// One side uses TLS and the other does not.
+    pub(super) tls_mismatch: bool,
+}
+
+impl FaultReporter {
+    pub(super) fn new(peer: String, throttle: Arc<LogThrottle>) -> Self {
+        Self { peer, throttle, last: Arc::default() }
+    }
+
+    /// Removes and returns the last fault.
+    pub(super) fn take(&self) -> Option<PeerFault> {
+        self.last.lock().take()
+    }
+
+    /// Logs and keeps `error` if it is a [`PeerFault`] or an error of TLS, and returns it.
+    fn report(&self, error: io::Error) -> io::Error {
+        let fault = error.get_ref().and_then(|inner| inner.downcast_ref::<PeerFault>()).cloned();
+        let fault = fault.or_else(|| {
+            let message = explain_io(&error)?;
+            Some(PeerFault { message, tls_mismatch: lacks_tls(&error) })
+        });
+        if let Some(fault) = fault {
+            self.throttle.warn(&self.peer, &fault.message);
+            *self.last.lock() = Some(fault);
+        }
+        error
+    }
+}
+
+fn peer_fault(message: impl Into<String>) -> io::Error {
+    let fault = PeerFault { message: message.into(), tls_mismatch: false };
+    io::Error::new(io::ErrorKind::InvalidData, fault)
+}
+
+fn configure(stream: &TcpStream) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    {
+        /// Maximum unsent bytes in the kernel, where no frame can overtake them.
+        const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
+        // Without the option, small frames only wait longer on a busy link.
+        let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+    }
+    stream.set_nodelay(true)
+}
+
+/// Runs `task` with a timeout. `what` names it in the error.
+async fn with_timeout<T>(
+    timeout: Duration,
+    what: &str,
+    task: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let timed_out = || io::Error::new(io::ErrorKind::TimedOut, format!("{what} took too long"));
+    tokio::time::timeout(timeout, task).await.unwrap_or_else(|_| Err(timed_out()))
+}
+
+impl Connection {
+    /// Connects to `addr`. With TLS, it checks that the peer is `node`, or any node of the ranch if
+    /// `node` is `None`.
+    pub(super) async fn dial(
+        addr: &str,
+        node: Option<NodeId>,
+        security: &Security,
+        faults: FaultReporter,
+    ) -> io::Result<Self> {
+        let connecting = super::host_names::connect(addr);
+        let stream = with_timeout(CONNECT_TIMEOUT, "connecting", connecting).await?;
+        configure(&stream)?;
+        let peer = stream.peer_addr().ok();
+        let Security::Tls(credentials) = security else {
+            let caller = Caller { addr: peer, ..Caller::default() };
+            let first_tls_byte = Some(TLS_ALERT);
+            return Ok(Self { stream: stream.into(), caller, first_tls_byte, faults });
+        };
+        let material = credentials.current();
+        let expected = node.map(|node| Identity::node(&material.identity().cluster, node));
+        let config = match &expected {
+            Some(expected) => material.client(expected.clone()),
+            None => material.client_of_any_node(),
+        };
+        let config = config.map_err(io::Error::other)?;
+        // rustls requires a name. The verifier ignores it and checks the identity instead.
+        let name = ServerName::try_from("ranch").map_err(io::Error::other)?;
+        let handshake = TlsConnector::from(config).connect(name, stream);
+        let stream = with_timeout(CLIENT_HANDSHAKE_TIMEOUT, "the TLS handshake", handshake).await;
+        let stream = TlsStream::from(stream.map_err(|error| faults.report(error))?).into();
+        let caller = Caller { addr: peer, identity: expected, certificate: None };
+        Ok(Self { stream, caller, first_tls_byte: None, faults })
+    }
+
+    /// Accepts an incoming connection.
+    ///
+    /// # Errors
+    /// With TLS, if the handshake fails or the peer has no certificate of this ranch. The error has
+    /// been logged.
+    pub async fn accept(
+        stream: TcpStream,
+        security: &Security,
+        throttle: &Arc<LogThrottle>,
+    ) -> io::Result<Self> {
+        configure(&stream)?;
+        let addr = stream.peer_addr().ok();
+        let host = addr.map_or_else(|| "?".to_owned(), |addr| addr.ip().to_string());
+        let peer = format!("a connection from {host} is refused");
+        let faults = FaultReporter::new(peer, Arc::clone(throttle));
+        let Security::Tls(credentials) = security else {
+            let caller = Caller { addr, ..Caller::default() };
+            let first_tls_byte = Some(TLS_HANDSHAKE);
+            return Ok(Self { stream: stream.into(), caller, first_tls_byte, faults });
+        };
+        let acceptor = TlsAcceptor::from(credentials.current().server());
+        let handshake = acceptor.accept(stream).into_fallible();
+        let handshake = async { Ok(handshake.await) };
+        let accepted = with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the TLS handshake", handshake);
+        let stream = match accepted.await? {
+            Ok(stream) => TlsStream::from(stream),
+            Err((error, stream)) => {
+                let error = faults.report(error);
+                close_refused(stream).await;
+                return Err(error);
+            }
+        };
+        let (identity, id) = identity_of(&stream).map_err(|error| faults.report(error))?;
+        let caller = Caller { addr, identity: Some(identity), certificate: Some(id) };
+        Ok(Self { stream: stream.into(), caller, first_tls_byte: None, faults })
+    }
+
+    /// Whether the caller begins a framed link and not HTTP/2. Consumes the preface of the former.
+    ///
+    /// # Errors
+    /// If the connection fails, or the caller sends nothing.
+    pub async fn is_framed_link(&mut self) -> io::Result<bool> {
+        let first = with_timeout(SERVER_HANDSHAKE_TIMEOUT, "the first byte", self.stream.peek());
+        if first.await.map_err(|error| self.faults.report(error))? != Some(PREFACE) {
+            return Ok(false);
+        }
+        self.read_u8().await?;
+        // Takes the place of HTTP/2 pings.
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::net::sockopt;
+
+            let socket = &*self.stream.tcp();
+            sockopt::set_tcp_keepidle(socket, super::KEEPALIVE_INTERVAL)?;
+            sockopt::set_tcp_keepintvl(socket, Duration::from_secs(1))?;
+            sockopt::set_socket_keepalive(socket, true)?;
+        }
+        Ok(true)
+    }
+
+    /// Recognises a peer that uses TLS by the first byte that it sends.
+    fn check_first_byte(&mut self, byte: u8) -> io::Result<()> {
+        if self.first_tls_byte.take() != Some(byte) {
+            return Ok(());
+        }
+        let message =
+            "it uses TLS, but this process does not: set `dir` in [tls] of the ranch.toml here";
+        let fault = PeerFault { message: message.to_owned(), tls_mismatch: true };
+        Err(self.faults.report(io::Error::new(io::ErrorKind::InvalidData, fault)))
+    }
+}
+
+/// Closes the connection of a refused peer so that the peer can read the reason. Closing it with
+/// unread bytes would reset it, and the peer would lose the TLS alert that was sent last.
+async fn close_refused(mut stream: TcpStream) {
+    let drain = async {
+        // Errors do not matter: the peer may be gone already.
+        let _ = stream.shutdown().await;
+        let _ = tokio::io::copy(&mut stream.take(DRAIN_BYTES_MAX), &mut tokio::io::sink()).await;
+    };
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
+}
+
+/// The identity in the peer's certificate, and the certificate's id.
+fn identity_of(stream: &TlsStream<TcpStream>) -> io::Result<(Identity, CertificateId)> {
+    let (_, connection) = stream.get_ref();
+    if connection.alpn_protocol() != Some(b"h2") {
+        return Err(peer_fault("it is not a process of a ranch: it does not use HTTP/2"));
+    }
+    let leaf = connection.peer_certificates().and_then(<[_]>::first);
+    let leaf = leaf.ok_or_else(|| peer_fault("it has no certificate"))?;
+    let certificate = Certificate::parse(leaf.clone().into_owned()).map_err(peer_fault)?;
+    certificate.identity.clone().zip(Some(certificate.id)).ok_or_else(|| {
+        let owner = certificate.owner();
+        peer_fault(format!("its certificate is for {owner}: it needs one made by `ranch certs`"))
+    })
+}
+
+impl Connected for Connection {
+    type ConnectInfo = Caller;
+
+    fn connect_info(&self) -> Caller {
+        self.caller.clone()
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        match Pin::new(&mut self.stream).poll_read(cx, buffer) {
+            Poll::Ready(Err(error)) => Poll::Ready(Err(self.faults.report(error))),
+            Poll::Ready(Ok(())) => match buffer.filled().get(before) {
+                Some(byte) if self.first_tls_byte.is_some() => {
+                    Poll::Ready(self.check_first_byte(*byte))
+                }
+                _ => Poll::Ready(Ok(())),
+            },
+            Poll::Pending => Poll::Pending,
+        }
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,149 @@
+//! Connecting to nodes, with the HTTP/2 settings that all connections share.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use hyper_util::rt::TokioIo;
+use ranch_proto::ids::NodeId;
+use tokio::io::AsyncWriteExt as _;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Code, Status};
+use tower_service::Service;
+
+use super::connection::{Connection, FaultReporter, PeerFault};
+use super::framed::PREFACE;
+use super::task::LinkError;
+use super::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
+use crate::tls::{LogThrottle, Security};
+
+/// Initial HTTP/2 window of a stream and of a connection, in bytes.
+const WINDOW_BYTES: u32 = 8 << 20;
+
+/// Connects to nodes, with or without TLS.
+#[derive(Clone, Default)]
+pub(super) struct Dialer {
+    security: Security,
+    throttle: Arc<LogThrottle>,
+}
+
+/// A channel to a node that remembers what was wrong with its connection.
+#[derive(Clone)]
+pub(super) struct PeerChannel {
+    pub(super) inner: Channel,
+    faults: FaultReporter,
+}
+
+impl Dialer {
+    pub(super) fn new(security: Security) -> Self {
+        Self { security, throttle: Arc::default() }
+    }
+
+    /// Connects to `node`, which is expected at `addr`.
+    pub(super) async fn dial(&self, node: NodeId, addr: &str) -> Result<PeerChannel, LinkError> {
+        self.connect(Some(node), format!("node {node} at {addr}"), addr).await
+    }
+
+    /// Connects to `node` at `addr` for a framed link.
+    pub(super) async fn dial_framed(&self, node: NodeId, addr: &str) -> io::Result<Connection> {
+        let peer = format!("node {node} at {addr}");
+        let faults = FaultReporter::new(peer, Arc::clone(&self.throttle));
+        let mut connection = Connection::dial(addr, Some(node), &self.security, faults).await?;
+        connection.write_u8(PREFACE).await?;
+        Ok(connection)
+    }
+
+    /// Connects to whichever node is at `addr`.
+    pub(super) async fn dial_any(&self, addr: &str) -> Result<PeerChannel, LinkError> {
+        self.connect(None, addr.to_owned(), addr).await
+    }
+
+    async fn connect(
+        &self,
+        node: Option<NodeId>,
+        peer: String,
+        addr: &str,
+    ) -> Result<PeerChannel, LinkError> {
+        let faults = FaultReporter::new(peer, Arc::clone(&self.throttle));
+        let security = self.security.clone();
+        let connector = Connector { node, addr: addr.to_owned(), security, faults: faults.clone() };
+        let endpoint = Endpoint::from_shared(format!("http://{addr}"));
+        let channel = endpoint
+            .map_err(|source| LinkError::Address { source })?
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+            .connect_with_connector(connector)
+            .await;
+        match channel {
+            Ok(inner) => Ok(PeerChannel { inner, faults }),
+            Err(source) => Err(match faults.take() {
+                Some(fault) => fault.into(),
+                None => LinkError::Connect { source },
+            }),
+        }
+    }
+
+    /// Logs a warning if `status` says that the node refuses this process.
+    pub(super) fn warn_refused(&self, node: NodeId, status: &Status) {
+        if let Some(reason) = refusal(status) {
+            self.throttle.warn(&format!("node {node} refuses this process"), reason);
+        }
+    }
+}
+
+/// Why a node refuses this process; `None` for a temporary failure.
+fn refusal(status: &Status) -> Option<&str> {
+    let refused = matches!(status.code(), Code::PermissionDenied | Code::FailedPrecondition);
+    refused.then(|| status.message())
+}
+
+impl PeerChannel {
+    /// Turns the status of a failed call into an error that names the cause, if that is known.
+    pub(super) fn explain(&self, status: Status) -> LinkError {
+        if let Some(fault) = self.faults.take() {
+            return fault.into();
+        }
+        match refusal(&status) {
+            Some(reason) => LinkError::Refused { reason: reason.to_owned() },
+            None => LinkError::Stream { status: Box::new(status) },
+        }
+    }
+}
+
+impl From<PeerFault> for LinkError {
+    fn from(PeerFault { message: reason, tls_mismatch }: PeerFault) -> Self {
+        if tls_mismatch { Self::TlsMismatch { reason } } else { Self::Refused { reason } }
+    }
+}
+
+/// Adapts [`Connection::dial`] to tonic.
+struct Connector {
+    node: Option<NodeId>,
+    addr: String,
+    security: Security,
+    faults: FaultReporter,
+}
+
+type Connecting = Pin<Box<dyn Future<Output = io::Result<TokioIo<Connection>>> + Send>>;
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Connection>;
+    type Error = io::Error;
+    type Future = Connecting;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _uri: Uri) -> Connecting {
+        let (node, addr) = (self.node, self.addr.clone());
+        let (security, faults) = (self.security.clone(), self.faults.clone());
+        Box::pin(async move {
+            let connection = Connection::dial(&addr, node, &security, faults).await?;
+            Ok(TokioIo::new(connection))
+        })
+    }
+}

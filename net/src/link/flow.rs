@@ -1,0 +1,136 @@
+//! Flows: the streams of requests that share a link, and their shares of its limits.
+
+use std::collections::HashMap;
+
+use ranch_proto::schema::{Command, Request, read_request, request};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Maximum operations and bytes of text of a small command.
+const SMALL_OPS_MAX: usize = 20;
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
+/// Requests, or their replies, that keep their order on a link. Tenants are given by a hash of
+/// their ids. Each has several flows, so that its small requests overtake its own bulk work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Flow {
+    /// The ranch's own messages about a group, including those of Raft.
+    Internal(u32),
+    /// Pieces of a backup of a group.
+    Export(u32),
+    /// Reads of one scroll, or of the usage.
+    Lookup(u64),
+    /// All other reads that do not wait.
+    Pages(u64),
+    /// Reads that wait for a change.
+    Watch(u64),
+    /// Commands with few operations and short texts.
+    SmallCommand(u64),
+    /// All other commands.
+    BulkCommand(u64),
+}
+
+impl Flow {
+    /// The flow of hellos, pings, and other frames that concern the link itself.
+    pub const LINK: Self = Self::Internal(u32::MAX);
+
+    /// The flow of a request and of its reply.
+    #[must_use]
+    pub fn of(request: &Request) -> Self {
+        use read_request::Kind;
+
+        match &request.body {
+            Some(request::Body::Read(read)) => {
+                let tenant = xxh3_64(read.tenant.as_bytes());
+                match &read.kind {
+                    Some(Kind::Get(_) | Kind::Usage(_)) => Self::Lookup(tenant),
+                    Some(Kind::Changes(list)) if list.wait_ms > 0 => Self::Watch(tenant),
+                    _ => Self::Pages(tenant),
+                }
+            }
+            Some(request::Body::Command(command)) => {
+                let flow = if is_small(command) { Self::SmallCommand } else { Self::BulkCommand };
+                flow(xxh3_64(command.tenant.as_bytes()))
+            }
+            Some(request::Body::Export(_)) => Self::Export(request.group),
+            Some(request::Body::Ping(_)) => Self::LINK,
+            _ => Self::Internal(request.group),
+        }
+    }
+
+    /// Whether these are reads or commands of a tenant. Only those have shares and are cancelled.
+    #[must_use]
+    pub fn is_tenant(self) -> bool {
+        !matches!(self, Self::Internal(_) | Self::Export(_))
+    }
+}
+
+fn is_small(command: &Command) -> bool {
+    command.stage.is_none()
+        && command.ops.len() <= SMALL_OPS_MAX
+        && command.ops.iter().map(|op| op.text.len()).sum::<usize>() <= SMALL_BYTES_MAX
+}
+
+/// A number of bytes that flows share. A flow may grow while it holds less than a fraction of what
+/// is free, so busy flows always leave room for another one.
+#[derive(Debug)]
+pub struct FlowShares {
+    limit: usize,
+    divisor: usize,
+    total: usize,
+    /// Has no flow without bytes.
+    held: HashMap<Flow, usize>,
+}
+
+impl FlowShares {
+    /// A flow that is alone gets `limit / (divisor + 1)` bytes.
+    #[must_use]
+    pub fn new(limit: usize, divisor: usize) -> Self {
+        Self { limit, divisor, total: 0, held: HashMap::new() }
+    }
+
+    /// Whether a flow may add another item, of any size.
+    #[must_use]
+    pub fn has_room(&self, flow: Flow) -> bool {
+        let held = self.held.get(&flow).copied().unwrap_or(0);
+        held * self.divisor < self.limit.saturating_sub(self.total)
+    }
+
+    /// Counts bytes until they are released.
+    pub fn hold(&mut self, flow: Flow, bytes: usize) {
+        self.total += bytes;
+        *self.held.entry(flow).or_default() += bytes;
+    }
+
+    /// Undoes [`FlowShares::hold`].
+    pub fn release(&mut self, flow: Flow, bytes: usize) {
+        self.total -= bytes;
+        if let Some(held) = self.held.get_mut(&flow) {
+            *held -= bytes;
+            if *held == 0 {
+                self.held.remove(&flow);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_flows_leave_room_for_another_one() {
+        let mut shares = FlowShares::new(1_000, 1);
+        let fill = |tenant| {
+            let mut held = 0;
+            while shares.has_room(Flow::Pages(tenant)) {
+                shares.hold(Flow::Pages(tenant), 10);
+                held += 10;
+            }
+            held
+        };
+        assert_eq!([1, 2, 3].map(fill), [500, 250, 130]);
+        assert!(shares.has_room(Flow::Lookup(1)));
+        shares.release(Flow::Pages(1), 500);
+        assert!(shares.has_room(Flow::Pages(2)) && shares.held.len() == 2);
+    }
+}

@@ -1,0 +1,390 @@
+//! The frames that wait to be sent on one end of a link.
+//!
+//! [Flows](Flow) take turns by bytes, so a small frame overtakes the large ones of other flows. The
+//! frames of one flow keep their order. Waiting frames are packed into one message, so a busy link
+//! sends few large messages instead of many small ones.
+
+use std::collections::{BTreeMap, HashMap};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use futures_util::Stream;
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+use prost::Message as _;
+use ranch_proto::schema::{Frame, frame};
+use tokio::sync::Notify;
+
+use super::MESSAGE_BYTES_MAX;
+use super::clock::clock_us;
+use super::envelope::{Envelope, encode_frame};
+use super::flow::{Flow, FlowShares};
+
+/// Maximum size of a frame in bytes. Its message also has a reading of the clock.
+const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;
+/// Maximum frames per message.
+const MESSAGE_FRAMES_MAX: usize = 256;
+/// Maximum size of a message with several frames, in bytes.
+const MESSAGE_TARGET_BYTES: usize = 512 << 10;
+/// Bytes that the frames of all tenants share, of which one flow gets a ninth.
+const TENANT_BYTES_MAX: usize = 32 << 20;
+const TENANT_SHARE_DIVISOR: usize = 8;
+/// Maximum number of other frames. Their senders limit the bytes in flight.
+const INTERNAL_FRAMES_MAX: usize = 16_384;
+
+/// A frame that is small enough to be sent.
+#[derive(Debug)]
+pub struct Outgoing {
+    flow: Flow,
+    bytes: usize,
+    pub(super) frame: Box<Frame>,
+}
+
+/// A frame that no peer would accept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{bytes} bytes exceed the limit of {FRAME_BYTES_MAX} for a message between processes")]
+pub struct FrameTooLarge {
+    bytes: usize,
+}
+
+impl Outgoing {
+    /// The frame with this id and body.
+    ///
+    /// # Errors
+    /// If it does not fit into a message.
+    pub fn new(flow: Flow, id: u64, body: frame::Body) -> Result<Self, FrameTooLarge> {
+        let outgoing = Self::small(flow, id, body);
+        let bytes = outgoing.bytes;
+        if bytes > FRAME_BYTES_MAX { Err(FrameTooLarge { bytes }) } else { Ok(outgoing) }
+    }
+
+    /// As [`Outgoing::new`], for a body that is known to be small.
+    #[must_use]
+    pub fn small(flow: Flow, id: u64, body: frame::Body) -> Self {
+        let frame = Box::new(Frame { id, body: Some(body) });
+        Self { flow, bytes: frame.encoded_len(), frame }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.bytes + size_of::<Frame>()
+    }
+}
+
+/// Creates the queue of one end of a link.
+#[must_use]
+pub fn frame_queue() -> (FrameSender, FrameReceiver) {
+    let queue = Arc::new(Queue::default());
+    (FrameSender(Arc::new(CloseOnDrop(Arc::clone(&queue)))), FrameReceiver { queue, clock: false })
+}
+
+/// Adds frames to a queue, which is closed when the last clone is dropped.
+#[derive(Clone)]
+pub struct FrameSender(Arc<CloseOnDrop>);
+
+/// Takes the messages from a queue: the outgoing half of a link.
+pub struct FrameReceiver {
+    queue: Arc<Queue>,
+    clock: bool,
+}
+
+struct CloseOnDrop(Arc<Queue>);
+
+#[derive(Default)]
+struct Queue {
+    state: Mutex<State>,
+    receiver: AtomicWaker,
+    /// Notified after frames were removed.
+    shrunk: Notify,
+}
+
+/// The place of a frame in the queue: the bytes that its flow will have sent with it, counted on a
+/// scale that all flows share, and its number.
+type Turn = (u64, u64);
+
+struct State {
+    frames: BTreeMap<Turn, Outgoing>,
+    /// The last turn of each flow that has frames, and their number.
+    flows: HashMap<Flow, (Turn, usize)>,
+    /// The frames of tenants by their ids.
+    turns: HashMap<u64, Turn>,
+    /// Bytes in the turn of the frame that was sent last. A flow without frames continues here.
+    sent: u64,
+    added: u64,
+    tenants: FlowShares,
+    internal_frames: usize,
+    is_closed: bool,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self {
+            frames: BTreeMap::new(),
+            flows: HashMap::new(),
+            turns: HashMap::new(),
+            sent: 0,
+            added: 0,
+            tenants: FlowShares::new(TENANT_BYTES_MAX, TENANT_SHARE_DIVISOR),
+            internal_frames: 0,
+            is_closed: false,
+        }
+    }
+}
+
+impl State {
+    fn push(&mut self, outgoing: Outgoing) {
+        self.added += 1;
+        let (last, count) = self.flows.entry(outgoing.flow).or_insert(((self.sent, 0), 0));
+        *last = (last.0 + outgoing.bytes as u64, self.added);
+        *count += 1;
+        if outgoing.flow.is_tenant() {
+            self.tenants.hold(outgoing.flow, outgoing.memory_bytes());
+            self.turns.insert(outgoing.frame.id, *last);
+        } else {
+            self.internal_frames += 1;
+        }
+        self.frames.insert(*last, outgoing);
+    }
+
+    fn remove(&mut self, turn: Turn) -> Option<Outgoing> {
+        let outgoing = self.frames.remove(&turn)?;
+        if let Some((_, count)) = self.flows.get_mut(&outgoing.flow) {
+            *count -= 1;
+            if *count == 0 {
+                self.flows.remove(&outgoing.flow);
+            }
+        }
+        if outgoing.flow.is_tenant() {
+            self.tenants.release(outgoing.flow, outgoing.memory_bytes());
+            self.turns.remove(&outgoing.frame.id);
+        } else {
+            self.internal_frames -= 1;
+        }
+        Some(outgoing)
+    }
+
+    fn take_message(&mut self) -> Vec<Outgoing> {
+        let (mut message, mut bytes) = (Vec::new(), 0);
+        while message.len() < MESSAGE_FRAMES_MAX
+            && let Some((&turn, next)) = self.frames.first_key_value()
+            && (message.is_empty() || bytes + next.bytes <= MESSAGE_TARGET_BYTES)
+        {
+            bytes += next.bytes;
+            self.sent = turn.0;
+            message.extend(self.remove(turn));
+        }
+        message
+    }
+}
+
+impl Queue {
+    /// Drops all frames, and those that are added later.
+    fn abandon(&self) {
+        *self.state.lock() = State { is_closed: true, ..State::default() };
+        self.receiver.wake();
+        self.shrunk.notify_waiters();
+    }
+}
+
+impl FrameSender {
+    fn queue(&self) -> &Queue {
+        &self.0.0
+    }
+
+    /// Adds a frame, whether or not its flow has room. Drops it if the link has ended.
+    pub fn push(&self, outgoing: Outgoing) {
+        let mut state = self.queue().state.lock();
+        if !state.is_closed {
+            state.push(outgoing);
+            drop(state);
+            self.queue().receiver.wake();
+        }
+    }
+
+    /// Removes the frame of a tenant with this id. Returns whether it was still waiting.
+    #[must_use]
+    pub fn remove(&self, id: u64) -> bool {
+        let mut state = self.queue().state.lock();
+        let Some(turn) = state.turns.get(&id).copied() else { return false };
+        let removed = state.remove(turn);
+        drop(state);
+        self.queue().shrunk.notify_waiters();
+        removed.is_some()
+    }
+
+    /// Whether a flow may add a frame.
+    #[must_use]
+    pub fn has_room(&self, flow: Flow) -> bool {
+        let state = self.queue().state.lock();
+        if flow.is_tenant() {
+            state.tenants.has_room(flow)
+        } else {
+            state.internal_frames < INTERNAL_FRAMES_MAX
+        }
+    }
+
+    /// Waits until a flow may add a frame, or the link has ended.
+    pub async fn room(&self, flow: Flow) {
+        while !self.has_room(flow) {
+            let mut shrunk = pin!(self.queue().shrunk.notified());
+            // Registers for notifications before the check, so that none is missed in between.
+            shrunk.as_mut().enable();
+            if !self.has_room(flow) {
+                shrunk.await;
+            }
+        }
+    }
+
+    /// Whether the link has ended.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.queue().state.lock().is_closed
+    }
+
+    /// Ends the link without sending the waiting frames.
+    pub(super) fn abandon(&self) {
+        self.queue().abandon();
+    }
+}
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.state.lock().is_closed = true;
+        self.0.receiver.wake();
+    }
+}
+
+impl FrameReceiver {
+    /// Ends each message with a reading of this process's clock.
+    #[must_use]
+    pub fn with_clock(mut self) -> Self {
+        self.clock = true;
+        self
+    }
+
+    /// Waits for a frame. `false` if the queue is empty and closed.
+    pub(super) async fn has_frames(&self) -> bool {
+        poll_fn(|cx| self.poll_frames(cx)).await
+    }
+
+    fn poll_frames(&self, cx: &Context<'_>) -> Poll<bool> {
+        self.queue.receiver.register(cx.waker());
+        let state = self.queue.state.lock();
+        match (state.frames.is_empty(), state.is_closed) {
+            (true, false) => Poll::Pending,
+            (is_empty, _) => Poll::Ready(!is_empty),
+        }
+    }
+
+    /// Removes the frames of the next message, and appends them to `buffer`.
+    pub(super) fn encode_message(&self, buffer: &mut Vec<u8>) {
+        let message = self.queue.state.lock().take_message();
+        self.queue.shrunk.notify_waiters();
+        for outgoing in message {
+            encode_frame(&outgoing.frame, buffer);
+        }
+        if self.clock {
+            let body = Some(frame::Body::ClockUs(clock_us(Instant::now())));
+            encode_frame(&Frame { id: 0, body }, buffer);
+        }
+    }
+
+    /// Whether no further frame will be added.
+    pub(super) fn is_closed(&self) -> bool {
+        self.queue.state.lock().is_closed
+    }
+}
+
+impl Stream for FrameReceiver {
+    type Item = Envelope;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Envelope>> {
+        Poll::Ready(ready!(self.poll_frames(cx)).then(|| {
+            let mut buffer = Vec::new();
+            self.encode_message(&mut buffer);
+            Envelope(buffer.into())
+        }))
+    }
+}
+
+impl Drop for FrameReceiver {
+    fn drop(&mut self) {
+        self.queue.abandon();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{FutureExt as _, StreamExt as _};
+
+    use super::*;
+    use ranch_proto::schema::Hello;
+
+    const BULK: Flow = Flow::BulkCommand(1);
+
+    fn frame_of(flow: Flow, id: u64, bytes: usize) -> Result<Outgoing, FrameTooLarge> {
+        let hello = Hello { cluster_id: vec![0; bytes].into(), ..Hello::default() };
+        Outgoing::new(flow, id, frame::Body::Hello(hello))
+    }
+
+    async fn next_ids(receiver: &mut FrameReceiver) -> Vec<u64> {
+        receiver.next().await.unwrap().frames().map(|frame| frame.unwrap().id).collect()
+    }
+
+    #[tokio::test]
+    async fn waiting_frames_are_sent_together_up_to_the_limits() {
+        let (queue, receiver) = frame_queue();
+        for id in 0..304 {
+            queue.push(frame_of(BULK, id, if id < 300 { 1 } else { 200 << 10 }).unwrap());
+        }
+        drop(queue);
+        let sizes: Vec<usize> = receiver.map(|message| message.frames().count()).collect().await;
+        assert_eq!(sizes, [256, 46, 2]);
+    }
+
+    #[tokio::test]
+    async fn small_frames_overtake_only_those_of_other_flows() {
+        let (queue, mut receiver) = frame_queue();
+        for (id, bytes) in [(1, 600 << 10), (2, 600 << 10), (3, 1)] {
+            queue.push(frame_of(BULK, id, bytes).unwrap());
+        }
+        assert_eq!(next_ids(&mut receiver).await, [1]);
+        queue.push(frame_of(Flow::SmallCommand(1), 4, 100).unwrap());
+        queue.push(frame_of(Flow::Internal(1), 5, 100).unwrap());
+        for expected in [&[4, 5][..], &[2], &[3]] {
+            assert_eq!(next_ids(&mut receiver).await, expected);
+        }
+        let state = queue.queue().state.lock();
+        assert!(state.flows.is_empty() && state.turns.is_empty() && state.internal_frames == 0);
+    }
+
+    #[tokio::test]
+    async fn full_flow_waits_for_room_without_blocking_others() {
+        let (queue, mut receiver) = frame_queue();
+        let mut id = 0;
+        while queue.has_room(BULK) {
+            id += 1;
+            queue.push(frame_of(BULK, id, 1 << 20).unwrap());
+        }
+        assert_eq!(id, 4);
+        assert!(queue.has_room(Flow::BulkCommand(2)) && queue.has_room(Flow::LINK));
+        let mut room = pin!(queue.room(BULK));
+        assert!(room.as_mut().now_or_never().is_none());
+        assert!(queue.remove(1) && !queue.remove(1));
+        room.await;
+        assert_eq!(next_ids(&mut receiver).await, [2]);
+    }
+
+    #[tokio::test]
+    async fn largest_frame_fits_into_a_message() {
+        assert!(frame_of(BULK, 1, FRAME_BYTES_MAX).is_err());
+        let (queue, receiver) = frame_queue();
+        queue.push(frame_of(BULK, 1, 100 << 10).unwrap());
+        queue.push(frame_of(BULK, 2, FRAME_BYTES_MAX - 12).unwrap());
+        drop(queue);
+        let sizes: Vec<_> = receiver.with_clock().map(|sent| sent.encoded_len()).collect().await;
+        assert!(sizes.len() == 2 && sizes[1] <= MESSAGE_BYTES_MAX, "{sizes:?}");
+    }
+}

@@ -1,0 +1,249 @@
+//! The links of one process, by peer and lane.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::RwLock;
+use ranch_proto::ids::NodeId;
+use ranch_proto::refusal::ShardError;
+use ranch_proto::schema::{NodeStatusReply, NodeStatusRequest, Reply, Request};
+use tokio::sync::Notify;
+use tonic::transport::Channel;
+
+use super::addresses::Addresses;
+use super::dial::Dialer;
+use super::filter::FilterSlot;
+use super::task::client_on;
+use super::{Link, LinkOptions};
+use crate::service::ranch_client::RanchClient;
+
+/// Selects one of two links to a peer, so that urgent messages do not wait behind large ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Lane {
+    /// For heartbeats, votes and leadership transfers.
+    Control,
+    /// For log entries and client requests.
+    Data,
+}
+
+/// The links to all peers whose address is known.
+pub struct Links {
+    options: LinkOptions,
+    dialer: Dialer,
+    peers: RwLock<HashMap<NodeId, PeerLinks>>,
+    filter: FilterSlot,
+    refused: Arc<Notify>,
+}
+
+struct PeerLinks {
+    addresses: Arc<Addresses>,
+    control: Option<Arc<Link>>,
+    data: Option<Arc<Link>>,
+}
+
+impl Links {
+    /// Without peers; add them with [`Links::add_peer`]. A link is started when it is first used.
+    #[must_use]
+    pub fn new(options: LinkOptions) -> Self {
+        let dialer = Dialer::new(options.security.clone());
+        let (peers, filter) = (RwLock::default(), FilterSlot::default());
+        Self { options, dialer, peers, filter, refused: Arc::default() }
+    }
+
+    /// The options that all links share.
+    #[must_use]
+    pub fn options(&self) -> &LinkOptions {
+        &self.options
+    }
+
+    /// Installs a filter that applies to all links from now on.
+    #[cfg(feature = "faults")]
+    pub fn set_filter(&self, filter: Arc<dyn super::Filter>) {
+        self.filter.set(filter);
+    }
+
+    /// Adds a peer, or an address of a known peer. Links try all known addresses until the peer
+    /// answers. Existing connections are not affected.
+    pub fn add_peer(&self, node: NodeId, addr: &str) {
+        let new =
+            || PeerLinks { addresses: Arc::new(Addresses::new(addr)), control: None, data: None };
+        self.peers.write().entry(node).or_insert_with(new).addresses.add(addr);
+    }
+
+    /// As [`Links::add_peer`], but ignores unknown peers.
+    pub fn learn_address(&self, node: NodeId, addr: &str) {
+        if let Some(peer) = self.peers.read().get(&node) {
+            peer.addresses.add(addr);
+        }
+    }
+
+    /// Closes the links to a peer and forgets its addresses.
+    pub fn remove_peer(&self, node: NodeId) {
+        self.peers.write().remove(&node);
+    }
+
+    /// All peers with their current address, in no particular order.
+    #[must_use]
+    pub fn peers(&self) -> Vec<(NodeId, String)> {
+        let peers = self.peers.read();
+        peers.iter().map(|(node, peer)| (*node, peer.addresses.current())).collect()
+    }
+
+    fn addresses(&self, node: NodeId) -> Result<Vec<String>, ShardError> {
+        let peers = self.peers.read();
+        peers.get(&node).map(|peer| peer.addresses.all()).ok_or_else(|| no_address(node))
+    }
+
+    /// Returns after [`Link::refused_since`] has changed for one of the links. One task at a time
+    /// can wait for it.
+    pub async fn peer_refused(&self) {
+        self.refused.notified().await;
+    }
+
+    /// Whether the control link to a peer is connected.
+    #[must_use]
+    pub fn is_connected(&self, node: NodeId) -> bool {
+        self.get(node, Lane::Control).is_some_and(|link| link.is_connected())
+    }
+
+    /// The link to a peer on one lane, which is started if necessary; `None` for an unknown peer.
+    #[must_use]
+    pub fn get(&self, node: NodeId, lane: Lane) -> Option<Arc<Link>> {
+        if let Some(link) = self.peers.read().get(&node).and_then(|peer| peer.lane(lane)) {
+            return Some(link);
+        }
+        let mut peers = self.peers.write();
+        let peer = peers.get_mut(&node)?;
+        let addresses = Arc::clone(&peer.addresses);
+        let slot = match lane {
+            Lane::Control => &mut peer.control,
+            Lane::Data => &mut peer.data,
+        };
+        let filter = self.filter.link(node, lane);
+        let (options, dialer) = (self.options.clone(), self.dialer.clone());
+        let refused = Arc::clone(&self.refused);
+        let start = || Arc::new(Link::start(node, addresses, options, dialer, filter, refused));
+        Some(Arc::clone(slot.get_or_insert_with(start)))
+    }
+
+    /// A client on a new connection, for calls outside of links.
+    ///
+    /// # Errors
+    /// [`ShardError::Unavailable`] if the peer is unknown or cannot be reached.
+    pub async fn client(&self, node: NodeId) -> Result<RanchClient<Channel>, ShardError> {
+        self.check_reachable(node)?;
+        let mut last = no_address(node);
+        for addr in self.addresses(node)? {
+            match self.client_at(node, &addr).await {
+                Ok(client) => return Ok(client),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    fn check_reachable(&self, node: NodeId) -> Result<(), ShardError> {
+        if self.filter.link(node, Lane::Data).can_connect() {
+            return Ok(());
+        }
+        Err(ShardError::Unavailable { detail: format!("node {node} cannot be reached") })
+    }
+
+    async fn client_at(
+        &self,
+        node: NodeId,
+        addr: &str,
+    ) -> Result<RanchClient<Channel>, ShardError> {
+        let channel = self.dialer.dial(node, addr).await;
+        let channel = channel.map_err(|error| ShardError::unavailable(error.to_string()))?;
+        Ok(client_on(&channel))
+    }
+
+    /// As [`Links::client`], but accepts any node of the ranch that answers at an address of this
+    /// one.
+    ///
+    /// # Errors
+    /// As [`Links::client`].
+    pub(super) async fn any_client(
+        &self,
+        node: NodeId,
+    ) -> Result<RanchClient<Channel>, ShardError> {
+        self.check_reachable(node)?;
+        let mut last = no_address(node);
+        for addr in self.addresses(node)? {
+            match self.dialer.dial_any(&addr).await {
+                Ok(channel) => return Ok(client_on(&channel)),
+                Err(error) => last = ShardError::unavailable(error.to_string()),
+            }
+        }
+        Err(last)
+    }
+
+    /// Logs a warning if `status` says that the node refuses this process; at most once a minute.
+    pub fn warn_refused(&self, node: NodeId, status: &tonic::Status) {
+        self.dialer.warn_refused(node, status);
+    }
+
+    /// Sends a request to a peer on the data lane and waits for the reply until `deadline`.
+    ///
+    /// # Errors
+    /// As [`Link::call`], and [`ShardError::Unavailable`] if the peer is unknown.
+    pub async fn call(
+        &self,
+        node: NodeId,
+        request: Request,
+        deadline: Instant,
+    ) -> Result<Reply, ShardError> {
+        let link = self.get(node, Lane::Data).ok_or_else(|| no_address(node))?;
+        link.call(request, deadline).await
+    }
+
+    /// The status of a node, requested on a new connection.
+    ///
+    /// # Errors
+    /// [`ShardError::Unavailable`] if the node does not reply before `deadline`.
+    pub async fn node_status(
+        &self,
+        node: NodeId,
+        deadline: Instant,
+    ) -> Result<NodeStatusReply, ShardError> {
+        let no_status = |reason: String| ShardError::Unavailable {
+            detail: format!("node {node} returned no status: {reason}"),
+        };
+        let request = async {
+            self.check_reachable(node)?;
+            let mut last = no_address(node);
+            for addr in self.addresses(node)? {
+                let reply = match self.client_at(node, &addr).await {
+                    Ok(mut client) => client.node_status(NodeStatusRequest {}).await,
+                    Err(error) => {
+                        last = error;
+                        continue;
+                    }
+                };
+                last = match reply.map(tonic::Response::into_inner) {
+                    Ok(reply) if reply.node == node.0 => return Ok(reply),
+                    Ok(reply) => no_status(format!("node {} answers at {addr}", reply.node)),
+                    Err(status) => no_status(status.to_string()),
+                };
+            }
+            Err(last)
+        };
+        let result = tokio::time::timeout_at(deadline.into(), request).await;
+        result.unwrap_or_else(|_| Err(no_status("no reply before the deadline".to_owned())))
+    }
+}
+
+fn no_address(node: NodeId) -> ShardError {
+    ShardError::Unavailable { detail: format!("the address of node {node} is not known") }
+}
+
+impl PeerLinks {
+    fn lane(&self, lane: Lane) -> Option<Arc<Link>> {
+        match lane {
+            Lane::Control => self.control.clone(),
+            Lane::Data => self.data.clone(),
+        }
+    }
+}

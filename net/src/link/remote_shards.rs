@@ -1,0 +1,163 @@
+//! [`Shards`] for a router outside of any node. All requests use links. The directory and the
+//! leaders come from the watch stream of one node; if it ends, the router follows another node.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ranch_proto::directory::{Directory, SharedDirectory};
+use ranch_proto::ids::NodeId;
+use ranch_proto::refusal::ShardError;
+use ranch_proto::schema::{NodeStatusReply, Reply, Request, WatchEvent, record};
+use ranch_proto::shards::{LeaderTable, Shards};
+use tokio::sync::watch;
+
+use super::{LinkOptions, Links};
+
+/// Delay between attempts to follow a node.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Time without an event after which the router follows another node. Nodes send empty events to
+/// keep the stream alive.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// See the module.
+pub struct RemoteShards {
+    links: Arc<Links>,
+    directory: SharedDirectory,
+    leaders: Arc<LeaderTable>,
+    epochs: watch::Receiver<u64>,
+    follower: tokio::task::JoinHandle<()>,
+}
+
+impl RemoteShards {
+    /// Connects to the ranch of these nodes and follows its directory.
+    #[must_use]
+    pub fn start(nodes: &[(NodeId, String)], options: LinkOptions) -> Self {
+        let links = Arc::new(Links::new(options));
+        for (node, addr) in nodes {
+            links.add_peer(*node, addr);
+        }
+        let (epoch, epochs) = watch::channel(0);
+        let directory = SharedDirectory::default();
+        let leaders = Arc::new(LeaderTable::default());
+        let follower = Follower {
+            links: Arc::clone(&links),
+            directory: Arc::clone(&directory),
+            leaders: Arc::clone(&leaders),
+            epoch,
+        };
+        Self { links, directory, leaders, epochs, follower: tokio::spawn(follower.run()) }
+    }
+}
+
+impl Drop for RemoteShards {
+    fn drop(&mut self) {
+        self.follower.abort();
+    }
+}
+
+impl Shards for RemoteShards {
+    async fn call(
+        &self,
+        node: NodeId,
+        request: Request,
+        deadline: Instant,
+    ) -> Result<Reply, ShardError> {
+        self.links.call(node, request, deadline).await
+    }
+
+    async fn node_status(
+        &self,
+        node: NodeId,
+        deadline: Instant,
+    ) -> Result<NodeStatusReply, ShardError> {
+        self.links.node_status(node, deadline).await
+    }
+
+    fn directory(&self) -> &SharedDirectory {
+        &self.directory
+    }
+
+    fn leaders(&self) -> &Arc<LeaderTable> {
+        &self.leaders
+    }
+
+    fn epochs(&self) -> watch::Receiver<u64> {
+        self.epochs.clone()
+    }
+}
+
+/// The task that keeps the directory and the leaders up to date.
+struct Follower {
+    links: Arc<Links>,
+    directory: SharedDirectory,
+    leaders: Arc<LeaderTable>,
+    epoch: watch::Sender<u64>,
+}
+
+impl Follower {
+    async fn run(self) {
+        let mut turn = fastrand::usize(..);
+        loop {
+            let mut peers = self.links.peers();
+            peers.sort();
+            turn = turn.wrapping_add(1);
+            if let Some((node, _)) = peers.get(turn % peers.len().max(1)) {
+                self.follow(*node).await;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Follows one node until its stream ends or is silent for too long.
+    async fn follow(&self, node: NodeId) {
+        // Any node will do, because each has the whole directory. If nodes have exchanged their
+        // addresses, this is how the router learns the new ones.
+        let Ok(mut client) = self.links.any_client(node).await else { return };
+        let epoch = self.directory.read().epoch;
+        let request = self.links.options().watch_request(epoch);
+        let opened = tokio::time::timeout(SILENCE_MAX, client.watch(request)).await;
+        let mut events = match opened {
+            Ok(Ok(response)) => response.into_inner(),
+            Ok(Err(status)) => {
+                self.links.warn_refused(node, &status);
+                tracing::debug!(%node, "cannot watch the directory: {status}");
+                return;
+            }
+            Err(_) => return,
+        };
+        while let Ok(Ok(Some(event))) = tokio::time::timeout(SILENCE_MAX, events.message()).await {
+            self.apply(event);
+        }
+    }
+
+    fn apply(&self, event: WatchEvent) {
+        event.leaders.iter().for_each(|leader| self.leaders.learn_from(leader));
+        let mut directory = self.directory.write();
+        if event.epoch < directory.epoch || (!event.full && event.records.is_empty()) {
+            return;
+        }
+        if event.full {
+            *directory = Directory::default();
+        }
+        for record in event.records {
+            self.update_peers(&record);
+            directory.apply(record);
+        }
+        directory.epoch = event.epoch;
+        if let Some(cluster) = &directory.cluster {
+            self.links.options().cluster_id.write().clone_from(&cluster.cluster_id);
+        }
+        drop(directory);
+        self.epoch.send_replace(event.epoch);
+    }
+
+    /// Adds or removes the links to a node when its record changes.
+    fn update_peers(&self, record: &ranch_proto::schema::Record) {
+        let Some(record::Entity::Node(node)) = &record.entity else { return };
+        if record.removed {
+            self.links.remove_peer(NodeId(node.id));
+        } else {
+            self.links.add_peer(NodeId(node.id), &node.addr);
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! The task that keeps a link connected: it connects, delivers replies, and detects a dead peer.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{io, iter};
+
+use ranch_proto::ids::NodeId;
+use ranch_proto::schema::{Frame, frame};
+use ranch_proto::versions::{FRAMED_LINKS_SINCE, NoCommonProtocol};
+use tokio_stream::StreamExt as _;
+use tonic::transport::Channel;
+
+use super::active_connection::ActiveConnection;
+use super::addresses::Addresses;
+use super::dial::{Dialer, PeerChannel};
+use super::filter::LinkFilter;
+use super::framed::{Inbound, start_framed};
+use super::{
+    Flow, FrameReceiver, FrameSender, LinkOptions, LinkState, MESSAGE_BYTES_MAX, Outgoing,
+    REPLY_BYTES_MAX, frame_queue,
+};
+use crate::service::ranch_client::RanchClient;
+
+/// Time between two checks of the silence.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Silence of the peer after which the link sends a ping.
+const PING_AFTER: Duration = Duration::from_millis(210);
+/// Silence of the peer after which the link disconnects, to which the time of a round trip is
+/// added.
+const DEAD_AFTER: Duration = Duration::from_millis(500);
+/// Timeout for opening the stream on a new connection, and for the peer's hello.
+const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
+/// Delay between attempts to connect, to which up to half of it is added.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The same after the end of a connection that lasted at least [`STABLE_AFTER`]: whether the peer
+/// still listens shows whether its process has ended.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(5);
+const STABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// See the module.
+pub(super) struct LinkTask {
+    pub(super) node: NodeId,
+    pub(super) addresses: Arc<Addresses>,
+    pub(super) options: LinkOptions,
+    pub(super) dialer: Dialer,
+    pub(super) filter: LinkFilter,
+    pub(super) state: Arc<LinkState>,
+}
+
+/// A connection on which the peer has introduced itself.
+struct NewConnection {
+    active: Arc<ActiveConnection>,
+    inbound: Inbound,
+    /// Time until the hello of the peer arrived.
+    round_trip: Duration,
+}
+
+/// Why a link could not connect, or why its connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    #[error("invalid address: {source}")]
+    Address { source: tonic::transport::Error },
+    #[error("cannot connect: {source}")]
+    Connect { source: tonic::transport::Error },
+    #[error("cannot connect: {0}")]
+    ConnectFramed(#[from] io::Error),
+    #[error("the stream failed: {status}")]
+    Stream { status: Box<tonic::Status> },
+    #[error("refused: {reason}")]
+    Refused { reason: String },
+    /// One side uses TLS and the other does not.
+    #[error("refused: {reason}")]
+    TlsMismatch { reason: String },
+    #[error("the peer closed the stream")]
+    Closed,
+    #[error("the peer sent a malformed message: {0}")]
+    Malformed(#[from] prost::DecodeError),
+    #[error("the peer did not begin with a hello")]
+    NoHello,
+    #[error("a test blocks connections to the peer")]
+    Blocked,
+    #[error("the peer has been silent for {DEAD_AFTER:?}")]
+    Silent,
+    #[error(transparent)]
+    NoCommonProtocol(#[from] NoCommonProtocol),
+    #[error("node {found} answers at this address")]
+    UnexpectedNode { found: NodeId },
+}
+
+impl LinkError {
+    /// Whether nothing listens at the address.
+    fn is_connection_refused(&self) -> bool {
+        let first: &(dyn Error + 'static) = self;
+        iter::successors(Some(first), |&error| error.source()).any(|error| {
+            let error = error.downcast_ref::<io::Error>();
+            error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+        })
+    }
+}
+
+impl LinkTask {
+    /// Runs until the task is aborted.
+    pub(super) async fn run(self) {
+        let mut last_logged = String::new();
+        let mut answered_at = String::new();
+        loop {
+            let addr = self.addresses.current();
+            let mut delay = RETRY_DELAY;
+            let error = match self.connect(&addr).await {
+                Ok(connection) => {
+                    answered_at.clone_from(&addr);
+                    let connected = Instant::now();
+                    let error = self.serve(&addr, connection).await;
+                    if connected.elapsed() >= STABLE_AFTER {
+                        delay = FIRST_RETRY_DELAY;
+                    }
+                    error
+                }
+                Err(error) => {
+                    self.addresses.failed(&addr);
+                    if addr == answered_at
+                        && error.is_connection_refused()
+                        && self.state.liveness.record_refusal()
+                    {
+                        self.state.refused.notify_one();
+                    }
+                    error
+                }
+            };
+            self.state.disconnect(&error.to_string());
+            // Repeated failures of one kind are logged once.
+            let message = format!("{addr}: {error}");
+            if message != last_logged {
+                tracing::info!(node = %self.node, peer = %addr, "link down: {error}");
+                last_logged = message;
+            }
+            tokio::time::sleep(delay.mul_f64(1.0 + fastrand::f64() / 2.0)).await;
+        }
+    }
+
+    /// Uses a connection until it ends, and returns why.
+    async fn serve(&self, addr: &str, connection: NewConnection) -> LinkError {
+        let NewConnection { active, inbound, round_trip } = connection;
+        tracing::debug!(node = %self.node, peer = %addr, "link up");
+        self.addresses.succeeded(addr);
+        *self.state.active.write() = Some(Arc::clone(&active));
+        self.state.connected.notify_waiters();
+        self.deliver_replies(&active, inbound, DEAD_AFTER + round_trip).await
+    }
+
+    /// Connects with gRPC, which every version speaks and which explains refusals. Changes to a
+    /// framed link if the peer supports that.
+    async fn connect(&self, addr: &str) -> Result<NewConnection, LinkError> {
+        if !self.filter.can_connect() {
+            return Err(LinkError::Blocked);
+        }
+        let grpc = self.connect_grpc(addr).await?;
+        if self.state.liveness.protocol() < Some(FRAMED_LINKS_SINCE) {
+            return Ok(grpc);
+        }
+        drop(grpc);
+        let connection = self.dialer.dial_framed(self.node, addr).await?;
+        let (queue, frames) = self.queue_with_hello();
+        self.receive_hello(queue, start_framed(connection, frames, REPLY_BYTES_MAX)).await
+    }
+
+    async fn connect_grpc(&self, addr: &str) -> Result<NewConnection, LinkError> {
+        let channel = self.dialer.dial(self.node, addr).await?;
+        let mut client = client_on(&channel);
+        let (queue, frames) = self.queue_with_hello();
+        let opening = client.link(frames);
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;
+        let response = opened.map_err(|_| LinkError::Silent)?.map_err(|status| {
+            self.dialer.warn_refused(self.node, &status);
+            channel.explain(status)
+        })?;
+        self.receive_hello(queue, Box::pin(response.into_inner())).await
+    }
+
+    fn queue_with_hello(&self) -> (FrameSender, FrameReceiver) {
+        let (queue, frames) = frame_queue();
+        queue.push(Outgoing::small(Flow::LINK, 0, frame::Body::Hello(self.options.hello())));
+        (queue, frames)
+    }
+
+    /// Checks that the peer is the expected node: another node may use its address by now.
+    async fn receive_hello(
+        &self,
+        queue: FrameSender,
+        mut inbound: Inbound,
+    ) -> Result<NewConnection, LinkError> {
+        let began = Instant::now();
+        let first = tokio::time::timeout(OPEN_TIMEOUT, inbound.next()).await;
+        let first = first.map_err(|_| LinkError::Silent)?.ok_or(LinkError::Closed)?;
+        let first = first.map_err(|status| LinkError::Stream { status: Box::new(status) })?;
+        let mut frames = first.frames();
+        let Some(frame::Body::Hello(hello)) = frames.next().transpose()?.and_then(|one| one.body)
+        else {
+            return Err(LinkError::NoHello);
+        };
+        if hello.node != self.node.0 {
+            return Err(LinkError::UnexpectedNode { found: NodeId(hello.node) });
+        }
+        let protocol = self.state.liveness.record_hello(&hello)?;
+        self.state.liveness.record_message();
+        let active = ActiveConnection::new(queue, &self.filter, protocol);
+        deliver(&active, frames)?;
+        Ok(NewConnection { active, inbound, round_trip: began.elapsed().min(OPEN_TIMEOUT) })
+    }
+
+    /// Delivers replies until the stream ends or the peer is silent for `dead_after`.
+    async fn deliver_replies(
+        &self,
+        active: &ActiveConnection,
+        mut inbound: Inbound,
+        dead_after: Duration,
+    ) -> LinkError {
+        let opened = Instant::now();
+        let mut tick = ranch_proto::ticker(CHECK_INTERVAL);
+        loop {
+            tokio::select! {
+                biased;
+                message = inbound.next() => match message {
+                    Some(Ok(_)) if !self.filter.receives() => {}
+                    Some(Ok(envelope)) => {
+                        if let Err(error) = deliver(active, envelope.frames()) {
+                            return error;
+                        }
+                        self.state.liveness.record_message();
+                    }
+                    Some(Err(status)) => return LinkError::Stream { status: Box::new(status) },
+                    None => return LinkError::Closed,
+                },
+                _ = tick.tick() => {
+                    // Silence from before this connection does not count.
+                    let silence = self.state.liveness.silence().min(opened.elapsed());
+                    if silence >= dead_after {
+                        return LinkError::Silent;
+                    }
+                    if silence >= PING_AFTER {
+                        active.ping();
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn deliver(
+    active: &ActiveConnection,
+    frames: impl Iterator<Item = Result<Frame, prost::DecodeError>>,
+) -> Result<(), LinkError> {
+    for frame in frames {
+        let Frame { id, body } = frame?;
+        match body {
+            Some(frame::Body::Reply(reply)) => active.pending.complete(id, reply),
+            Some(frame::Body::ClockUs(peer_us)) => active.clock.record(peer_us, Instant::now()),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// A client for the stream of a link or for single calls.
+pub(super) fn client_on(channel: &PeerChannel) -> RanchClient<Channel> {
+    RanchClient::new(channel.inner.clone())
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}

@@ -1,0 +1,84 @@
+//! TLS between the processes of a ranch.
+//!
+//! A certificate contains the [`Identity`] of a process. [`CertFiles`] has the paths of the
+//! certificates, [`Material`] is their loaded form, and [`Reloadable`] reloads them when the files
+//! change. Invariants:
+//!
+//! - Both sides of a connection must have a certificate of the ranch's own CA.
+//! - The side that connects checks that it has reached the intended node.
+//! - Only TLS 1.3 is used.
+//! - Sessions are not resumed, because they could outlive the certificates.
+//! - Files that cannot be used do not replace the current certificates.
+
+mod certificate;
+mod error;
+mod explain;
+mod files;
+mod identity;
+mod log_throttle;
+mod material;
+mod reloadable;
+mod stream;
+mod verifier;
+
+pub use certificate::{Certificate, CertificateId, certificates, private_key};
+pub use error::TlsError;
+pub use explain::{explain, explain_io, lacks_tls};
+pub use files::CertFiles;
+pub use identity::{Identity, Role};
+pub use log_throttle::LogThrottle;
+pub use material::{Material, provider};
+pub use ranch_proto::config::{CA_STEM, ROUTER_STEM};
+pub use reloadable::{CertificateHealth, Expiry, HasExpiry, Reloadable};
+pub use stream::Stream;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The certificates of a process, which are reloaded when their files change.
+pub type Credentials = Reloadable<Material>;
+
+/// Remaining validity below which a certificate is reported as a problem.
+pub const EXPIRY_NEAR: Duration = Duration::from_hours(14 * 24);
+
+/// How a process protects its connections.
+#[derive(Clone, Default)]
+pub enum Security {
+    /// Without encryption.
+    #[default]
+    Plain,
+    /// With TLS, authenticating both sides.
+    Tls(Arc<Credentials>),
+}
+
+impl Security {
+    /// The certificates, if TLS is used.
+    #[must_use]
+    pub fn credentials(&self) -> Option<&Arc<Credentials>> {
+        match self {
+            Self::Plain => None,
+            Self::Tls(credentials) => Some(credentials),
+        }
+    }
+
+    /// Describes problems with the certificates, in a sentence each.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        self.credentials().map(|credentials| credentials.problems()).unwrap_or_default()
+    }
+}
+
+impl std::fmt::Debug for Security {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Plain => "Plain",
+            Self::Tls(_) => "Tls",
+        })
+    }
+}
+
+/// Seconds since the Unix epoch.
+#[must_use]
+pub fn now_s() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}

@@ -1,0 +1,95 @@
+//! Threads with lower priority for background work, such as reading, writing and hashing whole
+//! shards, so that client requests are served first.
+
+use std::sync::LazyLock;
+use std::thread::JoinHandle;
+use std::{fs, io, thread};
+
+use rustix::process::{Pid, getpid, getpriority_process, setpriority_process};
+
+/// Added to the nice value of background threads. When they compete with a request for a processor,
+/// they get about a tenth of its time, since each step changes the weight by a factor of 1.25 (see
+/// sched(7)). A larger value could starve them while a request waits for a lock that they hold.
+const NICE_STEPS: i32 = 10;
+/// Name of `RocksDB`'s threads for compactions.
+const COMPACTION_THREADS: &str = "rocksdb:low";
+
+/// Nice value of the process when it was started, which threads that serve requests keep.
+static PROCESS_NICE: LazyLock<i32> =
+    LazyLock::new(|| getpriority_process(Some(getpid())).unwrap_or(0));
+
+/// Starts a thread with lower priority than those that serve requests.
+///
+/// # Errors
+/// When the system cannot start another thread.
+pub fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    thread::Builder::new().name(name).spawn(move || {
+        lower_priority(None);
+        work();
+    })
+}
+
+/// Lowers the priority of the threads for compactions. Call this after opening a database, when all
+/// of its threads exist. (`RocksDB` itself can only lower it by 19 steps, to about a seventieth.)
+pub fn lower_compaction_priority() {
+    for (thread, name) in threads() {
+        if name == COMPACTION_THREADS {
+            lower_priority(Some(thread));
+        }
+    }
+}
+
+/// The threads of this process with their names. Empty if `/proc` is not available.
+fn threads() -> Vec<(Pid, String)> {
+    let listed = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let threads = listed.filter_map(|thread| {
+        let id = Pid::from_raw(thread.file_name().to_str()?.parse().ok()?)?;
+        let name = fs::read_to_string(thread.path().join("comm")).ok()?;
+        Some((id, name.trim_end().to_owned()))
+    });
+    threads.collect()
+}
+
+/// Lowers the priority of a thread, by default the current one. Despite the function's name, Linux
+/// sets the priority of a single thread. The work is done even if this fails.
+fn lower_priority(thread: Option<Pid>) {
+    let _ = setpriority_process(thread, *PROCESS_NICE + NICE_STEPS);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+    use crate::rocks;
+
+    #[test]
+    fn spawn_lowers_the_priority_of_the_new_thread_only() {
+        let before = getpriority_process(None).unwrap();
+        let (sender, receiver) = mpsc::sync_channel(1);
+        let report = move || sender.send(getpriority_process(None)).unwrap();
+        spawn("background".into(), report).unwrap();
+        let background = receiver.recv().unwrap().unwrap();
+        assert_eq!(background, (before + NICE_STEPS).min(19));
+        assert_eq!(getpriority_process(None).unwrap(), before);
+    }
+
+    #[test]
+    fn compactions_have_lower_priority_and_flushes_do_not() {
+        let process = getpriority_process(Some(getpid())).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut options = rocks::options(rocks::WRITE_BYTES_PER_S);
+        options.create_if_missing(true);
+        let _db = rocks::open(&options, dir.path()).unwrap();
+        let steps = |name: &str| {
+            let named = threads().into_iter().filter(|(_, found)| found == name);
+            let steps = named.map(|(id, _)| getpriority_process(Some(id)).unwrap() - process);
+            steps.collect::<Vec<_>>()
+        };
+        let (compactions, flushes) = (steps(COMPACTION_THREADS), steps("rocksdb:high"));
+        // The maximum nice value is 19, and the test process may have a high one already.
+        let lowered = (process + NICE_STEPS).min(19) - process;
+        assert!(!compactions.is_empty() && compactions.iter().all(|steps| *steps == lowered));
+        assert!(!flushes.is_empty() && flushes.iter().all(|steps| *steps == 0));
+    }
+}

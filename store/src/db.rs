@@ -1,0 +1,23 @@
+//! The state database of a node: opening it, write batches, views, progress, and disk space.
+
+pub(crate) mod applied;
+pub(crate) mod apply_barrier;
+mod base_level;
+pub(crate) mod batch;
+mod compaction_trigger;
+pub(crate) mod component;
+#[cfg(feature = "failpoints")]
+mod corrupt_row;
+pub(crate) mod erasure;
+pub(crate) mod large_command_permit;
+pub(crate) mod machine;
+pub(crate) mod options;
+pub(crate) mod progress;
+pub(crate) mod reclaim;
+pub(crate) mod run_blocking;
+pub(crate) mod search_index_cache;
+mod search_index_space;
+pub(crate) mod store;
+pub(crate) mod totals_rows;
+pub(crate) mod view;
+pub(crate) mod writer;

@@ -1,0 +1,126 @@
+//! Adapts the size of the base level to the size of the flushed files that are merged into it.
+//!
+//! Flushed files are small if the same scrolls are overwritten, or if the texts are in blob files.
+//! Rewriting a large base level would then be most of the work of compactions. But with a small
+//! one, new rows pass through more levels, which makes storing new scrolls a tenth slower.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::db::store::StateStore;
+use crate::error::StateError;
+
+/// Maximum size of the base level, with which a database is opened. With `RocksDB`'s default of
+/// 256 MiB, rewriting it took a fifth of the processor time under load.
+pub(crate) const BASE_LEVEL_BYTES: u64 = 48 << 20;
+/// The same while flushed files are small.
+const SMALL_BASE_LEVEL_BYTES: u64 = 16 << 20;
+/// Size of a file of the base level. It doubles with further levels.
+pub(crate) const BASE_FILE_BYTES: u64 = 16 << 20;
+/// The same while flushed files are small. Their rows are in a few narrow ranges of keys, and a
+/// compaction rewrites each file that overlaps one.
+const SMALL_BASE_FILE_BYTES: u64 = 4 << 20;
+/// Number of small files in level 0 from which the base level shrinks. That costs a compaction.
+const SMALL_FILES_MIN: u64 = 8;
+/// Average size of flushed files up to which they are small, in MiB.
+const SMALL_FILE_MIB: u64 = 2;
+/// Average size from which they are large, in MiB. In between, the level keeps its size.
+const LARGE_FILE_MIB: u64 = 4;
+
+impl StateStore {
+    /// Shrinks the base level or restores its size. It is small only while disk space `is_ample`.
+    pub(crate) fn adjust_base_level(&self, is_ample: bool) -> Result<(), StateError> {
+        let Some((files, mib)) = self.flushed_files() else { return Ok(()) };
+        let was_small = self.has_small_base_level.load(Relaxed);
+        let is_small = is_ample && has_small_flushes(files, mib).unwrap_or(was_small);
+        if is_small != was_small {
+            let (level_bytes, file_bytes) = if is_small {
+                (SMALL_BASE_LEVEL_BYTES, SMALL_BASE_FILE_BYTES)
+            } else {
+                (BASE_LEVEL_BYTES, BASE_FILE_BYTES)
+            };
+            let set = self.db().set_options(&[
+                ("max_bytes_for_level_base", &level_bytes.to_string()),
+                ("target_file_size_base", &file_bytes.to_string()),
+            ]);
+            set.map_err(StateError::engine("change its base level"))?;
+            self.has_small_base_level.store(is_small, Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Number of the files in level 0, and their total size in MiB.
+    fn flushed_files(&self) -> Option<(u64, u64)> {
+        // A table with a row for each level: its number, files and size.
+        let levels = self.db().property_value("rocksdb.levelstats").ok()??;
+        let row = levels.lines().find_map(|row| row.trim_start().strip_prefix("0 "))?;
+        let mut numbers = row.split_whitespace().map(|number| number.parse().ok());
+        Some((numbers.next()??, numbers.next()??))
+    }
+}
+
+/// Whether so many files of this total size are small; `None` if that is not clear.
+fn has_small_flushes(files: u64, mib: u64) -> Option<bool> {
+    if files >= SMALL_FILES_MIN && mib <= files * SMALL_FILE_MIB {
+        return Some(true);
+    }
+    (files > 0 && mib >= files * LARGE_FILE_MIB).then_some(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::{WaitForCompactOptions, WriteBatch};
+    use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+    use super::*;
+    use crate::db::options::StateOptions;
+    use crate::rocks::blob_gc::DiskSpace;
+
+    /// Flushes rows of 4 KiB that do not compress, and waits for the compactions that follow.
+    fn flush(store: &StateStore, keys: impl Iterator<Item = u32>) {
+        let mut batch = WriteBatch::default();
+        for key in keys {
+            let word = |number| xxh3_64_with_seed(&key.to_be_bytes(), number).to_be_bytes();
+            batch.put(key.to_be_bytes(), (0..512).flat_map(word).collect::<Vec<_>>());
+        }
+        store.write(batch).unwrap();
+        store.flush().unwrap();
+        store.adjust_compactions(DiskSpace::default()).unwrap();
+        store.db().wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+    }
+
+    /// Names of the files in a level.
+    fn files(store: &StateStore, level: i32) -> Vec<String> {
+        let files = store.db().live_files().unwrap().into_iter();
+        files.filter(|file| file.level == level).map(|file| file.name).collect()
+    }
+
+    #[test]
+    fn small_flushes_do_not_rewrite_old_rows_and_large_ones_are_merged_together() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StateStore::open(dir.path(), StateOptions::default()).unwrap();
+        for first in [0, 3_000] {
+            flush(&store, first..first + 3_000);
+        }
+        store.db().compact_range(None::<&[u8]>, None::<&[u8]>);
+        let old = files(&store, 6);
+        assert!(!old.is_empty());
+        for _ in 0..12 {
+            flush(&store, (0..6_000).step_by(50));
+        }
+        assert!(files(&store, 0).is_empty(), "they have been compacted");
+        assert_eq!(files(&store, 6), old);
+        for _ in 0..3 {
+            flush(&store, (0..6_000).step_by(3));
+        }
+        assert_eq!(files(&store, 0).len(), 3, "they would have filled a small base level");
+    }
+
+    #[test]
+    fn few_or_medium_files_change_nothing() {
+        for (files, mib) in [(0, 0), (7, 0), (8, 17), (8, 31), (1, 3)] {
+            assert_eq!(has_small_flushes(files, mib), None, "{files} files, {mib} MiB");
+        }
+        assert_eq!(has_small_flushes(8, 16), Some(true));
+        assert_eq!(has_small_flushes(1, 4), Some(false));
+    }
+}

@@ -1,0 +1,139 @@
+//! A write batch: the rows that a run of log entries puts and deletes, written atomically together
+//! with the applied log id.
+//!
+//! A batch is only written, never read. State machines keep in memory what they changed within it.
+
+use std::sync::Arc;
+
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Bounds};
+use ranch_proto::schema::SnapshotMeta;
+use rocksdb::WriteBatch;
+
+use crate::db::applied::encode_applied;
+use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
+use crate::db::reclaim::RemovedRanges;
+use crate::db::run_blocking::run_blocking;
+use crate::db::store::StateStore;
+use crate::error::StateError;
+
+/// Maximum entries in a batch.
+const ENTRIES_MAX: usize = 256;
+/// Bytes of memory that entries and their rows hold after which a batch is written.
+const BYTES_MAX: usize = 4 << 20;
+/// Bytes that a new batch has room for, so that the rows of most batches are not moved as it grows.
+const RESERVED_BYTES: usize = 16 << 10;
+/// Size of an entry or a batch that can have thousands of operations, in bytes.
+pub(crate) const SLOW_BYTES: usize = 128 << 10;
+
+/// Collects the rows of a run of entries.
+pub(crate) struct ApplyBatch {
+    rows: WriteBatch,
+    entries: usize,
+    held_bytes: usize,
+    closed: bool,
+    removed: RemovedRanges,
+    /// Present while the batch contains a large command.
+    permit: Option<LargeCommandPermit>,
+}
+
+impl Default for ApplyBatch {
+    fn default() -> Self {
+        Self {
+            rows: WriteBatch::with_capacity_bytes(RESERVED_BYTES),
+            entries: 0,
+            held_bytes: 0,
+            closed: false,
+            removed: RemovedRanges::default(),
+            permit: None,
+        }
+    }
+}
+
+impl ApplyBatch {
+    /// Counts an entry, and the bytes of memory that it holds until the batch is written.
+    pub(crate) fn count_entry(&mut self, bytes: usize) {
+        self.entries += 1;
+        self.held_bytes += bytes;
+    }
+
+    /// Counts further bytes of memory that are held until the batch is written.
+    pub(crate) fn count_held_bytes(&mut self, bytes: usize) {
+        self.held_bytes += bytes;
+    }
+
+    /// Bytes of memory that are held until the batch is written, with its rows.
+    pub(crate) fn bytes(&self) -> usize {
+        self.held_bytes + self.rows.size_in_bytes()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries == 0
+    }
+
+    /// Ends the batch after the current entry, because the next one must find its rows in the
+    /// database.
+    pub(crate) fn close(&mut self) {
+        self.closed = true;
+    }
+
+    /// Waits for the permit for large commands, unless this batch has it. The batch ends after the
+    /// current entry, which releases the permit soon.
+    pub(crate) fn acquire_permit(&mut self, limiter: &Arc<LargeCommandLimiter>) {
+        self.close();
+        if self.permit.is_none() {
+            self.permit = Some(run_blocking(|| limiter.acquire()));
+        }
+    }
+
+    /// Whether writing the batch would delay other tasks noticeably.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.permit.is_some() || self.bytes() >= SLOW_BYTES
+    }
+
+    /// Whether the batch must be written now.
+    pub(crate) fn is_full(&self) -> bool {
+        self.closed || self.entries >= ENTRIES_MAX || self.bytes() >= BYTES_MAX
+    }
+
+    pub(crate) fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.rows.put(key, value);
+    }
+
+    /// Appends to a row, or creates it, without reading it.
+    pub(crate) fn append(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.rows.merge(key, value);
+    }
+
+    pub(crate) fn delete(&mut self, key: impl AsRef<[u8]>) {
+        self.rows.delete(key);
+    }
+
+    /// Deletes all rows of a range: those in the database, and those put into this batch so far.
+    /// The node later erases their bytes, which is expensive.
+    pub(crate) fn delete_range(&mut self, (low, high): Bounds) {
+        self.rows.delete_range(&low, &high);
+        self.removed.ranges.push((low, high));
+    }
+
+    /// Counts the bytes of rows in deleted ranges.
+    pub(crate) fn count_removed_bytes(&mut self, bytes: u64) {
+        self.removed.bytes += bytes;
+    }
+
+    /// Writes all rows and the applied log id atomically.
+    pub(crate) fn write(
+        mut self,
+        store: &StateStore,
+        group: GroupId,
+        applied: &SnapshotMeta,
+    ) -> Result<(), StateError> {
+        self.rows.put(keys::applied(group), encode_applied(applied));
+        for range in &self.removed.ranges {
+            store.mark_for_erasure(range, &mut self.rows);
+        }
+        store.write(self.rows)?;
+        store.record_removed(self.removed);
+        Ok(())
+    }
+}

@@ -1,0 +1,169 @@
+//! Settings of the state database: bounded memory first, then few bytes written, then speed.
+
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions,
+    MergeOperands, Options,
+};
+
+use crate::db::base_level::{BASE_FILE_BYTES, BASE_LEVEL_BYTES};
+use crate::rocks;
+use crate::rocks::blob_gc::BlobOptions;
+
+/// Settings of a node's state database.
+#[derive(Clone, Copy, Debug)]
+pub struct StateOptions {
+    /// Size of the cache for blocks, filters and indexes, in bytes.
+    pub block_cache_bytes: usize,
+    /// Size of a write buffer, in bytes. There are at most three.
+    pub write_buffer_bytes: usize,
+    /// Maximum memory of search indexes, in bytes.
+    pub search_index_bytes: usize,
+    /// Maximum large apply batches that all groups build at a time.
+    pub large_batches_max: usize,
+    /// Maximum files kept open.
+    pub open_files_max: i32,
+    /// Size of a blob file, in bytes. Less garbage than that is not collected.
+    pub blob_file_bytes: u64,
+    /// Maximum bytes per second that flushes and compactions write.
+    pub compaction_bytes_per_s: u64,
+    /// Whether files are compacted in the background. Turned off only by tools that copy the
+    /// directory of an open store.
+    pub auto_compaction: bool,
+}
+
+impl Default for StateOptions {
+    /// At most about 100 MiB, which leaves a node of 300 MiB room for logs and connections.
+    fn default() -> Self {
+        Self {
+            block_cache_bytes: 48 << 20,
+            write_buffer_bytes: 16 << 20,
+            search_index_bytes: 64 << 20,
+            large_batches_max: 4,
+            open_files_max: 512,
+            blob_file_bytes: 64 << 20,
+            compaction_bytes_per_s: rocks::WRITE_BYTES_PER_S,
+            auto_compaction: true,
+        }
+    }
+}
+
+/// Size from which texts are stored in blob files, so that compactions do not rewrite them.
+const BLOB_MIN_BYTES: u64 = 8 << 10;
+/// Share of garbage in blob files from which it is collected. With 0.5, reclaiming a byte writes
+/// one to three bytes; with 0.3, it wrote two to six, because shards that leave a node leave
+/// garbage in all files.
+const GARBAGE_SHARE_MIN: f64 = 0.5;
+const BLOOM_BITS: f64 = 10.0;
+const BLOCK_BYTES: usize = 16 << 10;
+/// Minimum size of a shard of the cache. The cache does not keep a block that is larger than its
+/// shard. Earlier versions wrote the filter of a table as one block of up to several MiB.
+const CACHE_SHARD_BYTES: usize = 8 << 20;
+
+impl StateOptions {
+    pub(crate) fn database(&self) -> Options {
+        let cache = cache(self.block_cache_bytes);
+        let mut options = tables(&cache, self.compaction_bytes_per_s);
+        options.create_if_missing(true);
+        options.set_write_buffer_size(self.write_buffer_bytes);
+        options.set_max_write_buffer_number(3);
+        options.set_db_write_buffer_size(self.write_buffer_bytes * 3);
+        options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
+        options.set_target_file_size_base(BASE_FILE_BYTES);
+        options.set_target_file_size_multiplier(2);
+        options.set_memtable_prefix_bloom_ratio(0.05);
+        options.set_memtable_whole_key_filtering(true);
+        options.set_max_open_files(self.open_files_max);
+        options.set_disable_auto_compactions(!self.auto_compaction);
+        self.blobs().set(&mut options);
+        options.set_blob_compression_type(DBCompressionType::Lz4);
+        options.set_merge_operator_associative("append", |_, row, added| Some(append(row, added)));
+        options.set_max_log_file_size(4 << 20);
+        options
+    }
+
+    /// Which values are stored in blob files.
+    pub(crate) fn blobs(&self) -> BlobOptions {
+        BlobOptions {
+            min_bytes: BLOB_MIN_BYTES,
+            file_bytes: self.blob_file_bytes,
+            garbage_ratio: GARBAGE_SHARE_MIN,
+        }
+    }
+
+    /// Options for the staging files of received snapshots. They are written like those of the
+    /// database, with a small cache, since staging never reads.
+    pub(crate) fn staging() -> Options {
+        tables(&Cache::new_lru_cache(1 << 20), rocks::WRITE_BYTES_PER_S)
+    }
+}
+
+/// The result of merge operations, which append to a row.
+fn append(row: Option<&[u8]>, added: &MergeOperands) -> Vec<u8> {
+    row.into_iter().chain(added).collect::<Vec<_>>().concat()
+}
+
+fn cache(bytes: usize) -> Cache {
+    let shards = (bytes / CACHE_SHARD_BYTES).clamp(1, 64);
+    let mut options = LruCacheOptions::default();
+    options.set_capacity(bytes);
+    options.set_num_shard_bits(shards.ilog2().cast_signed());
+    Cache::new_lru_cache_opts(&options)
+}
+
+fn tables(cache: &Cache, compaction_bytes_per_s: u64) -> Options {
+    let mut blocks = BlockBasedOptions::default();
+    blocks.set_block_cache(cache);
+    blocks.set_block_size(BLOCK_BYTES);
+    blocks.set_bloom_filter(BLOOM_BITS, false);
+    // Without this, filters and indexes of many files would exceed the cache.
+    blocks.set_cache_index_and_filter_blocks(true);
+    blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
+    // Whole ones would fill the cache, and each read would load them again.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    let mut options = rocks::options(compaction_bytes_per_s);
+    options.set_block_based_table_factory(&blocks);
+    // Also in the last level, which a small database rewrites after every few flushes: with Zstd,
+    // that takes a tenth of the processor time under load. Files with Zstd can still be read.
+    options.set_compression_type(DBCompressionType::Lz4);
+    options
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+    use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
+
+    use super::*;
+    use crate::db::store::StateStore;
+
+    const ROWS: u32 = 60_000;
+    const READS: u32 = 1_000;
+
+    #[test]
+    fn a_read_loads_little_of_a_filter_that_exceeds_the_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = StateOptions { block_cache_bytes: 64 << 10, ..StateOptions::default() };
+        let store = StateStore::open(dir.path(), options).unwrap();
+        let mut batch = WriteBatch::default();
+        for row in 0..ROWS {
+            batch.put(row.to_be_bytes(), b"text");
+        }
+        store.write(batch).unwrap();
+        store.flush().unwrap();
+        // The filters of files in the first level stay in memory.
+        let mut compaction = CompactOptions::default();
+        compaction.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        store.db().compact_range_opt(None::<&[u8]>, None::<&[u8]>, &compaction);
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut context = PerfContext::default();
+        context.reset();
+        for row in 0..READS {
+            assert!(store.get(&row.to_be_bytes()).unwrap().is_some());
+        }
+        let bytes = context.metric(PerfMetric::BlockReadByte);
+        // A filter has at least a byte for each row.
+        assert!(bytes < u64::from(ROWS) * u64::from(READS) / 4, "{bytes} bytes");
+    }
+}

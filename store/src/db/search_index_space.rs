@@ -1,0 +1,97 @@
+//! The memory and files of a node's search indexes.
+//!
+//! The files have no names. So the system frees them when they are closed, also after a crash.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ranch_search::Storage;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Bytes of disk space for each byte of memory that indexes may use.
+const DISK_PER_MEMORY: usize = 16;
+/// Size from which a segment is stored in a file, in bytes.
+const FILE_BYTES_MIN: usize = 256 << 10;
+/// Minimum bytes that a file counts, which limits the number of open files.
+const FILE_COST_MIN: usize = 4 << 20;
+
+/// The bytes of memory and disk space that are left.
+#[derive(Debug)]
+pub(crate) struct IndexSpace {
+    dir: PathBuf,
+    memory: Arc<Semaphore>,
+    disk: Arc<Semaphore>,
+}
+
+/// The space of one segment, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    _memory: OwnedSemaphorePermit,
+    _disk: OwnedSemaphorePermit,
+}
+
+#[derive(Debug)]
+struct StoredSegment {
+    medium: Medium,
+    _reservation: Reservation,
+}
+
+#[derive(Debug)]
+enum Medium {
+    Memory(Vec<u8>),
+    File(File),
+}
+
+impl IndexSpace {
+    pub(crate) fn new(dir: PathBuf, memory_bytes: usize) -> Self {
+        let limit = |bytes: usize| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
+        let disk = limit(memory_bytes.saturating_mul(DISK_PER_MEMORY));
+        Self { dir, memory: limit(memory_bytes), disk }
+    }
+
+    /// Reserves space for a segment that stores `stored` bytes and needs `memory` bytes besides.
+    pub(crate) fn reserve(&self, stored: usize, memory: usize) -> Option<Reservation> {
+        let (memory, disk) = if stored < FILE_BYTES_MIN {
+            (memory + stored, 0)
+        } else {
+            (memory, stored.max(FILE_COST_MIN))
+        };
+        let take = |left: &Arc<Semaphore>, bytes: usize| {
+            Arc::clone(left).try_acquire_many_owned(bytes.try_into().ok()?).ok()
+        };
+        Some(Reservation { _memory: take(&self.memory, memory)?, _disk: take(&self.disk, disk)? })
+    }
+
+    pub(crate) fn store(
+        &self,
+        mut bytes: Vec<u8>,
+        reservation: Reservation,
+    ) -> io::Result<Box<dyn Storage>> {
+        let medium = if bytes.len() < FILE_BYTES_MIN {
+            bytes.shrink_to_fit();
+            Medium::Memory(bytes)
+        } else {
+            let mut file = tempfile::tempfile_in(&self.dir)?;
+            file.write_all(&bytes)?;
+            Medium::File(file)
+        };
+        Ok(Box::new(StoredSegment { medium, _reservation: reservation }))
+    }
+}
+
+impl Storage for StoredSegment {
+    fn read(&self, range: Range<usize>) -> io::Result<Vec<u8>> {
+        match &self.medium {
+            Medium::Memory(bytes) => bytes.read(range),
+            Medium::File(file) => {
+                let mut bytes = vec![0; range.len()];
+                file.read_exact_at(&mut bytes, range.start as u64)?;
+                Ok(bytes)
+            }
+        }
+    }
+}

@@ -1,0 +1,368 @@
+//! The state database of a node, which holds all of its groups.
+//!
+//! This file owns the directory (`VERSION`, `db/`, `staging/`), opens it and makes it durable. Rows
+//! become durable only when the database is flushed or a snapshot is installed.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::JoinHandle;
+
+use parking_lot::Mutex;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys;
+use ranch_proto::schema::{LogId, MetricFamily};
+use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
+
+use crate::db::applied::decode_applied;
+use crate::db::large_command_permit::LargeCommandLimiter;
+use crate::db::options::StateOptions;
+use crate::db::progress::Progress;
+use crate::db::reclaim::RemovedRanges;
+use crate::db::search_index_cache::IndexCache;
+use crate::db::view::for_each_row;
+use crate::db::writer::{DatabaseStatus, Writer};
+use crate::error::StateError;
+use crate::rocks;
+use crate::rocks::blob_gc::BlobGc;
+use crate::rocks::damage::DamageMarker;
+use crate::rocks::metrics::{self, BACKGROUND_ERRORS};
+
+/// Format of the whole directory.
+const VERSION: u32 = 1;
+const VERSION_FILE: &str = "VERSION";
+const VERSION_LABEL: &str = "ranch-state ";
+const DATABASE_DIR: &str = "db";
+const STAGING_DIR: &str = "staging";
+/// Disk space that a flush needs beside that for its rows, in bytes.
+const FLUSH_OVERHEAD_BYTES: u64 = 1 << 20;
+
+/// The state database of a node, shared by the state machines and readers of its groups.
+pub struct StateStore {
+    db: DB,
+    staging: PathBuf,
+    pub(crate) writer: Writer,
+    write_buffer_bytes: u64,
+    plain: ReadOptions,
+    machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
+    large_commands: Arc<LargeCommandLimiter>,
+    /// Limits the memory of apply batches, however many groups have entries to apply.
+    pub(crate) large_batches: Arc<tokio::sync::Semaphore>,
+    pub(crate) search_indexes: IndexCache,
+    damage: OnceLock<DamageMarker>,
+    pub(crate) collector: BlobGc,
+    pub(crate) compacts_rarely: AtomicBool,
+    pub(crate) has_small_base_level: AtomicBool,
+    /// Threads that compact ranges of removed rows.
+    pub(crate) compactions: Mutex<Vec<JoinHandle<()>>>,
+    /// Ranges of removed rows that are to be compacted.
+    pub(crate) removed: Mutex<RemovedRanges>,
+}
+
+impl std::fmt::Debug for StateStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StateStore").field("path", &self.db.path()).finish_non_exhaustive()
+    }
+}
+
+impl StateStore {
+    /// Opens the state in directory `path`, or creates it. Removes the files of unfinished snapshot
+    /// transfers. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`StateError::InUse`], [`StateError::Corrupt`], [`StateError::UnknownVersion`], or what the
+    /// system or the database reports.
+    pub fn open(path: impl AsRef<Path>, options: StateOptions) -> Result<Arc<Self>, StateError> {
+        let root = path.as_ref();
+        fs::create_dir_all(root).map_err(StateError::io("create", root))?;
+        let database = root.join(DATABASE_DIR);
+        check_version(root, &database)?;
+        let db = rocks::open(&options.database(), &database).map_err(|e| classify(root, e))?;
+        let staging = root.join(STAGING_DIR);
+        clear_staging(&staging)?;
+        Ok(Arc::new(Self {
+            db,
+            staging,
+            writer: Writer::new(),
+            write_buffer_bytes: options.write_buffer_bytes as u64,
+            plain: ReadOptions::default(),
+            machines: Mutex::default(),
+            large_commands: Arc::default(),
+            large_batches: Arc::new(tokio::sync::Semaphore::new(options.large_batches_max)),
+            search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
+            damage: OnceLock::new(),
+            collector: BlobGc::new(options.blobs()),
+            compacts_rarely: AtomicBool::new(false),
+            has_small_base_level: AtomicBool::new(false),
+            compactions: Mutex::default(),
+            removed: Mutex::default(),
+        }))
+    }
+
+    /// Makes all rows durable. Blocks on the disk.
+    ///
+    /// # Errors
+    /// When the disk refuses. The rows stay in memory, but the log must not be purged further.
+    pub fn flush(&self) -> Result<(), StateError> {
+        crash_point("state-before-flush");
+        let mut options = FlushOptions::default();
+        options.set_wait(true);
+        let flushed = self.db.flush_opt(&options).map_err(StateError::engine("flush"));
+        flushed.inspect_err(|error| self.record_damage(error))?;
+        crash_point("state-after-flush");
+        Ok(())
+    }
+
+    /// Flushes, and then publishes to all open state machines that what they had applied before is
+    /// durable. Blocks on the disk.
+    ///
+    /// # Errors
+    /// As [`StateStore::flush`]; nothing is published then.
+    pub fn flush_and_publish(&self) -> Result<(), StateError> {
+        // Read before the flush, which may miss what is applied while it runs.
+        let captured: Vec<_> =
+            self.open_machines().into_iter().map(|m| (m.applied_meta(), m)).collect();
+        self.flush()?;
+        for (meta, machine) in captured {
+            machine.set_durable(meta);
+        }
+        Ok(())
+    }
+
+    /// The progress of a group's state, if its state machine is open.
+    pub fn progress(&self, group: GroupId) -> Option<Arc<Progress>> {
+        self.machines.lock().get(&group).and_then(Weak::upgrade)
+    }
+
+    /// Removes all rows of a group, durably. [`StateStore::reclaim_group`] frees their disk space.
+    /// The group's state machine must not be open. Blocks on the disk.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn remove_group(&self, group: GroupId) -> Result<(), StateError> {
+        let range = keys::shard_bounds(group);
+        let mut batch = WriteBatch::default();
+        batch.delete_range(&range.0, &range.1);
+        self.mark_for_erasure(&range, &mut batch);
+        self.write(batch)?;
+        self.machines.lock().remove(&group);
+        self.search_indexes.remove_group(group);
+        self.flush()
+    }
+
+    /// Memory of write buffers, cached blocks and open tables, in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        let properties = [
+            "rocksdb.cur-size-all-mem-tables",
+            "rocksdb.block-cache-usage",
+            "rocksdb.estimate-table-readers-mem",
+        ];
+        let read = |name: &&str| self.db.property_int_value(*name).ok().flatten();
+        properties.iter().filter_map(read).sum()
+    }
+
+    /// Sets where damage is recorded.
+    pub fn set_damage_marker(&self, marker: DamageMarker) {
+        // Set once, when the node starts.
+        let _ = self.damage.set(marker);
+    }
+
+    /// Records damage for the next start of the node, if `error` means that data is lost.
+    pub(crate) fn record_damage(&self, error: &StateError) {
+        if let (Some(loss), Some(marker)) = (error.loss(), self.damage.get()) {
+            tracing::error!(%error, "the state of this node is damaged");
+            marker.record(loss);
+        }
+    }
+
+    /// Index of the last entry that is applied to the stored rows of a group; 0 if there is none.
+    ///
+    /// # Errors
+    /// When the row cannot be read.
+    pub fn applied_index(&self, group: GroupId) -> Result<u64, StateError> {
+        Ok(self.applied(group)?.map_or(0, |id| id.index))
+    }
+
+    /// The last entry that is applied to the stored rows of a group.
+    ///
+    /// # Errors
+    /// When the row cannot be read.
+    pub fn applied(&self, group: GroupId) -> Result<Option<LogId>, StateError> {
+        let Some(row) = self.get(&keys::applied(group))? else { return Ok(None) };
+        Ok(decode_applied(&row)?.last)
+    }
+
+    /// Errors of flushes and compactions since the database was opened.
+    pub fn background_errors(&self) -> u64 {
+        self.property(BACKGROUND_ERRORS)
+    }
+
+    /// Whether the database accepts writes. May wait behind other writes.
+    pub fn status(&self) -> DatabaseStatus {
+        self.writer.status(&self.db)
+    }
+
+    /// Whether the disk has space for a flush. Without it, a flush stops the database. Blocks on
+    /// the disk.
+    pub fn has_space_to_flush(&self) -> bool {
+        let needed = self.property("rocksdb.cur-size-all-mem-tables") + FLUSH_OVERHEAD_BYTES;
+        let disk = rustix::fs::statvfs(self.db.path()).ok();
+        disk.is_none_or(|disk| disk.f_bavail * disk.f_frsize >= needed)
+    }
+
+    /// Whether further small writes fit into memory, without starting a flush.
+    pub fn has_room_in_memory(&self) -> bool {
+        self.property("rocksdb.cur-size-active-mem-table") < self.write_buffer_bytes / 4 * 3
+    }
+
+    pub(crate) fn property(&self, name: &str) -> u64 {
+        self.db.property_int_value(name).ok().flatten().unwrap_or(0)
+    }
+
+    /// Reads all rows, and records damage. Blocks on the disk for long.
+    ///
+    /// # Errors
+    /// When a row cannot be read.
+    pub fn verify(&self) -> Result<(), StateError> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        let read = for_each_row(self.db.raw_iterator_opt(options), |_, _| Ok(true));
+        read.inspect_err(|error| self.record_damage(error))
+    }
+
+    /// Metrics of the database.
+    pub fn metrics(&self) -> Vec<MetricFamily> {
+        [metrics::families("state", &self.db), vec![self.search_indexes.metric()]].concat()
+    }
+
+    pub(crate) fn register(&self, progress: &Arc<Progress>) {
+        self.machines.lock().insert(progress.group(), Arc::downgrade(progress));
+    }
+
+    fn open_machines(&self) -> Vec<Arc<Progress>> {
+        self.machines.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(crate) fn db(&self) -> &DB {
+        &self.db
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, StateError> {
+        self.db.get_pinned_opt(key, &self.plain).map_err(StateError::engine("read a row"))
+    }
+
+    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), StateError> {
+        self.writer.write(&self.db, batch).map_err(StateError::engine("write"))
+    }
+
+    /// Options to iterate over the keys in `bounds`.
+    pub(crate) fn range((low, high): keys::Bounds) -> ReadOptions {
+        let mut options = ReadOptions::default();
+        options.set_iterate_lower_bound(low);
+        options.set_iterate_upper_bound(high);
+        options
+    }
+
+    /// Calls `visit` with each row of `bounds`, in order, until it returns false.
+    pub(crate) fn for_each(
+        &self,
+        bounds: keys::Bounds,
+        visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
+    ) -> Result<(), StateError> {
+        for_each_row(self.db.raw_iterator_opt(Self::range(bounds)), visit)
+    }
+
+    /// Hands out the permit for large commands.
+    pub(crate) fn large_commands(&self) -> &Arc<LargeCommandLimiter> {
+        &self.large_commands
+    }
+
+    /// The directory for received snapshots of a group.
+    pub(crate) fn staging_dir(&self, group: GroupId) -> PathBuf {
+        self.staging.join(group.to_string())
+    }
+}
+
+/// Aborts the process if a test has set the failpoint `name` to `return`.
+pub(crate) fn crash_point(name: &'static str) {
+    // The macro uses it only when failpoints are compiled in.
+    let _ = name;
+    fail::fail_point!(name, |_| std::process::abort());
+}
+
+/// Makes the creation, renaming or removal of a file in `dir` durable.
+pub(crate) fn sync_dir(dir: &Path) -> Result<(), StateError> {
+    File::open(dir).and_then(|file| file.sync_all()).map_err(StateError::io("sync", dir))
+}
+
+fn check_version(root: &Path, database: &Path) -> Result<(), StateError> {
+    let file = root.join(VERSION_FILE);
+    match fs::read_to_string(&file) {
+        Ok(text) if text.trim_end() == format!("{VERSION_LABEL}{VERSION}") => Ok(()),
+        Ok(text) => {
+            let path = root.to_owned();
+            let found = text.trim_end().strip_prefix(VERSION_LABEL);
+            let found = found.filter(|found| found.parse::<u32>().is_ok());
+            Err(match found.map(str::to_owned) {
+                Some(found) => StateError::UnknownVersion { path, found, known: VERSION },
+                None => StateError::Corrupt {
+                    path,
+                    detail: format!("its {VERSION_FILE} file is malformed"),
+                },
+            })
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            let detail = format!("its {VERSION_FILE} file is not UTF-8");
+            Err(StateError::Corrupt { path: root.to_owned(), detail })
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            if database.exists() {
+                let detail = format!("it has a database but no {VERSION_FILE} file");
+                return Err(StateError::Corrupt { path: root.to_owned(), detail });
+            }
+            write_version(root, &file)
+        }
+        Err(error) => Err(StateError::io("read", file)(error)),
+    }
+}
+
+fn write_version(root: &Path, file: &Path) -> Result<(), StateError> {
+    let unfinished = root.join("VERSION.new");
+    let written = File::create(&unfinished).and_then(|mut out| {
+        writeln!(out, "{VERSION_LABEL}{VERSION}")?;
+        out.sync_all()
+    });
+    written.map_err(StateError::io("write", &unfinished))?;
+    fs::rename(&unfinished, file).map_err(StateError::io("write", file))?;
+    sync_dir(root)
+}
+
+fn clear_staging(staging: &Path) -> Result<(), StateError> {
+    match fs::remove_dir_all(staging) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(StateError::io("remove", staging)(error));
+        }
+        _ => {}
+    }
+    fs::create_dir_all(staging).map_err(StateError::io("create", staging))
+}
+
+/// Distinguishes the failures to open the database that need different actions of the operator.
+fn classify(root: &Path, error: rocksdb::Error) -> StateError {
+    let path = root.to_owned();
+    let detail = error.to_string();
+    let contains = |text: &str| detail.contains(text);
+    match error.kind() {
+        ErrorKind::IOError if contains("lock hold by") || contains("While lock file") => {
+            StateError::InUse { path }
+        }
+        ErrorKind::IOError if contains("No such file") => StateError::Corrupt { path, detail },
+        ErrorKind::Corruption | ErrorKind::InvalidArgument | ErrorKind::NotFound => {
+            StateError::Corrupt { path, detail }
+        }
+        _ => StateError::Engine { action: "open", source: error },
+    }
+}

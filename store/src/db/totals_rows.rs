@@ -1,0 +1,394 @@
+//! Rows with the totals of tenants and phexts.
+//!
+//! ```text
+//! usage = 0x01 storage_bytes u64 scrolls u64 phexts u64 revision u64 last_write_ms u64
+//!       | 0x02 … the same, then generation u64; used if generation is not 0
+//!       | 0x03 … as 0x02 with any generation, then paths_shared_until u64; used once that is set
+//!       | 0x04 … as 0x03, with u64::MAX for no paths_shared_until, then changes since u64
+//!              deletions u64 history_start u64 history_since_ms u64 history_bytes u64; used once
+//!              changes are recorded
+//!       | 0x05 … as 0x04, then names_after u64 name_bytes u64 peak_bytes u64
+//!              previous_peak_bytes u64 period_start_ms u64; used from cluster version 4 on
+//! phext = 0x01 scrolls u64 storage_bytes u64
+//!       | 0x02 … the same, then revision u64 modified_ms u64; used once these are recorded
+//! ```
+//! Numbers are big-endian; the first byte is the version.
+
+use ranch_proto::schema::{PhextInfo, Usage};
+
+use crate::error::StateError;
+
+/// How long the history keeps a version after it was replaced.
+pub const HISTORY_MS: u64 = 7 * 24 * 3_600_000;
+
+const VERSION: u8 = 1;
+const VERSION_WITH_GENERATION: u8 = 2;
+const VERSION_WITH_PATHS: u8 = 3;
+const VERSION_WITH_CHANGES: u8 = 4;
+const VERSION_WITH_SIZES: u8 = 5;
+const VERSION_WITH_LAST_CHANGE: u8 = 2;
+
+/// The totals of a tenant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct UsageRow {
+    /// UTF-8 bytes of all scrolls plus `SCROLL_COST` for each.
+    pub(crate) storage_bytes: u64,
+    pub(crate) scrolls: u64,
+    pub(crate) phexts: u64,
+    /// The last revision. It stays when all scrolls are deleted, so that none is used twice.
+    pub(crate) revision: u64,
+    pub(crate) last_write_ms: u64,
+    /// The generation of the tenant with this id. Commands for earlier ones are refused. All that
+    /// stays of a purged tenant is a row with this number and [`UsageRow::changes_of_successor`].
+    pub(crate) generation: u64,
+    /// The last revision before each path got a scroll of its own. `None` until a write after that.
+    pub(crate) paths_shared_until: Option<u64>,
+    /// `None` until a change is recorded.
+    pub(crate) changes: Option<ChangeTotals>,
+    /// `None` until a change of cluster version 4.
+    pub(crate) sizes: Option<SizeTotals>,
+}
+
+/// The size of a tenant's long names, and its largest recent size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SizeTotals {
+    /// The names of scrolls with later revisions are counted. Earlier scrolls were stored without
+    /// counting them, so their next change has nothing to subtract.
+    pub(crate) names_after: u64,
+    /// Sum of `name_cost` over these scrolls.
+    pub(crate) name_bytes: u64,
+    /// Peak usage in the current period. A period lasts as long as versions are kept.
+    peak_bytes: u64,
+    previous_peak_bytes: u64,
+    period_start_ms: u64,
+}
+
+impl SizeTotals {
+    /// The totals of a tenant that had this revision when its names were first counted.
+    pub(crate) fn starting_after(revision: u64) -> Self {
+        Self { names_after: revision, ..Self::default() }
+    }
+
+    fn decode(numbers: &[u8]) -> Result<Self, StateError> {
+        let [names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms] =
+            decode_numbers(numbers, "usage")?;
+        Ok(Self { names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms })
+    }
+
+    /// Records a size of the tenant, and returns its largest one in this period and the previous.
+    pub(crate) fn record_peak(&mut self, used_bytes: u64, now_ms: u64) -> u64 {
+        if now_ms.abs_diff(self.period_start_ms) >= HISTORY_MS {
+            self.previous_peak_bytes = std::mem::take(&mut self.peak_bytes);
+            self.period_start_ms = now_ms;
+        }
+        self.peak_bytes = self.peak_bytes.max(used_bytes);
+        self.peak_bytes.max(self.previous_peak_bytes)
+    }
+}
+
+/// The recorded changes and earlier versions of a tenant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ChangeTotals {
+    /// All changes after this revision have been recorded.
+    pub(crate) since: u64,
+    /// Number of deletions recorded so far.
+    pub(crate) deletions: u64,
+    /// The history has all versions that were replaced after this revision, and no others.
+    pub(crate) history_start: u64,
+    /// Time of the first change after `history_start`; 0 if there is none.
+    pub(crate) history_since_ms: u64,
+    /// Bytes of the versions in the history, with the cost of their rows.
+    pub(crate) history_bytes: u64,
+}
+
+impl ChangeTotals {
+    /// The totals of a tenant that had this revision when its changes were first recorded.
+    pub(crate) fn starting_after(revision: u64) -> Self {
+        Self { since: revision, history_start: revision, ..Self::default() }
+    }
+
+    /// The journal has all changes after this revision. For the successor of a purged tenant, that
+    /// is later than the start of its history.
+    pub(crate) fn journal_start(&self) -> u64 {
+        self.history_start.max(self.since)
+    }
+}
+
+/// The totals of a phext, stored while it has scrolls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PhextRow {
+    pub(crate) scrolls: u64,
+    pub(crate) storage_bytes: u64,
+    /// Revision and time of the last change; 0 until a change of cluster version 3.
+    pub(crate) revision: u64,
+    pub(crate) modified_ms: u64,
+}
+
+impl UsageRow {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let numbers =
+            [self.storage_bytes, self.scrolls, self.phexts, self.revision, self.last_write_ms];
+        let mut row = encode(numbers);
+        if let Some(changes) = self.changes {
+            row[0] = VERSION_WITH_CHANGES;
+            for number in [
+                self.generation,
+                self.paths_shared_until.unwrap_or(u64::MAX),
+                changes.since,
+                changes.deletions,
+                changes.history_start,
+                changes.history_since_ms,
+                changes.history_bytes,
+            ] {
+                row.extend_from_slice(&number.to_be_bytes());
+            }
+            if let Some(sizes) = self.sizes {
+                row[0] = VERSION_WITH_SIZES;
+                for number in [
+                    sizes.names_after,
+                    sizes.name_bytes,
+                    sizes.peak_bytes,
+                    sizes.previous_peak_bytes,
+                    sizes.period_start_ms,
+                ] {
+                    row.extend_from_slice(&number.to_be_bytes());
+                }
+            }
+            return row;
+        }
+        if self.generation > 0 || self.paths_shared_until.is_some() {
+            row[0] = VERSION_WITH_GENERATION;
+            row.extend_from_slice(&self.generation.to_be_bytes());
+        }
+        if let Some(revision) = self.paths_shared_until {
+            row[0] = VERSION_WITH_PATHS;
+            row.extend_from_slice(&revision.to_be_bytes());
+        }
+        row
+    }
+
+    pub(crate) fn decode(row: &[u8]) -> Result<Self, StateError> {
+        const WHAT: &str = "usage";
+        let (mut changes, mut sizes) = (None, None);
+        let (numbers, generation, paths_shared_until) = match row {
+            [VERSION_WITH_GENERATION, numbers @ ..] => {
+                let [numbers @ .., generation] = decode_numbers::<6>(numbers, WHAT)?;
+                (numbers, generation, None)
+            }
+            [VERSION_WITH_PATHS, numbers @ ..] => {
+                let [numbers @ .., generation, until] = decode_numbers::<7>(numbers, WHAT)?;
+                (numbers, generation, Some(until))
+            }
+            [version @ (VERSION_WITH_CHANGES | VERSION_WITH_SIZES), numbers @ ..] => {
+                let (numbers, rest) = numbers.split_at(numbers.len().min(12 * 8));
+                if *version == VERSION_WITH_SIZES {
+                    sizes = Some(SizeTotals::decode(rest)?);
+                } else if !rest.is_empty() {
+                    return Err(StateError::Row { what: WHAT });
+                }
+                let [numbers @ .., generation, until, since, deletions, start, since_ms, bytes] =
+                    decode_numbers::<12>(numbers, WHAT)?;
+                changes = Some(ChangeTotals {
+                    since,
+                    deletions,
+                    history_start: start,
+                    history_since_ms: since_ms,
+                    history_bytes: bytes,
+                });
+                (numbers, generation, Some(until).filter(|until| *until < u64::MAX))
+            }
+            _ => (decode(row, WHAT)?, 0, None),
+        };
+        let [storage_bytes, scrolls, phexts, revision, last_write_ms] = numbers;
+        let totals =
+            Self { storage_bytes, scrolls, phexts, revision, last_write_ms, ..Self::default() };
+        Ok(Self { generation, paths_shared_until, changes, sizes, ..totals })
+    }
+
+    /// The totals of the changes, also before the first one is recorded.
+    pub(crate) fn change_totals(&self) -> ChangeTotals {
+        self.changes.unwrap_or(ChangeTotals::starting_after(self.revision))
+    }
+
+    /// The revision of the next change.
+    pub(crate) fn next_revision(&self) -> u64 {
+        self.revision.max(self.change_totals().since) + 1
+    }
+
+    /// The changes with which the next tenant of this id begins. Its revisions follow those of this
+    /// one after a gap, so the feed refuses every revision that a watcher of this one has.
+    pub(crate) fn changes_of_successor(&self) -> Option<ChangeTotals> {
+        let since = self.next_revision();
+        (since > 1).then_some(ChangeTotals { since, ..ChangeTotals::default() })
+    }
+
+    /// Bytes that count against the quota.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.storage_bytes + self.sizes.map_or(0, |sizes| sizes.name_bytes)
+    }
+
+    /// Whether [`SizeTotals::name_bytes`] includes the names of a scroll with this revision.
+    pub(crate) fn counts_names(&self, revision: u64) -> bool {
+        self.sizes.is_some_and(|sizes| revision > sizes.names_after)
+    }
+
+    /// Bytes of earlier versions.
+    pub(crate) fn history_bytes(&self) -> u64 {
+        self.changes.map_or(0, |changes| changes.history_bytes)
+    }
+
+    /// Whether other paths may also lead to a path's scroll of this revision.
+    pub(crate) fn is_shared(&self, revision: u64) -> bool {
+        self.paths_shared_until.is_none_or(|until| revision <= until)
+    }
+
+    /// Copies the row into a report of the tenant's usage.
+    pub(crate) fn fill(&self, usage: &mut Usage) {
+        usage.storage_bytes = self.used_bytes();
+        usage.name_bytes = self.used_bytes() - self.storage_bytes;
+        usage.scrolls = self.scrolls;
+        usage.phexts = self.phexts;
+        usage.revision = self.revision;
+        usage.last_write_ms = self.last_write_ms;
+    }
+}
+
+impl PhextRow {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let totals = [self.scrolls, self.storage_bytes];
+        if self.revision == 0 {
+            return encode(totals);
+        }
+        let mut row = encode([self.scrolls, self.storage_bytes, self.revision, self.modified_ms]);
+        row[0] = VERSION_WITH_LAST_CHANGE;
+        row
+    }
+
+    pub(crate) fn decode(row: &[u8]) -> Result<Self, StateError> {
+        const WHAT: &str = "phext";
+        if let [VERSION_WITH_LAST_CHANGE, numbers @ ..] = row {
+            let [scrolls, storage_bytes, revision, modified_ms] = decode_numbers(numbers, WHAT)?;
+            return Ok(Self { scrolls, storage_bytes, revision, modified_ms });
+        }
+        let [scrolls, storage_bytes] = decode(row, WHAT)?;
+        Ok(Self { scrolls, storage_bytes, ..Self::default() })
+    }
+
+    /// The row in a report of the tenant's phexts.
+    pub(crate) fn info(self, name: &str) -> PhextInfo {
+        let Self { scrolls, storage_bytes, revision, modified_ms } = self;
+        PhextInfo { name: name.to_owned(), scrolls, storage_bytes, revision, modified_ms }
+    }
+}
+
+fn encode<const N: usize>(numbers: [u64; N]) -> Vec<u8> {
+    let mut row = Vec::with_capacity(1 + N * 8);
+    row.push(VERSION);
+    for number in numbers {
+        row.extend_from_slice(&number.to_be_bytes());
+    }
+    row
+}
+
+fn decode<const N: usize>(row: &[u8], what: &'static str) -> Result<[u64; N], StateError> {
+    let Some((&VERSION, numbers)) = row.split_first() else {
+        return Err(StateError::Row { what });
+    };
+    decode_numbers(numbers, what)
+}
+
+fn decode_numbers<const N: usize>(
+    numbers: &[u8],
+    what: &'static str,
+) -> Result<[u64; N], StateError> {
+    let malformed = || StateError::Row { what };
+    let (numbers, rest) = numbers.as_chunks::<8>();
+    if !rest.is_empty() {
+        return Err(malformed());
+    }
+    let numbers: &[[u8; 8]; N] = numbers.try_into().map_err(|_| malformed())?;
+    Ok(numbers.map(u64::from_be_bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_match_the_golden_bytes() {
+        let usage = UsageRow {
+            storage_bytes: 0x0102,
+            scrolls: 3,
+            phexts: 4,
+            revision: 5,
+            last_write_ms: 0x0600,
+            generation: 0,
+            paths_shared_until: None,
+            changes: None,
+            sizes: None,
+        };
+        let bytes = [
+            &[1_u8][..],
+            &[0, 0, 0, 0, 0, 0, 1, 2],
+            &[0, 0, 0, 0, 0, 0, 0, 3],
+            &[0, 0, 0, 0, 0, 0, 0, 4],
+            &[0, 0, 0, 0, 0, 0, 0, 5],
+            &[0, 0, 0, 0, 0, 0, 6, 0],
+        ]
+        .concat();
+        assert_eq!(usage.encode(), bytes);
+        assert_eq!(UsageRow::decode(&bytes).unwrap(), usage);
+        let usage = UsageRow { generation: 0x0700, ..usage };
+        let bytes = [&[2], &bytes[1..], &[0, 0, 0, 0, 0, 0, 7, 0]].concat();
+        assert_eq!(usage.encode(), bytes);
+        assert_eq!(UsageRow::decode(&bytes).unwrap(), usage);
+        assert!(UsageRow::decode(&bytes[..41]).is_err());
+        let usage = UsageRow { paths_shared_until: Some(0x0800), ..usage };
+        let bytes = [&[3], &bytes[1..], &[0, 0, 0, 0, 0, 0, 8, 0]].concat();
+        assert_eq!(usage.encode(), bytes);
+        assert_eq!(UsageRow::decode(&bytes).unwrap(), usage);
+        let changes = ChangeTotals {
+            since: 9,
+            deletions: 10,
+            history_start: 11,
+            history_since_ms: 12,
+            history_bytes: 13,
+        };
+        let usage = UsageRow { changes: Some(changes), ..usage };
+        let numbers = [9, 10, 11, 12, 13].map(u64::to_be_bytes).concat();
+        let with_changes = [&[4], &bytes[1..], &numbers].concat();
+        assert_eq!(usage.encode(), with_changes);
+        assert_eq!(UsageRow::decode(&with_changes).unwrap(), usage);
+        let sizes = SizeTotals {
+            names_after: 14,
+            name_bytes: 15,
+            peak_bytes: 16,
+            previous_peak_bytes: 17,
+            period_start_ms: 18,
+        };
+        let usage = UsageRow { sizes: Some(sizes), ..usage };
+        let numbers = [14, 15, 16, 17, 18].map(u64::to_be_bytes).concat();
+        let with_sizes = [&[5], &with_changes[1..], &numbers].concat();
+        assert_eq!(usage.encode(), with_sizes);
+        assert_eq!(UsageRow::decode(&with_sizes).unwrap(), usage);
+        let usage = UsageRow { paths_shared_until: None, generation: 0, ..usage };
+        assert_eq!(UsageRow::decode(&usage.encode()).unwrap(), usage);
+        let phext = PhextRow { scrolls: 1, storage_bytes: 66, ..PhextRow::default() };
+        let bytes = [1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 66];
+        assert_eq!(phext.encode(), bytes);
+        assert_eq!(PhextRow::decode(&bytes).unwrap(), phext);
+        let phext = PhextRow { revision: 5, modified_ms: 0x0600, ..phext };
+        let bytes = [&[2], &bytes[1..], &[0, 0, 0, 0, 0, 0, 0, 5], &[0, 0, 0, 0, 0, 0, 6, 0]];
+        assert_eq!(phext.encode(), bytes.concat());
+        assert_eq!(PhextRow::decode(&bytes.concat()).unwrap(), phext);
+    }
+
+    #[test]
+    fn malformed_rows_are_refused() {
+        let good = PhextRow::default().encode();
+        for bad in [&[][..], &good[..16], &[&good[..], &[0]].concat(), &[&[2], &good[1..]].concat()]
+        {
+            assert!(PhextRow::decode(bad).is_err(), "{bad:?}");
+        }
+    }
+}

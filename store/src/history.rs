@@ -1,0 +1,11 @@
+//! The changes of scrolls and their earlier versions: recording, finding and dropping them.
+
+pub(crate) mod budget;
+pub(crate) mod change_log;
+pub(crate) mod change_rows;
+pub(crate) mod change_waiters;
+pub(crate) mod clock;
+pub(crate) mod earlier_versions;
+pub(crate) mod journal_rows;
+pub(crate) mod journal_writer;
+pub(crate) mod recorder;

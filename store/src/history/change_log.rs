@@ -1,0 +1,125 @@
+//! Reads the recorded changes of a tenant by revision.
+//!
+//! The changes that the history covers are in the pages of the journal. An earlier change has a row
+//! of its own for as long as the version that it made is stored. All such rows precede the journal.
+//! In data that was written without a journal, the changes in the history have such rows too.
+
+use std::cell::{Cell, RefCell};
+
+use bytes::Bytes;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys;
+
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::change_rows::{ChangeKind, ChangeRow};
+use crate::history::journal_rows::{Record, page_of, split_after};
+
+/// Where a change is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stored {
+    InOwnRow,
+    InJournal,
+}
+
+/// The changes of one tenant.
+pub(crate) struct ChangeLog<'a> {
+    view: &'a View<'a>,
+    group: GroupId,
+    tenant: &'a str,
+    /// The page in which a change was last looked up, and its number.
+    page: RefCell<Option<(u64, Vec<u8>)>>,
+    /// Bytes of the pages that were loaded for lookups.
+    loaded_bytes: Cell<usize>,
+}
+
+impl<'a> ChangeLog<'a> {
+    pub(crate) fn new(view: &'a View<'a>, group: GroupId, tenant: &'a str) -> Self {
+        Self { view, group, tenant, page: RefCell::default(), loaded_bytes: Cell::default() }
+    }
+
+    pub(crate) fn view(&self) -> &'a View<'a> {
+        self.view
+    }
+
+    /// Bytes of the pages that lookups have loaded since the last call.
+    pub(crate) fn take_loaded_bytes(&self) -> usize {
+        self.loaded_bytes.take()
+    }
+
+    /// Calls `visit` with each change after a revision, in order, until it returns false. Returns
+    /// whether it reached the end. The journal begins after `journal_start` and ends with `last`.
+    pub(crate) fn for_each(
+        &self,
+        mut after: u64,
+        journal_start: u64,
+        last: u64,
+        mut visit: impl FnMut(Record<'_>, Stored) -> Result<bool, StateError>,
+    ) -> Result<bool, StateError> {
+        let mut continues = true;
+        self.view.for_each(
+            keys::changes_after(self.group, self.tenant, after),
+            |key, change| {
+                after = keys::last_number(key)
+                    .map_err(|source| StateError::Key { what: "change", source })?;
+                continues = visit(
+                    Record { revision: after, change, ..Record::default() },
+                    Stored::InOwnRow,
+                )?;
+                Ok(continues)
+            },
+        )?;
+        let after = after.max(journal_start);
+        if !continues || after >= last {
+            return Ok(continues);
+        }
+        for page in page_of(after + 1)..=page_of(last) {
+            let page = self.view.get(&keys::journal(self.group, self.tenant, page))?;
+            let (_, mut records) = split_after(page.as_deref().unwrap_or_default(), after)?;
+            while let Some(record) = Record::take(&mut records)? {
+                if !visit(record, Stored::InJournal)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Kind and time of a change, if it is still stored.
+    pub(crate) fn get(&self, revision: u64) -> Result<Option<(ChangeKind, u64)>, StateError> {
+        let read = |change: &[u8]| ChangeRow::decode(change).map(|row| (row.kind, row.stamp_ms));
+        match self.view.get(&keys::change(self.group, self.tenant, revision))? {
+            Some(change) => read(&change).map(Some),
+            None => self.with_record(revision, |record| read(record.change)),
+        }
+    }
+
+    /// The text that a change replaced, which must be in the journal.
+    pub(crate) fn replaced_text(&self, revision: u64) -> Result<Bytes, StateError> {
+        let text = self.with_record(revision, |record| Ok(Bytes::copy_from_slice(record.text)))?;
+        text.ok_or(StateError::IncompleteScroll)
+    }
+
+    /// Calls `read` with the record of a change, if it is in the journal.
+    pub(crate) fn with_record<T>(
+        &self,
+        revision: u64,
+        read: impl FnOnce(Record<'_>) -> Result<T, StateError>,
+    ) -> Result<Option<T>, StateError> {
+        let number = page_of(revision);
+        let mut page = self.page.borrow_mut();
+        if page.as_ref().is_none_or(|(loaded, _)| *loaded != number) {
+            let key = keys::journal(self.group, self.tenant, number);
+            *page = self.view.get(&key)?.map(|records| (number, records.to_vec()));
+            let bytes = page.as_ref().map_or(0, |(_, records)| records.len());
+            self.loaded_bytes.set(self.loaded_bytes.get() + bytes);
+        }
+        let mut records = page.as_ref().map_or(&[][..], |(_, records)| records);
+        while let Some(record) = Record::take(&mut records)? {
+            if record.revision == revision {
+                return read(record).map(Some);
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,75 @@
+//! The clock by which earlier versions expire.
+//!
+//! Versions carry the stamps of their entries, so this clock normally is the stamp too. But a
+//! leader whose clock jumps ahead must not erase the history. After a jump, the clock therefore
+//! continues from where it was for [`HISTORY_MS`], and then adopts the stamps. By then all versions
+//! from before the jump have expired anyway, whichever time was right.
+
+use crate::db::totals_rows::HISTORY_MS;
+
+/// Time after which expired versions are dropped, so that most writes drop none.
+const SLACK_MS: u64 = 3_600_000;
+/// Maximum time between two entries that is not a jump. A jump ages versions by this much.
+pub const CLOCK_JUMP_MS: u64 = 25 * 3_600_000;
+/// Maximum step back that is not a jump. The clocks of leaders differ a little.
+const SKEW_MS: u64 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct HistoryClock {
+    /// Never later than the last stamp.
+    pub(crate) now_ms: u64,
+    /// Time until all versions from before the last jump have expired.
+    pub(crate) unsettled_ms: u64,
+}
+
+/// Says which versions have expired, by the stamp of the change that replaced them.
+#[derive(Clone, Copy)]
+pub(crate) struct Expiry {
+    pub(crate) now_ms: u64,
+    /// Later stamps are from a clock that was ahead, and was corrected [`HISTORY_MS`] ago or more.
+    future_ms: u64,
+}
+
+impl HistoryClock {
+    /// Nothing is known about earlier jumps.
+    pub(crate) fn starting_at(stamp_ms: u64) -> Self {
+        Self { now_ms: stamp_ms, unsettled_ms: HISTORY_MS }
+    }
+
+    /// The clock at an entry, given its stamp and that of the previous entry.
+    pub(crate) fn advanced(self, previous_ms: u64, stamp_ms: u64) -> Self {
+        let step = stamp_ms.saturating_sub(previous_ms);
+        let elapsed = step.min(CLOCK_JUMP_MS);
+        let now_ms = self.now_ms.saturating_add(elapsed).min(stamp_ms);
+        // Further jumps ahead do not restart the wait, or it would never end on a machine that only
+        // runs every few days.
+        let jumps_ahead = step > CLOCK_JUMP_MS && self.now_ms >= previous_ms;
+        if jumps_ahead || previous_ms.saturating_sub(stamp_ms) > SKEW_MS {
+            return Self { now_ms, unsettled_ms: HISTORY_MS };
+        }
+        let unsettled_ms = self.unsettled_ms.saturating_sub(elapsed);
+        Self { now_ms: if unsettled_ms == 0 { stamp_ms } else { now_ms }, unsettled_ms }
+    }
+
+    pub(crate) fn expiry(self) -> Expiry {
+        let margin = if self.unsettled_ms == 0 { CLOCK_JUMP_MS } else { u64::MAX };
+        Expiry { now_ms: self.now_ms, future_ms: self.now_ms.saturating_add(margin) }
+    }
+}
+
+impl Expiry {
+    /// Before cluster version 4, versions expire by the age of the shard.
+    pub(crate) const fn by_age(age_ms: u64) -> Self {
+        Self { now_ms: age_ms, future_ms: u64::MAX }
+    }
+
+    pub(crate) fn has_expired(self, stamp_ms: u64) -> bool {
+        stamp_ms.saturating_add(HISTORY_MS) < self.now_ms || stamp_ms > self.future_ms
+    }
+
+    /// Whether to trim a history whose first change has this stamp, which is 0 without a change.
+    pub(crate) fn is_due(self, stamp_ms: u64) -> bool {
+        let earlier = Self { now_ms: self.now_ms.saturating_sub(SLACK_MS), ..self };
+        stamp_ms > 0 && earlier.has_expired(stamp_ms)
+    }
+}

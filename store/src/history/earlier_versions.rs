@@ -1,0 +1,201 @@
+//! Finds the earlier versions of a scroll.
+//!
+//! Most small versions that were overwritten have no row. The journal describes each in the record
+//! of the change that replaced it, which made the next version. So they form chains backwards from
+//! the current version and from those with rows.
+
+use ranch_proto::keys;
+use ranch_proto::value::{ScrollHeader, TextRows};
+
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::change_log::ChangeLog;
+use crate::history::change_rows::{ChangeRow, VersionRow, VersionText};
+
+/// An earlier version, without its text.
+#[derive(Clone, Copy)]
+pub(crate) struct EarlierVersion {
+    pub(crate) revision: u64,
+    pub(crate) modified_ms: u64,
+    pub(crate) length: u32,
+    /// The revision that replaced or deleted it.
+    pub(crate) until: u64,
+    pub(crate) place: TextPlace,
+}
+
+/// Where the text of an earlier version is; see [`VersionText`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TextPlace {
+    Row,
+    Parts(TextRows),
+    NextVersion,
+    Journal,
+}
+
+impl EarlierVersion {
+    fn from_row(key: &[u8], row: &[u8]) -> Result<Self, StateError> {
+        let revision =
+            keys::last_number(key).map_err(|source| StateError::Key { what: "version", source })?;
+        let VersionRow { modified_ms, length, until, text } = VersionRow::decode(row)?;
+        let place = match text {
+            VersionText::Whole(_) => TextPlace::Row,
+            VersionText::InParts(rows) => TextPlace::Parts(rows),
+            VersionText::Beginning => TextPlace::NextVersion,
+            VersionText::InJournal => TextPlace::Journal,
+        };
+        Ok(Self { revision, modified_ms, length, until, place })
+    }
+}
+
+/// The earlier versions of one scroll.
+#[derive(Clone, Copy)]
+pub(crate) struct EarlierVersions<'a> {
+    view: &'a View<'a>,
+    changes: &'a ChangeLog<'a>,
+    /// Key of the scroll's header or body.
+    scroll: &'a [u8],
+}
+
+impl<'a> EarlierVersions<'a> {
+    pub(crate) fn new(changes: &'a ChangeLog<'a>, scroll: &'a [u8]) -> Self {
+        Self { view: changes.view(), changes, scroll }
+    }
+
+    /// The version that follows them, unless the scroll is deleted.
+    pub(crate) fn current(self) -> Result<Option<ScrollHeader>, StateError> {
+        let mut key = self.scroll.to_vec();
+        keys::set_kind(&mut key, keys::Kind::Header);
+        let Some(row) = self.view.get(&key)? else { return Ok(None) };
+        let (header, _) = ScrollHeader::decode(&row)
+            .map_err(|source| StateError::Value { what: "header", source })?;
+        Ok(Some(header))
+    }
+
+    /// The newest one before a revision.
+    pub(crate) fn last_before(self, before: u64) -> Result<Option<EarlierVersion>, StateError> {
+        let mut last = None;
+        self.for_each_before(before, |version| {
+            last = Some(version);
+            Ok(false)
+        })?;
+        Ok(last)
+    }
+
+    /// The one with this revision.
+    pub(crate) fn get(self, revision: u64) -> Result<Option<EarlierVersion>, StateError> {
+        let key = keys::version(self.scroll, revision);
+        if let Some(row) = self.view.get(&key)? {
+            return EarlierVersion::from_row(&key, &row).map(Some);
+        }
+        let mut found = None;
+        if let Some(start) = self.chain_start(revision)?.filter(|&start| start > revision) {
+            self.follow_chain(start, |version| {
+                found = (version.revision == revision).then_some(version);
+                Ok(version.revision > revision)
+            })?;
+        }
+        Ok(found)
+    }
+
+    /// Calls `visit` with each one before a revision, newest first, until it returns false.
+    pub(crate) fn for_each_before(
+        self,
+        before: u64,
+        mut visit: impl FnMut(EarlierVersion) -> Result<bool, StateError>,
+    ) -> Result<(), StateError> {
+        let mut visit = |next: EarlierVersion| Ok(next.revision >= before || visit(next)?);
+        if let Some(start) = self.chain_start(before)?
+            && !self.follow_chain(start, &mut visit)?
+        {
+            return Ok(());
+        }
+        self.view.for_each_reverse(keys::version_bounds(self.scroll, 0, before), |key, row| {
+            let version = EarlierVersion::from_row(key, row)?;
+            Ok(visit(version)? && self.follow_chain(version.revision, &mut visit)?)
+        })
+    }
+
+    /// The revision from which on all versions with rows were written after a time; `None` if the
+    /// newest was not. It lets a reader skip their chains.
+    pub(crate) fn first_row_after(self, time_ms: u64) -> Result<Option<u64>, StateError> {
+        let mut first = None;
+        let bounds = keys::version_bounds(self.scroll, 0, u64::MAX);
+        self.view.for_each_reverse(bounds, |key, row| {
+            let version = EarlierVersion::from_row(key, row)?;
+            let is_later = version.modified_ms > time_ms;
+            if is_later {
+                first = Some(version.revision);
+            }
+            Ok(is_later)
+        })?;
+        Ok(first)
+    }
+
+    /// The first version from this one on that has a text of its own; `None` if that is the
+    /// current version. Also returns the number of the versions in between, which all have rows.
+    pub(crate) fn with_own_text(
+        self,
+        mut version: EarlierVersion,
+    ) -> Result<(Option<EarlierVersion>, usize), StateError> {
+        let lacks_text = |version: EarlierVersion| version.place == TextPlace::NextVersion;
+        let mut between = 0;
+        if lacks_text(version) {
+            let bounds = keys::version_bounds(self.scroll, version.until, u64::MAX);
+            self.view.for_each(bounds, |key, row| {
+                let next = EarlierVersion::from_row(key, row)?;
+                if next.revision != version.until {
+                    return Ok(false);
+                }
+                version = next;
+                between += usize::from(lacks_text(version));
+                Ok(lacks_text(version))
+            })?;
+        }
+        let owner = if lacks_text(version) { self.get(version.until)? } else { Some(version) };
+        Ok((owner, between))
+    }
+
+    /// The revision of the first version from a revision on that has a row, or else that of the
+    /// current version.
+    fn chain_start(self, from: u64) -> Result<Option<u64>, StateError> {
+        let mut start = None;
+        self.view.for_each(keys::version_bounds(self.scroll, from, u64::MAX), |key, row| {
+            start = Some(EarlierVersion::from_row(key, row)?.revision);
+            Ok(false)
+        })?;
+        match start {
+            Some(_) => Ok(start),
+            None => Ok(self.current()?.map(|header| header.revision)),
+        }
+    }
+
+    /// Calls `visit` with the versions without rows that directly precede the one with this
+    /// revision, newest first, until it returns false. Returns whether it reached the end.
+    fn follow_chain(
+        self,
+        mut revision: u64,
+        mut visit: impl FnMut(EarlierVersion) -> Result<bool, StateError>,
+    ) -> Result<bool, StateError> {
+        while let Some(version) = self.replaced_without_row(revision)? {
+            if !visit(version)? {
+                return Ok(false);
+            }
+            revision = version.revision;
+        }
+        Ok(true)
+    }
+
+    /// The version that a change replaced, if only the journal describes it.
+    fn replaced_without_row(self, until: u64) -> Result<Option<EarlierVersion>, StateError> {
+        let version = self.changes.with_record(until, |record| {
+            let Some(modified_ms) = record.replaced_ms else { return Ok(None) };
+            let ChangeRow { replaced, kept_bytes: length, .. } = ChangeRow::decode(record.change)?;
+            if replaced >= until {
+                return Err(StateError::Row { what: "journal" });
+            }
+            let place = TextPlace::Journal;
+            Ok(Some(EarlierVersion { revision: replaced, modified_ms, length, until, place }))
+        })?;
+        Ok(version.flatten())
+    }
+}

@@ -1,0 +1,94 @@
+//! Appends changes to the journals of tenants, and removes the oldest ones.
+//!
+//! New records are collected until the batch ends, and then written with one operation for each
+//! page.
+
+use std::collections::HashMap;
+
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::store::StateStore;
+use crate::error::StateError;
+use crate::history::journal_rows::{Record, begins_page, page_end, page_of, split_after};
+
+/// Writes the journals of a shard.
+pub(crate) struct JournalWriter {
+    group: GroupId,
+    /// Encoded records of the current batch, by tenant.
+    pending: HashMap<String, Vec<u8>>,
+    key: Vec<u8>,
+}
+
+impl JournalWriter {
+    pub(crate) fn new(group: GroupId) -> Self {
+        Self { group, pending: HashMap::new(), key: Vec::with_capacity(128) }
+    }
+
+    /// Adds the tenant's next change.
+    pub(crate) fn append(&mut self, tenant: &str, record: Record<'_>) {
+        match self.pending.get_mut(tenant) {
+            Some(records) => record.encode(records),
+            None => record.encode(self.pending.entry(tenant.to_owned()).or_default()),
+        }
+    }
+
+    /// The encoded records of a tenant that are not in the database yet.
+    pub(crate) fn pending(&self, tenant: &str) -> &[u8] {
+        self.pending.get(tenant).map_or(&[], Vec::as_slice)
+    }
+
+    /// Removes the records of a journal that begins after revision `start`, up to `last`.
+    pub(crate) fn remove(
+        &mut self,
+        tenant: &str,
+        start: u64,
+        last: u64,
+        store: &StateStore,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        if last <= start {
+            return Ok(());
+        }
+        for page in page_of(start + 1)..page_of(last) {
+            keys::journal_into(&mut self.key, self.group, tenant, page);
+            batch.delete(&self.key);
+        }
+        keys::journal_into(&mut self.key, self.group, tenant, page_of(last));
+        let page = store.get(&self.key)?;
+        match split_after(page.as_deref().unwrap_or_default(), last)? {
+            (_, []) => batch.delete(&self.key),
+            (_, kept) => batch.put(&self.key, kept),
+        }
+        if let Some(records) = self.pending.get_mut(tenant) {
+            let removed = split_after(records, last)?.0.len();
+            records.drain(..removed);
+        }
+        Ok(())
+    }
+
+    /// Forgets the records of a tenant whose rows the batch deletes.
+    pub(crate) fn forget_tenant(&mut self, tenant: &str) {
+        self.pending.remove(tenant);
+    }
+
+    /// Adds the collected records to the batch.
+    pub(crate) fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        for (tenant, records) in self.pending.drain() {
+            let mut rest = records.as_slice();
+            while let Some(Record { revision, .. }) = Record::take(&mut { rest })? {
+                let page;
+                (page, rest) = split_after(rest, page_end(revision))?;
+                keys::journal_into(&mut self.key, self.group, &tenant, page_of(revision));
+                // A flush moves a page to a blob file only if it knows where the page begins.
+                if begins_page(revision) {
+                    batch.put(&self.key, page);
+                } else {
+                    batch.append(&self.key, page);
+                }
+            }
+        }
+        Ok(())
+    }
+}

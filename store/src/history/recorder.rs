@@ -1,0 +1,399 @@
+//! Records the changes of scrolls, and keeps their earlier versions within a budget.
+//!
+//! Each change is appended to its tenant's journal, with the replaced text if that is small. The
+//! replaced version gets a row, unless readers can find it through the journal; see
+//! [`Change::replaced_ms`]. When the history drops a change from the journal, the change gets a row
+//! of its own, which stays as long as the version that it made. So the latest change of a scroll is
+//! always stored, and clients that read the changes in order miss no scroll.
+//!
+//! The history drops the versions that were replaced first. Revisions of a tenant have no gaps, so
+//! the next version to drop is that of the change after [`ChangeTotals::history_start`]. A text
+//! with rows of its own stays there and is never copied: the next text gets new rows. If it is too
+//! large for the budget, it is dropped at once and alone, and a marker takes its place.
+//!
+//! All rows follow from each operation alone, however entries are batched. Those of a command are
+//! held back until it succeeds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys;
+use ranch_proto::value::{TextRows, parts_of};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::ChangeTotals;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::budget::Budget;
+use crate::history::change_log::{ChangeLog, Stored};
+use crate::history::change_rows::{ChangeKind, ChangeRow, DeletionRow, VersionRow, VersionText};
+use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
+use crate::history::journal_writer::JournalWriter;
+use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
+use crate::scrolls::row_writer::NewText;
+use crate::scrolls::stored_text::StoredText;
+
+/// Number of deletions that a tenant's feed remembers.
+pub(crate) const DELETIONS_KEPT: u64 = 4_096;
+/// On average, one in so many small versions that are overwritten gets a row. To find a version,
+/// a reader looks up about as many records of the journal.
+const VERSIONS_PER_ROW: u64 = 8;
+
+/// A change of a scroll by an operation.
+pub(crate) struct Change {
+    /// Key of the scroll's header.
+    pub(crate) scroll: Arc<[u8]>,
+    pub(crate) kind: ChangeKind,
+    pub(crate) revision: u64,
+    pub(crate) stamp_ms: u64,
+    /// Bytes of the scroll after the change.
+    pub(crate) length: u32,
+    /// The version that the history is to keep.
+    pub(crate) old: Option<(ScrollMeta, OldText)>,
+    /// Bytes that this version counts beside its text.
+    pub(crate) overhead: u16,
+    /// What the change adds to rows of text.
+    pub(crate) added: Option<NewText>,
+    /// A version that a restored scroll replaces, and whether its text has rows of its own. It is
+    /// not kept.
+    pub(crate) discarded: Option<(ScrollMeta, bool)>,
+    /// Number of the deletion.
+    pub(crate) deletion: Option<u64>,
+}
+
+impl Change {
+    /// Bytes of the replaced text that are stored for the history alone.
+    fn kept_bytes(&self) -> u32 {
+        match &self.old {
+            // At most SCROLL_MAX.
+            Some((old, OldText::Whole(_) | OldText::InParts(_))) => old.length as u32,
+            Some((_, OldText::Shared | OldText::Dropped | OldText::Beginning)) | None => 0,
+        }
+    }
+
+    /// The rows that are deleted with the replaced version.
+    fn kept_rows(&self) -> Option<TextRows> {
+        match &self.old {
+            Some((old, OldText::InParts(_) | OldText::Dropped)) => Some(old.rows()),
+            _ => None,
+        }
+    }
+
+    /// The replaced text, if the journal keeps it.
+    fn journal_text(&self) -> Option<&[u8]> {
+        match &self.old {
+            Some((_, OldText::Whole(text))) if text.len() <= TEXT_BYTES_MAX => Some(text),
+            _ => None,
+        }
+    }
+
+    /// When the replaced version was written, if it needs no row: the journal has its text, and the
+    /// next version leads to it. Some get a row anyway, so that chains are short. The choice
+    /// depends on the time too, so no pattern of writes avoids it.
+    fn replaced_ms(&self) -> Option<u64> {
+        let (old, _) = self.old.as_ref()?;
+        let hash = xxh3_64_with_seed(&self.revision.to_be_bytes(), self.stamp_ms);
+        let needs_row = self.kind == ChangeKind::Delete
+            || self.journal_text().is_none()
+            || hash.is_multiple_of(VERSIONS_PER_ROW);
+        (!needs_row).then_some(old.modified_ms)
+    }
+
+    /// Bytes that the replaced version counts in the history.
+    pub(crate) fn cost(&self) -> u64 {
+        if self.old.is_some() { u64::from(self.overhead) + u64::from(self.kept_bytes()) } else { 0 }
+    }
+}
+
+/// Writes the rows of changes and earlier versions.
+pub(crate) struct History {
+    store: Arc<StateStore>,
+    group: GroupId,
+    /// Changes of the current command.
+    changes: Vec<Change>,
+    journal: JournalWriter,
+    key: Vec<u8>,
+    row: Vec<u8>,
+}
+
+impl History {
+    pub(crate) fn new(store: &Arc<StateStore>, group: GroupId) -> Self {
+        Self {
+            store: Arc::clone(store),
+            group,
+            changes: Vec::new(),
+            journal: JournalWriter::new(group),
+            key: Vec::with_capacity(128),
+            row: Vec::new(),
+        }
+    }
+
+    /// Adds a change of the current command.
+    pub(crate) fn push(&mut self, change: Change) {
+        self.changes.push(change);
+    }
+
+    /// Whether the current command has changed nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    /// Forgets the changes of the current command, because it was refused.
+    pub(crate) fn roll_back(&mut self) {
+        self.changes.clear();
+    }
+
+    /// Writes the rows of the current command's changes. Those up to the start of the history come
+    /// from a backup. Returns the bytes of the keys that it has deleted.
+    pub(crate) fn write(
+        &mut self,
+        name: &str,
+        totals: &mut ChangeTotals,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> usize {
+        let mut deleted_bytes = 0;
+        for mut change in std::mem::take(&mut self.changes) {
+            if let Some(before) = change.discarded {
+                self.discard(name, &change, before, batch);
+            }
+            if let Some(added) = &change.added {
+                added.write(&change.scroll, batch);
+            }
+            if budget.cannot_keep(change.cost(), totals) && budget.allows_writing(deleted_bytes) {
+                deleted_bytes += drop_text(&mut change, totals, batch);
+            }
+            let mut replaced = 0;
+            let replaced_ms = change.replaced_ms();
+            if let Some((old, text)) = &change.old {
+                if replaced_ms.is_none() {
+                    self.write_version(&change, old, text, batch);
+                }
+                replaced = old.revision;
+            }
+            // After the group and kind, the tenant and the byte that ends it.
+            let scroll = &change.scroll[5 + name.len() + 1..];
+            let (revision, stamp_ms) = (change.revision, change.stamp_ms);
+            let (kind, kept_bytes) = (change.kind, change.kept_bytes());
+            let (overhead, rows) = (change.overhead, change.kept_rows());
+            let row = ChangeRow { kind, stamp_ms, replaced, kept_bytes, overhead, rows, scroll };
+            row.encode(&mut self.row);
+            if revision > totals.history_start {
+                let text = change.journal_text().unwrap_or_default();
+                let length = Some(change.length);
+                let record = Record { revision, change: &self.row, text, length, replaced_ms };
+                self.journal.append(name, record);
+            } else {
+                keys::change_into(&mut self.key, self.group, name, revision);
+                batch.put(&self.key, &self.row);
+            }
+            if let Some(number) = change.deletion {
+                DeletionRow { revision, stamp_ms, replaced, scroll }.encode(&mut self.row);
+                batch.put(keys::deletion(self.group, name, number), &self.row);
+                if let Some(oldest) = number.checked_sub(DELETIONS_KEPT) {
+                    batch.delete(keys::deletion(self.group, name, oldest));
+                }
+            }
+        }
+        deleted_bytes
+    }
+
+    fn write_version(
+        &mut self,
+        change: &Change,
+        meta: &ScrollMeta,
+        text: &OldText,
+        batch: &mut ApplyBatch,
+    ) {
+        if let OldText::InParts(Some((offset, text))) = text {
+            NewText { rows: meta.rows(), offset: *offset, bytes: text.clone() }
+                .write(&change.scroll, batch);
+        }
+        let text = match text {
+            OldText::Whole(_) if change.journal_text().is_some() => VersionText::InJournal,
+            OldText::Whole(text) => VersionText::Whole(text),
+            OldText::InParts(_) | OldText::Shared | OldText::Dropped => {
+                VersionText::InParts(meta.rows())
+            }
+            OldText::Beginning => VersionText::Beginning,
+        };
+        // At most SCROLL_MAX.
+        let length = meta.length as u32;
+        let version =
+            VersionRow { modified_ms: meta.modified_ms, length, until: change.revision, text };
+        version.encode(&mut self.row);
+        keys::version_into(&mut self.key, &change.scroll, meta.revision);
+        batch.put(&self.key, &self.row);
+    }
+
+    /// Deletes the rows that only a discarded version uses.
+    fn discard(
+        &mut self,
+        name: &str,
+        change: &Change,
+        (before, has_rows): (ScrollMeta, bool),
+        batch: &mut ApplyBatch,
+    ) {
+        if has_rows || parts_of(before.length) > 0 {
+            before.text(&change.scroll).keys().for_each(|key| batch.delete(key));
+        }
+        keys::change_into(&mut self.key, self.group, name, before.revision);
+        batch.delete(&self.key);
+    }
+
+    /// Drops the oldest versions of a tenant that is at this revision, until it is within its
+    /// budget, or the budget allows no more for the current command. Returns the bytes of keys and
+    /// change rows that it has added to the batch.
+    pub(crate) fn trim(
+        &mut self,
+        name: &str,
+        revision: u64,
+        totals: &mut ChangeTotals,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> Result<usize, StateError> {
+        let start = totals.journal_start();
+        let mut trimming = Trimming {
+            group: self.group,
+            name,
+            budget,
+            bytes_before: totals.history_bytes,
+            dropped: 0,
+            written_bytes: 0,
+            totals,
+            deleted_rows: Vec::new(),
+            still_needed: BTreeMap::new(),
+        };
+        let view = View::Latest(&self.store);
+        let log = ChangeLog::new(&view, self.group, name);
+        let visit = |record: Record<'_>, stored| trimming.visit(record, stored);
+        let mut continues = log.for_each(start, start, revision, visit)?;
+        let mut pending = self.journal.pending(name);
+        while continues && let Some(record) = Record::take(&mut pending)? {
+            continues = trimming.visit(record, Stored::InJournal)?;
+        }
+        let written_bytes = trimming.written_bytes;
+        trimming.finish(batch);
+        if continues {
+            totals.history_since_ms = 0;
+        }
+        self.journal.remove(name, start, totals.history_start, &self.store, batch)?;
+        Ok(written_bytes)
+    }
+}
+
+/// Deletes the text that a change replaces, if it has rows of its own. Returns the bytes of their
+/// keys.
+fn drop_text(change: &mut Change, totals: &mut ChangeTotals, batch: &mut ApplyBatch) -> usize {
+    let Some((old, text @ OldText::InParts(None))) = &mut change.old else { return 0 };
+    *text = OldText::Dropped;
+    totals.history_bytes -= old.length;
+    batch.put(keys::dropped_text(&change.scroll, old.since), b"");
+    let mut bytes = 0;
+    for key in old.text(&change.scroll).keys() {
+        bytes += key.len();
+        batch.delete(key);
+    }
+    bytes
+}
+
+impl Component for History {
+    fn forget_tenant(&mut self, tenant: &str) {
+        self.journal.forget_tenant(tenant);
+    }
+
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.journal.finish_batch(batch)
+    }
+}
+
+/// Drops versions in the order of the changes that replaced them.
+struct Trimming<'a> {
+    group: GroupId,
+    name: &'a str,
+    budget: Budget,
+    /// Bytes of the history at the beginning.
+    bytes_before: u64,
+    /// Changes dropped so far.
+    dropped: usize,
+    /// Bytes of the keys and change rows that were collected so far.
+    written_bytes: usize,
+    totals: &'a mut ChangeTotals,
+    /// Keys of the rows to delete.
+    deleted_rows: Vec<Vec<u8>>,
+    /// By revision: the changes that leave the journal although their versions stay.
+    still_needed: BTreeMap<u64, Vec<u8>>,
+}
+
+impl Trimming<'_> {
+    /// Drops the version that a change replaced, and the change that had made it. Returns false if
+    /// they stay.
+    fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
+        let row = ChangeRow::decode(record.change)?;
+        let freed = self.bytes_before - self.totals.history_bytes;
+        if !self.budget.allows_more(self.dropped, freed)
+            || !self.budget.allows_writing(self.written_bytes)
+            || !self.budget.drops(row.stamp_ms, self.totals, self.bytes_before)
+        {
+            self.totals.history_since_ms = row.stamp_ms;
+            return Ok(false);
+        }
+        self.dropped += 1;
+        self.totals.history_start = record.revision;
+        if row.replaced > 0 {
+            if record.replaced_ms.is_none() {
+                self.delete_version(&row);
+            }
+            if self.still_needed.remove(&row.replaced).is_none() {
+                self.delete_change(row.replaced);
+            }
+            self.totals.history_bytes -= row.cost();
+        }
+        match (row.kind, stored) {
+            (ChangeKind::Delete, Stored::InOwnRow) => self.delete_change(record.revision),
+            (ChangeKind::Write | ChangeKind::Append, Stored::InJournal) => {
+                self.written_bytes += record.change.len();
+                self.still_needed.insert(record.revision, record.change.to_vec());
+            }
+            _ => {}
+        }
+        Ok(true)
+    }
+
+    /// Deletes the rows of the version that a change replaced.
+    fn delete_version(&mut self, row: &ChangeRow<'_>) {
+        let mut scroll = Vec::with_capacity(64);
+        keys::header_of_part_into(&mut scroll, self.group, self.name, row.scroll);
+        self.delete(keys::version(&scroll, row.replaced));
+        let Some(rows) = row.rows else { return };
+        if row.kept_bytes == 0 {
+            self.delete(keys::dropped_text(&scroll, rows.since));
+        }
+        StoredText::new(&scroll, rows, row.kept_bytes).keys().for_each(|key| self.delete(key));
+    }
+
+    fn delete_change(&mut self, revision: u64) {
+        self.delete(keys::change(self.group, self.name, revision));
+    }
+
+    fn delete(&mut self, key: Vec<u8>) {
+        self.written_bytes += key.len();
+        self.deleted_rows.push(key);
+    }
+
+    /// Adds the changes of rows to the batch, in the order of their keys, which is faster.
+    fn finish(mut self, batch: &mut ApplyBatch) {
+        self.deleted_rows.sort_unstable();
+        for key in self.deleted_rows {
+            batch.delete(key);
+        }
+        for (revision, change) in self.still_needed {
+            batch.put(keys::change(self.group, self.name, revision), change);
+        }
+    }
+}

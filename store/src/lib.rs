@@ -1,0 +1,57 @@
+//! State machines: the result of applying the committed logs of all groups, in one database per
+//! node.
+//!
+//! Invariants, and where they are kept:
+//! 1. Applying is deterministic: the same entries make the same rows on every replica, however they
+//!    are batched. No clock, no randomness; time comes with the entry (`state_machine.rs`).
+//! 2. All changes of a batch and its applied log id are one write (`db/batch.rs`). This database
+//!    has no write-ahead log, because the Raft log serves as one. So the Raft log may be purged
+//!    only up to what is durable here (`db/progress.rs`).
+//! 3. Answers are sent only after the write.
+//! 4. A snapshot is installed completely or not at all, whenever the process dies (`snapshot.rs`).
+//! 5. All replicas have the same rows at the same index, and leaders check this
+//!    (`snapshot/hash.rs`).
+//!
+//! Deliberately absent: leaders, quorums and proposals. Callers decide before they read how fresh
+//! the answer must be.
+
+pub mod background;
+mod compat;
+mod db;
+mod error;
+mod history;
+mod meta;
+mod read;
+pub mod rocks;
+mod scrolls;
+mod shard;
+mod snapshot;
+mod state_machine;
+
+pub use compat::change_backfill::PREPARED_SCROLLS_MAX;
+pub use db::erasure::Erasure;
+pub use db::machine::ApplyResult;
+pub use db::options::StateOptions;
+pub use db::progress::Progress;
+pub use db::store::StateStore;
+pub use db::totals_rows::HISTORY_MS;
+pub use db::writer::DatabaseStatus;
+pub use error::{ReadError, SnapshotFault, StateError};
+pub use history::budget::{HISTORY_BYTES_MIN, HISTORY_QUOTA_DIVISOR};
+pub use history::change_rows::VERSION_COST;
+pub use history::change_waiters::Waiter;
+pub use history::clock::CLOCK_JUMP_MS;
+pub use meta::MetaFeed;
+pub use read::export::{ExportPiece, ShardExport};
+pub use read::reader::ShardReader;
+pub use rocks::blob_gc::DiskSpace;
+pub use rocks::damage::DamageMarker;
+pub use shard::{
+    DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, IDEMPOTENCY_MS, READ_BYTES_MAX,
+    STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, dedup_id, is_postponed,
+};
+pub use snapshot::{
+    HashAt, KindHash, Snapshot, SnapshotBuilder, SnapshotHandle, SnapshotPiece, SnapshotSink,
+    SnapshotSource, SnapshotStage, StateHash, hash_at,
+};
+pub use state_machine::{Entry, StateMachine};

@@ -1,0 +1,138 @@
+//! The state machine of the meta group: nodes, shards, tenants and keys.
+//!
+//! A pure function ([`plan`]) checks each command against the directory and returns the records to
+//! put or remove. This file applies them to the rows, to the directory that this process shares,
+//! and to the feed of changes. Every command is remembered by its request id, also if it was
+//! refused, so a retry gets the first answer.
+
+mod dedup;
+mod feed;
+mod plan;
+mod records;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use ranch_proto::directory::Directory;
+use ranch_proto::ids::{GroupId, RequestId};
+use ranch_proto::keys;
+use ranch_proto::placement::ShardRing;
+use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, MetaStatus};
+use ranch_proto::versions::SupportedVersions;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::machine::{ApplyResult, Machine, check_entry};
+use crate::db::store::StateStore;
+use crate::error::StateError;
+
+use dedup::MetaDedup;
+pub use feed::MetaFeed;
+use plan::{Plan, Refusal};
+
+/// Applies the entries of the meta group.
+pub(crate) struct MetaMachine {
+    feed: Arc<MetaFeed>,
+    dedup: MetaDedup,
+    ring: CachedRing,
+}
+
+/// The ring of the current shards. Building one takes as long as hundreds of look-ups, and tenants
+/// are often added by the hundred.
+#[derive(Default)]
+struct CachedRing {
+    shards: Vec<GroupId>,
+    ring: Option<ShardRing>,
+}
+
+impl CachedRing {
+    fn get(&mut self, directory: &Directory) -> &ShardRing {
+        if !self.shards.iter().eq(directory.shards.keys()) {
+            self.shards = directory.shards.keys().copied().collect();
+            self.ring = None;
+        }
+        self.ring.get_or_insert_with(|| ShardRing::new(self.shards.iter().copied()))
+    }
+}
+
+impl MetaMachine {
+    /// Loads the directory from its rows, and fills the feed with it.
+    pub(crate) fn open(store: &StateStore, feed: &Arc<MetaFeed>) -> Result<Self, StateError> {
+        let dedup = MetaDedup::load(store)?;
+        let directory = records::load(store)?;
+        let (found, known) = (directory.version(), SupportedVersions::ours().formats);
+        if directory.cluster.is_some() && !known.contains(found) {
+            return Err(StateError::ClusterVersion { found, known });
+        }
+        feed.reset(directory);
+        feed.notify();
+        Ok(Self { feed: Arc::clone(feed), dedup, ring: CachedRing::default() })
+    }
+
+    fn apply_command(
+        &mut self,
+        command: MetaCommand,
+        stamp_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> MetaResult {
+        let Some(id) = RequestId::from_slice(&command.request_id) else {
+            return refused(Refusal::invalid("a command without a request id of 16 bytes"));
+        };
+        if let Some(first) = self.dedup.find(&id) {
+            return first.clone();
+        }
+        let plan = {
+            let directory = self.feed.directory().read();
+            let ring = self.ring.get(&directory);
+            plan::plan(&directory, ring, command.action, stamp_ms)
+        };
+        let result = match plan {
+            Ok(plan) => self.execute(plan, batch),
+            Err(refusal) => refused(refusal),
+        };
+        self.dedup.remember(id, result.clone());
+        result
+    }
+
+    fn execute(&self, plan: Plan, batch: &mut ApplyBatch) -> MetaResult {
+        if !plan.records.is_empty() {
+            plan.records.iter().for_each(|record| records::store(record, batch));
+            let epoch = self.feed.apply(plan.records);
+            batch.put(keys::meta_epoch(), records::encode_epoch(epoch));
+        }
+        let epoch = self.feed.directory().read().epoch;
+        let status = MetaStatus::MetaOk.into();
+        MetaResult { status, record: plan.answer, epoch, ..MetaResult::default() }
+    }
+}
+
+impl Machine for MetaMachine {
+    fn apply(
+        &mut self,
+        index: u64,
+        payload: Bytes,
+        batch: &mut ApplyBatch,
+    ) -> Result<ApplyResult, StateError> {
+        let entry = MetaEntry::decode(payload)
+            .map_err(|source| StateError::MalformedEntry { index, source })?;
+        check_entry(index, entry.version)?;
+        let stamp_ms = entry.stamp_ms;
+        let commands = entry.commands.into_iter();
+        let results =
+            commands.map(|command| self.apply_command(command, stamp_ms, batch)).collect();
+        self.dedup.end_entry(index, batch);
+        Ok(ApplyResult::Meta(results))
+    }
+
+    fn finish_batch(&mut self, _batch: &mut ApplyBatch) -> Result<(), StateError> {
+        Ok(())
+    }
+
+    fn publish(&mut self) {
+        self.feed.notify();
+    }
+}
+
+fn refused(refusal: Refusal) -> MetaResult {
+    MetaResult { status: refusal.status.into(), reason: refusal.reason, ..MetaResult::default() }
+}

@@ -1,0 +1,18 @@
+//! Revoked certificates, with which no process can connect to a node.
+
+use bytes::Bytes;
+use ranch_net::tls::CertificateId;
+use ranch_proto::directory::Directory;
+use ranch_proto::schema::{Revocation, record::Entity};
+
+use super::{Plan, Refusal, put};
+
+pub(super) fn revoke(directory: &Directory, id: Bytes, stamp_ms: u64) -> Result<Plan, Refusal> {
+    if id.len() != size_of::<CertificateId>() {
+        return Err(Refusal::invalid("the id of a certificate must have 16 bytes"));
+    }
+    if let Some(known) = directory.revoked_certificates.get(&id[..]) {
+        return Ok(Plan::unchanged(Entity::RevokedCertificate(known.clone())));
+    }
+    Ok(Plan::single(put(Entity::RevokedCertificate(Revocation { id, revoked_ms: stamp_ms }))))
+}

@@ -1,0 +1,12 @@
+//! Reads of a shard. They use the database directly, and never involve the state machine.
+
+pub(crate) mod appended_texts;
+pub(crate) mod changes;
+pub(crate) mod expired_history;
+pub(crate) mod export;
+pub(crate) mod reader;
+pub(crate) mod scan;
+pub(crate) mod scroll_counts;
+pub(crate) mod scroll_history;
+pub(crate) mod search;
+pub(crate) mod usage_page;

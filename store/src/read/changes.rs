@@ -1,0 +1,414 @@
+//! Pages of changes: the latest of each scroll after a revision, in order.
+//!
+//! The changes are read in order. A change counts if its scroll had that revision at the revision
+//! as of which the page is read. That can be an earlier one than the last, so that a slow client
+//! reaches a consistent state while the tenant keeps changing.
+//!
+//! Deletions that the history covers are among the changes. The latest deletions also have rows of
+//! their own, which are merged in where the history does not reach. See [`super::shard`] for how
+//! all of these are written.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use ranch_proto::coordinate::Coordinate;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::pattern::Pattern;
+use ranch_proto::schema::{self, Change, ChangesReply, ListChanges};
+use ranch_proto::value::{ScrollHeader, WHOLE_MAX};
+
+use crate::compat::change_backfill;
+use crate::db::totals_rows::{ChangeTotals, UsageRow};
+use crate::db::view::View;
+use crate::error::{ReadError, StateError};
+use crate::history::change_log::ChangeLog;
+use crate::history::change_rows::{ChangeKind, ChangeRow, DeletionRow};
+use crate::history::earlier_versions::EarlierVersions;
+use crate::history::journal_rows::Record;
+use crate::history::recorder::DELETIONS_KEPT;
+use crate::read::appended_texts::AppendedTexts;
+use crate::read::reader::usage_row;
+use crate::read::scroll_history::Versions;
+
+/// Maximum changes on a page.
+const PAGE_CHANGES: usize = 10_000;
+/// Maximum bytes on a page. A single larger change has a page of its own.
+const PAGE_BYTES: usize = 1 << 20;
+/// Maximum rows that a page reads, also if few of them match.
+const PAGE_ROWS: usize = 20_000;
+/// Bytes of text that take as long to read as a row.
+const ROW_TEXT_BYTES: usize = 1 << 10;
+/// Overhead of a change in an answer, in bytes.
+const CHANGE_BYTES: usize = 32;
+
+/// Whether all scrolls of a shard have change rows.
+pub(crate) fn is_prepared(view: &View<'_>, group: GroupId) -> Result<bool, StateError> {
+    match view.get(&keys::changes_state(group))? {
+        Some(row) => change_backfill::is_prepared(&row),
+        // Every shard that has applied an entry has a clock.
+        None => Ok(view.get(&keys::clock(group))?.is_none()),
+    }
+}
+
+/// A deletion of a scroll.
+struct Deletion {
+    revision: u64,
+    stamp_ms: u64,
+    replaced: u64,
+    scroll: Vec<u8>,
+}
+
+/// The rows of a tenant's latest deletions, which are numbered in order.
+struct Deletions<'a> {
+    view: &'a View<'a>,
+    group: GroupId,
+    tenant: &'a str,
+    totals: ChangeTotals,
+}
+
+/// A page under construction.
+struct Page<'a> {
+    view: &'a View<'a>,
+    group: GroupId,
+    tenant: &'a str,
+    changes: &'a ChangeLog<'a>,
+    appended: AppendedTexts,
+    list: &'a ListChanges,
+    pattern: Option<Pattern>,
+    usage: UsageRow,
+    /// The history has all versions that were replaced after this revision.
+    history_start: u64,
+    /// The client needs the deletions after this revision.
+    deletions_after: u64,
+    /// The revision of each scroll's last deletion, as far as deletions have rows.
+    last_deletions: HashMap<&'a [u8], u64>,
+    /// Results of [`Page::revision_of`] that were looked up in the history.
+    earlier_revisions: HashMap<Vec<u8>, Option<u64>>,
+    limit: usize,
+    bytes: usize,
+    rows: usize,
+    reply: ChangesReply,
+}
+
+/// Reads one page from a snapshot. The tenant and phext are valid.
+pub(crate) fn page(
+    view: &View<'_>,
+    group: GroupId,
+    tenant: &str,
+    list: &ListChanges,
+    stale: bool,
+) -> Result<ChangesReply, ReadError> {
+    let pattern = Pattern::parse(&list.pattern)?;
+    let usage = usage_row(view, group, tenant)?;
+    let totals = usage.change_totals();
+    let deletions = Deletions { view, group, tenant, totals };
+    let in_history = totals.journal_start().max(list.after.saturating_add(1))..=usage.revision;
+    let reply = ChangesReply {
+        complete_to: list.after,
+        revision: usage.revision,
+        generation: usage.generation,
+        as_of: if in_history.contains(&list.as_of) { list.as_of } else { usage.revision },
+        resumable_from: deletions.resumable_from()?,
+        ..ChangesReply::default()
+    };
+    let too_old = || ChangesReply { too_old: true, ..reply.clone() };
+    if list.after > 0 && list.generation != 0 && list.generation != usage.generation {
+        return Ok(too_old());
+    }
+    if list.after > 0 && list.after.max(list.deletions_after) > usage.revision {
+        return if stale { Err(ReadError::Behind) } else { Ok(too_old()) };
+    }
+    if list.after < totals.since && !is_prepared(view, group)? {
+        return Err(ReadError::NotPrepared);
+    }
+    let deletions_after = match (list.after, list.deletions_after) {
+        (0, 0) => u64::MAX,
+        // A client at revision 0 has no scroll from before the feed began.
+        (0, after) => after.max(totals.since),
+        (reached, after) => after.max(reached),
+    };
+    if !deletions.are_known_after(deletions_after)? {
+        return Ok(too_old());
+    }
+    let deletions = deletions.between(deletions_after, reply.as_of)?;
+    let limit = list.limit as usize;
+    let page = Page {
+        view,
+        group,
+        tenant,
+        changes: &ChangeLog::new(view, group, tenant),
+        appended: AppendedTexts::default(),
+        list,
+        pattern: (pattern != Pattern::ALL).then_some(pattern),
+        usage,
+        history_start: totals.history_start,
+        deletions_after,
+        last_deletions: deletions.iter().map(|next| (&next.scroll[..], next.revision)).collect(),
+        earlier_revisions: HashMap::new(),
+        limit: if limit == 0 { PAGE_CHANGES } else { limit.min(PAGE_CHANGES) },
+        bytes: 0,
+        rows: 0,
+        reply,
+    };
+    Ok(page.fill(&deletions)?)
+}
+
+impl Deletions<'_> {
+    /// Number of the oldest deletion that has a row.
+    fn oldest(&self) -> u64 {
+        self.totals.deletions.saturating_sub(DELETIONS_KEPT)
+    }
+
+    fn revision(&self, number: u64) -> Result<u64, StateError> {
+        let row = self.view.get(&keys::deletion(self.group, self.tenant, number))?;
+        let row = row.ok_or(StateError::Row { what: "deletion" })?;
+        Ok(DeletionRow::decode(&row)?.revision)
+    }
+
+    /// The first revision after which all deletions are recorded, and take at most half the rows.
+    fn resumable_from(&self) -> Result<u64, StateError> {
+        match self.totals.deletions.checked_sub(DELETIONS_KEPT / 2 + 1) {
+            Some(number) => self.revision(number),
+            None => Ok(self.totals.since),
+        }
+    }
+
+    /// Whether the history or these rows have all deletions after a revision.
+    fn are_known_after(&self, revision: u64) -> Result<bool, StateError> {
+        if revision >= self.totals.journal_start() {
+            return Ok(true);
+        }
+        if revision < self.totals.since {
+            return Ok(false);
+        }
+        Ok(self.oldest() == 0 || self.revision(self.oldest())? <= revision + 1)
+    }
+
+    /// The deletions after one revision and up to another one, in order.
+    fn between(&self, after: u64, last: u64) -> Result<Vec<Deletion>, StateError> {
+        let mut found = Vec::new();
+        let (mut low, mut high) = (self.oldest(), self.totals.deletions);
+        if after >= last || low == high || self.revision(high - 1)? <= after {
+            return Ok(found);
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.revision(middle)? <= after { low = middle + 1 } else { high = middle }
+        }
+        self.view.for_each(keys::deletions_from(self.group, self.tenant, low), |_, row| {
+            let DeletionRow { revision, stamp_ms, replaced, scroll } = DeletionRow::decode(row)?;
+            if revision <= last {
+                found.push(Deletion { revision, stamp_ms, replaced, scroll: scroll.to_vec() });
+            }
+            Ok(revision < last)
+        })?;
+        Ok(found)
+    }
+}
+
+impl Page<'_> {
+    fn fill(mut self, deletions: &[Deletion]) -> Result<ChangesReply, StateError> {
+        let before_history = deletions.partition_point(|next| next.revision <= self.history_start);
+        let mut deletions = deletions[..before_history].iter().peekable();
+        let log = self.changes;
+        let (start, last) = (self.usage.change_totals().journal_start(), self.reply.as_of);
+        let mut has_room = true;
+        log.for_each(self.list.after, start, last, |record, _| {
+            while has_room
+                && let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision)
+            {
+                has_room = self.add_deletion(deletion)?;
+            }
+            if !has_room || record.revision > last {
+                return Ok(false);
+            }
+            let lookups = log.take_loaded_bytes() + self.appended.take_cost_bytes();
+            self.rows += (record.text.len() + lookups) / ROW_TEXT_BYTES;
+            has_room = self.add(record)?;
+            Ok(has_room)
+        })?;
+        while has_room && let Some(deletion) = deletions.next() {
+            has_room = self.add_deletion(deletion)?;
+        }
+        if has_room {
+            self.reply.complete_to = last;
+        }
+        Ok(self.reply)
+    }
+
+    /// The revision that a scroll had at `as_of`, given its current header; `None` if it did not
+    /// exist then.
+    fn revision_of(
+        &mut self,
+        scroll: &[u8],
+        header: Option<&ScrollHeader>,
+    ) -> Result<Option<u64>, StateError> {
+        let as_of = self.reply.as_of;
+        let current = header.map(|header| header.revision).filter(|revision| *revision <= as_of);
+        if current.is_some() || as_of == self.usage.revision {
+            return Ok(current);
+        }
+        if let Some(known) = self.earlier_revisions.get(scroll) {
+            return Ok(*known);
+        }
+        let key = self.scroll_key(scroll);
+        let version = EarlierVersions::new(self.changes, &key).last_before(as_of + 1)?;
+        let found = version.filter(|version| version.until > as_of).map(|version| version.revision);
+        self.earlier_revisions.insert(scroll.to_vec(), found);
+        Ok(found)
+    }
+
+    /// Whether the client needs a deletion to reach the state at `as_of`.
+    fn needs_deletion(&mut self, scroll: &[u8], revision: u64) -> Result<bool, StateError> {
+        let is_repeated = self.last_deletions.get(scroll).is_some_and(|last| *last > revision);
+        if revision <= self.deletions_after || is_repeated {
+            return Ok(false);
+        }
+        let header = self.header(scroll)?;
+        Ok(self.revision_of(scroll, header.as_ref())?.is_none())
+    }
+
+    fn scroll_key(&self, scroll: &[u8]) -> Vec<u8> {
+        let mut key = Vec::with_capacity(64);
+        keys::header_of_part_into(&mut key, self.group, self.tenant, scroll);
+        key
+    }
+
+    fn header(&self, scroll: &[u8]) -> Result<Option<ScrollHeader>, StateError> {
+        let Some(row) = self.view.get(&self.scroll_key(scroll))? else { return Ok(None) };
+        let (header, _) = ScrollHeader::decode(&row)
+            .map_err(|source| StateError::Value { what: "header", source })?;
+        Ok(Some(header))
+    }
+
+    /// Adds a change if it is asked for. Returns false if the page ends before it.
+    fn add(&mut self, record: Record<'_>) -> Result<bool, StateError> {
+        if self.is_full() {
+            return Ok(false);
+        }
+        let (revision, row) = (record.revision, ChangeRow::decode(record.change)?);
+        let in_history = self.list.every && revision > self.history_start;
+        let shared = if row.kind == ChangeKind::Delete { row.replaced } else { revision };
+        let Some(mut change) = self.matching(row.scroll, shared)? else {
+            return Ok(self.pass(revision));
+        };
+        change.revision = revision;
+        change.kind = wire_kind(row.kind).into();
+        change.modified_ms = row.stamp_ms;
+        if row.kind == ChangeKind::Delete {
+            let is_listed = in_history || self.needs_deletion(row.scroll, revision)?;
+            return Ok(if is_listed { self.push(change) } else { self.pass(revision) });
+        }
+        let header = self.header(row.scroll)?;
+        if let Some(header) = header.as_ref().filter(|header| header.revision == revision) {
+            change.length = header.length.into();
+            if self.list.texts {
+                change.text = self.text(row.scroll)?;
+            }
+            return Ok(self.push(change));
+        }
+        let is_replaced = self.revision_of(row.scroll, header.as_ref())? != Some(revision);
+        if is_replaced && !in_history {
+            return Ok(self.pass(revision));
+        }
+        let (length, text) = match record.length {
+            Some(length) if !self.list.texts => (length, None),
+            _ => {
+                let scroll = self.scroll_key(row.scroll);
+                let versions = Versions::new(self.changes, &scroll);
+                versions.text_at(revision, self.list.texts, &mut self.appended)?
+            }
+        };
+        if self.list.texts && text.is_none() && u64::from(length) <= WHOLE_MAX {
+            // The history had no room for this text, so a later version must take its place. If it
+            // was the one at `as_of`, the next page is read as of the last revision.
+            if !is_replaced {
+                self.reply.as_of = self.usage.revision;
+            }
+            return Ok(self.pass(revision) && is_replaced);
+        }
+        (change.length, change.text) = (length.into(), text);
+        let has_room = self.push(change);
+        if has_room && is_replaced && self.reply.first_replaced == 0 {
+            self.reply.first_replaced = revision;
+        }
+        Ok(has_room)
+    }
+
+    /// The text of a scroll, unless it is in parts.
+    fn text(&self, scroll: &[u8]) -> Result<Option<Bytes>, StateError> {
+        let mut key = self.scroll_key(scroll);
+        keys::set_kind(&mut key, Kind::Body);
+        self.view.small_text(&key)
+    }
+
+    fn add_deletion(&mut self, deletion: &Deletion) -> Result<bool, StateError> {
+        if self.is_full() {
+            return Ok(false);
+        }
+        let Some(change) = self.matching(&deletion.scroll, deletion.replaced)? else {
+            return Ok(self.pass(deletion.revision));
+        };
+        if !self.needs_deletion(&deletion.scroll, deletion.revision)? {
+            return Ok(self.pass(deletion.revision));
+        }
+        Ok(self.push(Change {
+            revision: deletion.revision,
+            kind: schema::ChangeKind::ChangeDelete.into(),
+            modified_ms: deletion.stamp_ms,
+            ..change
+        }))
+    }
+
+    /// A change of this scroll without its details, if the scroll is asked for. `revision` is that
+    /// of the version concerned.
+    fn matching(&self, scroll: &[u8], revision: u64) -> Result<Option<Change>, StateError> {
+        let malformed = |source| StateError::Key { what: "scroll", source };
+        let (phext, coordinate) = keys::split_scroll_part(scroll).map_err(malformed)?;
+        if !self.list.phext.is_empty() && self.list.phext != phext {
+            return Ok(None);
+        }
+        if let Some(pattern) = &self.pattern {
+            let at = Coordinate::from_key(coordinate).map_err(malformed)?;
+            let shared = || self.usage.is_shared(revision) && pattern.matches_legacy(&at);
+            if !pattern.matches(&at) && !shared() {
+                return Ok(None);
+            }
+        }
+        let coordinate = Bytes::copy_from_slice(coordinate);
+        Ok(Some(Change { phext: phext.to_owned(), coordinate, ..Change::default() }))
+    }
+
+    fn is_full(&self) -> bool {
+        self.rows >= PAGE_ROWS || self.reply.changes.len() == self.limit
+    }
+
+    /// Counts a row that is not on the page.
+    fn pass(&mut self, revision: u64) -> bool {
+        self.rows += 1;
+        self.reply.complete_to = revision;
+        true
+    }
+
+    /// Adds a change, unless the page has too little room.
+    fn push(&mut self, change: Change) -> bool {
+        let text = change.text.as_ref().map_or(0, Bytes::len);
+        let bytes = self.bytes + text + change.phext.len() + change.coordinate.len() + CHANGE_BYTES;
+        if bytes > PAGE_BYTES && !self.reply.changes.is_empty() {
+            return false;
+        }
+        self.bytes = bytes;
+        let revision = change.revision;
+        self.reply.changes.push(change);
+        self.pass(revision)
+    }
+}
+
+pub(crate) fn wire_kind(kind: ChangeKind) -> schema::ChangeKind {
+    match kind {
+        ChangeKind::Write => schema::ChangeKind::ChangeWrite,
+        ChangeKind::Append => schema::ChangeKind::ChangeAppend,
+        ChangeKind::Delete => schema::ChangeKind::ChangeDelete,
+    }
+}

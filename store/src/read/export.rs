@@ -1,0 +1,195 @@
+//! Exports the scrolls of a shard for a backup, tenant by tenant, all as of one moment.
+//!
+//! A thread holds a database snapshot. It reads when the first piece is requested, one piece ahead,
+//! and ends after the last piece or when the receiver is gone. The rows that it read of a tenant
+//! must match the tenant's totals, because a backup that lacks scrolls is worthless.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::backup::{self, Chunk, Chunker};
+use ranch_proto::coordinate::FIRST_NAMED_KEY;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::schema::{BackupScroll, ExportedTenant, Usage};
+use ranch_proto::value::ScrollHeader;
+use tokio::sync::{mpsc, oneshot};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::background;
+use crate::db::applied::decode_applied;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
+use crate::db::view::View;
+use crate::error::StateError;
+
+/// Pieces read before they are requested.
+const AHEAD: usize = 1;
+
+/// A piece of a [`ShardExport`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum ExportPiece {
+    /// Scrolls of the tenant that the next [`ExportPiece::Tenant`] names.
+    Chunk(Chunk),
+    /// All chunks of this tenant are complete.
+    Tenant(ExportedTenant),
+    /// All tenants are complete.
+    End,
+}
+
+/// The scrolls of a shard as of one moment.
+#[derive(Debug)]
+pub struct ShardExport {
+    applied: u64,
+    /// Starts the thread's reading.
+    begin: Option<oneshot::Sender<()>>,
+    pieces: Pieces,
+}
+
+type Pieces = mpsc::Receiver<Result<ExportPiece, StateError>>;
+type PieceSender = mpsc::Sender<Result<ExportPiece, StateError>>;
+
+const LOST: StateError = StateError::ThreadLost { action: "export a shard" };
+
+impl ShardExport {
+    /// Opens an export of the scrolls of `group` as they are now.
+    ///
+    /// # Errors
+    /// When the thread cannot be started or the database cannot be read.
+    pub async fn open(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
+        let (opened, opening) = oneshot::channel();
+        let (begin, beginning) = oneshot::channel();
+        let (out, pieces) = mpsc::channel(AHEAD);
+        let store = Arc::clone(store);
+        let spawned = background::spawn(format!("export-{group}"), move || {
+            let last = read(&store, group, opened, beginning, &out);
+            if let Err(error) = &last {
+                store.record_damage(error);
+            }
+            // The receiver of the last piece may close the store.
+            drop(store);
+            // Sending fails if the receiver was dropped, and then nobody needs the result.
+            let _ = last.transpose().map(|last| out.blocking_send(last).is_ok());
+        });
+        spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
+        let applied = opening.await.map_err(|_| LOST)??;
+        Ok(Self { applied, begin: Some(begin), pieces })
+    }
+
+    /// Index of the last log entry that the export includes.
+    pub fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    /// The next piece. None follows [`ExportPiece::End`].
+    ///
+    /// # Errors
+    /// When the database cannot be read, or after the end.
+    pub async fn next(&mut self) -> Result<ExportPiece, StateError> {
+        if let Some(begin) = self.begin.take() {
+            // If the thread has ended, `pieces` has its error or is closed.
+            let _ = begin.send(());
+        }
+        self.pieces.recv().await.ok_or(LOST)?
+    }
+}
+
+/// Sends all pieces but the last, which it returns; `None` if the receiver is gone.
+fn read(
+    store: &StateStore,
+    group: GroupId,
+    opened: oneshot::Sender<Result<u64, StateError>>,
+    beginning: oneshot::Receiver<()>,
+    out: &PieceSender,
+) -> Result<Option<ExportPiece>, StateError> {
+    let view = View::snapshot(store);
+    let applied = applied(&view, group);
+    let usable = applied.is_ok();
+    // Sending fails if the caller of `open` is gone.
+    if opened.send(applied).is_err() || !usable || beginning.blocking_recv().is_err() {
+        return Ok(None);
+    }
+    for (tenant, usage) in tenants(&view, group)? {
+        if !export_tenant(&view, group, &tenant, &usage, out)? {
+            return Ok(None);
+        }
+        let mut totals = Usage::default();
+        usage.fill(&mut totals);
+        // Which names count depends on when a scroll was stored, which a restore changes.
+        (totals.storage_bytes, totals.name_bytes) = (usage.storage_bytes, 0);
+        let exported =
+            ExportedTenant { tenant, generation: usage.generation, totals: Some(totals) };
+        if out.blocking_send(Ok(ExportPiece::Tenant(exported))).is_err() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(ExportPiece::End))
+}
+
+fn applied(view: &View<'_>, group: GroupId) -> Result<u64, StateError> {
+    let Some(row) = view.get(&keys::applied(group))? else { return Ok(0) };
+    Ok(decode_applied(&row)?.last.map_or(0, |id| id.index))
+}
+
+fn tenants(view: &View<'_>, group: GroupId) -> Result<Vec<(String, UsageRow)>, StateError> {
+    let mut tenants = Vec::new();
+    view.for_each_uncached(keys::kind_bounds(group, Kind::Usage), |key, row| {
+        let tenant =
+            keys::read_usage(key).map_err(|source| StateError::Key { what: "usage", source })?;
+        tenants.push((tenant.to_owned(), UsageRow::decode(row)?));
+        Ok(true)
+    })?;
+    Ok(tenants)
+}
+
+/// Sends the chunks of a tenant. Returns false if the receiver is gone.
+fn export_tenant(
+    view: &View<'_>,
+    group: GroupId,
+    tenant: &str,
+    usage: &UsageRow,
+    out: &PieceSender,
+) -> Result<bool, StateError> {
+    let mut cutter = Chunker::default();
+    let (mut scrolls, mut bytes, mut connected) = (0, 0, true);
+    view.for_each_uncached(keys::tenant_bounds(Kind::Body, group, tenant), |key, row| {
+        let scroll = scroll(view, usage, key, row)?;
+        scrolls += 1;
+        bytes += backup::cost(&scroll);
+        connected = cutter.push(scroll).into_iter().all(|chunk| send(out, chunk));
+        Ok(connected)
+    })?;
+    if !connected {
+        return Ok(false);
+    }
+    if (scrolls, bytes) != (usage.scrolls, usage.storage_bytes) {
+        return Err(StateError::TotalsMismatch { tenant: tenant.to_owned() });
+    }
+    Ok(cutter.finish().is_none_or(|chunk| send(out, chunk)))
+}
+
+fn send(out: &PieceSender, chunk: Chunk) -> bool {
+    out.blocking_send(Ok(ExportPiece::Chunk(chunk))).is_ok()
+}
+
+fn scroll(
+    view: &View<'_>,
+    usage: &UsageRow,
+    key: &[u8],
+    row: &[u8],
+) -> Result<BackupScroll, StateError> {
+    let at = keys::read_scroll(key).map_err(|source| StateError::Key { what: "body", source })?;
+    let (header, text) = view.whole_text(key, row)?;
+    let ScrollHeader { revision, created_ms, modified_ms, hash, .. } = header;
+    let hash = hash.unwrap_or_else(|| xxh3_128(&text));
+    Ok(BackupScroll {
+        phext: at.phext.to_owned(),
+        coordinate: Bytes::copy_from_slice(at.coordinate),
+        revision,
+        created_ms,
+        modified_ms,
+        hash: Bytes::copy_from_slice(&hash.to_be_bytes()),
+        text,
+        shared_path: at.coordinate >= &FIRST_NAMED_KEY[..] && usage.is_shared(revision),
+    })
+}

@@ -1,0 +1,492 @@
+//! Reads the state of a shard. Any number of readers read the database directly, past the state
+//! machine.
+//!
+//! Every key is built from the tenant of the request, whose id cannot contain the byte that ends it
+//! in keys. So no request can read a row of another tenant.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use ranch_proto::coordinate::Coordinate;
+use ranch_proto::ids::{GroupId, is_tenant_id};
+use ranch_proto::keys::{self, KeyError, Kind};
+use ranch_proto::pattern::PatternError;
+use ranch_proto::schema::{
+    ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
+    GetVersion, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextsReply,
+    ReadReply, ReadRequest, ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls, Usage,
+    VersionReply, VersionsReply, read_reply, read_request,
+};
+use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
+use ranch_search::{CursorError, QueryError};
+use tokio::sync::watch;
+
+use crate::db::progress::Progress;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::{PhextRow, UsageRow};
+use crate::db::view::{View, decode_body};
+use crate::error::{ReadError, StateError};
+use crate::history::change_log::ChangeLog;
+use crate::history::change_waiters::{Waiter, Waiters};
+use crate::history::earlier_versions::EarlierVersions;
+use crate::read::scroll_history::Versions;
+use crate::read::{changes, expired_history, scan, scroll_counts, search, usage_page};
+use crate::scrolls::shard_totals::ShardTotals;
+use crate::scrolls::stored_text::StoredText;
+use crate::shard::{CallsRow, is_storable_phext};
+
+/// Bytes of texts after which an answer with several scrolls omits further texts.
+const MANY_BYTES_MAX: u64 = 4 << 20;
+/// Maximum bytes of a page of phexts, and of a list that an older router requests in one reply.
+const PHEXT_PAGE_BYTES: usize = 256 << 10;
+const PHEXT_LIST_BYTES_MAX: usize = 7 << 20;
+
+impl ReadError {
+    /// Whether the request is at fault, so that a retry is pointless.
+    pub fn is_invalid_request(&self) -> bool {
+        !matches!(self, Self::State(_) | Self::NotPrepared | Self::Behind)
+    }
+}
+
+/// Reads one shard; cheap to clone.
+#[derive(Clone, Debug)]
+pub struct ShardReader {
+    store: Arc<StateStore>,
+    progress: Arc<Progress>,
+    totals: Arc<ShardTotals>,
+    waiters: Arc<Waiters>,
+}
+
+impl ShardReader {
+    /// Records damage for the next start of the node, if `error` is due to it.
+    pub fn record_damage(&self, error: &ReadError) {
+        if let ReadError::State(error) = error {
+            self.store.record_damage(error);
+        }
+    }
+
+    pub(crate) fn new(
+        store: Arc<StateStore>,
+        progress: Arc<Progress>,
+        totals: Arc<ShardTotals>,
+        waiters: Arc<Waiters>,
+    ) -> Self {
+        Self { store, progress, totals, waiters }
+    }
+
+    /// Index of the last entry whose effects are visible; 0 before the first.
+    pub fn applied(&self) -> u64 {
+        self.progress.applied()
+    }
+
+    /// Notifies of every change of [`ShardReader::applied`].
+    pub fn watch_applied(&self) -> watch::Receiver<u64> {
+        self.progress.watch()
+    }
+
+    /// Index of the last entry whose effects are durable.
+    pub fn durable_applied(&self) -> u64 {
+        self.progress.durable_applied()
+    }
+
+    /// Number of scrolls of all tenants.
+    pub fn scrolls(&self) -> u64 {
+        self.totals.scrolls()
+    }
+
+    /// Bytes of all tenants, as counted against quotas.
+    pub fn bytes(&self) -> u64 {
+        self.totals.bytes()
+    }
+
+    /// Bytes of earlier versions of scrolls, of all tenants.
+    pub fn history_bytes(&self) -> u64 {
+        self.totals.history_bytes()
+    }
+
+    /// Time of the last change by any tenant, in milliseconds since the Unix epoch.
+    pub fn last_write_ms(&self) -> u64 {
+        self.totals.last_write_ms()
+    }
+
+    /// Answers a request, with an applied index whose effects the answer includes.
+    ///
+    /// # Errors
+    /// When the request is malformed or the database fails.
+    pub fn read(&self, request: &ReadRequest) -> Result<ReadReply, ReadError> {
+        let applied = self.applied();
+        let tenant = request.tenant.as_str();
+        let kind = match &request.kind {
+            Some(read_request::Kind::Get(get)) => {
+                read_reply::Kind::Get(GetReply { scroll: self.get_scroll(tenant, get)? })
+            }
+            Some(read_request::Kind::Scan(scan)) => {
+                read_reply::Kind::Scan(self.scan(tenant, scan)?)
+            }
+            Some(read_request::Kind::Usage(_)) => read_reply::Kind::Usage(self.usage(tenant)?),
+            Some(read_request::Kind::Phexts(list)) => {
+                read_reply::Kind::Phexts(self.phext_page(tenant, list)?)
+            }
+            Some(read_request::Kind::Usages(list)) => {
+                read_reply::Kind::Usages(usage_page::page(&self.store, self.group(), list)?)
+            }
+            Some(read_request::Kind::Many(many)) => {
+                read_reply::Kind::Many(self.many(tenant, many)?)
+            }
+            Some(read_request::Kind::Part(part)) => {
+                read_reply::Kind::Part(PartReply { text: self.part(tenant, part)? })
+            }
+            Some(read_request::Kind::Changes(list)) => {
+                read_reply::Kind::Changes(self.changes(tenant, list, request.stale)?)
+            }
+            Some(read_request::Kind::Versions(list)) => {
+                read_reply::Kind::Versions(self.versions(tenant, list)?)
+            }
+            Some(read_request::Kind::Version(get)) => {
+                read_reply::Kind::Version(self.version(tenant, get)?)
+            }
+            Some(read_request::Kind::Search(search)) => {
+                read_reply::Kind::Search(self.search(tenant, search, 0, &|| true)?)
+            }
+            Some(read_request::Kind::Counts(request)) => {
+                read_reply::Kind::Counts(self.counts(tenant, request)?)
+            }
+            None => return Err(ReadError::UnknownRequest),
+        };
+        Ok(ReadReply { applied, kind: Some(kind) })
+    }
+
+    /// A scroll with its whole text, however large. `coordinate` is encoded.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn get(
+        &self,
+        tenant: &str,
+        phext: &str,
+        coordinate: &[u8],
+    ) -> Result<Option<(ScrollHeader, Bytes)>, ReadError> {
+        let view = View::snapshot(&self.store);
+        let key = self.body_key(&view, tenant, phext, coordinate)?;
+        let Some(row) = view.get(&key)? else { return Ok(None) };
+        let (header, text) = view.whole_text(&key, &row)?;
+        Ok(Some((header.with_hash(&text), text)))
+    }
+
+    fn get_scroll(&self, tenant: &str, get: &GetScroll) -> Result<Option<Scroll>, ReadError> {
+        if Coordinate::legacy_key(&get.coordinate).is_none() {
+            // Nearly all texts are in one row, which needs no snapshot.
+            let now = View::Latest(&self.store);
+            let key = self.body_key(&now, tenant, &get.phext, &get.coordinate)?;
+            let Some(row) = now.get(&key)? else { return Ok(None) };
+            if let BodyRow::Whole(header, text) = decode_body(&row)? {
+                let text = Bytes::copy_from_slice(text);
+                return Ok(Some(scan::with_text(get.coordinate.clone(), &header, text)));
+            }
+        }
+        let view = View::snapshot(&self.store);
+        let key = self.body_key(&view, tenant, &get.phext, &get.coordinate)?;
+        scroll_reply(&view, &key, get, &mut 0)
+    }
+
+    /// Several scrolls as of one moment. After [`MANY_BYTES_MAX`] bytes of texts, further texts are
+    /// omitted.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn many(&self, tenant: &str, many: &GetMany) -> Result<ManyReply, ReadError> {
+        let view = View::snapshot(&self.store);
+        // Texts that the request has no room for count as sent.
+        let room = Some(u64::from(many.max_bytes)).filter(|bytes| *bytes > 0);
+        let mut bytes = room.map_or(0, |room| MANY_BYTES_MAX.saturating_sub(room));
+        let replies = many.scrolls.iter().map(|get| {
+            let key = self.body_key(&view, tenant, &get.phext, &get.coordinate)?;
+            let mut scroll = scroll_reply(&view, &key, get, &mut bytes)?;
+            if let Some(scroll) = scroll.as_mut().filter(|_| room.is_some()) {
+                scroll.coordinate = Bytes::new();
+            }
+            Ok(GetReply { scroll })
+        });
+        Ok(ManyReply { scrolls: replies.collect::<Result<_, ReadError>>()? })
+    }
+
+    /// A part of the text that a scroll had at a revision. If the scroll has changed since, it
+    /// comes from the history; `None` if that does not have it.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn part(&self, tenant: &str, part: &GetPart) -> Result<Option<Bytes>, ReadError> {
+        let view = View::snapshot(&self.store);
+        let scroll = self.history_key(&view, tenant, &part.phext, &part.coordinate)?;
+        let changes = ChangeLog::new(&view, self.group(), tenant);
+        Ok(Versions::new(&changes, &scroll).part_at(part.revision, part.part)?)
+    }
+
+    /// The key of the body that a path leads to: its own, or if there is none, that of a scroll
+    /// which it shares with other paths (see `shard/scroll_executor/compat.rs`).
+    fn body_key(
+        &self,
+        view: &View<'_>,
+        tenant: &str,
+        phext: &str,
+        coordinate: &[u8],
+    ) -> Result<Vec<u8>, ReadError> {
+        check_names(tenant, Some(phext))?;
+        let parsed = Coordinate::from_key(coordinate)?;
+        let own = keys::body(self.group(), tenant, phext, coordinate);
+        let Some(old) = Coordinate::legacy_key(coordinate) else { return Ok(own) };
+        if view.get(&own)?.is_some() {
+            return Ok(own);
+        }
+        let shared = keys::body(self.group(), tenant, phext, &old);
+        let Some(row) = view.get(&shared)? else { return Ok(own) };
+        let (BodyRow::Whole(header, _) | BodyRow::InParts(header, _)) = decode_body(&row)?;
+        let is_shared = usage_row(view, self.group(), tenant)?.is_shared(header.revision);
+        Ok(if is_shared || parsed.is_alias() { shared } else { own })
+    }
+
+    /// A page of the scrolls of a phext, in key order.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn scan(&self, tenant: &str, scan: &ScanScrolls) -> Result<ScanReply, ReadError> {
+        check_names(tenant, Some(&scan.phext))?;
+        scan::page(&self.store, self.group(), tenant, scan)
+    }
+
+    /// Changes after a revision, in order.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`]; [`ReadError::NotPrepared`] while earlier scrolls lack change rows.
+    pub fn changes(
+        &self,
+        tenant: &str,
+        list: &ListChanges,
+        stale: bool,
+    ) -> Result<ChangesReply, ReadError> {
+        check_names(tenant, (!list.phext.is_empty()).then_some(&list.phext))?;
+        changes::page(&View::snapshot(&self.store), self.group(), tenant, list, stale)
+    }
+
+    /// Whether all scrolls have change rows.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn is_prepared(&self) -> Result<bool, ReadError> {
+        Ok(changes::is_prepared(&View::snapshot(&self.store), self.group())?)
+    }
+
+    /// The commands that drop the versions which have expired when the wall clock shows `now_ms`.
+    /// Reads the totals of all tenants.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn expiry_commands(&self, now_ms: u64) -> Result<Vec<Command>, ReadError> {
+        Ok(expired_history::commands(&self.store, self.group(), now_ms)?)
+    }
+
+    /// Registers a request that waits for changes of a tenant.
+    pub fn waiter(&self, tenant: &str) -> Waiter {
+        self.waiters.register(tenant)
+    }
+
+    /// Versions of a scroll and its deletions, newest first.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn versions(&self, tenant: &str, list: &ListVersions) -> Result<VersionsReply, ReadError> {
+        let view = View::snapshot(&self.store);
+        let scroll = self.history_key(&view, tenant, &list.phext, &list.coordinate)?;
+        let changes = ChangeLog::new(&view, self.group(), tenant);
+        Ok(Versions::new(&changes, &scroll).list(list)?)
+    }
+
+    /// A scroll as it was.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn version(&self, tenant: &str, get: &GetVersion) -> Result<VersionReply, ReadError> {
+        let view = View::snapshot(&self.store);
+        let scroll = self.history_key(&view, tenant, &get.phext, &get.coordinate)?;
+        let changes = ChangeLog::new(&view, self.group(), tenant);
+        let usage = usage_row(&view, self.group(), tenant)?;
+        Ok(Versions::new(&changes, &scroll).get(get, &usage)?)
+    }
+
+    /// The key of the scroll whose history a path has: its own, or if there is none, that of a
+    /// scroll which it shared with other paths.
+    fn history_key(
+        &self,
+        view: &View<'_>,
+        tenant: &str,
+        phext: &str,
+        coordinate: &[u8],
+    ) -> Result<Vec<u8>, ReadError> {
+        let visible = self.body_key(view, tenant, phext, coordinate)?;
+        let Some(old) = Coordinate::legacy_key(coordinate) else { return Ok(visible) };
+        let changes = ChangeLog::new(view, self.group(), tenant);
+        let newest = |scroll: &[u8]| EarlierVersions::new(&changes, scroll).last_before(u64::MAX);
+        if view.get(&visible)?.is_some() || newest(&visible)?.is_some() {
+            return Ok(visible);
+        }
+        let shared = keys::body(self.group(), tenant, phext, &old);
+        let usage = usage_row(view, self.group(), tenant)?;
+        let is_shared = newest(&shared)?.is_some_and(|version| usage.is_shared(version.revision));
+        Ok(if is_shared { shared } else { visible })
+    }
+
+    /// Searches the texts of a tenant as long as `may_continue` returns true, with up to `helpers`
+    /// further threads.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn search(
+        &self,
+        tenant: &str,
+        request: &SearchScrolls,
+        helpers: usize,
+        may_continue: &(dyn Fn() -> bool + Sync),
+    ) -> Result<SearchReply, ReadError> {
+        check_names(tenant, (!request.phext.is_empty()).then_some(&request.phext))?;
+        search::search(&self.store, self.group(), tenant, request, helpers, may_continue)
+    }
+
+    /// Builds or updates the search index of a tenant, if it is large enough for one. This can take
+    /// seconds; searches go on meanwhile.
+    pub fn maintain_search_index(&self, tenant: &str) {
+        if is_tenant_id(tenant) {
+            search::maintain_index(&self.store, &(self.group(), tenant.to_owned()));
+        }
+    }
+
+    /// Numbers and sizes of scrolls, by the beginning of their coordinates.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn counts(&self, tenant: &str, request: &CountScrolls) -> Result<CountsReply, ReadError> {
+        check_names(tenant, Some(&request.phext))?;
+        scroll_counts::page(&self.store, self.group(), tenant, request)
+    }
+
+    /// The totals of a tenant; all 0 if it never wrote.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn usage(&self, tenant: &str) -> Result<Usage, ReadError> {
+        check_names(tenant, None)?;
+        let mut usage = Usage::default();
+        if let Some(row) = self.store.get(&keys::usage(self.group(), tenant))? {
+            let row = UsageRow::decode(&row)?;
+            row.fill(&mut usage);
+            usage.history_bytes = row.history_bytes();
+        }
+        if let Some(row) = self.store.get(&keys::calls(self.group(), tenant))? {
+            CallsRow::decode(&row)?.fill(&mut usage);
+        }
+        Ok(usage)
+    }
+
+    /// The generation of a tenant whose rows this replica has; 0 if they record none.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn generation(&self, tenant: &str) -> Result<u64, ReadError> {
+        check_names(tenant, None)?;
+        let row = self.store.get(&keys::usage(self.group(), tenant))?;
+        Ok(row.map_or_else(|| Ok(UsageRow::default()), |row| UsageRow::decode(&row))?.generation)
+    }
+
+    /// The phexts of a tenant, by name.
+    ///
+    /// # Errors
+    /// As [`ShardReader::read`].
+    pub fn phexts(&self, tenant: &str) -> Result<PhextsReply, ReadError> {
+        self.phext_page(tenant, &ListPhexts::default())
+    }
+
+    fn phext_page(&self, tenant: &str, list: &ListPhexts) -> Result<PhextsReply, ReadError> {
+        check_names(tenant, None)?;
+        let key_of = |name| keys::phext(self.group(), tenant, name);
+        let key_after = |name| [key_of(name), vec![0]].concat();
+        let bounds = if list.name.is_empty() {
+            (key_after(&list.after), keys::tenant_bounds(Kind::Phext, self.group(), tenant).1)
+        } else {
+            (key_of(&list.name), key_after(&list.name))
+        };
+        let (limit, bytes_max) = match list.limit {
+            0 => (usize::MAX, PHEXT_LIST_BYTES_MAX),
+            limit => (limit as usize, PHEXT_PAGE_BYTES),
+        };
+        let (mut page, mut bytes) = (PhextsReply::default(), 0);
+        self.store.for_each(bounds, |key, value| {
+            page.more = page.phexts.len() == limit || bytes >= bytes_max;
+            if !page.more {
+                let (_, name) = keys::read_phext(key)
+                    .map_err(|source| StateError::Key { what: "phext", source })?;
+                let info = PhextRow::decode(value)?.info(name);
+                // A key and a length precede each entry.
+                bytes += 3 + info.encoded_len();
+                page.phexts.push(info);
+            }
+            Ok(!page.more)
+        })?;
+        if page.more && list.limit == 0 {
+            return Err(ReadError::TooManyPhexts);
+        }
+        Ok(page)
+    }
+
+    fn group(&self) -> GroupId {
+        self.progress.group()
+    }
+}
+
+/// The totals of a tenant.
+pub(crate) fn usage_row(
+    view: &View<'_>,
+    group: GroupId,
+    tenant: &str,
+) -> Result<UsageRow, StateError> {
+    let row = view.get(&keys::usage(group, tenant))?;
+    row.map_or_else(|| Ok(UsageRow::default()), |row| UsageRow::decode(&row))
+}
+
+/// A scroll with its text, or the first part of it. `bytes` counts the texts of the whole answer;
+/// after [`MANY_BYTES_MAX`] the text is omitted.
+fn scroll_reply(
+    view: &View<'_>,
+    key: &[u8],
+    get: &GetScroll,
+    bytes: &mut u64,
+) -> Result<Option<Scroll>, ReadError> {
+    let Some(row) = view.get(key)? else { return Ok(None) };
+    let (header, text, parts) = match decode_body(&row)? {
+        BodyRow::Whole(header, text) if *bytes + text.len() as u64 <= MANY_BYTES_MAX => {
+            (header, Some(Bytes::copy_from_slice(text)), 0)
+        }
+        BodyRow::Whole(header, _) => (header, None, parts_of(header.length.into()).max(1)),
+        BodyRow::InParts(header, rows) => {
+            let text = StoredText::new(key, rows, header.length);
+            let first = (*bytes < MANY_BYTES_MAX).then(|| text.part(view, 0)).transpose()?;
+            let parts = parts_of(header.length.into()).max(first.is_none().into());
+            (header, first, parts)
+        }
+    };
+    *bytes += text.as_ref().map_or(0, |text| text.len() as u64);
+    if let Some(text) = text.clone().filter(|_| parts == 0) {
+        return Ok(Some(scan::with_text(get.coordinate.clone(), &header, text)));
+    }
+    let without_text = scan::without_text(get.coordinate.clone(), &header);
+    Ok(Some(Scroll { text, parts, ..without_text }))
+}
+
+fn check_names(tenant: &str, phext: Option<&str>) -> Result<(), ReadError> {
+    if !is_tenant_id(tenant) {
+        return Err(ReadError::Tenant);
+    }
+    if phext.is_some_and(|name| !is_storable_phext(name)) {
+        return Err(ReadError::Phext);
+    }
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Counts scrolls by the beginning of their coordinates. Only header rows are read.
+
+use ranch_proto::coordinate::Coordinate;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::pattern::Pattern;
+use ranch_proto::schema::{CountScrolls, CountsReply, ScanScrolls};
+use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
+use ranch_proto::value::ScrollHeader;
+
+use crate::db::store::StateStore;
+use crate::db::view::View;
+use crate::error::{ReadError, StateError};
+use crate::read::reader::usage_row;
+use crate::read::scan;
+
+/// Maximum rows that one page counts.
+const PAGE_ROWS: usize = 200_000;
+/// Maximum counts on a page. Their names have up to 1 KiB.
+const PAGE_COUNTS: usize = 10_000;
+/// Maximum bytes of names after which a page ends.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// Counts one page. The tenant and phext are valid.
+pub(crate) fn page(
+    store: &StateStore,
+    group: GroupId,
+    tenant: &str,
+    request: &CountScrolls,
+) -> Result<CountsReply, ReadError> {
+    let view = View::Latest(store);
+    let pattern = Pattern::parse(&request.pattern)?;
+    let usage = usage_row(&view, group, tenant)?;
+    let scan = ScanScrolls {
+        phext: request.phext.clone(),
+        after: request.after.clone(),
+        ..ScanScrolls::default()
+    };
+    let coordinate_at = keys::phext_bounds(Kind::Header, group, tenant, &scan.phext).0.len();
+    let requested = request.limit as usize;
+    let limit = if requested == 0 { PAGE_COUNTS } else { requested.min(PAGE_COUNTS) };
+    let mut counter = ScrollCounter::new(&pattern, request.components);
+    let all = pattern == Pattern::ALL;
+    let (mut rows, mut counts, mut bytes, mut more) = (0, 0, 0, false);
+    let mut next_after = Vec::new();
+    for bounds in scan::bounds(group, Kind::Header, tenant, &pattern, &scan) {
+        // Counting a large phext must not evict the blocks that other reads need.
+        view.for_each_uncached(bounds, |key, row| {
+            if rows == PAGE_ROWS || counts == limit || bytes > PAGE_BYTES {
+                more = true;
+                return Ok(false);
+            }
+            rows += 1;
+            let coordinate = &key[coordinate_at..];
+            next_after.clear();
+            next_after.extend_from_slice(coordinate);
+            let (header, _) = ScrollHeader::decode(row)
+                .map_err(|source| StateError::Value { what: "header", source })?;
+            let malformed = |source| StateError::Key { what: "scroll", source };
+            if !all {
+                let coordinate = Coordinate::from_key(coordinate).map_err(malformed)?;
+                let by_shared_path =
+                    || usage.is_shared(header.revision) && pattern.matches_legacy(&coordinate);
+                if !(pattern.matches(&coordinate) || by_shared_path()) {
+                    return Ok(true);
+                }
+            }
+            let scroll = CountedScroll {
+                length: header.length.into(),
+                revision: header.revision,
+                modified_ms: header.modified_ms,
+            };
+            let now = counter.add(coordinate, scroll).map_err(malformed)?;
+            if now > counts {
+                counts = now;
+                bytes += coordinate.len();
+            }
+            Ok(true)
+        })?;
+        if more {
+            break;
+        }
+    }
+    Ok(CountsReply { counts: counter.finish(), more, next_after: next_after.into() })
+}

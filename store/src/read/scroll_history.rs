@@ -1,0 +1,278 @@
+//! Reads the history of a scroll.
+//!
+//! Each earlier version knows the revision that ended it. If that is not the revision of the next
+//! version, the scroll was deleted then. A long version names the rows of its text, which it shares
+//! with the versions that appends have made of it. The text of a short version to which something
+//! was appended is the beginning of the next version that has a text, which may be the current one.
+
+use bytes::Bytes;
+use ranch_proto::keys;
+use ranch_proto::schema::{
+    self, Change, GetVersion, ListVersions, VersionReply, VersionsReply, get_version::At,
+};
+use ranch_proto::value::{BodyRow, PART_BYTES, ScrollHeader, TextRows, parts_of};
+
+use crate::db::totals_rows::{ChangeTotals, UsageRow};
+use crate::db::view::{View, body_key, decode_body};
+use crate::error::StateError;
+use crate::history::change_log::ChangeLog;
+use crate::history::change_rows::{VersionRow, VersionText};
+use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
+use crate::read::appended_texts::AppendedTexts;
+use crate::read::changes::wire_kind;
+use crate::scrolls::stored_text::StoredText;
+
+/// Maximum versions on a page.
+const PAGE_VERSIONS: usize = 1_000;
+
+/// The versions of one scroll.
+pub(crate) struct Versions<'a> {
+    view: &'a View<'a>,
+    changes: &'a ChangeLog<'a>,
+    earlier: EarlierVersions<'a>,
+    /// Key of the scroll's header or body.
+    scroll: &'a [u8],
+}
+
+/// Where the text of a version is.
+enum Source {
+    Whole(Bytes),
+    InParts(TextRows),
+    /// Nowhere, because it was too large for the history.
+    Dropped,
+}
+
+impl<'a> Versions<'a> {
+    pub(crate) fn new(changes: &'a ChangeLog<'a>, scroll: &'a [u8]) -> Self {
+        let earlier = EarlierVersions::new(changes, scroll);
+        Self { view: changes.view(), changes, earlier, scroll }
+    }
+
+    /// A page of versions and deletions, newest first.
+    pub(crate) fn list(&self, list: &ListVersions) -> Result<VersionsReply, StateError> {
+        let requested = list.limit as usize;
+        let limit = if requested == 0 { PAGE_VERSIONS } else { requested.min(PAGE_VERSIONS) };
+        let mut reply = VersionsReply::default();
+        // The revision of the item before on the page, or the upper bound.
+        let mut newer = if list.before == 0 { u64::MAX } else { list.before };
+        if let Some(header) = self.earlier.current()?.filter(|header| header.revision < newer) {
+            newer = header.revision;
+            reply.versions.push(self.change(newer, header.modified_ms, header.length)?);
+        }
+        self.earlier.for_each_before(newer, |version| {
+            if version.until < newer {
+                if reply.versions.len() == limit {
+                    reply.more = true;
+                    return Ok(false);
+                }
+                reply.versions.push(self.deletion(version.until)?);
+            }
+            if reply.versions.len() == limit {
+                reply.more = true;
+                return Ok(false);
+            }
+            newer = version.revision;
+            reply.versions.push(self.change(newer, version.modified_ms, version.length)?);
+            Ok(true)
+        })?;
+        Ok(reply)
+    }
+
+    /// The scroll as it was at a revision or time. `usage` has the totals of its tenant.
+    pub(crate) fn get(
+        &self,
+        get: &GetVersion,
+        usage: &UsageRow,
+    ) -> Result<VersionReply, StateError> {
+        let totals = &usage.change_totals();
+        let dropped = || Ok(VersionReply { dropped: true, ..VersionReply::default() });
+        let found = match get.at {
+            Some(At::Revision(revision)) => self.at_revision(revision, totals)?,
+            Some(At::TimeMs(time_ms)) => self.at_time(time_ms, usage)?,
+            None => self.at_revision(u64::MAX, totals)?,
+        };
+        let (revision, modified_ms, length, source) = match found {
+            VersionLookup::Current(header) => {
+                (header.revision, header.modified_ms, header.length, self.current_source()?)
+            }
+            VersionLookup::Earlier(version) => {
+                (version.revision, version.modified_ms, version.length, self.source(version)?)
+            }
+            VersionLookup::Nothing => return Ok(VersionReply::default()),
+            VersionLookup::Dropped => return dropped(),
+        };
+        let parts = parts_of(length.into()).max(1);
+        let Some(text) = self.part(&source, length, get.part)? else { return dropped() };
+        let version = Some(self.change(revision, modified_ms, length)?);
+        Ok(VersionReply { version, text, parts, dropped: false })
+    }
+
+    /// A part of the version with exactly this revision; `None` if there is no such part.
+    pub(crate) fn part_at(&self, revision: u64, part: u32) -> Result<Option<Bytes>, StateError> {
+        let (length, source) = match self.earlier.current()? {
+            Some(header) if header.revision == revision => (header.length, self.current_source()?),
+            _ => match self.earlier.get(revision)? {
+                Some(version) => (version.length, self.source(version)?),
+                None => return Ok(None),
+            },
+        };
+        Ok(self.part(&source, length, part)?.filter(|text| !text.is_empty()))
+    }
+
+    /// Length and, on request, text of the earlier version with this revision. A text is omitted if
+    /// it is read in parts, or if it was too large for the history.
+    pub(crate) fn text_at(
+        &self,
+        revision: u64,
+        with_text: bool,
+        appended: &mut AppendedTexts,
+    ) -> Result<(u32, Option<Bytes>), StateError> {
+        let version = self.earlier.get(revision)?.ok_or(StateError::IncompleteScroll)?;
+        if !with_text || parts_of(version.length.into()) > 0 {
+            return Ok((version.length, None));
+        }
+        let source = match version.place {
+            TextPlace::NextVersion => self.appended_text(version, appended)?,
+            _ => self.source(version)?,
+        };
+        Ok((version.length, self.part(&source, version.length, 0)?))
+    }
+
+    /// The text that appends have made of a version, or the first part of that text.
+    fn appended_text(
+        &self,
+        version: EarlierVersion,
+        appended: &mut AppendedTexts,
+    ) -> Result<Source, StateError> {
+        if let Some(text) = appended.get(self.scroll, version.revision) {
+            return Ok(Source::Whole(text));
+        }
+        let (owner, appends) = self.earlier.with_own_text(version)?;
+        let text = match self.own_source(owner)? {
+            Source::Whole(text) => text,
+            // The versions that end in chunks name their rows, so they do not get here.
+            Source::InParts(rows) => {
+                StoredText::new(self.scroll, rows, rows.written).part(self.view, 0)?
+            }
+            Source::Dropped => return Ok(Source::Dropped),
+        };
+        let revisions = version.revision..owner.map_or(u64::MAX, |owner| owner.revision);
+        appended.insert(self.scroll, revisions, text.clone(), appends);
+        Ok(Source::Whole(text))
+    }
+
+    fn at_revision(
+        &self,
+        revision: u64,
+        totals: &ChangeTotals,
+    ) -> Result<VersionLookup, StateError> {
+        if let Some(header) = self.earlier.current()?.filter(|header| header.revision <= revision) {
+            return Ok(VersionLookup::Current(header));
+        }
+        Ok(match self.earlier.last_before(revision.saturating_add(1))? {
+            Some(version) if revision < version.until => VersionLookup::Earlier(version),
+            None if revision < totals.history_start => VersionLookup::Dropped,
+            Some(_) | None => VersionLookup::Nothing,
+        })
+    }
+
+    fn at_time(&self, time_ms: u64, usage: &UsageRow) -> Result<VersionLookup, StateError> {
+        let current = self.earlier.current()?;
+        if let Some(header) = current.filter(|header| header.modified_ms <= time_ms) {
+            return Ok(VersionLookup::Current(header));
+        }
+        let newest = current.map_or(u64::MAX, |header| header.revision);
+        let mut newer = self.earlier.first_row_after(time_ms)?.unwrap_or(newest);
+        let mut found = None;
+        self.earlier.for_each_before(newer, |version| {
+            let was_deleted = version.until < newer
+                && self.changes.get(version.until)?.is_some_and(|(_, at_ms)| at_ms <= time_ms);
+            newer = version.revision;
+            if was_deleted {
+                found = Some(VersionLookup::Nothing);
+            } else if version.modified_ms <= time_ms {
+                found = Some(VersionLookup::Earlier(version));
+            }
+            Ok(found.is_none())
+        })?;
+        let ChangeTotals { history_start, history_since_ms, .. } = usage.change_totals();
+        // Without a change in the history, it covers the time since the last write.
+        let covered_from =
+            if history_since_ms > 0 { history_since_ms } else { usage.last_write_ms };
+        let is_kept = history_start == 0 || covered_from <= time_ms;
+        Ok(found.unwrap_or(if is_kept { VersionLookup::Nothing } else { VersionLookup::Dropped }))
+    }
+
+    fn change(&self, revision: u64, modified_ms: u64, length: u32) -> Result<Change, StateError> {
+        // Scrolls from before changes were recorded may have none yet.
+        let kind = self.changes.get(revision)?.map(|(kind, _)| wire_kind(kind));
+        let kind = kind.unwrap_or(schema::ChangeKind::ChangeWrite).into();
+        Ok(Change { revision, kind, modified_ms, length: length.into(), ..Change::default() })
+    }
+
+    fn deletion(&self, revision: u64) -> Result<Change, StateError> {
+        let modified_ms = self.changes.get(revision)?.map_or(0, |(_, stamp_ms)| stamp_ms);
+        let kind = schema::ChangeKind::ChangeDelete.into();
+        Ok(Change { revision, kind, modified_ms, ..Change::default() })
+    }
+
+    fn source(&self, version: EarlierVersion) -> Result<Source, StateError> {
+        let (owner, _) = self.earlier.with_own_text(version)?;
+        self.own_source(owner)
+    }
+
+    /// The source of a version that has a text of its own; `None` is the current version.
+    fn own_source(&self, owner: Option<EarlierVersion>) -> Result<Source, StateError> {
+        let Some(owner) = owner else { return self.current_source() };
+        match owner.place {
+            TextPlace::Parts(rows) => {
+                let marker = self.view.get(&keys::dropped_text(self.scroll, rows.since))?;
+                Ok(if marker.is_some() { Source::Dropped } else { Source::InParts(rows) })
+            }
+            TextPlace::Journal => self.changes.replaced_text(owner.until).map(Source::Whole),
+            TextPlace::Row | TextPlace::NextVersion => {
+                let row = self.view.get(&keys::version(self.scroll, owner.revision))?;
+                match row.as_deref().map(VersionRow::decode).transpose()?.map(|row| row.text) {
+                    Some(VersionText::Whole(text)) => {
+                        Ok(Source::Whole(Bytes::copy_from_slice(text)))
+                    }
+                    _ => Err(StateError::IncompleteScroll),
+                }
+            }
+        }
+    }
+
+    fn current_source(&self) -> Result<Source, StateError> {
+        let row = self.view.get(&body_key(self.scroll))?.ok_or(StateError::IncompleteScroll)?;
+        Ok(match decode_body(&row)? {
+            BodyRow::Whole(_, text) => Source::Whole(Bytes::copy_from_slice(text)),
+            BodyRow::InParts(_, rows) => Source::InParts(rows),
+        })
+    }
+
+    /// A part of a text that is the first `length` bytes of `source`. It is empty after the end of
+    /// the text, and `None` if the text was dropped.
+    fn part(&self, source: &Source, length: u32, part: u32) -> Result<Option<Bytes>, StateError> {
+        match source {
+            Source::Whole(text) if text.len() >= length as usize => {
+                let at = |position: usize| position.min(length as usize);
+                let start = part as usize * PART_BYTES;
+                Ok(Some(text.slice(at(start)..at(start + PART_BYTES))))
+            }
+            Source::Whole(_) => Err(StateError::IncompleteScroll),
+            Source::InParts(rows) => {
+                StoredText::new(self.scroll, *rows, length).part(self.view, part).map(Some)
+            }
+            Source::Dropped => Ok(None),
+        }
+    }
+}
+
+/// What was at a scroll's coordinate.
+enum VersionLookup {
+    Current(ScrollHeader),
+    Earlier(EarlierVersion),
+    Nothing,
+    /// The history does not reach back so far.
+    Dropped,
+}

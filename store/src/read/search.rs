@@ -1,0 +1,223 @@
+//! Searches the texts of a tenant, as of one moment.
+//!
+//! Header rows say which scrolls to search ([`Candidates`]), and have the whole text of the
+//! shortest ones. Threads take batches of scrolls in key order and read the other texts. Whatever
+//! matches, memory is bounded: texts over 1 MiB are read in pieces, and `ranch_search` keeps only
+//! the best matches. If the tenant has an index, that says which scrolls to search ([`indexed`]).
+//!
+//! Results are identified by the rest of their key after the tenant: `phext 0x00 coordinate`.
+
+mod candidates;
+mod indexed;
+mod indexer;
+
+use std::ops::{ControlFlow, Range};
+use std::panic::resume_unwind;
+use std::thread;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Bounds, Kind, ScrollKey};
+use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls, search_scrolls};
+use ranch_proto::value::{BodyRow, WHOLE_MAX};
+use ranch_search::{Case, Hit, Order, Query, Scan, Search};
+
+use crate::db::store::StateStore;
+use crate::db::view::{View, decode_body};
+use crate::error::{ReadError, StateError};
+use crate::read::reader::usage_row;
+use crate::scrolls::stored_text::StoredText;
+use candidates::{Batch, Batches, Candidate, Candidates};
+use indexer::Indexer;
+pub(crate) use indexer::maintain_index;
+
+/// Stored bytes from which a second thread saves more time than it takes to start.
+const HELP_BYTES_MIN: u64 = 4 << 20;
+
+/// Searches as long as `may_continue` returns true, with up to `helpers` further threads. The
+/// tenant and the phext are valid.
+pub(crate) fn search(
+    store: &StateStore,
+    group: GroupId,
+    tenant: &str,
+    request: &SearchScrolls,
+    helpers: usize,
+    may_continue: &(dyn Fn() -> bool + Sync),
+) -> Result<SearchReply, ReadError> {
+    let search = parse(request)?;
+    let (cache, key) = (&store.search_indexes, &(group, tenant.to_owned()));
+    let index = cache.get(key);
+    let view = View::snapshot(store);
+    let usage = usage_row(&view, group, tenant)?;
+    let needs_help = usage.storage_bytes >= HELP_BYTES_MIN && search.allows_threads();
+    let helpers = if needs_help { helpers } else { 0 };
+    let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, group, tenant) };
+    let with_index = index.and_then(|index| {
+        let indexer = Indexer { cache, key, texts: &texts, usage };
+        let scan = indexed::scan(&indexer, index, request, &search, helpers, may_continue);
+        // If the database is at fault, the scan of all texts fails too.
+        scan.inspect_err(|error| cache.fail(key, error)).ok()?
+    });
+    let scan = if let Some(scan) = with_index {
+        scan
+    } else {
+        let candidates = Candidates::new(&view, group, tenant, usage, request, search.start())?;
+        texts.scan(&search, candidates, helpers, may_continue)?
+    };
+    let page = scan.finish(|key, range| texts.read(key, range))?;
+    let hits = page.hits.into_iter().map(|hit| texts.hit(hit)).collect::<Result<_, _>>()?;
+    let revision = usage.revision;
+    Ok(SearchReply { hits, next: page.next, complete: page.is_complete, revision })
+}
+
+fn parse(request: &SearchScrolls) -> Result<Search, ReadError> {
+    let case = if request.match_case { Case::Match } else { Case::Ignore };
+    let query = match &request.query {
+        Some(search_scrolls::Query::Words(words)) => Query::words(words, case)?,
+        Some(search_scrolls::Query::Regex(expression)) => Query::regex(expression, case)?,
+        None => return Err(ReadError::UnknownRequest),
+    };
+    let order = match request.order() {
+        SearchOrder::Rank => Order::Rank,
+        SearchOrder::Coordinate => Order::Coordinate,
+        SearchOrder::Newest => Order::Newest,
+    };
+    let search = Search::new(query, order, request.limit as usize);
+    Ok(if request.after.is_empty() { search } else { search.after(&request.after)? })
+}
+
+/// The texts of a tenant.
+struct Texts<'a> {
+    view: &'a View<'a>,
+    /// The tenant's body rows.
+    bounds: Bounds,
+}
+
+impl Texts<'_> {
+    /// Searches scrolls on this thread and up to `helpers` further ones.
+    fn scan<'s>(
+        &self,
+        search: &'s Search,
+        candidates: impl Batches,
+        helpers: usize,
+        may_continue: &'s (dyn Fn() -> bool + Sync),
+    ) -> Result<Scan<'s>, StateError> {
+        let candidates = Mutex::new(candidates);
+        let run = || self.search(search.scan(may_continue), &candidates);
+        thread::scope(|scope| {
+            let start =
+                |_| thread::Builder::new().name("search".into()).spawn_scoped(scope, run).ok();
+            let helpers: Vec<_> = (0..helpers).map_while(start).collect();
+            let mut scan = run()?;
+            for helper in helpers {
+                scan.merge(helper.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+            }
+            Ok(scan)
+        })
+    }
+
+    fn search<'s>(
+        &self,
+        mut scan: Scan<'s>,
+        candidates: &Mutex<impl Batches>,
+    ) -> Result<Scan<'s>, StateError> {
+        let mut rows = self.view.rows(self.bounds.clone());
+        let mut batch = Batch::default();
+        while candidates.lock().fill(&mut batch)? {
+            // Whether the current row is that of the previous candidate.
+            let mut is_at_previous = false;
+            for Candidate { key, revision, text, is_next } in &batch.scrolls {
+                let flow = if let Some(text) = text {
+                    is_at_previous = false;
+                    scan.text(key, *revision, text)
+                } else if !scan.needs(*revision) {
+                    is_at_previous = false;
+                    scan.skip(key, 1)
+                } else {
+                    if is_at_previous && *is_next {
+                        rows.next();
+                    } else {
+                        rows.seek(self.body_key(key));
+                    }
+                    is_at_previous = true;
+                    let row = rows.item().filter(|(found, _)| self.is_body(found, key));
+                    let Some((_, row)) = row else {
+                        rows.status().map_err(StateError::engine("read rows"))?;
+                        return Err(StateError::IncompleteScroll);
+                    };
+                    self.search_text(&mut scan, key, *revision, decode_body(row)?)?
+                };
+                if flow.is_break() {
+                    candidates.lock().stop();
+                    return Ok(scan);
+                }
+            }
+            if batch.passed_over > 0 && scan.skip(&batch.last, batch.passed_over).is_break() {
+                candidates.lock().stop();
+                return Ok(scan);
+            }
+        }
+        Ok(scan)
+    }
+
+    /// Searches the text of a scroll, given its body row.
+    fn search_text(
+        &self,
+        scan: &mut Scan<'_>,
+        key: &[u8],
+        revision: u64,
+        body: BodyRow<'_>,
+    ) -> Result<ControlFlow<()>, StateError> {
+        let (header, rows) = match body {
+            BodyRow::Whole(_, text) => return Ok(scan.text(key, revision, text)),
+            BodyRow::InParts(header, rows) => (header, rows),
+        };
+        let body_key = self.body_key(key);
+        let text = StoredText::new(&body_key, rows, header.length);
+        if u64::from(header.length) <= WHOLE_MAX {
+            return Ok(scan.text(key, revision, &text.read_all(self.view)?));
+        }
+        scan.large_text(key, revision, |range| text.read(self.view, range))
+    }
+
+    fn is_body(&self, found: &[u8], key: &[u8]) -> bool {
+        found.get(self.bounds.0.len()..) == Some(key)
+    }
+
+    fn body_key(&self, key: &[u8]) -> Vec<u8> {
+        [self.bounds.0.as_slice(), key].concat()
+    }
+
+    /// A range of a text, or what there is of it.
+    fn read(&self, key: &[u8], range: Range<u64>) -> Result<Vec<u8>, StateError> {
+        let key = self.body_key(key);
+        let row = self.view.get(&key)?.ok_or(StateError::IncompleteScroll)?;
+        match decode_body(&row)? {
+            BodyRow::Whole(_, text) => Ok(cut(text, &range).to_vec()),
+            BodyRow::InParts(header, rows) => {
+                StoredText::new(&key, rows, header.length).read(self.view, range)
+            }
+        }
+    }
+
+    fn hit(&self, hit: Hit) -> Result<SearchHit, StateError> {
+        let key = self.body_key(&hit.key);
+        let ScrollKey { phext, coordinate, .. } =
+            keys::read_scroll(&key).map_err(|source| StateError::Key { what: "scroll", source })?;
+        Ok(SearchHit {
+            phext: phext.to_owned(),
+            coordinate: Bytes::copy_from_slice(coordinate),
+            revision: hit.revision,
+            score: hit.score,
+            offset: hit.offset,
+            parts: hit.parts,
+        })
+    }
+}
+
+/// A range of a text, or what there is of it.
+fn cut<'a>(text: &'a [u8], range: &Range<u64>) -> &'a [u8] {
+    let at = |position: u64| text.len().min(position as usize);
+    &text[at(range.start)..at(range.end)]
+}

@@ -1,0 +1,197 @@
+//! Builds the search index of a tenant, and updates it from the change feed.
+//!
+//! Writes never touch an index. A search first adds the changes up to its own view, if they are
+//! few. All longer work is done after a search has been answered.
+
+use std::io;
+use std::sync::Arc;
+
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::schema::{ChangeKind, ListChanges};
+use ranch_proto::value::BodyRow;
+use ranch_search::{Index, IndexError, SegmentBuilder};
+
+use super::{Texts, cut};
+use crate::db::search_index_cache::{IndexCache, IndexKey, IndexingError, TenantIndex};
+use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
+use crate::db::view::{View, decode_body};
+use crate::error::{ReadError, StateError};
+use crate::read::changes;
+use crate::read::reader::usage_row;
+
+/// Stored bytes from which a tenant gets an index. A scan of less takes about a millisecond.
+const TENANT_BYTES_MIN: u64 = 1 << 20;
+/// Memory at which the builder of a segment is full, in bytes.
+const BUILDER_BYTES: usize = 16 << 20;
+/// Maximum work of an update during a search, in bytes of texts.
+const SEARCH_UPDATE_BYTES_MAX: u64 = 2 << 20;
+/// A scan reads about this many times as many bytes as are indexed in the same time.
+const SCAN_SPEEDUP: u64 = 24;
+/// Maximum work of any update, in bytes of texts. It limits the memory for the changed keys.
+const UPDATE_BYTES_MAX: u64 = 128 << 20;
+/// The work of reading a change, in bytes of texts that could be indexed in that time.
+const CHANGE_COST: u64 = 1 << 10;
+
+impl StateStore {
+    /// Drops the search indexes of idle and purged tenants, and all of them if the disk is
+    /// `scarce`. The caller repeats this every second.
+    pub fn expire_search_indexes(&self, scarce: bool) {
+        self.search_indexes.tick(scarce, |(group, tenant), index| {
+            usage_row(&View::Latest(self), *group, tenant).is_ok_and(|now| index.precedes(&now))
+        });
+    }
+
+    /// Number of tenants with a search index.
+    pub fn search_index_count(&self) -> usize {
+        self.search_indexes.count()
+    }
+}
+
+/// Builds, updates or merges the index of a tenant if it needs that and no other thread builds.
+pub(crate) fn maintain_index(store: &StateStore, key: &IndexKey) {
+    let cache = &store.search_indexes;
+    let known = cache.get(key);
+    let view = View::snapshot(store);
+    // Searches report errors of the database.
+    let Ok(usage) = usage_row(&view, key.0, &key.1) else { return };
+    let is_needed = known.as_ref().map_or(usage.storage_bytes >= TENANT_BYTES_MIN, |known| {
+        known.usage != usage || known.index.needs_merge()
+    });
+    if is_needed && let Some(_permit) = cache.begin_build(key) {
+        let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, key.0, &key.1) };
+        match (Indexer { cache, key, texts: &texts, usage }).renew(known) {
+            Ok(index) => cache.set(key, Some(TenantIndex { index, usage })),
+            Err(error) => cache.fail(key, &error),
+        }
+    }
+}
+
+/// Indexes the texts that a tenant has in one view.
+pub(super) struct Indexer<'a> {
+    pub(super) cache: &'a IndexCache,
+    pub(super) key: &'a IndexKey,
+    pub(super) texts: &'a Texts<'a>,
+    pub(super) usage: UsageRow,
+}
+
+impl Indexer<'_> {
+    /// The index as of the view; `None` if a search cannot wait for that.
+    pub(super) fn catch_up(
+        &self,
+        known: Arc<TenantIndex>,
+    ) -> Result<Option<Arc<TenantIndex>>, IndexingError> {
+        if known.usage == self.usage {
+            return Ok(Some(known));
+        }
+        let bytes_max = SEARCH_UPDATE_BYTES_MAX.min(self.usage.storage_bytes / SCAN_SPEEDUP);
+        let Some(index) = self.update(&known, bytes_max)? else { return Ok(None) };
+        let updated = Arc::new(TenantIndex { index, usage: self.usage });
+        self.cache.advance(self.key, &known, &updated);
+        Ok(Some(updated))
+    }
+
+    fn renew(&self, known: Option<Arc<TenantIndex>>) -> Result<Index, IndexingError> {
+        let updated = known.map(|known| self.update(&known, UPDATE_BYTES_MAX)).transpose()?;
+        let Some(updated) = updated.flatten() else {
+            // The new index may need the space of the old one.
+            self.cache.set(self.key, None);
+            return self.build();
+        };
+        let (kept, keys) = updated.split_for_merge();
+        self.extend(kept, keys)
+    }
+
+    fn build(&self) -> Result<Index, IndexingError> {
+        let (mut index, mut builder) = (Index::default(), SegmentBuilder::new(BUILDER_BYTES));
+        let mut rows = self.texts.view.rows(self.texts.bounds.clone());
+        rows.seek_to_first();
+        while let Some((key, row)) = rows.item() {
+            self.add(&mut index, &mut builder, &key[self.texts.bounds.0.len()..], row)?;
+            rows.next();
+        }
+        rows.status().map_err(StateError::engine("read rows"))?;
+        self.finish(index, builder)
+    }
+
+    /// Applies the changes since an index was made; `None` if there are more than `bytes_max`, or
+    /// the feed does not have all of them.
+    fn update(&self, known: &TenantIndex, bytes_max: u64) -> Result<Option<Index>, IndexingError> {
+        if !known.precedes(&self.usage) {
+            return Ok(None);
+        }
+        let mut list = ListChanges { after: known.usage.revision, ..ListChanges::default() };
+        let mut bytes = (self.usage.revision - list.after).saturating_mul(CHANGE_COST);
+        let (mut index, mut written) = (known.index.clone(), Vec::new());
+        while list.after < self.usage.revision && bytes <= bytes_max {
+            let page = changes::page(self.texts.view, self.key.0, &self.key.1, &list, false)?;
+            if page.too_old {
+                return Ok(None);
+            }
+            for change in page.changes {
+                let key = [change.phext.as_bytes(), &[0], &change.coordinate].concat();
+                index.remove(&key);
+                if change.kind() != ChangeKind::ChangeDelete {
+                    bytes += change.length;
+                    written.push(key);
+                }
+            }
+            list.after = page.complete_to;
+        }
+        written.sort_unstable();
+        let keys = written.iter().map(Vec::as_slice);
+        (bytes <= bytes_max).then(|| self.extend(index, keys)).transpose()
+    }
+
+    /// Adds the texts that an index lacks, by their sorted keys.
+    fn extend<'k>(
+        &self,
+        mut index: Index,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+    ) -> Result<Index, IndexingError> {
+        let mut builder = SegmentBuilder::new(BUILDER_BYTES);
+        let mut rows = self.texts.view.rows(self.texts.bounds.clone());
+        for key in keys {
+            rows.seek(self.texts.body_key(key));
+            rows.status().map_err(StateError::engine("read rows"))?;
+            let row = rows.item().filter(|(found, _)| self.texts.is_body(found, key));
+            self.add(&mut index, &mut builder, key, row.ok_or(IndexingError::Mismatch)?.1)?;
+        }
+        self.finish(index, builder)
+    }
+
+    fn add(
+        &self,
+        index: &mut Index,
+        builder: &mut SegmentBuilder,
+        key: &[u8],
+        row: &[u8],
+    ) -> Result<(), IndexingError> {
+        if !self.cache.is_wanted(self.key) {
+            return Err(IndexingError::Cancelled);
+        }
+        if builder.is_full() {
+            self.flush(index, std::mem::replace(builder, SegmentBuilder::new(BUILDER_BYTES)))?;
+        }
+        match decode_body(row)? {
+            BodyRow::Whole(header, text) => {
+                builder.add(key, header.revision, |range| Ok(cut(text, &range)))
+            }
+            BodyRow::InParts(header, _) => {
+                Ok(builder.add(key, header.revision, |range| self.texts.read(key, range))?)
+            }
+        }
+    }
+
+    fn flush(&self, index: &mut Index, builder: SegmentBuilder) -> Result<(), IndexingError> {
+        if !builder.is_empty() {
+            index.add(builder.finish(|bytes, memory| self.cache.store(bytes, memory))?);
+        }
+        Ok(())
+    }
+
+    fn finish(&self, mut index: Index, builder: SegmentBuilder) -> Result<Index, IndexingError> {
+        self.flush(&mut index, builder)?;
+        if index.texts() == self.usage.scrolls { Ok(index) } else { Err(IndexingError::Mismatch) }
+    }
+}

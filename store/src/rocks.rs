@@ -1,0 +1,53 @@
+//! What the state database and a log in `RocksDB` share: options, blob files, metrics and damage.
+
+pub(crate) mod blob_files;
+pub mod blob_gc;
+pub mod damage;
+pub mod metrics;
+
+use std::path::Path;
+
+use rocksdb::{DB, LogLevel, Options};
+
+use crate::background;
+
+/// Bytes of a table file after which `RocksDB` starts writing them back, so that an fsync of the
+/// log does not wait for the whole file.
+const BYTES_PER_SYNC: u64 = 1 << 20;
+
+/// Bytes by which the file with the list of tables grows. `RocksDB`'s default, 4 MiB, would be most
+/// of an empty database.
+const MANIFEST_STEP_BYTES: usize = 64 << 10;
+
+/// Refill period of the rate limiter, in microseconds. With `RocksDB`'s default, which is ten times
+/// longer, the disk would receive the writes of a tenth of a second at once.
+const RATE_PERIOD_US: i64 = 10_000;
+/// Compactions go before flushes with a probability of one in this many (`RocksDB`'s default).
+const RATE_FAIRNESS: i32 = 10;
+/// Default rate limit for flushes and compactions of a database, in bytes per second. Without a
+/// limit a compaction fills the disk's queue, and an fsync of the log takes tens of milliseconds
+/// instead of one: see docs/decisions/017.
+pub const WRITE_BYTES_PER_S: u64 = 128 << 20;
+
+/// Common options: few background threads, a rate limit for flushes and compactions, and little
+/// logging.
+pub fn options(bytes_per_s: u64) -> Options {
+    let mut options = Options::default();
+    options.set_max_background_jobs(2);
+    options.set_bytes_per_sync(BYTES_PER_SYNC);
+    let bytes_per_s = i64::try_from(bytes_per_s).unwrap_or(i64::MAX);
+    options.set_ratelimiter(bytes_per_s, RATE_PERIOD_US, RATE_FAIRNESS);
+    options.set_manifest_preallocation_size(MANIFEST_STEP_BYTES);
+    options.set_log_level(LogLevel::Warn);
+    options.set_keep_log_file_num(4);
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
+    options
+}
+
+/// Opens the database in `path` and lowers the priority of its compactions.
+pub fn open(options: &Options, path: &Path) -> Result<DB, rocksdb::Error> {
+    let db = DB::open(options, path)?;
+    background::lower_compaction_priority();
+    Ok(db)
+}

@@ -1,0 +1,164 @@
+//! A marker file that records damage found while a node runs.
+//!
+//! The marker is written before anything else happens, so that the next start knows of the damage
+//! even if it would not read the damaged part.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use rocksdb::ErrorKind;
+
+/// Marker file for damaged data. It exists only if damage was found. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct DamageMarker {
+    path: Arc<PathBuf>,
+    recorded: Arc<OnceLock<&'static str>>,
+}
+
+impl DamageMarker {
+    /// Uses the file `path`, without creating it.
+    #[must_use]
+    pub fn new(path: PathBuf) -> Self {
+        Self { path: Arc::new(path), recorded: Arc::default() }
+    }
+
+    /// Reads the damage that an earlier run recorded.
+    ///
+    /// # Errors
+    /// When the file exists but cannot be read.
+    pub fn read(&self) -> io::Result<Option<String>> {
+        match fs::read(&*self.path) {
+            Ok(text) => Ok(Some(String::from_utf8_lossy(&text).trim_end().to_owned())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The damage that this run recorded.
+    #[must_use]
+    pub fn recorded(&self) -> Option<&'static str> {
+        self.recorded.get().copied()
+    }
+
+    /// Records damage, described as "its log was …". Only the first call has an effect, and it
+    /// blocks on the disk.
+    pub fn record(&self, what: &'static str) {
+        if self.recorded.set(what).is_err() {
+            return;
+        }
+        if let Err(error) = write(&self.path, what) {
+            tracing::error!(
+                %error,
+                "cannot write {}, which would tell the next start of this node that {what}",
+                self.path.display()
+            );
+        }
+    }
+
+    /// Writes the file for the next start, without recording damage of this run.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn write(&self, what: &str) -> io::Result<()> {
+        write(&self.path, what)
+    }
+
+    /// Removes the file and syncs its directory.
+    ///
+    /// # Errors
+    /// When the file cannot be removed.
+    pub fn remove(&self) -> io::Result<()> {
+        match fs::remove_file(&*self.path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => sync_parent(&self.path),
+        }
+    }
+}
+
+/// Whether a database could not read its own files, because they are corrupt, missing or
+/// unreadable. Failed writes, a full disk and a lack of file handles do not count.
+pub fn is_read_failure(error: &rocksdb::Error) -> bool {
+    is_read_failure_text(&error.kind(), error.as_ref())
+}
+
+fn is_read_failure_text(kind: &ErrorKind, text: &str) -> bool {
+    // Messages of RocksDB's `io_posix.cc` and `fs_posix.cc`; the file's name follows them.
+    const READING: [&str; 5] = [
+        "for random read",
+        "sequentially reading",
+        "reading file sequentially",
+        "While pread",
+        "io_uring read failed",
+    ];
+    let reading = || READING.iter().any(|message| text.contains(message));
+    let lost = || text.contains("No such file") || text.contains("Input/output error");
+    match kind {
+        ErrorKind::Corruption => true,
+        ErrorKind::IOError => reading() && lost(),
+        _ => false,
+    }
+}
+
+fn write(path: &Path, what: &str) -> io::Result<()> {
+    let temporary = path.with_extension("new");
+    let mut file = File::create(&temporary)?;
+    writeln!(file, "{what}")?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    sync_parent(path)
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_read_failures_count_as_damage() {
+        let io = |text| is_read_failure_text(&ErrorKind::IOError, text);
+        for text in [
+            "IO error: While pread offset 4096 len 4101: d/000012.sst: Input/output error",
+            "IO error: While reading file sequentially: d/MANIFEST-000004: Input/output error",
+            "IO error: No such file or directory: While open a file for random read: d/000007.sst: \
+             No such file or directory",
+        ] {
+            assert!(io(text), "{text}");
+        }
+        for text in [
+            "IO error: While appending to file: d/000012.sst: Input/output error",
+            "IO error: While fdatasync: d/000012.log: Input/output error",
+            "IO error: No space left on device: While appending to file: d/1.sst: No space left",
+            "IO error: While open a file for random read: d/000012.sst: Too many open files",
+            "IO error: While lock file: d/LOCK: Resource temporarily unavailable",
+        ] {
+            assert!(!io(text), "{text}");
+        }
+        assert!(is_read_failure_text(
+            &ErrorKind::Corruption,
+            "Corruption: block checksum mismatch"
+        ));
+        assert!(!is_read_failure_text(
+            &ErrorKind::Busy,
+            "Resource busy: While pread: No such file"
+        ));
+    }
+
+    #[test]
+    fn the_first_record_is_kept_for_the_next_run() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || DamageMarker::new(dir.path().join("damaged"));
+        let marker = open();
+        assert_eq!((marker.read().unwrap(), marker.recorded()), (None, None));
+        marker.record("its log was damaged");
+        marker.record("its state was damaged");
+        assert_eq!(marker.recorded(), Some("its log was damaged"));
+        assert_eq!(open().read().unwrap().as_deref(), Some("its log was damaged"));
+        marker.remove().unwrap();
+        assert_eq!(open().read().unwrap(), None);
+    }
+}

@@ -1,0 +1,477 @@
+//! The scrolls that the current batch has used, as its operations have left them.
+//!
+//! The first operation on a scroll reads its row. The rows are written once, at the end of the
+//! batch, however often the scroll changes before; repeated appends extend one buffer. A text with
+//! rows of its own is loaded only by an operation that returns it. Before cluster version 4, an
+//! append to such a text loads its last part.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::keys::{self, Bounds, Kind};
+use ranch_proto::value::{BodyRow, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows, WHOLE_MAX};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::store::StateStore;
+use crate::db::view::{self, View};
+use crate::error::StateError;
+use crate::scrolls::row_writer::{GrownText, NewText, ScrollRowWriter};
+use crate::scrolls::stored_text::StoredText;
+
+/// Maximum spare capacity, in bytes, that an append reserves for further ones.
+const SPARE_MAX: usize = PART_BYTES;
+
+/// The metadata of a scroll.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ScrollMeta {
+    pub(crate) revision: u64,
+    pub(crate) created_ms: u64,
+    pub(crate) modified_ms: u64,
+    /// Bytes of the text.
+    pub(crate) length: u64,
+    /// The revision since which the text is in its parts; 0 if it is not, or if it was stored
+    /// before changes were recorded. Known once the scroll was found with its text.
+    pub(crate) since: u64,
+    /// Bytes of the text that are in chunks. Known like `since`.
+    pub(crate) appended: u64,
+}
+
+impl ScrollMeta {
+    /// Where the text is, if it has rows of its own.
+    pub(crate) fn rows(&self) -> TextRows {
+        // At most SCROLL_MAX.
+        TextRows { since: self.since, written: (self.length - self.appended) as u32 }
+    }
+
+    /// The text of the scroll with this header key, if it has rows of its own.
+    pub(crate) fn text<'a>(&self, key: &'a [u8]) -> StoredText<'a> {
+        StoredText::new(key, self.rows(), self.length as u32)
+    }
+
+    pub(crate) fn header(&self, hash: Option<u128>) -> ScrollHeader {
+        let Self { revision, created_ms, modified_ms, length, .. } = *self;
+        ScrollHeader { revision, created_ms, modified_ms, length: length as u32, hash }
+    }
+}
+
+/// The text of a version that is replaced.
+pub(crate) enum OldText {
+    Whole(Bytes),
+    /// In rows of its own. The parts from the given offset on are not stored yet.
+    InParts(Option<(u64, Bytes)>),
+    /// In the rows of the new text, which begins with it.
+    Shared,
+    /// In no row, because it was too large for the history.
+    Dropped,
+    /// The new text begins with it.
+    Beginning,
+}
+
+/// A text whose rows are complete.
+pub(crate) struct UploadedText {
+    pub(crate) rows: TextRows,
+    pub(crate) hash: u128,
+    /// The beginning, which is longer than the first line in a header row.
+    pub(crate) start: Bytes,
+}
+
+enum Text {
+    /// As in the database, and not read so far.
+    NotLoaded,
+    Whole(Bytes),
+    /// Extended by appends of this batch.
+    Growing(Vec<u8>),
+    /// The end of a text in parts, from its last full part on. The parts before stay as stored.
+    Tail {
+        offset: u64,
+        tail: Vec<u8>,
+    },
+    /// In rows of its own, from cluster version 4 on.
+    InRows {
+        /// Bytes that the database has.
+        stored: u64,
+        /// What this batch has added after them, by operation.
+        added: Vec<Bytes>,
+        /// Present if this batch has adopted the text. Operations cannot read such a large one.
+        uploaded: Option<Box<UploadedText>>,
+    },
+}
+
+struct Slot {
+    /// Key of the scroll's header.
+    key: Arc<[u8]>,
+    scroll: Option<(ScrollMeta, Text)>,
+    /// The scroll in the database.
+    stored: Option<ScrollMeta>,
+    dirty: bool,
+}
+
+/// Reverts one change of a scroll.
+pub(crate) struct Undo {
+    slot: usize,
+    was_dirty: bool,
+    before: PreviousValue,
+}
+
+enum PreviousValue {
+    /// The scroll that was replaced or removed; `None` if there was none.
+    Scroll(Option<(ScrollMeta, Text)>),
+    /// The metadata before an append, whose length says where to truncate the text.
+    Append(ScrollMeta),
+}
+
+/// The scrolls that the current batch has used.
+#[derive(Default)]
+pub(crate) struct BatchScrolls {
+    /// Slots by the key of the scroll's header.
+    slot_of: HashMap<Arc<[u8]>, usize>,
+    slots: Vec<Slot>,
+    loaded_bytes: usize,
+    writer: ScrollRowWriter,
+    /// Whether the shard uses `Feature::TextRows`. It is the same for a whole batch.
+    pub(crate) has_text_rows: bool,
+}
+
+impl BatchScrolls {
+    /// The slot of a scroll, valid until [`BatchScrolls::finish_batch`]. `key` is that of its
+    /// header; afterwards it may be that of its body.
+    pub(crate) fn find(
+        &mut self,
+        store: &StateStore,
+        key: &mut [u8],
+        with_text: bool,
+    ) -> Result<usize, StateError> {
+        // A command with one operation asks for the same scroll twice.
+        let last = self.slots.len().checked_sub(1).filter(|&last| *self.slots[last].key == *key);
+        if let Some(slot) = last.or_else(|| self.slot_of.get(&*key).copied()) {
+            if with_text && matches!(self.slots[slot].scroll, Some((_, Text::NotLoaded))) {
+                let scroll = self.load_body(store, key)?.ok_or(StateError::IncompleteScroll)?;
+                self.slots[slot].stored = Some(scroll.0);
+                self.slots[slot].scroll = Some(scroll);
+            }
+            return Ok(slot);
+        }
+        let header_key: Arc<[u8]> = (&*key).into();
+        let scroll = if with_text { self.load_body(store, key)? } else { load_header(store, key)? };
+        self.loaded_bytes += size_of::<Slot>() + key.len();
+        let slot = self.slots.len();
+        let stored = scroll.as_ref().map(|(meta, _)| *meta);
+        self.slots.push(Slot { key: Arc::clone(&header_key), scroll, stored, dirty: false });
+        self.slot_of.insert(header_key, slot);
+        Ok(slot)
+    }
+
+    fn load_body(
+        &mut self,
+        store: &StateStore,
+        key: &mut [u8],
+    ) -> Result<Option<(ScrollMeta, Text)>, StateError> {
+        keys::set_kind(key, Kind::Body);
+        let Some(row) = store.get(key)? else { return Ok(None) };
+        let (header, rows) = match view::decode_body(&row)? {
+            BodyRow::Whole(header, text) => {
+                self.loaded_bytes += text.len();
+                return Ok(Some((meta_of(&header), Text::Whole(Bytes::copy_from_slice(text)))));
+            }
+            BodyRow::InParts(header, rows) => (header, rows),
+        };
+        let appended = (header.length - rows.written).into();
+        let meta = ScrollMeta { since: rows.since, appended, ..meta_of(&header) };
+        if self.has_text_rows {
+            return Ok(Some((
+                meta,
+                Text::InRows { stored: meta.length, added: Vec::new(), uploaded: None },
+            )));
+        }
+        self.loaded_bytes += meta.length as usize % PART_BYTES;
+        Ok(Some((meta, load_tail(store, key, rows.since, meta.length)?)))
+    }
+
+    /// Moves the text of a scroll that was found with it to rows of its own, if an earlier cluster
+    /// version has left a long text in the body row. Returns the bytes moved. Clients notice
+    /// nothing, so this is not reverted with a command.
+    pub(crate) fn move_to_rows(&mut self, slot: usize, batch: &mut ApplyBatch) -> u64 {
+        let Slot { key, scroll: Some((meta, text)), dirty, .. } = &mut self.slots[slot] else {
+            return 0;
+        };
+        let bytes = match text {
+            Text::Whole(bytes) if meta.length > INLINE_MAX => bytes.clone(),
+            _ => return 0,
+        };
+        meta.since = meta.revision;
+        NewText { rows: meta.rows(), offset: 0, bytes: bytes.clone() }.write(key, batch);
+        *text = Text::InRows { stored: 0, added: vec![bytes], uploaded: None };
+        *dirty = true;
+        meta.length
+    }
+
+    /// Whether the text of a scroll that was found with it has rows to which chunks can be added.
+    pub(crate) fn is_in_rows(&self, slot: usize) -> bool {
+        matches!(self.slots[slot].scroll, Some((_, Text::InRows { .. })))
+    }
+
+    /// What the names of the scroll count against the quota.
+    pub(crate) fn name_cost(&self, slot: usize) -> u64 {
+        let at = keys::read_scroll(&self.slots[slot].key).ok().filter(|_| self.has_text_rows);
+        at.map_or(0, |at| ranch_proto::value::name_cost(at.phext, at.coordinate))
+    }
+
+    /// The key of the scroll's header.
+    pub(crate) fn key(&self, slot: usize) -> Arc<[u8]> {
+        Arc::clone(&self.slots[slot].key)
+    }
+
+    /// The scroll's metadata; `None` if there is no scroll.
+    pub(crate) fn meta(&self, slot: usize) -> Option<ScrollMeta> {
+        self.slots[slot].scroll.as_ref().map(|(meta, _)| *meta)
+    }
+
+    /// The whole text of a scroll that was found with it; `None` if there is no scroll.
+    pub(crate) fn text(
+        &mut self,
+        store: &StateStore,
+        slot: usize,
+    ) -> Result<Option<Bytes>, StateError> {
+        let Slot { key, scroll: Some((meta, text)), .. } = &self.slots[slot] else {
+            return Ok(None);
+        };
+        let stored = |bytes: u64| meta.text(key).read(&View::Latest(store), 0..bytes);
+        let text = match text {
+            Text::Whole(text) => return Ok(Some(text.clone())),
+            Text::Growing(text) => text.clone(),
+            Text::Tail { offset, tail } => [&stored(*offset)?[..], tail].concat(),
+            Text::InRows { stored: bytes, added, .. } => {
+                let mut text = stored(*bytes)?;
+                text.reserve_exact((meta.length - bytes) as usize);
+                for bytes in added {
+                    text.extend_from_slice(bytes);
+                }
+                text
+            }
+            Text::NotLoaded => return Err(StateError::IncompleteScroll),
+        };
+        self.loaded_bytes += text.len();
+        Ok(Some(text.into()))
+    }
+
+    /// The text of a scroll that was found with it, for the history. `new` is the text that
+    /// replaces it, if there is one.
+    pub(crate) fn old_text(
+        &mut self,
+        slot: usize,
+        new: Option<&[u8]>,
+    ) -> Result<OldText, StateError> {
+        let Slot { scroll, dirty, .. } = &mut self.slots[slot];
+        if let Some((_, text @ Text::Growing(_))) = scroll
+            && let Text::Growing(grown) = std::mem::replace(text, Text::NotLoaded)
+        {
+            // Whole texts are shared without copying.
+            *text = Text::Whole(grown.into());
+        }
+        match scroll {
+            Some((_, Text::Whole(text))) if text.len() as u64 > WHOLE_MAX => {
+                Ok(OldText::InParts(Some((0, text.clone()))))
+            }
+            Some((_, Text::Whole(text))) if new.is_some_and(|new| new.starts_with(text)) => {
+                Ok(OldText::Beginning)
+            }
+            Some((_, Text::Whole(text))) => Ok(OldText::Whole(text.clone())),
+            Some((_, Text::Tail { offset, tail })) => {
+                let unsaved = dirty.then(|| (*offset, Bytes::copy_from_slice(tail)));
+                Ok(OldText::InParts(unsaved))
+            }
+            Some((_, Text::InRows { .. })) => Ok(OldText::InParts(None)),
+            Some((_, Text::NotLoaded | Text::Growing(_))) | None => {
+                Err(StateError::IncompleteScroll)
+            }
+        }
+    }
+
+    /// Creates a scroll, or replaces it.
+    pub(crate) fn replace(&mut self, slot: usize, meta: ScrollMeta, text: Bytes) -> Undo {
+        let text = if self.has_text_rows && meta.length > INLINE_MAX {
+            Text::InRows { stored: 0, added: vec![text], uploaded: None }
+        } else {
+            Text::Whole(text)
+        };
+        self.set(slot, Some((meta, text)))
+    }
+
+    /// As [`BatchScrolls::replace`], with a text whose rows are stored already.
+    pub(crate) fn adopt(&mut self, slot: usize, meta: ScrollMeta, text: UploadedText) -> Undo {
+        let uploaded = Some(Box::new(text));
+        self.set(
+            slot,
+            Some((meta, Text::InRows { stored: meta.length, added: Vec::new(), uploaded })),
+        )
+    }
+
+    pub(crate) fn remove(&mut self, slot: usize) -> Undo {
+        self.set(slot, None)
+    }
+
+    fn set(&mut self, slot: usize, scroll: Option<(ScrollMeta, Text)>) -> Undo {
+        let current = &mut self.slots[slot];
+        let was_dirty = std::mem::replace(&mut current.dirty, true);
+        let before = std::mem::replace(&mut current.scroll, scroll);
+        Undo { slot, was_dirty, before: PreviousValue::Scroll(before) }
+    }
+
+    /// Appends to a scroll that was found with its text, or creates it.
+    pub(crate) fn append(&mut self, slot: usize, meta: ScrollMeta, addition: &Bytes) -> Undo {
+        self.loaded_bytes += addition.len();
+        let current = &mut self.slots[slot];
+        let was_dirty = current.dirty;
+        let grown = match &mut current.scroll {
+            Some((old_meta, Text::Growing(text) | Text::Tail { tail: text, .. })) => {
+                text.extend_from_slice(addition);
+                Some(old_meta)
+            }
+            Some((old_meta, Text::InRows { added, .. })) => {
+                added.push(addition.clone());
+                Some(old_meta)
+            }
+            _ => None,
+        };
+        if let Some(old_meta) = grown {
+            let before = PreviousValue::Append(std::mem::replace(old_meta, meta));
+            current.dirty = true;
+            return Undo { slot, was_dirty, before };
+        }
+        let text = match &current.scroll {
+            Some((_, Text::Whole(old))) => {
+                // Appends come in series, often of similar length.
+                let spare = addition.len().min(SPARE_MAX);
+                let mut text = Vec::with_capacity(old.len() + addition.len() + spare);
+                text.extend_from_slice(old);
+                text.extend_from_slice(addition);
+                Text::Growing(text)
+            }
+            _ => Text::Whole(addition.clone()),
+        };
+        self.set(slot, Some((meta, text)))
+    }
+
+    /// Reverts a change. Changes are reverted in reverse order.
+    pub(crate) fn undo(&mut self, undo: Undo) {
+        let current = &mut self.slots[undo.slot];
+        current.dirty = undo.was_dirty;
+        match undo.before {
+            PreviousValue::Scroll(scroll) => current.scroll = scroll,
+            PreviousValue::Append(meta) => match &mut current.scroll {
+                Some((now, Text::Growing(text))) => {
+                    text.truncate(meta.length as usize);
+                    *now = meta;
+                }
+                Some((now, Text::Tail { offset, tail })) => {
+                    tail.truncate((meta.length - *offset) as usize);
+                    *now = meta;
+                }
+                Some((now, Text::InRows { added, .. })) => {
+                    added.pop();
+                    *now = meta;
+                }
+                // A later change took the text for the history.
+                Some((now, Text::Whole(text))) => {
+                    text.truncate(meta.length as usize);
+                    *now = meta;
+                }
+                _ => {}
+            },
+        }
+    }
+
+    /// Forgets the scrolls with header keys in `bounds`, because the current batch deletes them.
+    pub(crate) fn forget_range(&mut self, (low, high): &Bounds) {
+        // Revisions may start again from 1, so a hash of an old text could be taken for a new one.
+        self.writer.forget_hashes();
+        for (key, &slot) in &self.slot_of {
+            if (low.as_slice()..high).contains(&&**key) {
+                let slot = &mut self.slots[slot];
+                (slot.scroll, slot.stored, slot.dirty) = (None, None, false);
+            }
+        }
+    }
+
+    /// Bytes of texts loaded into memory since the last call.
+    pub(crate) fn take_loaded_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.loaded_bytes)
+    }
+
+    /// Adds the rows of all changed scrolls to the batch, and forgets all scrolls. `keeps_parts`
+    /// says that the parts of replaced texts belong to the history.
+    pub(crate) fn finish_batch(
+        &mut self,
+        store: &StateStore,
+        keeps_parts: bool,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        self.slot_of.clear();
+        // In the order of the operations: neighbouring keys are inserted faster.
+        // Each text is freed as soon as the batch has its copy.
+        for slot in self.slots.drain(..) {
+            let Slot { key, scroll, stored, dirty: true } = &slot else { continue };
+            let old_length = stored.map(|meta| if keeps_parts { 0 } else { meta.length });
+            match scroll {
+                None => self.writer.delete(key, old_length, batch),
+                Some((meta, Text::Whole(text))) => {
+                    self.writer.put(key, meta, text, old_length, batch);
+                }
+                Some((meta, Text::Growing(text))) => {
+                    self.writer.put(key, meta, text, old_length, batch);
+                }
+                Some((meta, Text::Tail { offset, tail })) => {
+                    let stored = stored.ok_or(StateError::IncompleteScroll)?;
+                    let grown = GrownText { stored, offset: *offset, tail };
+                    self.writer.put_grown(key, meta, &grown, store, batch)?;
+                }
+                Some((meta, Text::InRows { stored, added, uploaded })) => {
+                    let written = match (uploaded, added.first()) {
+                        (Some(text), _) => Some((&text.start[..], text.hash)),
+                        (None, Some(text)) if *stored == 0 => Some((&text[..], xxh3_128(text))),
+                        (None, _) => None,
+                    };
+                    self.writer.put_manifest(key, meta, written, store, batch)?;
+                }
+                // Every change of a scroll comes with its text.
+                Some((_, Text::NotLoaded)) => return Err(StateError::IncompleteScroll),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Loads the end of a text in parts, from its last full part on. `key` is that of the body.
+fn load_tail(store: &StateStore, key: &[u8], since: u64, length: u64) -> Result<Text, StateError> {
+    let offset = length / PART_BYTES as u64 * PART_BYTES as u64;
+    let tail = if offset == length {
+        Vec::new()
+    } else {
+        let part = store.get(&keys::body_part(key, since, view::part_at(offset)))?;
+        part.ok_or(StateError::IncompleteScroll)?.to_vec()
+    };
+    if offset + tail.len() as u64 != length {
+        return Err(StateError::IncompleteScroll);
+    }
+    Ok(Text::Tail { offset, tail })
+}
+
+fn load_header(store: &StateStore, key: &[u8]) -> Result<Option<(ScrollMeta, Text)>, StateError> {
+    let Some(row) = store.get(key)? else { return Ok(None) };
+    let (header, _) = ScrollHeader::decode(&row)
+        .map_err(|source| StateError::Value { what: "header", source })?;
+    Ok(Some((meta_of(&header), Text::NotLoaded)))
+}
+
+fn meta_of(header: &ScrollHeader) -> ScrollMeta {
+    ScrollMeta {
+        revision: header.revision,
+        created_ms: header.created_ms,
+        modified_ms: header.modified_ms,
+        length: header.length.into(),
+        since: 0,
+        appended: 0,
+    }
+}

@@ -1,0 +1,51 @@
+//! Totals over all tenants of a shard, kept in memory for status reports.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::db::totals_rows::UsageRow;
+
+/// What a shard stores in total.
+#[derive(Debug, Default)]
+pub(crate) struct ShardTotals {
+    scrolls: AtomicU64,
+    bytes: AtomicU64,
+    history_bytes: AtomicU64,
+    last_write_ms: AtomicU64,
+}
+
+impl ShardTotals {
+    pub(crate) fn set(&self, scrolls: u64, bytes: u64, history_bytes: u64, last_write_ms: u64) {
+        self.scrolls.store(scrolls, Relaxed);
+        self.bytes.store(bytes, Relaxed);
+        self.history_bytes.store(history_bytes, Relaxed);
+        self.last_write_ms.store(last_write_ms, Relaxed);
+    }
+
+    /// Adds the difference between a tenant's totals before and after a batch.
+    pub(crate) fn add_change(&self, before: &UsageRow, after: &UsageRow) {
+        // Both operations wrap around, so this subtracts as well.
+        self.scrolls.fetch_add(after.scrolls.wrapping_sub(before.scrolls), Relaxed);
+        self.bytes.fetch_add(after.used_bytes().wrapping_sub(before.used_bytes()), Relaxed);
+        let history_bytes = after.history_bytes().wrapping_sub(before.history_bytes());
+        self.history_bytes.fetch_add(history_bytes, Relaxed);
+        self.last_write_ms.fetch_max(after.last_write_ms, Relaxed);
+    }
+
+    pub(crate) fn scrolls(&self) -> u64 {
+        self.scrolls.load(Relaxed)
+    }
+
+    /// Bytes as counted against quotas.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Bytes of earlier versions.
+    pub(crate) fn history_bytes(&self) -> u64 {
+        self.history_bytes.load(Relaxed)
+    }
+
+    pub(crate) fn last_write_ms(&self) -> u64 {
+        self.last_write_ms.load(Relaxed)
+    }
+}

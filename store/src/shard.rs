@@ -1,0 +1,557 @@
+//! The state machine of a shard: commands that change and read the scrolls of its tenants.
+//!
+//! A command is checked in this order:
+//! 1. A command for a purged generation of a tenant is refused. A purge deletes all rows of its
+//!    tenant.
+//! 2. If its request id was seen within the window, the command gets its first answer again.
+//!    Refusals are remembered too: an answer must stay true, so a late duplicate in the log must
+//!    not do what its first copy refused. Commands that only read are not remembered. A command
+//!    older than the window is refused, because it may have been applied; see [`dedup`].
+//! 3. If its idempotency key was used before, the command gets the answer from then, or
+//!    `OP_KEY_REUSED` if its content differs. A key is used only when a command changes something.
+//! 4. [`scroll_executor`] runs its operations.
+//!
+//! A command that would take its entry beyond [`ENTRY_LOAD_BYTES_MAX`] is postponed before step 2.
+//! That answer is not remembered, and no client gets it.
+//!
+//! A command too large for one log entry arrives in parts, see [`staging`]. The entry that commits
+//! it applies these rules to the whole command, under the request id that it always had.
+//!
+//! When a command is repeated, its reads return their texts only while the scrolls have the same
+//! revisions. After that they answer `OP_ABORTED` rather than a later text.
+//!
+//! # Kinds of rows
+//!
+//! A new kind of row gets a `Kind` in `proto/src/keys.rs`, whose owner says whether a purge deletes
+//! it. Snapshots, the comparison of replicas and the removal of a group cover all rows of a group.
+//! The state machine writes the rows in a [`Component`], which is listed in
+//! [`ShardMachine::components`]; what follows from a change of a scroll is written in
+//! [`scroll_executor`]. Backups contain scrolls and the totals of tenants, nothing else.
+
+mod calls;
+mod clock;
+mod dedup;
+mod idempotency_keys;
+mod outcome;
+mod quota;
+mod scroll_executor;
+mod staging;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
+use ranch_proto::keys;
+use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
+use ranch_proto::schema::{
+    Command, CommandResult, Idempotency, Op, OpResult, OpStatus, ShardEntry, StageCommit,
+    TenantCalls, Trial, op::Kind as OpKind,
+};
+use ranch_proto::versions::Feature;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::compat::change_backfill::ChangesState;
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::machine::{ApplyResult, BATCH_ALIGNMENT, Machine, check_entry};
+use crate::db::run_blocking::run_blocking;
+use crate::db::store::StateStore;
+use crate::error::StateError;
+use crate::history::change_waiters::Waiters;
+use crate::history::clock::Expiry;
+use crate::scrolls::shard_totals::ShardTotals;
+
+use calls::CallCounters;
+pub(crate) use calls::CallsRow;
+pub(crate) use clock::Clock;
+pub use clock::STEP_MAX_MS;
+use dedup::DedupWindow;
+pub use dedup::{DEDUP_OPS_MAX, DEDUP_WINDOW_MS};
+pub use idempotency_keys::IDEMPOTENCY_MS;
+use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup};
+use outcome::Outcome;
+pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
+use scroll_executor::{ScrollExecutor, generation_of};
+use staging::Staging;
+pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
+
+/// Commands with at least this many operations take milliseconds. Heartbeats of other groups must
+/// not wait for them, or a busy leader would lose its leadership.
+const MANY_OPS: usize = 256;
+
+/// Applies the entries of one shard.
+pub(crate) struct ShardMachine {
+    group: GroupId,
+    executor: ScrollExecutor,
+    changes_state: ChangesState,
+    clock: Clock,
+    calls: CallCounters,
+    dedup: DedupWindow,
+    idempotency_keys: IdempotencyKeys,
+    staging: Staging,
+    waiters: Arc<Waiters>,
+    /// Whether no batch was applied since the rows were read.
+    is_fresh: bool,
+}
+
+/// The position of an entry in the log and in time.
+#[derive(Clone, Copy)]
+struct EntryTime {
+    index: u64,
+    /// The leader's clock, which may be wrong: for display.
+    stamp_ms: u64,
+    /// The shard's age: decides which keys and uploads have expired.
+    age_ms: u64,
+    /// Decides which earlier versions have expired.
+    expiry: Expiry,
+}
+
+/// The first field of a [`ShardEntry`].
+#[derive(Message)]
+struct EntryVersion {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+}
+
+impl ShardMachine {
+    /// Opens the state of a shard, and sets `totals` from its rows.
+    pub(crate) fn open(
+        store: &Arc<StateStore>,
+        group: GroupId,
+        totals: &Arc<ShardTotals>,
+        waiters: &Arc<Waiters>,
+    ) -> Result<Self, StateError> {
+        Ok(Self {
+            group,
+            executor: ScrollExecutor::open(store, group, totals, waiters)?,
+            changes_state: ChangesState::load(store, group)?,
+            clock: Clock::load(store, group)?,
+            calls: CallCounters::new(Arc::clone(store), group),
+            dedup: DedupWindow::load(store, group)?,
+            idempotency_keys: IdempotencyKeys::new(Arc::clone(store), group),
+            staging: Staging::load(store, group)?,
+            waiters: Arc::clone(waiters),
+            is_fresh: true,
+        })
+    }
+
+    /// Everything that has rows of its own.
+    fn components(&mut self) -> [&mut dyn Component; 7] {
+        [
+            &mut self.executor,
+            &mut self.changes_state,
+            &mut self.clock,
+            &mut self.calls,
+            &mut self.dedup,
+            &mut self.idempotency_keys,
+            &mut self.staging,
+        ]
+    }
+
+    fn apply_command(
+        &mut self,
+        command: &Command,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        if !command.calls.is_empty() {
+            self.record_calls(&command.calls, time.stamp_ms)?;
+            return Ok(CommandResult::default());
+        }
+        if command.prepare_changes {
+            self.changes_state.request_step(batch);
+            return Ok(CommandResult::default());
+        }
+        if command.expire_history {
+            if is_tenant_id(&command.tenant) {
+                self.executor.expire_history(&command.tenant, time.expiry, batch)?;
+            }
+            return Ok(CommandResult::default());
+        }
+        let Some(id) = dedup_id(command) else {
+            return Ok(refuse(command, OpStatus::OpInvalid));
+        };
+        if command.generation.is_some_and(|generation| generation.purge) {
+            self.purge(command, batch)?;
+            return Ok(first_answer(Vec::new()));
+        }
+        if !self.executor.is_current(&command.tenant, generation_of(command))? {
+            return Ok(refuse(command, OpStatus::OpTenantGone));
+        }
+        if let Some(part) = &command.stage {
+            // A router may learn the cluster version before the leader does.
+            if part.is_text && !self.clock.has_history_clock() {
+                return Ok(postponed());
+            }
+            // Not remembered: to stage a part again changes nothing.
+            let status = self.staging.stage(&command.tenant, part, time.age_ms, batch);
+            return Ok(single_status(status));
+        }
+        if let Some(trial) = &command.trial {
+            return self.try_out(command, trial, time, batch);
+        }
+        let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
+        if command.sent_after.is_some_and(forgotten) && self.dedup.find(&id).is_none() {
+            // Checked before the staged parts are taken: the router may need them for a new
+            // command.
+            let status = OpStatus::OpTooOld;
+            // A command without operations needs a result that tells its router, too.
+            let no_ops = command.ops.is_empty();
+            return Ok(if no_ops { single_status(status) } else { refuse(command, status) });
+        }
+        if let Some(commit) = &command.commit {
+            return self.run_staged(command, id, commit, time, batch);
+        }
+        self.run(command, id, time, batch)
+    }
+
+    /// Answers with the refusal that a large command would get now, or without any result.
+    fn try_out(
+        &mut self,
+        command: &Command,
+        trial: &Trial,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        // A retry under an idempotency key gets its first answer, even if the quota is used up.
+        let key = command.idempotency.as_ref().and_then(|it| it.key.as_ref().try_into().ok());
+        let find = |key: [u8; 16]| self.idempotency_keys.find(&command.tenant, &key, time.age_ms);
+        let is_known = matches!(key.map(find).transpose()?, Some(Lookup::Known(_)));
+        if is_known || !self.clock.has_history_clock() {
+            return Ok(CommandResult::default());
+        }
+        let outline = Command { ops: trial.ops.clone(), trial: None, ..command.clone() };
+        if !self.executor.prepare(&outline, batch)? {
+            return Ok(postponed());
+        }
+        Ok(first_answer(self.executor.try_out(&outline, &trial.text_bytes, time.stamp_ms)?))
+    }
+
+    /// Runs a command whose parts have been staged.
+    fn run_staged(
+        &mut self,
+        command: &Command,
+        id: RequestId,
+        commit: &StageCommit,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        // A router may learn the cluster version before the leader does.
+        let is_early = commit.write.is_some() && !self.clock.has_history_clock();
+        if is_early || self.executor.is_entry_full() {
+            return Ok(postponed());
+        }
+        let mut keeps_parts = false;
+        let result = if let Some(write) = &commit.write {
+            let Some(text) = self.staging.text(&command.tenant, commit)? else {
+                return Ok(self.answer_without_parts(command));
+            };
+            let op = Op {
+                kind: OpKind::Write.into(),
+                text: text.start.clone(),
+                restored: None,
+                ..write.clone()
+            };
+            let whole = Command { ops: vec![op], commit: None, ..command.clone() };
+            self.executor.replace_upload(Some(text));
+            let result = self.run(&whole, id, time, batch)?;
+            keeps_parts = self.executor.replace_upload(None).is_none();
+            result
+        } else {
+            let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
+                return Ok(self.answer_without_parts(command));
+            };
+            let result = self.run_assembled(command, id, parts, time, batch)?;
+            self.executor.count_load(commit.length);
+            result
+        };
+        if !is_postponed(&result) {
+            self.staging.remove(&command.tenant, commit, keeps_parts, batch);
+        }
+        Ok(result)
+    }
+
+    /// Answers a commit whose parts are missing. The read operations were in them, so a repeated
+    /// result has no texts.
+    fn answer_without_parts(&self, command: &Command) -> CommandResult {
+        let first = dedup_id(command).and_then(|id| self.dedup.find(&id));
+        first.map_or_else(|| single_status(OpStatus::OpNotStaged), repeated_answer_without_texts)
+    }
+
+    /// Runs an encoded command with the limits of the `command` that commits it.
+    fn run_assembled(
+        &mut self,
+        command: &Command,
+        id: RequestId,
+        encoded: Bytes,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        let whole = Command::decode(encoded).ok().filter(|whole| {
+            let plain = whole.stage.is_none() && whole.commit.is_none() && whole.calls.is_empty();
+            let plain = plain && !whole.prepare_changes;
+            plain && (&whole.tenant, &whole.request_id) == (&command.tenant, &command.request_id)
+        });
+        let Some(mut whole) = whole else {
+            return Ok(single_status(OpStatus::OpInvalid));
+        };
+        whole.quota_bytes = command.quota_bytes;
+        whole.scroll_max_bytes = command.scroll_max_bytes;
+        whole.generation = command.generation;
+        whole.restoring = command.restoring;
+        whole.drop_history = command.drop_history;
+        self.run(&whole, id, time, batch)
+    }
+
+    fn run(
+        &mut self,
+        command: &Command,
+        id: RequestId,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        if command.ops.len() < MANY_OPS {
+            return self.run_once(command, id, time, batch);
+        }
+        run_blocking(|| self.run_once(command, id, time, batch))
+    }
+
+    /// Runs a command, unless its request id is known.
+    fn run_once(
+        &mut self,
+        command: &Command,
+        id: RequestId,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        if !self.executor.prepare(command, batch)? {
+            return Ok(postponed());
+        }
+        if let Some(outcome) = self.dedup.find(&id) {
+            let outcome = outcome.clone();
+            return self.repeat_answer(command, &outcome);
+        }
+        let result = match &command.idempotency {
+            Some(idempotency) => self.run_with_key(command, idempotency, time, batch)?,
+            None => first_answer(self.executor.run(command, time, batch)?),
+        };
+        if writes(command) {
+            self.dedup.remember(id, Outcome::of(&result.results));
+        }
+        Ok(result)
+    }
+
+    /// Runs a command, unless its idempotency key has been used.
+    fn run_with_key(
+        &mut self,
+        command: &Command,
+        idempotency: &Idempotency,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        let (key, content) = (idempotency.key.as_ref(), idempotency.content.as_ref());
+        let (Ok(key), Ok(content)) = (<[u8; 16]>::try_from(key), <[u8; 16]>::try_from(content))
+        else {
+            return Ok(refuse(command, OpStatus::OpInvalid));
+        };
+        let tenant = command.tenant.as_str();
+        let expired = match self.idempotency_keys.find(tenant, &key, time.age_ms)? {
+            Lookup::Known(row) if row.content == content => {
+                return self.repeat_answer(command, &row.outcome);
+            }
+            Lookup::Known(_) => return Ok(refuse(command, OpStatus::OpKeyReused)),
+            Lookup::Expired { expires_ms } => Some(expires_ms),
+            Lookup::Unknown => None,
+        };
+        let results = self.executor.run(command, time, batch)?;
+        if has_changed_something(command, &results) {
+            if let Some(expires_ms) = expired {
+                self.idempotency_keys.delete(tenant, &key, expires_ms, batch);
+            }
+            let row = KeyRow::new(content, Outcome::of(&results), time.age_ms);
+            self.idempotency_keys.remember(tenant, generation_of(command), key, row, batch);
+        }
+        Ok(first_answer(results))
+    }
+
+    /// Repeats the first answer to a command.
+    fn repeat_answer(
+        &mut self,
+        command: &Command,
+        outcome: &Outcome,
+    ) -> Result<CommandResult, StateError> {
+        if outcome.ops().len() != command.ops.len() {
+            // Another command under the same id, which no retry is.
+            return Ok(refuse(command, OpStatus::OpInvalid));
+        }
+        let mut results = Vec::with_capacity(command.ops.len());
+        for (op, first) in command.ops.iter().zip(outcome.ops()) {
+            let mut result = first.result();
+            let read = op.kind == i32::from(OpKind::Read) && result.status == OK;
+            if read && result.revision != 0 {
+                match self.executor.text_at(&command.tenant, op, result.revision)? {
+                    Some(text) => result.text = Some(text),
+                    None => result.status = OpStatus::OpAborted.into(),
+                }
+            }
+            results.push(result);
+        }
+        Ok(repeated_answer(results))
+    }
+
+    /// Counts calls. Those of purged tenants are dropped.
+    fn record_calls(&mut self, calls: &[TenantCalls], stamp_ms: u64) -> Result<(), StateError> {
+        for calls in calls.iter().filter(|calls| is_tenant_id(&calls.tenant)) {
+            if self.executor.is_current(&calls.tenant, calls.generation)? {
+                self.calls.record(calls, stamp_ms)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes all rows of a tenant, unless its id has been given to another one since.
+    fn purge(&mut self, command: &Command, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        let tenant = command.tenant.as_str();
+        let Some(usage) = self.executor.end_generation(tenant, generation_of(command))? else {
+            return Ok(());
+        };
+        for bounds in keys::tenant_rows(self.group, tenant) {
+            batch.delete_range(bounds);
+        }
+        batch.count_removed_bytes(usage.storage_bytes + usage.history_bytes());
+        for component in self.components() {
+            component.forget_tenant(tenant);
+        }
+        // The next entry must not find the rows in the database.
+        batch.close();
+        Ok(())
+    }
+}
+
+impl Machine for ShardMachine {
+    fn apply(
+        &mut self,
+        index: u64,
+        payload: Bytes,
+        batch: &mut ApplyBatch,
+    ) -> Result<ApplyResult, StateError> {
+        let entry = ShardEntry::decode(payload)
+            .map_err(|source| StateError::MalformedEntry { index, source })?;
+        check_entry(index, entry.version)?;
+        self.staging.begin_entry(index);
+        let is_first = self.clock.is_new();
+        let records_changes = self.changes_state.begin_entry(entry.version, is_first, batch)?;
+        let stamp_ms = entry.stamp_ms;
+        // The shard keeps the feature even if a later leader has not learnt the cluster version
+        // yet.
+        if records_changes && entry.version >= Feature::TextRows.since() {
+            self.clock.start_history_clock(stamp_ms);
+        }
+        self.executor.begin_entry(entry.version, records_changes, self.clock.has_history_clock());
+        let now = self.clock.advance(stamp_ms);
+        let time = EntryTime { index, stamp_ms, age_ms: now.age_ms, expiry: now.expiry };
+        if entry.version >= Feature::CommandAge.since() {
+            self.dedup.begin_refusing(index, entry.version);
+        }
+        if index.is_multiple_of(BATCH_ALIGNMENT) {
+            for component in self.components() {
+                component.delete_expired(time.age_ms, batch)?;
+            }
+        }
+        let mut results = Vec::with_capacity(entry.commands.len());
+        for command in &entry.commands {
+            let result = self.apply_command(command, time, batch)?;
+            results.push(CommandResult { index, ..result });
+        }
+        self.dedup.end_entry(index, stamp_ms, batch);
+        batch.count_held_bytes(self.executor.take_loaded_bytes());
+        Ok(ApplyResult::Commands(results))
+    }
+
+    /// A batch holds scrolls in the form of one cluster version.
+    fn begins_batch(&self, payload: &Bytes) -> bool {
+        !self.clock.has_history_clock()
+            && EntryVersion::decode(&payload[..])
+                .is_ok_and(|entry| entry.version >= Feature::TextRows.since())
+    }
+
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        for component in self.components() {
+            component.finish_batch(batch)?;
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self) {
+        if std::mem::take(&mut self.is_fresh) {
+            // After a snapshot, anything may have changed.
+            self.waiters.wake_all();
+        }
+        self.executor.publish();
+    }
+}
+
+const OK: i32 = OpStatus::OpOk as i32;
+
+/// Whether a phext name can be part of keys: not empty, not too long, and without the byte that
+/// ends it there.
+pub(crate) fn is_storable_phext(name: &str) -> bool {
+    (1..=PHEXT_NAME_BYTES_MAX).contains(&name.len()) && !name.as_bytes().contains(&0)
+}
+
+/// The id under which a command is remembered: its request id mixed with its tenant, so that no
+/// tenant gets an answer of another. `None` if the request id or tenant is malformed.
+pub fn dedup_id(command: &Command) -> Option<RequestId> {
+    let RequestId(id) = RequestId::from_slice(&command.request_id)?;
+    if !is_tenant_id(&command.tenant) {
+        return None;
+    }
+    let mixed = u128::from_be_bytes(id) ^ xxh3_128(command.tenant.as_bytes());
+    Some(RequestId(mixed.to_be_bytes()))
+}
+
+fn writes(command: &Command) -> bool {
+    command.ops.iter().any(|op| op.kind != i32::from(OpKind::Read))
+}
+
+fn has_changed_something(command: &Command, results: &[OpResult]) -> bool {
+    let mut pairs = command.ops.iter().zip(results);
+    pairs.any(|(op, result)| op.kind != i32::from(OpKind::Read) && result.status == OK)
+}
+
+fn first_answer(results: Vec<OpResult>) -> CommandResult {
+    CommandResult { results, ..CommandResult::default() }
+}
+
+fn repeated_answer(results: Vec<OpResult>) -> CommandResult {
+    CommandResult { results, repeated_request: true, ..CommandResult::default() }
+}
+
+fn repeated_answer_without_texts(outcome: &Outcome) -> CommandResult {
+    repeated_answer(outcome.ops().iter().map(|op| op.result()).collect())
+}
+
+/// Answers a command whose operations are not known, such as a staged part.
+fn single_status(status: OpStatus) -> CommandResult {
+    first_answer(vec![OpResult { status: status.into(), ..OpResult::default() }])
+}
+
+fn postponed() -> CommandResult {
+    single_status(OpStatus::OpPostponed)
+}
+
+/// Whether a command had no effect because its entry had loaded too much. It must be proposed
+/// again.
+pub fn is_postponed(result: &CommandResult) -> bool {
+    matches!(&result.results[..], [only] if only.status() == OpStatus::OpPostponed)
+}
+
+/// Refuses all operations of a command.
+fn refuse(command: &Command, status: OpStatus) -> CommandResult {
+    if command.stage.is_some() || command.commit.is_some() {
+        return single_status(status);
+    }
+    let refused = OpResult { status: status.into(), ..OpResult::default() };
+    first_answer(vec![refused; command.ops.len()])
+}

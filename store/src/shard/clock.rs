@@ -1,0 +1,178 @@
+//! The age of a shard, which decides what has expired. It follows the stamps of entries, but not
+//! their jumps.
+//!
+//! A leader whose clock jumps a year ahead stamps entries a year ahead. By stamps alone, everything
+//! remembered for twenty minutes would expire at once, and a retry would apply a second time. So
+//! each entry ages the shard by at most [`STEP_MAX_MS`], and the age never decreases. If entries
+//! are rare, the age falls behind, and things are remembered longer. Earlier versions of scrolls
+//! must not stay longer, so they have a [`HistoryClock`].
+//!
+//! ```text
+//! clock = 0x01 stamp_ms u64 age_ms u64                                 big-endian
+//!       | 0x02 stamp_ms u64 age_ms u64 now_ms u64 unsettled_ms u64     with a history clock
+//! ```
+
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::store::StateStore;
+use crate::error::StateError;
+use crate::history::clock::{Expiry, HistoryClock};
+
+/// Maximum milliseconds by which one entry ages its shard.
+pub const STEP_MAX_MS: u64 = 60_000;
+
+const VERSION: u8 = 1;
+const VERSION_WITH_HISTORY: u8 = 2;
+
+/// The clock of a shard. Its age starts at the stamp of the first entry.
+pub(crate) struct Clock {
+    group: GroupId,
+    last: Option<ClockState>,
+    changed: bool,
+}
+
+/// The clock after an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ClockState {
+    /// Stamp of the entry.
+    stamp_ms: u64,
+    age_ms: u64,
+    /// Present from the shard's first entry of `Feature::TextRows` on.
+    history: Option<HistoryClock>,
+}
+
+/// The time of an entry.
+#[derive(Clone, Copy)]
+pub(crate) struct ClockReading {
+    /// The shard's age in milliseconds.
+    pub(super) age_ms: u64,
+    pub(crate) expiry: Expiry,
+}
+
+impl Clock {
+    pub(crate) fn load(store: &StateStore, group: GroupId) -> Result<Self, StateError> {
+        let row = store.get(&keys::clock(group))?;
+        let last = row.map(|row| decode(&row)).transpose()?;
+        Ok(Self { group, last, changed: false })
+    }
+
+    /// Whether the shard has applied no entry yet.
+    pub(super) fn is_new(&self) -> bool {
+        self.last.is_none()
+    }
+
+    /// Stamp of the last entry; 0 if there is none.
+    pub(crate) fn stamp_ms(&self) -> u64 {
+        self.last.map_or(0, |last| last.stamp_ms)
+    }
+
+    pub(super) fn has_history_clock(&self) -> bool {
+        self.last.is_some_and(|last| last.history.is_some())
+    }
+
+    /// Starts the history clock before an entry with this stamp, unless it is running.
+    pub(crate) fn start_history_clock(&mut self, stamp_ms: u64) {
+        let last =
+            self.last.get_or_insert(ClockState { stamp_ms, age_ms: stamp_ms, history: None });
+        self.changed |= last.history.is_none();
+        last.history.get_or_insert(HistoryClock::starting_at(last.stamp_ms));
+    }
+
+    /// Adds an entry's stamp, and returns the time of that entry.
+    pub(crate) fn advance(&mut self, stamp_ms: u64) -> ClockReading {
+        let age_ms = self.last.map_or(stamp_ms, |last| {
+            let step = stamp_ms.saturating_sub(last.stamp_ms).min(STEP_MAX_MS);
+            last.age_ms.saturating_add(step)
+        });
+        let history = self.last.and_then(|last| last.history);
+        let history = history.map(|history| history.advanced(self.stamp_ms(), stamp_ms));
+        let reading = Some(ClockState { stamp_ms, age_ms, history });
+        self.changed |= reading != self.last;
+        self.last = reading;
+        ClockReading {
+            age_ms,
+            expiry: history.map_or(Expiry::by_age(age_ms), HistoryClock::expiry),
+        }
+    }
+}
+
+impl Component for Clock {
+    /// The clock belongs to the group.
+    fn forget_tenant(&mut self, _tenant: &str) {}
+
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        if let (true, Some(last)) = (std::mem::take(&mut self.changed), self.last) {
+            batch.put(keys::clock(self.group), encode(last));
+        }
+        Ok(())
+    }
+}
+
+fn encode(state: ClockState) -> Vec<u8> {
+    let version = if state.history.is_some() { VERSION_WITH_HISTORY } else { VERSION };
+    let history = state.history.iter().flat_map(|clock| [clock.now_ms, clock.unsettled_ms]);
+    let numbers = [state.stamp_ms, state.age_ms].into_iter().chain(history);
+    std::iter::once(version).chain(numbers.flat_map(u64::to_be_bytes)).collect()
+}
+
+fn decode(row: &[u8]) -> Result<ClockState, StateError> {
+    let parts = || {
+        let (&version, row) = row.split_first()?;
+        let ([stamp, age, history @ ..], []) = row.as_chunks::<8>() else { return None };
+        let number = |bytes: &[u8; 8]| u64::from_be_bytes(*bytes);
+        let history = match (version, history) {
+            (VERSION, []) => None,
+            (VERSION_WITH_HISTORY, [now, unsettled]) => {
+                Some(HistoryClock { now_ms: number(now), unsettled_ms: number(unsettled) })
+            }
+            _ => return None,
+        };
+        Some(ClockState { stamp_ms: number(stamp), age_ms: number(age), history })
+    };
+    parts().ok_or(StateError::Row { what: "clock" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn clock() -> Clock {
+        Clock { group: GroupId(1), last: None, changed: false }
+    }
+
+    #[test]
+    fn the_age_follows_stamps_but_not_their_jumps() {
+        const YEAR_MS: u64 = 365 * 24 * 3_600_000;
+        let mut clock = clock();
+        assert_eq!(clock.advance(1_000).age_ms, 1_000);
+        assert_eq!(clock.advance(1_500).age_ms, 1_500);
+        assert_eq!(
+            clock.advance(1_500 + YEAR_MS).age_ms,
+            1_500 + STEP_MAX_MS,
+            "the clock jumps ahead"
+        );
+        assert_eq!(clock.advance(1_700).age_ms, 1_500 + STEP_MAX_MS, "the clock jumps back");
+        assert_eq!(
+            clock.advance(1_800).age_ms,
+            1_600 + STEP_MAX_MS,
+            "the age continues from there"
+        );
+    }
+
+    #[test]
+    fn the_row_matches_the_golden_bytes() {
+        let reading = ClockState { stamp_ms: 0x0102, age_ms: 3, history: None };
+        let row = [1, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 3];
+        assert_eq!(encode(reading), row);
+        assert_eq!(decode(&row).unwrap(), reading);
+        assert!(decode(&row[..16]).is_err());
+        assert!(decode(&[2; 17]).is_err());
+        let history = Some(HistoryClock { now_ms: 4, unsettled_ms: 5 });
+        let row = [&[2], &row[1..], &[4, 5].map(u64::to_be_bytes).concat()].concat();
+        assert_eq!(encode(ClockState { history, ..reading }), row);
+        assert_eq!(decode(&row).unwrap(), ClockState { history, ..reading });
+    }
+}

@@ -1,0 +1,215 @@
+//! Answers under idempotency keys. They are remembered far longer than request ids, and only on
+//! disk.
+//!
+//! Each key has a row under its tenant, and another row that orders it by expiry. The shard's age
+//! decides at each look-up whether the key has expired. [`Component::delete_expired`] only frees
+//! the space.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind};
+
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
+use crate::error::StateError;
+use crate::shard::outcome::Outcome;
+
+/// How long an idempotency key is remembered: twice the promised ten minutes, as clocks may differ.
+pub const IDEMPOTENCY_MS: u64 = 20 * 60 * 1000;
+/// Maximum keys deleted at once, which bounds the time it takes. More than can arrive in between.
+const DELETED_MAX: usize = 16_384;
+
+const VERSION: u8 = 1;
+
+/// What is remembered under a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct KeyRow {
+    /// Hash of the operations.
+    pub(super) content: [u8; 16],
+    /// The shard's age after which the key has expired.
+    expires_ms: u64,
+    pub(super) outcome: Outcome,
+}
+
+impl KeyRow {
+    /// A row for a command that was carried out when the shard had this age.
+    pub(super) fn new(content: [u8; 16], outcome: Outcome, age_ms: u64) -> Self {
+        Self { content, expires_ms: age_ms.saturating_add(IDEMPOTENCY_MS), outcome }
+    }
+}
+
+/// Result of a look-up.
+pub(super) enum Lookup {
+    Unknown,
+    Expired { expires_ms: u64 },
+    Known(KeyRow),
+}
+
+/// The idempotency keys of a shard.
+pub(super) struct IdempotencyKeys {
+    store: Arc<StateStore>,
+    group: GroupId,
+    /// Rows of the current batch, which the database does not have yet.
+    pending: HashMap<Vec<u8>, KeyRow>,
+    /// All expiry rows before this key are deleted. Starting here skips their tombstones.
+    deleted_to: Vec<u8>,
+}
+
+impl IdempotencyKeys {
+    pub(super) fn new(store: Arc<StateStore>, group: GroupId) -> Self {
+        Self { store, group, pending: HashMap::new(), deleted_to: Vec::new() }
+    }
+
+    pub(super) fn find(
+        &self,
+        tenant: &str,
+        key: &[u8; 16],
+        age_ms: u64,
+    ) -> Result<Lookup, StateError> {
+        let row_key = keys::idempotent(self.group, tenant, key);
+        let row = match self.pending.get(&row_key) {
+            Some(row) => Some(row.clone()),
+            None => self.store.get(&row_key)?.map(|row| decode(&row)).transpose()?,
+        };
+        Ok(match row {
+            None => Lookup::Unknown,
+            Some(KeyRow { expires_ms, .. }) if expires_ms < age_ms => {
+                Lookup::Expired { expires_ms }
+            }
+            Some(row) => Lookup::Known(row),
+        })
+    }
+
+    pub(super) fn remember(
+        &mut self,
+        tenant: &str,
+        generation: u64,
+        key: [u8; 16],
+        row: KeyRow,
+        batch: &mut ApplyBatch,
+    ) {
+        let row_key = keys::idempotent(self.group, tenant, &key);
+        let expiry_key = keys::idempotent_expiry(self.group, row.expires_ms, tenant, &key);
+        batch.put(&row_key, encode(&row));
+        batch.put(&expiry_key, encode_generation(generation));
+        if expiry_key < self.deleted_to {
+            self.deleted_to = expiry_key;
+        }
+        self.pending.insert(row_key, row);
+    }
+
+    /// Deletes an expired key before it is remembered again. Otherwise, its old expiry row would
+    /// later delete the new one.
+    pub(super) fn delete(
+        &mut self,
+        tenant: &str,
+        key: &[u8; 16],
+        expires_ms: u64,
+        batch: &mut ApplyBatch,
+    ) {
+        batch.delete(keys::idempotent_expiry(self.group, expires_ms, tenant, key));
+        batch.delete(keys::idempotent(self.group, tenant, key));
+    }
+}
+
+impl Component for IdempotencyKeys {
+    fn delete_expired(&mut self, age_ms: u64, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        let (low, high) = keys::idempotent_expiry_bounds(self.group, age_ms);
+        let low = low.max(std::mem::take(&mut self.deleted_to));
+        if low >= high {
+            self.deleted_to = low;
+            return Ok(());
+        }
+        let mut deleted = 0;
+        let mut deleted_to = high.clone();
+        let mut generations =
+            Generations { store: &self.store, group: self.group, known: HashMap::new() };
+        self.store.for_each((low, high), |expiry_key, generation| {
+            if deleted == DELETED_MAX {
+                deleted_to = expiry_key.to_vec();
+                return Ok(false);
+            }
+            let (_, tenant, key) = keys::read_expiry(expiry_key)
+                .map_err(|source| StateError::Key { what: "expiry", source })?;
+            // A purge has deleted the row, and the tenant's successor may use the same key.
+            if generations.is_current(tenant, decode_generation(generation)?)? {
+                batch.delete(keys::idempotent(self.group, tenant, &key));
+            }
+            batch.delete(expiry_key);
+            deleted += 1;
+            Ok(true)
+        })?;
+        self.deleted_to = deleted_to;
+        Ok(())
+    }
+
+    /// Expiry rows belong to the group: they stay until they expire.
+    fn forget_tenant(&mut self, tenant: &str) {
+        let (low, high) = keys::tenant_bounds(Kind::Idempotent, self.group, tenant);
+        self.pending.retain(|key, _| !(&low..&high).contains(&key));
+    }
+
+    fn finish_batch(&mut self, _batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.pending.clear();
+        Ok(())
+    }
+}
+
+/// The current generations of tenants, looked up once each.
+struct Generations<'a> {
+    store: &'a StateStore,
+    group: GroupId,
+    known: HashMap<String, u64>,
+}
+
+impl Generations<'_> {
+    /// Whether this generation of a tenant has not been purged.
+    fn is_current(&mut self, tenant: &str, generation: u64) -> Result<bool, StateError> {
+        if let Some(&current) = self.known.get(tenant) {
+            return Ok(generation >= current);
+        }
+        let row = self.store.get(&keys::usage(self.group, tenant))?;
+        let current =
+            row.map_or(Ok(0), |row| UsageRow::decode(&row).map(|usage| usage.generation))?;
+        self.known.insert(tenant.to_owned(), current);
+        Ok(generation >= current)
+    }
+}
+
+/// The value of an expiry row. It is empty for generation 0, as in its first version.
+fn encode_generation(generation: u64) -> Vec<u8> {
+    if generation == 0 { Vec::new() } else { generation.to_be_bytes().to_vec() }
+}
+
+fn decode_generation(row: &[u8]) -> Result<u64, StateError> {
+    if row.is_empty() {
+        return Ok(0);
+    }
+    let generation = row.try_into().map_err(|_| StateError::Row { what: "expiry" })?;
+    Ok(u64::from_be_bytes(generation))
+}
+
+fn encode(row: &KeyRow) -> Vec<u8> {
+    let mut out = Vec::with_capacity(48);
+    out.push(VERSION);
+    out.extend_from_slice(&row.content);
+    out.extend_from_slice(&row.expires_ms.to_be_bytes());
+    row.outcome.encode(&mut out);
+    out
+}
+
+fn decode(row: &[u8]) -> Result<KeyRow, StateError> {
+    let parts = || {
+        let (&VERSION, row) = row.split_first()? else { return None };
+        let (content, row) = row.split_first_chunk()?;
+        let (expires, mut row) = row.split_first_chunk()?;
+        let outcome = Outcome::decode(&mut row)?;
+        let expires_ms = u64::from_be_bytes(*expires);
+        row.is_empty().then_some(KeyRow { content: *content, expires_ms, outcome })
+    };
+    parts().ok_or(StateError::Row { what: "idempotency key" })
+}

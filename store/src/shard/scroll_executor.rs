@@ -1,0 +1,685 @@
+//! Executes the operations of commands on scrolls, and counts what tenants and phexts store.
+//!
+//! Every change of a scroll goes through [`ScrollExecutor::apply_change`], one operation at a time,
+//! with the scroll as it was and as it becomes. Rows derived from changes belong there. They must
+//! not depend on where batches end, and [`ScrollExecutor::roll_back`] must be able to revert them;
+//! see [`super::history`].
+//!
+//! Storage is counted in the same step as the write, so two writers cannot exceed a quota together.
+//! A command is refused for its quota only if the tenant's usage would grow, so a tenant that is
+//! over its quota can always delete and shrink scrolls.
+
+mod compat;
+mod entry_load;
+mod recording;
+mod trial;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::coordinate::Coordinate;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind as RowKind};
+use ranch_proto::schema::{Command, Op, OpResult, OpStatus, Restored, RestoredTotals, op::Kind};
+use ranch_proto::value::{INLINE_MAX, SCROLL_MAX, WHOLE_MAX, scroll_cost};
+use ranch_proto::versions::Feature;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::{ChangeTotals, PhextRow, SizeTotals, UsageRow};
+use crate::error::StateError;
+use crate::history::change_waiters::Waiters;
+use crate::history::recorder::History;
+use crate::scrolls::batch_scrolls::{BatchScrolls, ScrollMeta, Undo, UploadedText};
+use crate::scrolls::shard_totals::ShardTotals;
+use crate::scrolls::totals_table::TotalsTable;
+use crate::shard::quota::is_over_quota;
+use crate::shard::{EntryTime, is_storable_phext};
+
+use compat::PathSlots;
+pub use entry_load::ENTRY_LOAD_BYTES_MAX;
+
+/// Maximum bytes of texts that the read operations of one command return. Each returns only a text
+/// of up to [`WHOLE_MAX`] bytes. Larger texts are read outside of commands.
+pub const READ_BYTES_MAX: u64 = 4 << 20;
+/// Maximum bytes of a scroll where the command does not set a limit.
+const SCROLL_MAX_DEFAULT: u64 = 4 << 20;
+
+/// Scrolls and totals of a shard, as the current batch has left them.
+pub(super) struct ScrollExecutor {
+    store: Arc<StateStore>,
+    group: GroupId,
+    scrolls: BatchScrolls,
+    tenants: TotalsTable<UsageRow>,
+    phexts: TotalsTable<PhextRow>,
+    history: History,
+    /// Requests that wait for changes.
+    waiters: Arc<Waiters>,
+    shard_totals: Arc<ShardTotals>,
+    /// Buffer for the key of the last row that was looked up.
+    key: Vec<u8>,
+    /// Tenants that the current batch purges. The database still has their rows.
+    purged: Vec<String>,
+    /// Whether the current entry's version gives each path a scroll of its own.
+    exact_paths: bool,
+    /// Whether the changes of the current entry are recorded. It is the same for a whole batch.
+    records_changes: bool,
+    /// Whether the current entry's version records the last change of each phext.
+    records_phext_changes: bool,
+    /// Bytes that the current entry has loaded; see [`entry_load`].
+    entry_bytes: u64,
+    /// Bytes that the current entry has added to the batch by trimming histories.
+    trimmed_bytes: usize,
+    /// The text of the current command's only operation, which has just its beginning.
+    upload: Option<UploadedText>,
+}
+
+/// A command while its operations run.
+struct Run<'a> {
+    command: &'a Command,
+    stamp_ms: u64,
+    /// Slot of the tenant's totals.
+    tenant: usize,
+    /// Whether the command has several operations, of which all or none take effect.
+    is_atomic: bool,
+    /// The changes so far, if they may be reverted.
+    undo: Option<Vec<UndoStep>>,
+    /// The first operation of an atomic command that exceeded the quota.
+    over_quota: Option<usize>,
+    /// Bytes of texts read so far.
+    read_bytes: u64,
+    /// Bytes of shared texts that appends have copied so far.
+    copied_bytes: u64,
+    /// In a trial, the size of each operation's text. The operations have none.
+    trial: Option<&'a [u32]>,
+}
+
+impl<'a> Run<'a> {
+    fn new(command: &'a Command, stamp_ms: u64, tenant: usize) -> Self {
+        let is_atomic = !command.independent && command.ops.len() > 1;
+        Self {
+            command,
+            stamp_ms,
+            tenant,
+            is_atomic,
+            undo: is_atomic.then(|| Vec::with_capacity(command.ops.len())),
+            over_quota: None,
+            read_bytes: 0,
+            copied_bytes: 0,
+            trial: None,
+        }
+    }
+
+    fn text_bytes(&self, at: usize) -> u64 {
+        let claimed = self.trial.and_then(|sizes| sizes.get(at));
+        claimed.map_or(self.command.ops[at].text.len() as u64, |&bytes| bytes.into())
+    }
+}
+
+/// Reverts one change and its effect on the totals of the phext.
+struct UndoStep {
+    scroll: Undo,
+    phext: usize,
+    phext_before: PhextRow,
+}
+
+/// A change of one scroll by one operation.
+struct ScrollChange {
+    slot: usize,
+    /// The scroll as it was; `None` if there was none.
+    before: Option<ScrollMeta>,
+    /// The scroll as it becomes; if it is deleted, the revision and time of the deletion.
+    after: ScrollMeta,
+    text: TextChange,
+}
+
+enum TextChange {
+    Delete,
+    Replace(Bytes),
+    Append(Bytes),
+    /// An append after which the text is too long for the body row. Holds the whole new text.
+    Outgrow(Bytes),
+    /// Replaces the text by one whose rows are stored already.
+    Adopt(UploadedText),
+    /// A new revision of the same text, which has rows of its own.
+    Keep,
+}
+
+impl ScrollExecutor {
+    /// Opens the scrolls of a shard, and sets `shard_totals` from its rows.
+    pub(super) fn open(
+        store: &Arc<StateStore>,
+        group: GroupId,
+        shard_totals: &Arc<ShardTotals>,
+        waiters: &Arc<Waiters>,
+    ) -> Result<Self, StateError> {
+        let (mut scrolls, mut bytes, mut history_bytes, mut last_write_ms) = (0, 0, 0, 0);
+        store.for_each(keys::kind_bounds(group, RowKind::Usage), |_, row| {
+            let usage = UsageRow::decode(row)?;
+            scrolls += usage.scrolls;
+            bytes += usage.used_bytes();
+            history_bytes += usage.history_bytes();
+            last_write_ms = last_write_ms.max(usage.last_write_ms);
+            Ok(true)
+        })?;
+        shard_totals.set(scrolls, bytes, history_bytes, last_write_ms);
+        Ok(Self {
+            store: Arc::clone(store),
+            group,
+            scrolls: BatchScrolls::default(),
+            tenants: TotalsTable::default(),
+            phexts: TotalsTable::default(),
+            history: History::new(store, group),
+            waiters: Arc::clone(waiters),
+            shard_totals: Arc::clone(shard_totals),
+            key: Vec::with_capacity(128),
+            purged: Vec::new(),
+            exact_paths: false,
+            records_changes: false,
+            records_phext_changes: false,
+            entry_bytes: 0,
+            trimmed_bytes: 0,
+            upload: None,
+        })
+    }
+
+    /// Sets the version of the entry that is applied next, whether its changes are recorded, and
+    /// whether the shard has begun to use `Feature::TextRows`.
+    pub(super) fn begin_entry(&mut self, version: u32, records_changes: bool, text_rows: bool) {
+        self.scrolls.has_text_rows = text_rows;
+        (self.entry_bytes, self.trimmed_bytes) = (0, 0);
+        self.exact_paths = version >= Feature::ExactPaths.since();
+        self.records_changes = records_changes;
+        self.records_phext_changes = version >= Feature::ScrollCounts.since();
+    }
+
+    /// Whether commands for this generation of a tenant are accepted: neither it nor a later one
+    /// has been purged.
+    pub(super) fn is_current(&mut self, tenant: &str, generation: u64) -> Result<bool, StateError> {
+        // The old rows are visible until the batch is written, so even the next generation waits.
+        if self.purged.iter().any(|purged| purged == tenant) {
+            return Ok(false);
+        }
+        let slot = self.tenant(tenant)?;
+        Ok(generation >= self.tenants.get(slot).generation)
+    }
+
+    /// Ends a generation of a tenant, so that its later commands are refused. Returns the totals it
+    /// had, or `None` if a later generation has begun. The caller deletes the rows.
+    pub(super) fn end_generation(
+        &mut self,
+        tenant: &str,
+        generation: u64,
+    ) -> Result<Option<UsageRow>, StateError> {
+        let slot = self.tenant(tenant)?;
+        let usage = self.tenants.get(slot);
+        if usage.generation > generation {
+            return Ok(None);
+        }
+        let generation = generation.saturating_add(1);
+        let changes = usage.changes_of_successor().filter(|_| self.records_changes);
+        self.tenants.set(slot, UsageRow { generation, changes, ..UsageRow::default() });
+        self.purged.push(tenant.to_owned());
+        Ok(Some(usage))
+    }
+
+    /// Sets the uploaded text of the next command, and returns the previous one unless a scroll has
+    /// adopted it.
+    pub(super) fn replace_upload(&mut self, text: Option<UploadedText>) -> Option<UploadedText> {
+        std::mem::replace(&mut self.upload, text)
+    }
+
+    /// The slot of a tenant's totals.
+    fn tenant(&mut self, tenant: &str) -> Result<usize, StateError> {
+        keys::usage_into(&mut self.key, self.group, tenant);
+        self.tenants.find(&self.store, &self.key)
+    }
+
+    /// Runs a command of a valid tenant, and returns a result for each operation.
+    pub(super) fn run(
+        &mut self,
+        command: &Command,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<Vec<OpResult>, StateError> {
+        if command.restoring && self.records_changes {
+            self.drop_history_before_restore(command, batch)?;
+        }
+        let tenant = self.tenant(&command.tenant)?;
+        if let Some(totals) = command.totals.filter(|_| command.restoring) {
+            self.restore_totals(tenant, totals, generation_of(command));
+        }
+        let used_before = self.tenants.get(tenant).used_bytes();
+        let results = self.run_all(&mut Run::new(command, time.stamp_ms, tenant))?;
+        if self.records_changes {
+            self.write_changes(command, tenant, used_before, time.expiry, batch)?;
+        }
+        Ok(results)
+    }
+
+    fn run_all(&mut self, run: &mut Run<'_>) -> Result<Vec<OpResult>, StateError> {
+        if run.is_atomic {
+            return self.run_atomic(run);
+        }
+        (0..run.command.ops.len()).map(|at| self.run_op(run, at)).collect()
+    }
+
+    /// Restores the totals that do not follow from a tenant's scrolls. The last revision may be
+    /// that of a scroll deleted before the backup.
+    fn restore_totals(&mut self, tenant: usize, totals: RestoredTotals, generation: u64) {
+        let mut usage = self.tenants.get(tenant);
+        usage.revision = usage.revision.max(totals.revision);
+        usage.last_write_ms = usage.last_write_ms.max(totals.last_write_ms);
+        usage.generation = usage.generation.max(generation);
+        if self.records_changes {
+            usage.changes = Some(ChangeTotals::starting_after(usage.revision));
+        }
+        self.tenants.set(tenant, usage);
+    }
+
+    fn run_atomic(&mut self, run: &mut Run<'_>) -> Result<Vec<OpResult>, StateError> {
+        let before = self.tenants.get(run.tenant);
+        let mut results = Vec::with_capacity(run.command.ops.len());
+        for at in 0..run.command.ops.len() {
+            let result = self.run_op(run, at)?;
+            if result.status != i32::from(OpStatus::OpOk) {
+                return Ok(self.roll_back(run, before, at, result));
+            }
+            results.push(result);
+        }
+        let now = self.tenants.get(run.tenant).used_bytes();
+        if let Some(at) = run.over_quota
+            && now > before.used_bytes()
+            && is_over_quota(run.command, now)
+        {
+            let result = refused(OpStatus::OpQuotaExceeded, 0);
+            return Ok(self.roll_back(run, before, at, result));
+        }
+        Ok(results)
+    }
+
+    /// Reverts all changes of an atomic command because its operation `at` was refused.
+    fn roll_back(
+        &mut self,
+        run: &mut Run<'_>,
+        usage_before: UsageRow,
+        at: usize,
+        result: OpResult,
+    ) -> Vec<OpResult> {
+        self.revert(run, usage_before);
+        let mut results = vec![refused(OpStatus::OpAborted, 0); run.command.ops.len()];
+        results[at] = result;
+        results
+    }
+
+    fn revert(&mut self, run: &mut Run<'_>, usage_before: UsageRow) {
+        for step in run.undo.take().into_iter().flatten().rev() {
+            self.scrolls.undo(step.scroll);
+            self.phexts.set(step.phext, step.phext_before);
+        }
+        self.tenants.set(run.tenant, usage_before);
+        self.history.roll_back();
+    }
+
+    fn run_op(&mut self, run: &mut Run<'_>, at: usize) -> Result<OpResult, StateError> {
+        let command = run.command;
+        let op = &command.ops[at];
+        let kind = self.check_op(op).filter(|kind| may_restore(command, op, *kind));
+        let Some(kind) = kind else {
+            return Ok(refused(OpStatus::OpInvalid, 0));
+        };
+        // The history needs the text that a change replaces.
+        let with_text = self.records_changes || matches!(kind, Kind::Read | Kind::Append);
+        let located = self.locate(&command.tenant, op, with_text)?;
+        let scroll = self.scrolls.meta(located.visible());
+        let (revision, length) = scroll.map_or((0, 0), |scroll| (scroll.revision, scroll.length));
+        if op.if_revision.is_some_and(|expected| expected != revision) {
+            return Ok(refused(OpStatus::OpPreconditionFailed, revision));
+        }
+        let given =
+            self.upload.as_ref().map_or(run.text_bytes(at), |text| text.rows.written.into());
+        let new_length = match kind {
+            Kind::Append => length + given,
+            Kind::Write => given,
+            Kind::Delete => 0,
+            Kind::Read | Kind::Unspecified => {
+                if length > WHOLE_MAX || run.read_bytes + length > READ_BYTES_MAX {
+                    return Ok(refused(OpStatus::OpTooLarge, revision));
+                }
+                run.read_bytes += length;
+                let text = if run.trial.is_some() { None } else { self.read(located.visible())? };
+                return Ok(OpResult { text, ..done(revision, length) });
+            }
+        };
+        let changes_nothing = match kind {
+            Kind::Append => given == 0,
+            _ => new_length == 0 && scroll.is_none(),
+        };
+        if changes_nothing {
+            return Ok(done(self.tenants.get(run.tenant).revision, 0));
+        }
+        if new_length > scroll_max(command) {
+            return Ok(refused(OpStatus::OpTooLarge, revision));
+        }
+        if new_length == 0 {
+            let bytes = if kind == Kind::Delete { length } else { 0 };
+            return Ok(done(self.delete(run, op, &located)?, bytes));
+        }
+        if !self.is_within_quota(run, at, located.own, new_length) {
+            return Ok(refused(OpStatus::OpQuotaExceeded, revision));
+        }
+        if kind == Kind::Append && located.shared.is_some() && self.scrolls.has_text_rows {
+            // Any number of paths may lead to one large text.
+            if run.copied_bytes + length > SCROLL_MAX {
+                return Ok(refused(OpStatus::OpTooLarge, revision));
+            }
+            run.copied_bytes += length;
+        }
+        let text = if kind == Kind::Append && run.trial.is_none() {
+            self.appending(&located, &op.text, new_length)?
+        } else {
+            self.upload
+                .take()
+                .map_or_else(|| TextChange::Replace(op.text.clone()), TextChange::Adopt)
+        };
+        let new_revision = self.change(run, op, located.own, new_length, text)?;
+        Ok(done(new_revision, given))
+    }
+
+    /// The whole text of a scroll, which counts towards what the entry loads.
+    fn read(&mut self, slot: usize) -> Result<Option<Bytes>, StateError> {
+        self.entry_bytes += self.scrolls.meta(slot).map_or(0, |scroll| scroll.length);
+        self.scrolls.text(&self.store, slot)
+    }
+
+    /// Whether a new text of this length gets rows of its own by `Feature::TextRows`.
+    fn needs_rows(&self, length: u64) -> bool {
+        self.scrolls.has_text_rows && length > INLINE_MAX
+    }
+
+    /// The change by which a text gets an addition.
+    fn appending(
+        &mut self,
+        located: &PathSlots,
+        addition: &Bytes,
+        new_length: u64,
+    ) -> Result<TextChange, StateError> {
+        let outgrows = self.needs_rows(new_length) && !self.scrolls.is_in_rows(located.own);
+        if located.shared.is_none() && !outgrows {
+            return Ok(TextChange::Append(addition.clone()));
+        }
+        let text = match self.read(located.visible())? {
+            Some(old) => [&old[..], addition].concat().into(),
+            None => addition.clone(),
+        };
+        Ok(if outgrows { TextChange::Outgrow(text) } else { TextChange::Replace(text) })
+    }
+
+    /// Deletes the scroll that the path of `op` leads to, and returns the revision of the deletion.
+    fn delete(
+        &mut self,
+        run: &mut Run<'_>,
+        op: &Op,
+        located: &PathSlots,
+    ) -> Result<u64, StateError> {
+        if located.shared.is_none()
+            && let Some(shared) = self.find_shared(&run.command.tenant, op, true)?
+        {
+            self.detach_shared(run, op, shared)?;
+        }
+        self.change(run, op, located.visible(), 0, TextChange::Delete)
+    }
+
+    /// Whether the quota allows a scroll to have `new_length` bytes. An atomic command may exceed
+    /// the quota in between: [`ScrollExecutor::run_atomic`] checks the final usage.
+    fn is_within_quota(&self, run: &mut Run<'_>, at: usize, slot: usize, new_length: u64) -> bool {
+        let old = self.scrolls.meta(slot);
+        if run.command.quota_bytes.is_none() || old.is_some_and(|old| new_length <= old.length) {
+            return true;
+        }
+        let (usage, names) = (self.tenants.get(run.tenant), self.scrolls.name_cost(slot));
+        let old_cost = old.map_or(0, |old| {
+            scroll_cost(old.length) + if usage.counts_names(old.revision) { names } else { 0 }
+        });
+        let used_bytes = usage.used_bytes() - old_cost + scroll_cost(new_length) + names;
+        if !is_over_quota(run.command, used_bytes) {
+            return true;
+        }
+        if !run.is_atomic {
+            return false;
+        }
+        run.over_quota.get_or_insert(at);
+        true
+    }
+
+    /// Changes a scroll as `op` asks, and returns its new revision.
+    fn change(
+        &mut self,
+        run: &mut Run<'_>,
+        op: &Op,
+        slot: usize,
+        length: u64,
+        text: TextChange,
+    ) -> Result<u64, StateError> {
+        let before = self.scrolls.meta(slot);
+        let after = match op.restored {
+            Some(Restored { revision, created_ms, modified_ms }) => {
+                ScrollMeta { revision, created_ms, modified_ms, length, since: 0, appended: 0 }
+            }
+            None => ScrollMeta {
+                revision: self.tenants.get(run.tenant).next_revision(),
+                created_ms: before.map_or(run.stamp_ms, |scroll| scroll.created_ms),
+                modified_ms: run.stamp_ms,
+                length,
+                since: 0,
+                appended: 0,
+            },
+        };
+        self.apply_change(run, op, ScrollChange { slot, before, after, text })?;
+        Ok(after.revision)
+    }
+
+    /// Applies a change of a scroll, and counts it in the totals of its phext and tenant.
+    fn apply_change(
+        &mut self,
+        run: &mut Run<'_>,
+        op: &Op,
+        mut change: ScrollChange,
+    ) -> Result<(), StateError> {
+        (change.after.since, change.after.appended) = self.place_text(&change);
+        let ScrollChange { slot, before, after, .. } = change;
+        let (existed, exists) = (before.is_some(), !matches!(change.text, TextChange::Delete));
+        let old_cost = before.map_or(0, |scroll| scroll_cost(scroll.length));
+        let new_cost = if exists { scroll_cost(after.length) } else { 0 };
+
+        keys::phext_into(&mut self.key, self.group, &run.command.tenant, &op.phext);
+        let phext = self.phexts.find(&self.store, &self.key)?;
+        let phext_before = self.phexts.get(phext);
+        let mut totals = phext_before;
+        totals.storage_bytes = totals.storage_bytes - old_cost + new_cost;
+        totals.scrolls = recount(totals.scrolls, existed, exists);
+        if self.records_phext_changes {
+            totals.revision = totals.revision.max(after.revision);
+            totals.modified_ms = totals.modified_ms.max(after.modified_ms);
+        }
+        self.phexts.set(phext, totals);
+
+        let mut usage = self.tenants.get(run.tenant);
+        if self.exact_paths {
+            let until = usage.paths_shared_until.get_or_insert(usage.revision);
+            *until = (*until).max(shared_revision(op));
+        }
+        let names = self.scrolls.name_cost(slot);
+        if self.scrolls.has_text_rows {
+            let sizes = usage.sizes.get_or_insert(SizeTotals::starting_after(usage.revision));
+            let names_after = sizes.names_after;
+            let counted = |scroll: Option<ScrollMeta>| {
+                scroll.filter(|scroll| scroll.revision > names_after).map_or(0, |_| names)
+            };
+            sizes.name_bytes =
+                sizes.name_bytes - counted(before) + counted(exists.then_some(after));
+        }
+        if self.records_changes {
+            self.record(op, &mut usage, &change, names)?;
+        }
+        usage.storage_bytes = usage.storage_bytes - old_cost + new_cost;
+        usage.scrolls = recount(usage.scrolls, existed, exists);
+        usage.phexts = recount(usage.phexts, phext_before.scrolls > 0, totals.scrolls > 0);
+        usage.revision = usage.revision.max(after.revision);
+        usage.generation = usage.generation.max(generation_of(run.command));
+        usage.last_write_ms = usage.last_write_ms.max(after.modified_ms);
+        self.tenants.set(run.tenant, usage);
+
+        let scroll = match change.text {
+            TextChange::Delete => self.scrolls.remove(slot),
+            TextChange::Replace(text) | TextChange::Outgrow(text) => {
+                self.scrolls.replace(slot, after, text)
+            }
+            TextChange::Adopt(text) => self.scrolls.adopt(slot, after, text),
+            TextChange::Keep => self.scrolls.append(slot, after, &Bytes::new()),
+            TextChange::Append(addition) => self.scrolls.append(slot, after, &addition),
+        };
+        if let Some(undo) = &mut run.undo {
+            undo.push(UndoStep { scroll, phext, phext_before });
+        }
+        Ok(())
+    }
+
+    /// [`ScrollMeta::since`] and [`ScrollMeta::appended`] after a change. A text that grows stays
+    /// where it is. Any other gets new rows, as the history has those of the old text.
+    fn place_text(&self, change: &ScrollChange) -> (u64, u64) {
+        let ScrollChange { slot, before, after, ref text } = *change;
+        if let TextChange::Adopt(text) = text {
+            return (text.rows.since, 0);
+        }
+        let grown = before.filter(|_| matches!(text, TextChange::Append(_) | TextChange::Keep));
+        match grown {
+            Some(before) if self.scrolls.is_in_rows(slot) => {
+                (before.since, before.appended + after.length - before.length)
+            }
+            _ if self.needs_rows(after.length) => (after.revision, 0),
+            _ if !self.records_changes || after.length <= WHOLE_MAX => (0, 0),
+            Some(before) if before.length > WHOLE_MAX => (before.since, 0),
+            _ => (after.revision, 0),
+        }
+    }
+
+    /// Wakes the requests that wait for a tenant that the last batch changed.
+    pub(super) fn publish(&mut self) {
+        if self.waiters.has_any() {
+            for key in self.tenants.changed_keys() {
+                if let Ok(tenant) = keys::read_usage(key) {
+                    self.waiters.wake(tenant);
+                }
+            }
+        }
+        self.tenants.end_batch();
+        self.phexts.end_batch();
+    }
+
+    /// The text of the scroll that `op` names, if it still has this revision and is not too large.
+    pub(super) fn text_at(
+        &mut self,
+        tenant: &str,
+        op: &Op,
+        revision: u64,
+    ) -> Result<Option<Bytes>, StateError> {
+        if self.check_op(op).is_none() {
+            return Ok(None);
+        }
+        let slot = self.locate(tenant, op, true)?.visible();
+        let same = self
+            .scrolls
+            .meta(slot)
+            .is_some_and(|scroll| scroll.revision == revision && scroll.length <= WHOLE_MAX);
+        if same { self.read(slot) } else { Ok(None) }
+    }
+
+    /// The kind of a valid operation. Earlier versions refuse exact paths, so entries of those
+    /// versions must be applied in the same way.
+    fn check_op(&self, op: &Op) -> Option<Kind> {
+        let known = self.exact_paths || !Coordinate::is_path_key(&op.coordinate);
+        check_op(op).filter(|_| known)
+    }
+
+    /// The slot of the scroll at a coordinate.
+    fn find(
+        &mut self,
+        tenant: &str,
+        phext: &str,
+        coordinate: &[u8],
+        with_text: bool,
+    ) -> Result<usize, StateError> {
+        keys::header_into(&mut self.key, self.group, tenant, phext, coordinate);
+        self.scrolls.find(&self.store, &mut self.key, with_text)
+    }
+
+    /// Bytes of texts loaded into memory since the last call.
+    pub(super) fn take_loaded_bytes(&mut self) -> usize {
+        self.scrolls.take_loaded_bytes()
+    }
+}
+
+impl Component for ScrollExecutor {
+    /// The tenant's own totals stay: they say which generation has ended.
+    fn forget_tenant(&mut self, tenant: &str) {
+        let scrolls = keys::tenant_bounds(RowKind::Header, self.group, tenant);
+        self.scrolls.forget_range(&scrolls);
+        let phexts = keys::tenant_bounds(RowKind::Phext, self.group, tenant);
+        self.phexts.forget_range(&phexts);
+        self.history.forget_tenant(tenant);
+    }
+
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.purged.clear();
+        self.history.finish_batch(batch)?;
+        self.scrolls.finish_batch(&self.store, self.records_changes, batch)?;
+        self.phexts.finish_batch(batch, |_, _| ());
+        let shard_totals = &self.shard_totals;
+        self.tenants.finish_batch(batch, |before, now| shard_totals.add_change(before, now));
+        Ok(())
+    }
+}
+
+/// The generation of the tenant that a command is for.
+pub(super) fn generation_of(command: &Command) -> u64 {
+    command.generation.map_or(0, |generation| generation.number)
+}
+
+/// The revision of a scroll from a backup that several paths led to; 0 for any other operation.
+fn shared_revision(op: &Op) -> u64 {
+    op.restored.filter(|_| op.shared_path).map_or(0, |restored| restored.revision)
+}
+
+/// Whether an operation may set the revision and times of its scroll, if it does so.
+fn may_restore(command: &Command, op: &Op, kind: Kind) -> bool {
+    op.restored.is_none_or(|was| command.restoring && kind == Kind::Write && was.revision > 0)
+}
+
+/// The kind of an operation whose coordinate, phext and text can be stored.
+fn check_op(op: &Op) -> Option<Kind> {
+    let kind = Kind::try_from(op.kind).ok().filter(|&kind| kind != Kind::Unspecified)?;
+    Coordinate::from_key(&op.coordinate).ok()?;
+    let has_text = matches!(kind, Kind::Write | Kind::Append);
+    let storable = is_storable_phext(&op.phext) && (!has_text || str::from_utf8(&op.text).is_ok());
+    storable.then_some(kind)
+}
+
+/// Maximum bytes of a scroll after an operation of this command.
+fn scroll_max(command: &Command) -> u64 {
+    command.scroll_max_bytes.unwrap_or(SCROLL_MAX_DEFAULT).min(SCROLL_MAX)
+}
+
+/// A count after one of the counted things has changed.
+fn recount(count: u64, existed: bool, exists: bool) -> u64 {
+    count + u64::from(exists) - u64::from(existed)
+}
+
+fn done(revision: u64, bytes: u64) -> OpResult {
+    OpResult { status: OpStatus::OpOk.into(), revision, bytes, text: None }
+}
+
+fn refused(status: OpStatus, revision: u64) -> OpResult {
+    OpResult { status: status.into(), revision, bytes: 0, text: None }
+}

@@ -1,0 +1,81 @@
+//! Limits the stored text that one log entry loads, and so the memory and the time to apply it.
+//!
+//! Writes, appends and deletions load no text over [`INLINE_MAX`] bytes. What remains is counted:
+//! short texts, reads, staged commands, rows that the history drops, and long texts that an earlier
+//! cluster version left in body rows, which are moved when a command first touches them. Once an
+//! entry has reached its limit, its further commands are postponed, except for small writes. The
+//! leader proposes them again. Moves are not reverted, so each attempt makes progress.
+//!
+//! The count follows from the entry and the rows, never from what a batch has in memory. So all
+//! replicas postpone the same commands.
+
+use ranch_proto::schema::{Command, Op, op::Kind};
+use ranch_proto::value::INLINE_MAX;
+
+use super::ScrollExecutor;
+use crate::db::batch::ApplyBatch;
+use crate::error::StateError;
+use crate::shard::is_storable_phext;
+
+/// Bytes that an entry may load before it postpones commands.
+pub const ENTRY_LOAD_BYTES_MAX: u64 = 8 << 20;
+
+impl ScrollExecutor {
+    /// Counts bytes that the current entry has loaded.
+    pub(in crate::shard) fn count_load(&mut self, bytes: u64) {
+        self.entry_bytes += bytes;
+    }
+
+    /// Whether the current entry has reached its limit.
+    pub(in crate::shard) fn is_entry_full(&self) -> bool {
+        self.scrolls.has_text_rows && self.entry_bytes >= ENTRY_LOAD_BYTES_MAX
+    }
+
+    /// Finds the scrolls of a command, and moves their long texts out of body rows. Returns false
+    /// if the command must be postponed.
+    pub(in crate::shard) fn prepare(
+        &mut self,
+        command: &Command,
+        batch: &mut ApplyBatch,
+    ) -> Result<bool, StateError> {
+        if !self.scrolls.has_text_rows {
+            return Ok(true);
+        }
+        let tenant = command.tenant.as_str();
+        if self.is_entry_full() {
+            return match &command.ops[..] {
+                [op] => self.is_small_write(tenant, op),
+                ops => Ok(ops.is_empty()),
+            };
+        }
+        let mut inline_bytes = 0;
+        for op in command.ops.iter().filter(|op| is_storable_phext(&op.phext)) {
+            if self.is_entry_full() {
+                return Ok(false);
+            }
+            let own = self.find(tenant, &op.phext, &op.coordinate, true)?;
+            for slot in std::iter::once(own).chain(self.find_legacy(tenant, op, true)?) {
+                self.entry_bytes += self.scrolls.move_to_rows(slot, batch);
+                let scroll = self.scrolls.meta(slot).filter(|_| !self.scrolls.is_in_rows(slot));
+                inline_bytes += scroll.map_or(0, |scroll| scroll.length);
+            }
+            if inline_bytes >= ENTRY_LOAD_BYTES_MAX {
+                batch.acquire_permit(self.store.large_commands());
+            }
+        }
+        // Counted last, because an atomic command needs all of its short texts at once.
+        self.entry_bytes += inline_bytes;
+        Ok(true)
+    }
+
+    /// Whether an operation loads at most one short text.
+    fn is_small_write(&mut self, tenant: &str, op: &Op) -> Result<bool, StateError> {
+        if op.kind() == Kind::Read || !is_storable_phext(&op.phext) {
+            return Ok(false);
+        }
+        let own = self.find(tenant, &op.phext, &op.coordinate, false)?;
+        let legacy = self.find_legacy(tenant, op, false)?;
+        let mut scrolls = std::iter::once(own).chain(legacy).filter_map(|it| self.scrolls.meta(it));
+        Ok(scrolls.all(|scroll| scroll.length <= INLINE_MAX))
+    }
+}

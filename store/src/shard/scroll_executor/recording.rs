@@ -1,0 +1,185 @@
+//! Records the changes of a command for the history, and keeps the history within its budget.
+
+use ranch_proto::schema::{Command, Op};
+use ranch_proto::value::SCROLL_COST;
+
+use super::{ScrollChange, ScrollExecutor, TextChange};
+use crate::db::batch::ApplyBatch;
+use crate::db::totals_rows::{ChangeTotals, UsageRow};
+use crate::error::StateError;
+use crate::history::budget::Budget;
+use crate::history::change_rows::{ChangeKind, VERSION_COST};
+use crate::history::clock::Expiry;
+use crate::history::recorder::Change;
+use crate::scrolls::batch_scrolls::OldText;
+use crate::scrolls::row_writer::NewText;
+
+/// Bytes of keys and change rows after which an entry begins no further trim.
+const ENTRY_TRIM_BYTES_MAX: usize = 1 << 20;
+
+impl ScrollExecutor {
+    /// Records a change, with the version that it replaces. The names of the scroll count
+    /// `name_cost` bytes.
+    pub(super) fn record(
+        &mut self,
+        op: &Op,
+        usage: &mut UsageRow,
+        change: &ScrollChange,
+        name_cost: u64,
+    ) -> Result<(), StateError> {
+        let ScrollChange { slot, before, after, ref text } = *change;
+        let revision = usage.revision;
+        let totals = usage.changes.get_or_insert_with(|| ChangeTotals::starting_after(revision));
+        let kind = match text {
+            TextChange::Delete => ChangeKind::Delete,
+            TextChange::Append(_) | TextChange::Outgrow(_) if before.is_some() => {
+                ChangeKind::Append
+            }
+            _ => ChangeKind::Write,
+        };
+        // A deleted scroll counts no more than before, so the history has room for all scrolls.
+        let is_like_scroll = self.scrolls.has_text_rows && kind == ChangeKind::Delete;
+        let overhead = name_cost + if is_like_scroll { SCROLL_COST } else { VERSION_COST };
+        let is_in_rows = self.scrolls.is_in_rows(slot);
+        let added = match text {
+            TextChange::Append(bytes) if is_in_rows => Some(bytes),
+            TextChange::Replace(bytes) | TextChange::Outgrow(bytes) => {
+                Some(bytes).filter(|_| self.needs_rows(after.length))
+            }
+            _ => None,
+        };
+        let mut change = Change {
+            scroll: self.scrolls.key(slot),
+            kind,
+            revision: after.revision,
+            stamp_ms: after.modified_ms,
+            // At most SCROLL_MAX.
+            length: after.length as u32,
+            old: None,
+            // Names have less than 2 KiB.
+            overhead: overhead as u16,
+            added: added.map(|bytes| NewText {
+                rows: after.rows(),
+                offset: after.length - bytes.len() as u64,
+                bytes: bytes.clone(),
+            }),
+            discarded: None,
+            deletion: None,
+        };
+        if op.restored.is_some() {
+            // The changes before the backup are unknown. Revisions come in any order.
+            *totals = ChangeTotals::starting_after(revision.max(after.revision));
+            change.discarded = before.map(|before| (before, is_in_rows));
+            self.history.push(change);
+            return Ok(());
+        }
+        if let Some(before) = before {
+            let old = match text {
+                TextChange::Delete | TextChange::Adopt(_) => self.scrolls.old_text(slot, None)?,
+                TextChange::Replace(new) => self.scrolls.old_text(slot, Some(new))?,
+                _ if is_in_rows => OldText::Shared,
+                _ => OldText::Beginning,
+            };
+            change.old = Some((before, old));
+        }
+        if kind == ChangeKind::Delete {
+            change.deletion = Some(totals.deletions);
+            totals.deletions += 1;
+        }
+        totals.history_bytes += change.cost();
+        if totals.history_since_ms == 0 {
+            totals.history_since_ms = change.stamp_ms;
+        }
+        self.history.push(change);
+        Ok(())
+    }
+
+    /// Drops the tenant's history, because a restore resets its totals. The history is empty unless
+    /// the command was delayed until after the tenant's first writes.
+    pub(super) fn drop_history_before_restore(
+        &mut self,
+        command: &Command,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let restores =
+            command.totals.is_some() || command.ops.iter().any(|op| op.restored.is_some());
+        let tenant = self.tenant(&command.tenant)?;
+        let usage = self.tenants.get(tenant);
+        if restores && usage.change_totals().history_start < usage.revision {
+            self.trim_history(tenant, &command.tenant, Budget::NONE, batch)?;
+        }
+        Ok(())
+    }
+
+    /// Writes what is recorded of a command's changes, and drops the versions that exceed the
+    /// budget of the tenant's history. `tenant` is the slot of its totals, by which it used
+    /// `used_before` bytes before the command.
+    pub(super) fn write_changes(
+        &mut self,
+        command: &Command,
+        tenant: usize,
+        used_before: u64,
+        expiry: Expiry,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        if self.history.is_empty() {
+            return Ok(());
+        }
+        let mut usage = self.tenants.get(tenant);
+        let used = usage.used_bytes();
+        let budget = match &mut usage.sizes {
+            Some(sizes) => {
+                let peak = sizes.record_peak(used.max(used_before), expiry.now_ms);
+                Budget::new(command, used, peak, expiry)
+            }
+            None => Budget::legacy(command, used, expiry),
+        };
+        let mut changes = usage.change_totals();
+        self.entry_bytes += self.history.write(&command.tenant, &mut changes, budget, batch) as u64;
+        self.tenants.set(tenant, UsageRow { changes: Some(changes), ..usage });
+        if budget.is_exceeded(&changes) && self.may_trim() {
+            self.trim_history(tenant, &command.tenant, budget, batch)?;
+        }
+        Ok(())
+    }
+
+    /// Drops the expired versions of a tenant, as many as one command may.
+    pub(in crate::shard) fn expire_history(
+        &mut self,
+        name: &str,
+        expiry: Expiry,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        if !self.scrolls.has_text_rows || self.purged.iter().any(|purged| purged == name) {
+            return Ok(());
+        }
+        let tenant = self.tenant(name)?;
+        let budget = Budget::unlimited(expiry);
+        if budget.is_exceeded(&self.tenants.get(tenant).change_totals()) && self.may_trim() {
+            self.trim_history(tenant, name, budget, batch)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the current entry may drop more versions. Otherwise a later one does.
+    fn may_trim(&self) -> bool {
+        !self.scrolls.has_text_rows || self.trimmed_bytes < ENTRY_TRIM_BYTES_MAX
+    }
+
+    /// Drops old versions of a tenant, given by the slot of its totals and its name.
+    fn trim_history(
+        &mut self,
+        tenant: usize,
+        name: &str,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let mut usage = self.tenants.get(tenant);
+        if let Some(changes) = &mut usage.changes {
+            self.trimmed_bytes +=
+                self.history.trim(name, usage.revision, changes, budget, batch)?;
+            self.tenants.set(tenant, usage);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,389 @@
+//! Staged commands: a command too large for one log entry arrives in parts, which are stored until
+//! another entry commits them or they expire.
+//!
+//! An upload is identified by its tenant and id. Its first part reserves the bytes of all parts, so
+//! concurrent uploads cannot take each other's space. An upload without new parts loses its
+//! reservation to others after seconds, and expires after minutes, by the shard's age. The state in
+//! memory always matches the upload rows. The parts themselves are only in rows, except for those
+//! of the current batch.
+//!
+//! The parts of a text are written to the rows that its scroll will use, so a commit only has to
+//! name them. These rows are numbered by the log position at which the upload began. A part that is
+//! repeated after the commit therefore begins a new upload, and cannot touch the scroll.
+//!
+//! ```text
+//! upload = 0x01 age_ms u64 length u64 parts u32 received u64[4]      big-endian, bit n: part n
+//!        | 0x02 … the same, then number u64                             for a text
+//! staged = bytes
+//! ```
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::schema::{OpStatus, StageCommit, StagePart};
+use ranch_proto::stage::{STAGE_PART_BYTES, STAGE_PARTS_MAX, STAGED_BYTES_MAX};
+use ranch_proto::value::{FIRST_LINE_MAX, SCROLL_MAX, TextRows, UPLOADED_PART_BYTES, WHOLE_MAX};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::store::StateStore;
+use crate::error::StateError;
+use crate::scrolls::batch_scrolls::UploadedText;
+
+/// How long an upload is kept after its last part, by the shard's age.
+pub const STAGED_MS: u64 = 10 * 60 * 1000;
+/// Maximum staged bytes of a tenant: two of the largest commands.
+pub const STAGED_TENANT_MAX: u64 = 2 * STAGED_BYTES_MAX;
+/// Maximum staged bytes of all tenants of a shard.
+const STAGED_SHARD_MAX: u64 = 1 << 30;
+/// Time without a new part after which an upload may be deleted if others need its space. It is
+/// longer than a live router retries a part.
+const IDLE_MS: u64 = 15_000;
+
+const VERSION: u8 = 1;
+const VERSION_OF_TEXT: u8 = 2;
+const WORDS: usize = 4;
+const _: () = assert!(SCROLL_MAX as usize <= WORDS * 64 * UPLOADED_PART_BYTES);
+const _: () = assert!(STAGE_PARTS_MAX as usize <= WORDS * 64, "a bit for each part");
+
+type UploadId = (String, [u8; 16]);
+
+/// An upload whose command has not been committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Upload {
+    /// The shard's age when the last part arrived.
+    age_ms: u64,
+    length: u64,
+    parts: u32,
+    /// A bit for each part.
+    received: [u64; WORDS],
+    /// The number of the rows, if the upload is a text.
+    text: Option<u64>,
+}
+
+/// The uploads of a shard.
+pub(super) struct Staging {
+    store: Arc<StateStore>,
+    group: GroupId,
+    uploads: BTreeMap<UploadId, Upload>,
+    /// Parts of the current batch, which the database does not have yet.
+    pending: HashMap<Vec<u8>, Bytes>,
+    /// The number for the next upload of a text.
+    next_number: u64,
+}
+
+impl Staging {
+    /// Loads the uploads from their rows.
+    pub(super) fn load(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
+        let mut uploads = BTreeMap::new();
+        store.for_each(keys::kind_bounds(group, Kind::Upload), |key, row| {
+            let (tenant, id) = keys::read_upload(key)
+                .map_err(|source| StateError::Key { what: "upload", source })?;
+            uploads.insert((tenant.to_owned(), id), Upload::decode(row)?);
+            Ok(true)
+        })?;
+        Ok(Self {
+            store: Arc::clone(store),
+            group,
+            uploads,
+            pending: HashMap::new(),
+            next_number: 0,
+        })
+    }
+
+    /// Begins the entry with this index, which has fewer than 2^16 parts.
+    pub(super) fn begin_entry(&mut self, index: u64) {
+        self.next_number = index << 16;
+    }
+
+    /// Stores a part.
+    pub(super) fn stage(
+        &mut self,
+        tenant: &str,
+        part: &StagePart,
+        age_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> OpStatus {
+        let Some(upload) = upload_of(part) else { return OpStatus::OpInvalid };
+        let id = (tenant.to_owned(), upload);
+        let text = part.is_text.then_some(self.next_number);
+        self.next_number += 1;
+        let new =
+            Upload { age_ms, length: part.length, parts: part.parts, received: [0; WORDS], text };
+        let shape = |upload: &Upload| (upload.length, upload.parts, upload.text.is_some());
+        let known = self.uploads.get(&id).map(shape);
+        if known.is_some_and(|known| known != shape(&new)) {
+            return OpStatus::OpInvalid;
+        }
+        if known.is_none() && !self.make_room(tenant, part.length, age_ms, batch) {
+            return OpStatus::OpStagingFull;
+        }
+        let known = self.uploads.entry(id).or_insert(new);
+        known.age_ms = known.age_ms.max(age_ms);
+        known.received[part.part as usize / 64] |= 1 << (part.part % 64);
+        batch.put(keys::upload(self.group, tenant, &upload), known.encode());
+        let key = known.part_key(self.group, tenant, &upload, part.part);
+        batch.put(&key, &part.bytes);
+        self.pending.insert(key, part.bytes.clone());
+        OpStatus::OpOk
+    }
+
+    /// Whether `length` bytes more fit, if necessary after idle uploads are deleted.
+    fn make_room(
+        &mut self,
+        tenant: &str,
+        length: u64,
+        age_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> bool {
+        if self.has_room(tenant, length) {
+            return true;
+        }
+        self.delete_if(|upload| upload.age_ms.saturating_add(IDLE_MS) < age_ms, batch);
+        self.has_room(tenant, length)
+    }
+
+    fn has_room(&self, tenant: &str, length: u64) -> bool {
+        let all = self.uploads.values().map(|upload| upload.length).sum::<u64>();
+        let own = self.uploads.iter().filter(|(id, _)| id.0 == tenant);
+        let own = own.map(|(_, upload)| upload.length).sum::<u64>();
+        own + length <= STAGED_TENANT_MAX && all + length <= STAGED_SHARD_MAX
+    }
+
+    /// The whole command, if all parts of its upload match `commit`.
+    pub(super) fn assemble(
+        &mut self,
+        tenant: &str,
+        commit: &StageCommit,
+        batch: &mut ApplyBatch,
+    ) -> Result<Option<Bytes>, StateError> {
+        let Some((id, known)) = self.complete(tenant, commit) else { return Ok(None) };
+        batch.acquire_permit(self.store.large_commands());
+        let mut whole = Vec::with_capacity(known.length as usize);
+        for part in 0..known.parts {
+            self.read_part(&id, known, part, |bytes| whole.extend_from_slice(bytes))?;
+        }
+        let matches = whole.len() as u64 == commit.length
+            && commit.hash == xxh3_128(&whole).to_be_bytes().as_slice();
+        batch.count_held_bytes(whole.len());
+        if !matches {
+            // A retry with the same parts would fail again.
+            self.delete(&id, batch);
+        }
+        Ok(matches.then(|| whole.into()))
+    }
+
+    /// The text of a commit that has a write, if all of its parts are there. Reads only the first
+    /// one, so the hash is that of the router.
+    pub(super) fn text(
+        &self,
+        tenant: &str,
+        commit: &StageCommit,
+    ) -> Result<Option<UploadedText>, StateError> {
+        let Some((id, known)) = self.complete(tenant, commit) else { return Ok(None) };
+        let (Some(number), Ok(hash)) = (known.text, commit.hash.as_ref().try_into()) else {
+            return Ok(None);
+        };
+        let start = self.read_part(&id, known, 0, |bytes| {
+            let start = &bytes[..bytes.len().min(2 * FIRST_LINE_MAX)];
+            let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+            Bytes::copy_from_slice(valid.as_bytes())
+        })?;
+        // At most SCROLL_MAX.
+        let rows = TextRows::uploaded(number, known.length as u32);
+        Ok(Some(UploadedText { rows, hash: u128::from_be_bytes(hash), start }))
+    }
+
+    /// The upload of a commit, if it matches and has all parts.
+    fn complete(&self, tenant: &str, commit: &StageCommit) -> Option<(UploadId, &Upload)> {
+        let id = (tenant.to_owned(), commit.upload.as_ref().try_into().ok()?);
+        let known = self.uploads.get(&id)?;
+        let same = (known.length, known.parts) == (commit.length, commit.parts)
+            && known.text.is_some() == commit.write.is_some();
+        (same && known.is_complete()).then_some((id, known))
+    }
+
+    fn read_part<T>(
+        &self,
+        (tenant, id): &UploadId,
+        upload: &Upload,
+        part: u32,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<T, StateError> {
+        let key = upload.part_key(self.group, tenant, id, part);
+        if let Some(bytes) = self.pending.get(&key) {
+            return Ok(read(bytes));
+        }
+        Ok(read(&self.store.get(&key)?.ok_or(StateError::Row { what: "upload" })?))
+    }
+
+    /// Deletes the upload of a finished command. `keeps_parts` says that a scroll uses them.
+    pub(super) fn remove(
+        &mut self,
+        tenant: &str,
+        commit: &StageCommit,
+        keeps_parts: bool,
+        batch: &mut ApplyBatch,
+    ) {
+        let Ok(upload) = commit.upload.as_ref().try_into() else { return };
+        let id = (tenant.to_owned(), upload);
+        if let Some(known) = self.uploads.get_mut(&id).filter(|_| keeps_parts) {
+            known.received = [0; WORDS];
+        }
+        self.delete(&id, batch);
+    }
+
+    fn delete_if(&mut self, condition: impl Fn(&Upload) -> bool, batch: &mut ApplyBatch) {
+        let found = self.uploads.iter().filter(|(_, upload)| condition(upload));
+        for id in found.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.delete(&id, batch);
+        }
+    }
+
+    fn delete(&mut self, id: &UploadId, batch: &mut ApplyBatch) {
+        let Some(upload) = self.uploads.remove(id) else { return };
+        for part in (0..upload.parts).filter(|&part| upload.has(part)) {
+            let key = upload.part_key(self.group, &id.0, &id.1, part);
+            self.pending.remove(&key);
+            batch.delete(key);
+        }
+        batch.delete(keys::upload(self.group, &id.0, &id.1));
+    }
+}
+
+impl Component for Staging {
+    fn delete_expired(&mut self, age_ms: u64, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.delete_if(|upload| upload.age_ms.saturating_add(STAGED_MS) < age_ms, batch);
+        Ok(())
+    }
+
+    fn forget_tenant(&mut self, tenant: &str) {
+        self.uploads.retain(|id, _| id.0 != tenant);
+        for kind in [Kind::Staged, Kind::BodyPart] {
+            let (low, high) = keys::tenant_bounds(kind, self.group, tenant);
+            self.pending.retain(|key, _| !(&low..&high).contains(&key));
+        }
+    }
+
+    fn finish_batch(&mut self, _batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.pending.clear();
+        Ok(())
+    }
+}
+
+impl Upload {
+    fn part_key(&self, group: GroupId, tenant: &str, id: &[u8; 16], part: u32) -> Vec<u8> {
+        let Some(number) = self.text else { return keys::staged(group, tenant, id, part) };
+        let since = TextRows::uploaded(number, 0).since;
+        keys::uploaded_part(&keys::header(group, tenant, "", &[]), since, part)
+    }
+
+    fn has(&self, part: u32) -> bool {
+        self.received[part as usize / 64] >> (part % 64) & 1 == 1
+    }
+
+    fn is_complete(&self) -> bool {
+        (0..self.parts).all(|part| self.has(part))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut row = Vec::with_capacity(53);
+        row.push(if self.text.is_some() { VERSION_OF_TEXT } else { VERSION });
+        row.extend_from_slice(&self.age_ms.to_be_bytes());
+        row.extend_from_slice(&self.length.to_be_bytes());
+        row.extend_from_slice(&self.parts.to_be_bytes());
+        for word in self.received.into_iter().chain(self.text) {
+            row.extend_from_slice(&word.to_be_bytes());
+        }
+        row
+    }
+
+    fn decode(row: &[u8]) -> Result<Self, StateError> {
+        let parts = || {
+            let (text, row) = match row.split_first()? {
+                (&VERSION, row) => (None, row),
+                (&VERSION_OF_TEXT, row) => {
+                    let (row, number) = row.split_last_chunk()?;
+                    (Some(u64::from_be_bytes(*number)), row)
+                }
+                _ => return None,
+            };
+            let (age, row) = row.split_first_chunk()?;
+            let (length, row) = row.split_first_chunk()?;
+            let (parts, row) = row.split_first_chunk()?;
+            let (words, rest) = row.as_chunks::<8>();
+            let words: &[[u8; 8]; WORDS] = words.try_into().ok()?;
+            rest.is_empty().then(|| Self {
+                age_ms: u64::from_be_bytes(*age),
+                length: u64::from_be_bytes(*length),
+                parts: u32::from_be_bytes(*parts),
+                received: words.map(u64::from_be_bytes),
+                text,
+            })
+        };
+        let upload = parts().filter(|upload| upload.parts as usize <= WORDS * 64);
+        upload.ok_or(StateError::Row { what: "upload" })
+    }
+}
+
+/// The id of the upload that a valid part belongs to.
+fn upload_of(part: &StagePart) -> Option<[u8; 16]> {
+    if part.is_text {
+        return part.upload.as_ref().try_into().ok().filter(|_| is_part_of_text(part));
+    }
+    // The number of parts must follow from the length, so that the reservation covers all parts.
+    let sizes = (1..=STAGED_BYTES_MAX).contains(&part.length)
+        && u64::from(part.parts) == part.length.div_ceil(STAGE_PART_BYTES as u64)
+        && part.part < part.parts
+        && (1..=STAGE_PART_BYTES).contains(&part.bytes.len());
+    if sizes { part.upload.as_ref().try_into().ok() } else { None }
+}
+
+/// Whether a part has exactly its share of a text that no operation can read, and is UTF-8 except
+/// for characters that it shares with its neighbours.
+fn is_part_of_text(part: &StagePart) -> bool {
+    let part_bytes = UPLOADED_PART_BYTES as u64;
+    let left = part.length.saturating_sub(u64::from(part.part) * part_bytes);
+    let sizes = (WHOLE_MAX + 1..=SCROLL_MAX).contains(&part.length)
+        && u64::from(part.parts) == part.length.div_ceil(part_bytes)
+        && left > 0
+        && part.bytes.len() as u64 == left.min(part_bytes);
+    let continues = |byte: &&u8| part.part > 0 && **byte & 0xC0 == 0x80;
+    let own = &part.bytes[part.bytes.iter().take(3).take_while(continues).count()..];
+    let is_cut = |error: std::str::Utf8Error| error.error_len().is_none() && left > part_bytes;
+    sizes && str::from_utf8(own).err().is_none_or(is_cut)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_match_the_golden_bytes() {
+        let upload =
+            Upload { age_ms: 0x0102, length: 3, parts: 66, received: [1, 2, 0, 4], text: None };
+        let bytes = [
+            &[1_u8][..],
+            &[0, 0, 0, 0, 0, 0, 1, 2],
+            &[0, 0, 0, 0, 0, 0, 0, 3],
+            &[0, 0, 0, 66],
+            &[0, 0, 0, 0, 0, 0, 0, 1],
+            &[0, 0, 0, 0, 0, 0, 0, 2],
+            &[0; 8],
+            &[0, 0, 0, 0, 0, 0, 0, 4],
+        ];
+        assert_eq!(upload.encode(), bytes.concat());
+        assert_eq!(Upload::decode(&upload.encode()).unwrap(), upload);
+        let text = Upload { text: Some(5), ..upload };
+        assert_eq!(text.encode(), [&[2], &bytes.concat()[1..], &5_u64.to_be_bytes()].concat());
+        assert_eq!(Upload::decode(&text.encode()).unwrap(), text);
+        assert!(upload.has(0) && upload.has(65) && !upload.has(1) && !upload.is_complete());
+        for damaged in [&upload.encode()[..52], &[2; 53], &[upload.encode(), vec![0]].concat()] {
+            assert!(matches!(Upload::decode(damaged), Err(StateError::Row { what: "upload" })));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Snapshots transfer the rows of a group, as of one applied log id, between stores.
+//!
+//! Building a snapshot costs nothing: it only reports up to where the state of this node is
+//! durable, which is how far the log may be purged. The rows are read when a follower needs them
+//! ([`source`]). The receiver collects them in a file ([`sink`], [`stage`]), which replaces the old
+//! rows with a single change of the database's manifest. So after a crash at any step the state is
+//! the old one or the new one, and the transfer starts again.
+
+mod hash;
+pub(crate) mod row_hasher;
+mod sink;
+mod source;
+mod stage;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use ranch_proto::ids::GroupId;
+use ranch_proto::schema::SnapshotMeta;
+
+use crate::db::progress::Progress;
+use crate::db::store::StateStore;
+use crate::error::{SnapshotFault, StateError};
+
+pub use hash::{HashAt, KindHash, StateHash, hash_at};
+pub use sink::SnapshotSink;
+pub(crate) use source::applied;
+pub use source::{SnapshotPiece, SnapshotSource};
+pub use stage::SnapshotStage;
+pub(crate) use stage::StagedSnapshot;
+
+/// The rows of a group as of one applied entry.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub meta: SnapshotMeta,
+    pub handle: SnapshotHandle,
+}
+
+/// Refers to the rows of a snapshot.
+#[derive(Debug)]
+pub struct SnapshotHandle(Rows);
+
+#[derive(Debug)]
+enum Rows {
+    /// In the store of this node, where they are read on demand.
+    Local { store: Arc<StateStore>, group: GroupId },
+    /// In a staging file, complete and verified.
+    Staged(StagedSnapshot),
+}
+
+impl SnapshotHandle {
+    pub(crate) fn local(store: &Arc<StateStore>, group: GroupId) -> Self {
+        Self(Rows::Local { store: Arc::clone(store), group })
+    }
+
+    pub(crate) fn staged(snapshot: StagedSnapshot) -> Self {
+        Self(Rows::Staged(snapshot))
+    }
+
+    /// Returns the staged rows of `group` for `store`. Rows of a local store are first copied.
+    /// Blocks.
+    pub(crate) fn stage_in(
+        self,
+        store: &Arc<StateStore>,
+        group: GroupId,
+    ) -> Result<StagedSnapshot, StateError> {
+        match self.0 {
+            Rows::Staged(staged) if staged.group() == group => Ok(staged),
+            Rows::Staged(_) => Err(StateError::Snapshot(SnapshotFault::Meta)),
+            Rows::Local { store: from, group: of } => copy(&from, of, store, group),
+        }
+    }
+}
+
+fn copy(
+    from: &Arc<StateStore>,
+    of: GroupId,
+    store: &Arc<StateStore>,
+    group: GroupId,
+) -> Result<StagedSnapshot, StateError> {
+    let mut source = SnapshotSource::open_blocking(from, of)?;
+    let mut stage = SnapshotStage::begin(store, group, source.meta().clone())?;
+    loop {
+        match source.next_blocking()? {
+            SnapshotPiece::Chunk(chunk) => stage.push(&chunk)?,
+            SnapshotPiece::End(end) => return stage.finish_staged(&end),
+        }
+    }
+}
+
+/// Reports up to where the state is durable.
+#[derive(Debug)]
+pub struct SnapshotBuilder {
+    store: Arc<StateStore>,
+    progress: Arc<Progress>,
+    flush: bool,
+}
+
+impl SnapshotBuilder {
+    /// With `flush`, everything that is applied is made durable first.
+    pub(crate) fn new(store: Arc<StateStore>, progress: Arc<Progress>, flush: bool) -> Self {
+        Self { store, progress, flush }
+    }
+
+    async fn flush(&self) -> Result<(), StateError> {
+        let store = Arc::clone(&self.store);
+        let task = tokio::task::spawn_blocking(move || store.flush_and_publish());
+        task.await.map_err(|_| StateError::ThreadLost { action: "flush" })?
+    }
+
+    pub async fn build(&self) -> Result<Snapshot, StateError> {
+        if self.flush && self.progress.is_ahead_of_disk() {
+            self.flush().await?;
+        }
+        let meta = self.progress.durable_meta();
+        self.progress.set_snapshot(meta.clone());
+        let handle = SnapshotHandle::local(&self.store, self.progress.group());
+        Ok(Snapshot { meta, handle })
+    }
+}

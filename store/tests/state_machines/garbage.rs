@@ -1,0 +1,273 @@
+//! Disk space: unchanged texts are not rewritten, and the space of garbage is reclaimed.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ranch_proto::schema::{Command, Op, OpStatus, TenantGeneration};
+use ranch_store::{DiskSpace, StateOptions, StateStore};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::support::*;
+
+/// Size of a blob file, which holds 64 texts. They have 16 KiB, so they are stored in blob files.
+const FILE_BYTES: u64 = 1 << 20;
+const TEXTS: u64 = 512;
+/// Maximum wait for compactions.
+const LIMIT: Duration = Duration::from_mins(1);
+
+fn replica() -> Replica {
+    Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, auto_compaction: true, ..options() })
+}
+
+/// A text that does not compress to less than half.
+fn text(seed: u64) -> String {
+    let part =
+        |n: u64| format!("{:032x}", xxh3_128(&[seed.to_be_bytes(), n.to_be_bytes()].concat()));
+    (0..512).map(part).collect()
+}
+
+fn at(n: u64) -> String {
+    format!("1.1.1/1.1.1/1.{}.{}", n / 64 + 1, n % 64 + 1)
+}
+
+/// Applies an operation that makes no scroll larger. With a quota of 0, the history keeps nothing.
+fn replace(replica: &mut Replica, op: Op) {
+    let stamp_ms = 1_000 + replica.next;
+    let answer = replica.run(stamp_ms, Command { quota_bytes: Some(0), ..command(vec![op]) });
+    assert_eq!(answer.results[0].status(), OpStatus::OpOk);
+}
+
+fn write_all(replica: &mut Replica, places: impl Iterator<Item = u64>, seed: u64) {
+    for n in places {
+        let op = write(&at(n), &text(n ^ seed));
+        if seed == 0 {
+            replica.op(op);
+        } else {
+            replace(replica, op);
+        }
+    }
+    replica.store().flush().unwrap();
+}
+
+/// What a node does every few seconds.
+fn tick(replica: &mut Replica) {
+    replica.op(write("2.1.1/1.1.1/1.1.1", "something small"));
+    replica.store().flush_and_publish().unwrap();
+    replica.store().adjust_blob_gc(DiskSpace::default()).unwrap();
+}
+
+pub fn metric(store: &Arc<StateStore>, name: &str) -> f64 {
+    let family = store.metrics().into_iter().find(|family| family.name == name).unwrap();
+    family.metrics[0].value
+}
+
+fn blob_bytes(store: &Arc<StateStore>) -> f64 {
+    metric(store, "ranch_rocksdb_blob_bytes")
+}
+
+/// Waits until no compaction runs. A flush may start one a moment later.
+fn settle(store: &Arc<StateStore>) {
+    let began = Instant::now();
+    let mut quiet = 0;
+    while quiet < 5 {
+        assert!(began.elapsed() < LIMIT, "compactions do not end");
+        let busy = metric(store, "ranch_rocksdb_running_compactions") > 0.0;
+        quiet = if busy { 0 } else { quiet + 1 };
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+fn blob_files(replica: &Replica) -> BTreeSet<String> {
+    let listed = std::fs::read_dir(replica.path().join("db")).unwrap();
+    let names = listed.map(|file| file.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| Path::new(name).extension().is_some_and(|of| of == "blob")).collect()
+}
+
+#[test]
+fn unchanged_texts_are_not_rewritten() {
+    let mut replica = replica();
+    write_all(&mut replica, 0..TEXTS, 0);
+    settle(replica.store());
+    let written = blob_files(&replica);
+    assert!(written.len() >= 4, "{written:?}");
+    // Every fourth flush starts a compaction of all files.
+    for _ in 0..24 {
+        tick(&mut replica);
+        settle(replica.store());
+    }
+    assert_eq!(blob_files(&replica), written);
+}
+
+#[test]
+fn space_of_overwritten_texts_is_reclaimed() {
+    let mut replica = replica();
+    write_all(&mut replica, 0..TEXTS, 0);
+    let once = blob_bytes(replica.store());
+    for round in 1..4 {
+        write_all(&mut replica, (0..TEXTS).filter(|n| n % 4 > 0), round << 32);
+    }
+    let began = Instant::now();
+    loop {
+        tick(&mut replica);
+        settle(replica.store());
+        let now = blob_bytes(replica.store());
+        // Garbage is collected from half of all bytes on.
+        if now < once * 2.0 {
+            break;
+        }
+        assert!(began.elapsed() < LIMIT, "{now} bytes for {once}");
+    }
+    for n in 0..TEXTS {
+        let round = if n % 4 > 0 { 3 << 32 } else { 0 };
+        assert_eq!(replica.text(&at(n)).unwrap(), text(n ^ round));
+    }
+}
+
+#[test]
+fn space_of_a_removed_group_is_reclaimed() {
+    let mut replica = replica();
+    write_all(&mut replica, 0..TEXTS, 0);
+    let store = Arc::clone(replica.store());
+    assert!(blob_bytes(&store) > 4.0 * FILE_BYTES as f64);
+    store.remove_group(GROUP).unwrap();
+    store.reclaim_group(GROUP).unwrap();
+    let began = Instant::now();
+    while blob_bytes(&store) + metric(&store, "ranch_rocksdb_sst_bytes") > FILE_BYTES as f64 / 16.0
+    {
+        assert!(began.elapsed() < LIMIT, "{} bytes are left", blob_bytes(&store));
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+/// On a full disk there are no writes, so no ordinary compaction runs.
+#[test]
+fn space_of_a_purged_tenant_is_reclaimed_without_further_writes() {
+    let quiet =
+        StateOptions { blob_file_bytes: 64 * FILE_BYTES, auto_compaction: false, ..options() };
+    let mut replica = Replica::with(quiet);
+    write_all(&mut replica, 0..TEXTS, 0);
+    let generation = Some(TenantGeneration { number: 0, purge: true });
+    replica.run(1, Command { generation, ..command(Vec::new()) });
+    let store = Arc::clone(replica.store());
+    store.flush().unwrap();
+    let left = || blob_bytes(&store) + metric(&store, "ranch_rocksdb_sst_bytes");
+    store.reclaim_removed_rows(false).unwrap();
+    settle(&store);
+    assert!(left() > 4.0 * FILE_BYTES as f64, "less space than a file is not reclaimed");
+    store.reclaim_removed_rows(true).unwrap();
+    let began = Instant::now();
+    while left() > FILE_BYTES as f64 / 16.0 {
+        assert!(began.elapsed() < LIMIT, "{} bytes are left", left());
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+/// Whether a file of the database has the beginning of a text.
+fn is_on_disk(replica: &Replica, text: &str) -> bool {
+    let files = std::fs::read_dir(replica.path().join("db")).unwrap();
+    // Compactions remove files meanwhile.
+    let mut files = files.filter_map(|file| std::fs::read(file.unwrap().path()).ok());
+    files.any(|bytes| String::from_utf8_lossy(&bytes).contains(&text[..24]))
+}
+
+fn erase(replica: &Replica, free_bytes: u64, texts: &[String]) {
+    let (store, disk) = (replica.store(), DiskSpace { free_bytes, scarce: false });
+    let erasure = store.pending_erasure().unwrap().unwrap();
+    assert!(store.erase_from_tables(&erasure));
+    assert!(store.erase_from_blob_files(&erasure, || disk).unwrap());
+    store.finish_erasure(&erasure).unwrap();
+    assert!(store.pending_erasure().unwrap().is_none());
+    let began = Instant::now();
+    while texts.iter().any(|text| is_on_disk(replica, text)) {
+        assert!(began.elapsed() < LIMIT, "a text is left");
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+/// Writes texts of another tenant, and purges that tenant after each text has shared a file with
+/// one of [`TENANT`].
+fn write_and_purge(replica: &mut Replica, texts: &[String]) {
+    let other = |ops| Command { tenant: "ann".into(), ..command(ops) };
+    for (n, secret) in (TEXTS..).zip(texts) {
+        replica.run(1, other(vec![write(&at(n % 2), secret)]));
+        write_all(replica, n..=n, 0);
+    }
+    let generation = Some(TenantGeneration { number: 0, purge: true });
+    replica.run(2, Command { generation, ..other(Vec::new()) });
+    replica.store().flush().unwrap();
+    assert!(texts.iter().all(|text| is_on_disk(replica, text)));
+}
+
+#[test]
+fn purged_texts_are_erased_also_after_a_restart_and_with_little_space() {
+    for free_bytes in [u64::MAX, 3 * FILE_BYTES] {
+        let mut replica = Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() });
+        write_all(&mut replica, 0..200, 0);
+        let texts = [text(1 << 40), text(2 << 40), text(3 << 40), text(4 << 40)[..200].to_owned()];
+        write_and_purge(&mut replica, &texts);
+        replica.crash();
+        erase(&replica, free_bytes, &texts);
+        for n in (0..200).chain(TEXTS..TEXTS + 4) {
+            assert_eq!(replica.text(&at(n)).unwrap(), text(n));
+        }
+    }
+}
+
+#[test]
+fn the_erasure_of_small_texts_rewrites_no_blob_file() {
+    let mut replica = Replica::with(StateOptions { blob_file_bytes: FILE_BYTES, ..options() });
+    write_all(&mut replica, 0..200, 0);
+    let texts = [text(1 << 40)[..200].to_owned()];
+    write_and_purge(&mut replica, &texts);
+    let before = blob_files(&replica);
+    erase(&replica, u64::MAX, &texts);
+    assert!(blob_files(&replica).is_superset(&before));
+}
+
+#[test]
+fn rows_that_a_snapshot_replaces_are_erased() {
+    let (mut replica, mut leader) = (replica(), replica());
+    write_all(&mut replica, 0..1, 0);
+    write_all(&mut leader, 1..3, 0);
+    crate::snapshot::install(&mut replica, &crate::snapshot::send(leader.store()));
+    erase(&replica, u64::MAX, &[text(0)]);
+    assert_eq!(replica.text(&at(1)).unwrap(), text(1));
+}
+
+/// The deleted texts are between others, so no blob file is garbage as a whole.
+#[test]
+fn scattered_garbage_is_reclaimed_on_a_scarce_disk() {
+    let mut replica = replica();
+    write_all(&mut replica, 0..TEXTS, 0);
+    let once = blob_bytes(replica.store());
+    for n in (0..TEXTS).filter(|n| n % 4 == 0) {
+        replace(&mut replica, delete(&at(n)));
+    }
+    replica.store().flush().unwrap();
+    let store = Arc::clone(replica.store());
+    let scarce = DiskSpace { free_bytes: 8 * FILE_BYTES, scarce: true };
+    let began = Instant::now();
+    while blob_bytes(&store) > once * 0.85 {
+        tick(&mut replica);
+        store.adjust_blob_gc(scarce).unwrap();
+        settle(&store);
+        assert!(began.elapsed() < LIMIT, "{} of {once} bytes are left", blob_bytes(&store));
+    }
+    for n in (0..TEXTS).filter(|n| n % 4 > 0) {
+        assert_eq!(replica.text(&at(n)).unwrap(), text(n));
+    }
+}
+
+#[test]
+fn cancelled_compactions_release_the_database() {
+    let mut replica = replica();
+    write_all(&mut replica, 0..TEXTS, 0);
+    let store = Arc::clone(replica.store());
+    let users = Arc::strong_count(&store);
+    store.remove_group(GROUP).unwrap();
+    store.reclaim_group(GROUP).unwrap();
+    store.cancel_compactions();
+    assert_eq!(Arc::strong_count(&store), users);
+}

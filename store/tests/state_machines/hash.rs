@@ -1,0 +1,159 @@
+//! The hash of a replica's rows: it does not depend on how entries are batched, changes with every
+//! row, and is that of exactly the requested index.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ranch_proto::keys::Kind;
+use ranch_store::{DamageMarker, HashAt, KindHash, StateHash, StateMachine, StateStore, hash_at};
+
+use crate::support::*;
+
+const SOON: Duration = Duration::from_secs(20);
+
+fn hash(replica: &Replica, index: u64) -> HashAt {
+    hash_at(replica.store(), GROUP, index, Duration::ZERO, |_| true).unwrap()
+}
+
+fn current_hash(replica: &Replica) -> StateHash {
+    match hash(replica, replica.next - 1) {
+        HashAt::Hash(hash) => hash,
+        other => panic!("expected a hash, got {other:?}"),
+    }
+}
+
+fn writes(count: u64) -> Vec<ranch_proto::schema::ShardEntry> {
+    let write = |number: u64| {
+        let at = format!("1.1.1/1.1.{}/1.1.{}", number % 7 + 1, number % 5 + 1);
+        entry(1_000 + number, vec![command(vec![append(&at, &format!("text {number}"))])])
+    };
+    (0..count).map(write).collect()
+}
+
+#[test]
+fn the_hash_does_not_depend_on_batches_or_restarts() {
+    let entries = writes(600);
+    let (mut one, mut other) = (Replica::new(), Replica::new());
+    one.apply(&entries);
+    for (number, some) in entries.chunks(7).enumerate() {
+        other.apply(some);
+        if number % 20 == 3 {
+            other.reopen();
+        }
+    }
+    let (one, other) = (current_hash(&one), current_hash(&other));
+    assert_eq!(one, other);
+    assert_eq!(one.index, 599);
+    assert!(one.kinds.iter().any(|kind| kind.kind == Kind::Body as u8 && kind.rows > 20));
+    assert_eq!(KindHash::name(Kind::Body as u8), "Body");
+}
+
+#[test]
+fn a_flipped_bit_changes_the_hash_of_its_kind_only() {
+    let mut replica = Replica::new();
+    replica.apply(&writes(20));
+    let mut before = current_hash(&replica);
+    for kind in [Kind::Usage, Kind::Header, Kind::Body, Kind::Dedup, Kind::Clock] {
+        assert!(replica.store().corrupt_row(GROUP, kind).unwrap(), "{kind:?}");
+        let now = current_hash(&replica);
+        assert_ne!(now.hash, before.hash, "{kind:?}");
+        let pairs = now.kinds.iter().zip(&before.kinds);
+        let differ: Vec<_> = pairs.filter(|(now, before)| now != before).collect();
+        assert!(matches!(differ[..], [(now, _)] if now.kind == kind as u8), "{kind:?}: {differ:?}");
+        before = now;
+    }
+}
+
+#[test]
+fn only_the_applied_index_is_hashed_and_the_rate_limiter_can_stop_it() {
+    let mut replica = Replica::new();
+    replica.apply(&writes(10));
+    assert_eq!(hash(&replica, 4), HashAt::Past(9));
+    assert_eq!(hash(&replica, 12), HashAt::Behind(9));
+    let stopped = hash_at(replica.store(), GROUP, 9, Duration::ZERO, |_| false).unwrap();
+    assert_eq!(stopped, HashAt::Stopped);
+    let none = hash_at(replica.store(), ranch_proto::GroupId(9), 9, Duration::ZERO, |_| true);
+    assert_eq!(none.unwrap(), HashAt::Stopped);
+}
+
+/// A state machine that opens reads rows, and may find a corrupt block. This ends the node, and
+/// would end every later start as well if the damage were not recorded.
+#[test]
+fn damage_found_when_a_state_machine_opens_is_recorded() {
+    let mut replica = Replica::new();
+    replica.apply(&writes(50));
+    replica.store().flush().unwrap();
+    let image = replica.image();
+    let tables = std::fs::read_dir(image.path().join("db")).unwrap();
+    let tables = tables.map(|entry| entry.unwrap().path());
+    for table in tables.filter(|path| path.extension().is_some_and(|end| end == "sst")) {
+        let mut bytes = std::fs::read(&table).unwrap();
+        // In the first block of rows.
+        bytes[40] ^= 1;
+        std::fs::write(&table, bytes).unwrap();
+    }
+    let note = DamageMarker::new(image.path().join("damaged.txt"));
+    let store = StateStore::open(image.path(), options()).unwrap();
+    store.set_damage_marker(note.clone());
+    assert!(StateMachine::shard(&store, GROUP).is_err());
+    assert_eq!(note.read().unwrap().as_deref(), Some("its state was damaged"));
+}
+
+/// Threads ask for indexes ahead of the applied one, also in the middle of batches. Each gets the
+/// rows of its index, or learns that it is too late.
+#[test]
+fn rows_of_an_index_are_hashed_while_later_entries_arrive() {
+    const ENTRIES: u64 = 2_000;
+    let entries = writes(ENTRIES);
+    let mut slow = Replica::new();
+    let indexes = [500_u64, 777, 1_024, 1_025, 1_500, ENTRIES - 1];
+    let mut expected = Vec::new();
+    for index in indexes {
+        let from = slow.next;
+        slow.apply(&entries[from as usize..=index as usize]);
+        expected.push(current_hash(&slow));
+    }
+    let mut replica = Replica::new();
+    replica.apply(&entries[..10]);
+    let listed = Arc::new(AtomicBool::new(false));
+    let requested = indexes.map(|index| {
+        let (store, listed) = (Arc::clone(replica.store()), Arc::clone(&listed));
+        std::thread::spawn(move || {
+            listed.store(true, Ordering::SeqCst);
+            hash_at(&store, GROUP, index, SOON, |_| true).unwrap()
+        })
+    });
+    while !listed.load(Ordering::SeqCst) {
+        std::thread::yield_now();
+    }
+    // One call makes batches of up to 256 entries.
+    replica.apply(&entries[10..]);
+    let mut hashed = 0;
+    for ((index, requested), expected) in indexes.into_iter().zip(requested).zip(expected) {
+        match requested.join().unwrap() {
+            HashAt::Hash(hash) => {
+                assert_eq!(hash, expected, "{index}");
+                hashed += 1;
+            }
+            HashAt::Past(past) => assert!(past > index),
+            other => panic!("{index}: {other:?}"),
+        }
+    }
+    assert!(hashed > 0, "at least the last index is reached while its thread waits");
+}
+
+/// R9: an emptied phext has no row, so the time of its last change must not stay in memory.
+#[test]
+fn a_restart_changes_no_row_of_an_emptied_phext_after_the_clock_went_back() {
+    const AT: &str = "1.1.1/1.1.1/1.1.1";
+    let [first, emptied, again] =
+        [(9_000, write(AT, "hay")), (1_000, delete(AT)), (2_000, write(AT, "oats"))]
+            .map(|(stamp_ms, op)| entry(stamp_ms, vec![command(vec![op])]));
+    let (mut running, mut restarted) = (Replica::new(), Replica::new());
+    running.apply(&[first.clone(), emptied.clone(), again.clone()]);
+    restarted.apply(&[first, emptied]);
+    restarted.reopen();
+    restarted.apply(&[again]);
+    assert_eq!(current_hash(&running), current_hash(&restarted));
+}

@@ -1,0 +1,38 @@
+//! Tests the state machines and their database without Raft: the meaning of commands, that replicas
+//! agree however entries are batched, and that snapshots and crashes leave a consistent state.
+
+// Helpers of tests may panic like the tests themselves, but clippy recognizes only the tests.
+#![allow(clippy::unwrap_used)]
+
+mod appends;
+mod calls;
+mod changes;
+mod cluster_versions;
+mod crash;
+mod feed;
+mod garbage;
+mod hash;
+mod history;
+mod isolation;
+mod journal;
+mod large;
+mod memory;
+mod meta;
+mod meta_support;
+mod model;
+mod moves;
+mod names;
+mod paths;
+mod purge;
+mod repeats;
+mod restore;
+mod revocation;
+mod search;
+mod search_index;
+mod semantics;
+mod snapshot;
+mod staging;
+mod support;
+mod text_rows;
+mod throughput;
+mod uploads;

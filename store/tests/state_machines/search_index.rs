@@ -1,0 +1,204 @@
+//! Search indexes: they change no result, follow all changes, and stay within their limits.
+
+use proptest::prelude::*;
+use ranch_proto::schema::search_scrolls::Query;
+use ranch_proto::schema::{
+    Command, Op, Restored, SearchOrder, SearchReply, SearchScrolls, TenantGeneration,
+};
+use ranch_store::StateOptions;
+
+use crate::snapshot::{install, send};
+use crate::support::*;
+
+/// Scrolls that make a tenant large enough for an index, with about `words` different words.
+fn filler(words: usize) -> Vec<Op> {
+    let text = |scroll: usize| -> String {
+        (0..1_000)
+            .flat_map(|word| [format!("{:029}", (scroll * 1_000 + word) % words), " ".into()])
+            .collect()
+    };
+    (0..40).map(|scroll| write(&format!("filler/n{scroll}"), &text(scroll))).collect()
+}
+
+fn indexed(words: usize) -> Replica {
+    let mut replica = Replica::new();
+    replica.run(1, command(filler(words)));
+    replica.op(write("notes/old", "leader"));
+    replica.reader().maintain_search_index(TENANT);
+    replica
+}
+
+fn words(words: &str) -> SearchScrolls {
+    SearchScrolls { query: Some(Query::Words(words.into())), limit: 3, ..SearchScrolls::default() }
+}
+
+fn search(replica: &Replica, request: &SearchScrolls) -> SearchReply {
+    replica.reader().search(TENANT, request, 0, &|| true).unwrap()
+}
+
+/// The texts with the word "leader".
+fn leaders(replica: &Replica) -> Vec<String> {
+    search(replica, &words("leader")).hits.iter().map(|hit| hit.parts.concat()).collect()
+}
+
+/// A search without time is complete only if it has an index.
+fn uses_index(replica: &Replica, tenant: &str) -> bool {
+    replica.reader().search(tenant, &words("leader"), 0, &|| false).unwrap().complete
+}
+
+fn any_op() -> impl Strategy<Value = Op> {
+    let place = r"notes/[a-c]|[12]\.1\.1/1\.1\.1/1\.1\.[12]";
+    let text = "((leader|Leaders|café|log|東京都)[ \n]?){1,8}";
+    (0..4, "a|ab", place, text).prop_map(|(kind, phext, place, text)| {
+        let op = match kind {
+            0 => delete(&place),
+            1 => append(&place, &text),
+            _ => write(&place, &text),
+        };
+        Op { phext, ..op }
+    })
+}
+
+fn any_search() -> impl Strategy<Value = SearchScrolls> {
+    let query = prop_oneof![
+        3 => r#"(leader\*?|cafe|京都|"log leader")( -?log)?"#.prop_map(Query::Words),
+        1 => "eaders?|log\\.".prop_map(Query::Regex),
+    ];
+    (query, "|a", "||notes/|2", 0..3).prop_map(|(query, phext, pattern, order)| SearchScrolls {
+        query: Some(query),
+        phext,
+        pattern,
+        order,
+        ..words("")
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2))]
+
+    #[test]
+    fn an_index_changes_no_result(
+        steps in prop::collection::vec(
+            (prop::collection::vec(any_op(), 1..5), any_search(), any::<bool>()),
+            40,
+        ),
+    ) {
+        let (mut with, mut without) = (indexed(9), indexed(9));
+        without.store().expire_search_indexes(true);
+        for (ops, mut request, maintains) in steps {
+            with.run(2, command(ops.clone()));
+            without.run(2, command(ops));
+            loop {
+                let expected = search(&without, &request);
+                prop_assert_eq!(&search(&with, &request), &expected);
+                let Some(next) = expected.next else { break };
+                request.after = next;
+            }
+            if maintains {
+                with.reader().maintain_search_index(TENANT);
+            }
+        }
+        prop_assert!(uses_index(&with, TENANT) && !uses_index(&without, TENANT));
+    }
+}
+
+#[test]
+fn an_index_follows_an_installed_snapshot() {
+    let (mut source, mut target) = (indexed(40_000), indexed(40_000));
+    source.op(delete("notes/old"));
+    source.op(write("notes/large", &format!("{}leader", " ".repeat(2 << 20))));
+    install(&mut target, &send(source.store()));
+    assert!(!uses_index(&target, TENANT), "a scan is faster than indexing the large text");
+    target.reader().maintain_search_index(TENANT);
+    assert!(uses_index(&target, TENANT));
+    source.store().expire_search_indexes(true);
+    assert_eq!(search(&target, &words("leader")), search(&source, &words("leader")));
+}
+
+#[test]
+fn a_restored_tenant_does_not_use_the_index_of_its_predecessor() {
+    let mut replica = indexed(9);
+    let generation = |number, purge| Some(TenantGeneration { number, purge });
+    replica.run(2, Command { generation: generation(0, true), ..command(Vec::new()) });
+    // As many scrolls and revisions as before.
+    let ops = filler(9).into_iter().chain([write("notes/new", "Leader")]).zip(1..);
+    let restored = |revision| Some(Restored { revision, created_ms: 1, modified_ms: 1 });
+    let ops = ops.map(|(op, revision)| Op { restored: restored(revision), ..op }).collect();
+    replica.run(3, Command { generation: generation(5, false), restoring: true, ..command(ops) });
+    assert_eq!(leaders(&replica), ["Leader"]);
+    replica.reader().maintain_search_index(TENANT);
+    assert!(uses_index(&replica, TENANT));
+    assert_eq!(leaders(&replica), ["Leader"]);
+    replica.run(4, Command { generation: generation(5, true), ..command(Vec::new()) });
+    replica.store().expire_search_indexes(false);
+    assert_eq!(replica.store().search_index_count(), 0, "no word of a purged tenant stays");
+}
+
+#[test]
+fn an_index_that_missed_deletions_is_built_again() {
+    let mut replica = indexed(9);
+    replica.op(delete("notes/old"));
+    let ops = (0..4_100).flat_map(|_| [write("notes/brief", "leader"), delete("notes/brief")]);
+    replica.run(2, command(ops.collect()));
+    assert!(leaders(&replica).is_empty() && !uses_index(&replica, TENANT));
+    replica.reader().maintain_search_index(TENANT);
+    assert!(leaders(&replica).is_empty() && uses_index(&replica, TENANT));
+}
+
+#[test]
+fn indexes_stay_within_their_limits() {
+    // Space for one file.
+    let mut replica = Replica::with(StateOptions { search_index_bytes: 300 << 10, ..options() });
+    for tenant in ["a", "b", "c"] {
+        replica.run(1, Command { tenant: tenant.into(), ..command(filler(40_000)) });
+    }
+    replica.op(write("notes/small", "leader"));
+    replica.reader().maintain_search_index(TENANT);
+    assert_eq!(
+        replica.store().search_index_count(),
+        0,
+        "neither writes nor small tenants make one"
+    );
+    let wait = |seconds| (0..seconds).for_each(|_| replica.store().expire_search_indexes(false));
+    let gets_index = |tenant| {
+        replica.reader().maintain_search_index(tenant);
+        uses_index(&replica, tenant)
+    };
+    assert!(gets_index("a") && !gets_index("b"));
+    wait(60);
+    assert!(!gets_index("b"), "a failed build is not repeated soon");
+    assert!(gets_index("c") && !uses_index(&replica, "a"));
+    wait(3_600);
+    assert_eq!(replica.store().search_index_count(), 0);
+    assert!(gets_index("b"));
+    replica.store().expire_search_indexes(true);
+    assert!(!gets_index("b"), "the disk is nearly full");
+}
+
+#[test]
+fn the_best_of_many_matches_is_found_with_an_index() {
+    let mut replica = Replica::new();
+    let text = |number: u32| match number {
+        1 => "new leader new leader log x x",
+        _ if number % 9 < 4 => "new leader log log log log log",
+        _ => "log x x x x x x",
+    };
+    let ops = (0..38_000).map(|number| write(&format!("n/n{number}"), text(number)));
+    replica.run(1, command(ops.collect()));
+    replica.reader().maintain_search_index(TENANT);
+    assert_eq!(replica.store().search_index_count(), 1);
+    assert_eq!(search(&replica, &words("\"new leader\" log")).hits[0].parts.concat(), text(1));
+}
+
+/// Another thread could drop matches that are needed when this one runs out of time.
+#[test]
+fn one_thread_looks_for_the_newest_matches() {
+    let mut replica = Replica::new();
+    let text = "leader ".repeat(10_000);
+    replica.run(1, command((0..200).map(|at| write(&format!("n/n{at}"), &text)).collect()));
+    let request = SearchScrolls { order: SearchOrder::Newest.into(), ..words("follower") };
+    let thread = std::thread::current().id();
+    let reply =
+        replica.reader().search(TENANT, &request, 3, &|| std::thread::current().id() == thread);
+    assert!(reply.unwrap().complete);
+}

@@ -1,0 +1,323 @@
+//! Commands that arrive in parts: they run once and completely, or expire without a trace.
+
+use ranch_proto::schema::{
+    Command, CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry,
+    StageCommit, StagePart, TenantGeneration, Trial, Usage,
+};
+use ranch_proto::stage::STAGED_BYTES_MAX;
+use ranch_proto::value::SCROLL_COST;
+use ranch_store::{STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS};
+
+use crate::support::*;
+
+const A: &str = "1.1.1/1.1.1/1.1.1";
+const LENGTH: usize = 1_300_000;
+
+fn large() -> Command {
+    let scroll_max_bytes = Some(64 << 20);
+    Command { scroll_max_bytes, ..command(vec![append(A, &"x".repeat(LENGTH))]) }
+}
+
+/// Rows of a shard without any data: the last applied entry, the clock, the last forgotten entry,
+/// and the state of the change feed.
+const BARE: u64 = 4;
+
+fn status(result: &CommandResult) -> OpStatus {
+    assert_eq!(result.results.len(), 1);
+    result.results[0].status()
+}
+
+/// Rows other than those of request ids.
+fn other_rows(replica: &Replica, commands: u64) -> u64 {
+    replica.rows().pairs - commands
+}
+
+#[test]
+fn a_command_runs_once_whatever_the_order_of_its_parts() {
+    let mut replica = Replica::new();
+    let mut parts = in_parts(&large());
+    let commit = parts.pop().unwrap();
+    assert_eq!(parts.len(), 3);
+    let bare = other_rows(&replica, 0);
+    for n in [2, 0, 2, 1] {
+        assert_eq!(status(&replica.run(1, parts[n].clone())), OpStatus::OpOk);
+        assert_eq!(replica.text(A), None, "parts are invisible before the commit");
+    }
+    let first = replica.run(2, commit.clone());
+    assert_eq!(first.results, [ok(1, LENGTH as u64)]);
+    assert_eq!(replica.text(A).unwrap().len(), LENGTH);
+    let again = replica.run(3, commit.clone());
+    assert_eq!((again.repeated_request, &again.results), (true, &first.results));
+    // All parts are sent again, as after a commit with an unknown outcome. The command still runs
+    // once.
+    for part in parts {
+        assert_eq!(status(&replica.run(4, part)), OpStatus::OpOk);
+    }
+    let again = replica.run(5, commit);
+    assert_eq!((again.repeated_request, &again.results), (true, &first.results));
+    assert_eq!(replica.text(A).unwrap().len(), LENGTH);
+    // Four without any data, usage, phext, header, manifest, two parts, and the change; no rows of
+    // the upload.
+    assert_eq!(other_rows(&replica, 1) - bare, BARE + 7);
+}
+
+#[test]
+fn missing_or_wrong_parts_are_reported_and_can_be_sent_again() {
+    let mut replica = Replica::new();
+    let command = large();
+    let mut parts = in_parts(&command);
+    let commit = parts.pop().unwrap();
+    assert_eq!(status(&replica.run(1, commit.clone())), OpStatus::OpNotStaged);
+    replica.run(1, parts[0].clone());
+    replica.run(1, parts[2].clone());
+    assert_eq!(status(&replica.run(1, commit.clone())), OpStatus::OpNotStaged);
+    let mut wrong = parts[1].clone();
+    let stage = wrong.stage.as_mut().unwrap();
+    stage.bytes = vec![b'y'; stage.bytes.len()].into();
+    replica.run(1, wrong);
+    assert_eq!(status(&replica.run(1, commit.clone())), OpStatus::OpNotStaged);
+    assert_eq!(replica.text(A), None);
+    assert_eq!(replica.rows().pairs, BARE, "the upload with the wrong part is deleted");
+    for part in in_parts(&command) {
+        replica.run(1, part);
+    }
+    assert_eq!(replica.text(A).unwrap().len(), LENGTH);
+}
+
+#[test]
+fn a_tenant_cannot_commit_an_upload_of_another() {
+    let mut replica = Replica::new();
+    let command = large();
+    let mut parts = in_parts(&command);
+    let commit = parts.pop().unwrap();
+    for part in parts {
+        replica.run(1, part);
+    }
+    let foreign = Command { tenant: "will-b".into(), ..commit.clone() };
+    assert_eq!(status(&replica.run(2, foreign)), OpStatus::OpNotStaged);
+    // A tenant cannot stage a command for another one either.
+    let mut forged = in_parts(&Command { tenant: "ann".into(), ..large() });
+    let last = forged.len() - 1;
+    for command in &mut forged {
+        command.tenant = "will-b".into();
+    }
+    for part in &forged[..last] {
+        assert_eq!(status(&replica.run(2, part.clone())), OpStatus::OpOk);
+    }
+    assert_eq!(status(&replica.run(2, forged[last].clone())), OpStatus::OpInvalid);
+    for tenant in ["ann", "will-b"] {
+        assert_eq!(replica.reader().usage(tenant).unwrap().scrolls, 0);
+        let scan = ScanScrolls { phext: PHEXT.into(), ..Default::default() };
+        assert!(replica.reader().scan(tenant, &scan).unwrap().scrolls.is_empty());
+    }
+    assert_eq!(status(&replica.run(3, commit)), OpStatus::OpOk);
+}
+
+#[test]
+fn quotas_and_idempotency_keys_apply_to_staged_commands() {
+    let mut replica = Replica::new();
+    let cost = LENGTH as u64 + SCROLL_COST;
+    let run = |replica: &mut Replica, command: &Command| {
+        let answers = in_parts(command).into_iter().map(|part| replica.run(1, part));
+        answers.last().unwrap()
+    };
+    let refused = run(&mut replica, &Command { quota_bytes: Some(cost - 1), ..large() });
+    assert_eq!(status(&refused), OpStatus::OpQuotaExceeded);
+    assert_eq!(replica.reader().usage(TENANT).unwrap(), Usage::default());
+    let idempotency = Some(Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() });
+    let keyed = || Command { quota_bytes: Some(cost), idempotency: idempotency.clone(), ..large() };
+    let first = run(&mut replica, &keyed());
+    assert_eq!(first.results, [ok(1, LENGTH as u64)]);
+    // A client's retry has another request id and arrives in parts again.
+    let retry = run(&mut replica, &keyed());
+    assert_eq!((retry.repeated_request, &retry.results), (true, &first.results));
+    assert_eq!(replica.reader().usage(TENANT).unwrap().storage_bytes, cost);
+    let one_more = Command { quota_bytes: Some(cost), ..command(vec![append(A, "x")]) };
+    assert_eq!(status(&replica.run(2, one_more)), OpStatus::OpQuotaExceeded);
+}
+
+fn trial_of(command: &Command) -> Command {
+    let ops = command.ops.iter().map(|op| Op { text: bytes::Bytes::new(), ..op.clone() }).collect();
+    let text_bytes = command.ops.iter().map(|op| op.text.len() as u32).collect();
+    Command { ops: Vec::new(), trial: Some(Trial { ops, text_bytes }), ..command.clone() }
+}
+
+#[test]
+fn a_trial_predicts_a_refusal_and_changes_nothing() {
+    const B: &str = "notes/other";
+    let (mut tried, mut untried) = (Replica::new(), Replica::new());
+    let text = "x".repeat(LENGTH);
+    let idempotency = Some(Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() });
+    let limited = |ops| Command {
+        quota_bytes: Some(2 * LENGTH as u64 + 1_000),
+        scroll_max_bytes: Some(2 * LENGTH as u64),
+        ..command(ops)
+    };
+    let keyed = || Command { idempotency: idempotency.clone(), ..limited(vec![append(A, &text)]) };
+    let both = || vec![write(B, &text), append(A, &text)];
+    for (command, is_refused) in [
+        (limited(vec![append(A, &text)]), false),
+        (limited(both()), true),
+        (keyed(), false),
+        // The retry gets its first answer, although the text does not fit again.
+        (keyed(), false),
+        (limited(vec![append(A, &text)]), true),
+        (limited(vec![write(B, &text)]), true),
+        (Command { independent: true, ..limited(both()) }, true),
+        (limited(vec![at_revision(1, write(A, &text))]), true),
+        (limited(vec![write(B, &text), read(A), delete(A)]), true),
+        (limited(vec![write(B, &text), delete(A)]), false),
+    ] {
+        let predicted = tried.run(1, trial_of(&command)).results;
+        untried.apply(&[entry(1, Vec::new())]);
+        assert_eq!(tried.rows(), untried.rows());
+        let results = tried.run(1, command.clone()).results;
+        untried.run(1, command);
+        assert_eq!(predicted, if is_refused { results } else { Vec::new() });
+    }
+}
+
+#[test]
+fn a_crash_between_parts_loses_no_logged_part() {
+    let entries: Vec<ShardEntry> = [large(), large()]
+        .iter()
+        .flat_map(in_parts)
+        .zip(1..)
+        .map(|(command, stamp)| entry(stamp, vec![command]))
+        .collect();
+    let mut steady = Replica::new();
+    let expected = steady.apply(&entries);
+    for flushed in 0..entries.len() {
+        let mut shaken = Replica::new();
+        shaken.apply(&entries[..flushed]);
+        shaken.store().flush_and_publish().unwrap();
+        shaken.apply(&entries[flushed..]);
+        let next = usize::try_from(shaken.crash()).unwrap();
+        assert!(next >= flushed);
+        assert_eq!(shaken.apply(&entries[next..]), expected[next..]);
+        assert_eq!(shaken.rows(), steady.rows(), "flushed after {flushed}");
+        assert_eq!(shaken.text(A).unwrap().len(), 2 * LENGTH);
+    }
+}
+
+/// The first part of an upload that reserves the maximum.
+fn reserving(id: u8) -> Command {
+    let length = STAGED_BYTES_MAX;
+    let parts = ranch_proto::stage::STAGE_PARTS_MAX;
+    let upload = vec![id; 16].into();
+    let stage = StagePart { upload, part: 0, parts, length, bytes: "p".into(), is_text: false };
+    Command { stage: Some(stage), ..command(Vec::new()) }
+}
+
+#[test]
+fn staged_bytes_are_limited_and_idle_uploads_are_replaced() {
+    let mut replica = Replica::new();
+    let fit = u8::try_from(STAGED_TENANT_MAX / STAGED_BYTES_MAX).unwrap();
+    for id in 0..fit {
+        assert_eq!(status(&replica.run(1_000, reserving(id))), OpStatus::OpOk);
+    }
+    let full = OpStatus::OpStagingFull;
+    assert_eq!(status(&replica.run(1_000, reserving(fit))), full);
+    let other = Command { tenant: "ann".into(), ..reserving(fit) };
+    assert_eq!(
+        status(&replica.run(1_000, other)),
+        OpStatus::OpOk,
+        "the limit applies to each tenant"
+    );
+    // An upload with a new part keeps its reservation; the idle one loses it.
+    assert_eq!(status(&replica.run(15_000, reserving(0))), OpStatus::OpOk);
+    assert_eq!(status(&replica.run(16_000, reserving(fit))), full);
+    assert_eq!(status(&replica.run(16_001, reserving(fit))), OpStatus::OpOk);
+    replica.reopen();
+    assert_eq!(status(&replica.run(16_002, reserving(fit + 1))), full);
+}
+
+#[test]
+fn a_purge_deletes_uploads_and_parts() {
+    let mut replica = Replica::new();
+    replica.run(1, Command { tenant: "ann".into(), ..large() });
+    let before = replica.rows().pairs;
+    let (done, mut under_way) = (in_parts(&large()), in_parts(&large()));
+    let commit = under_way.pop().unwrap();
+    done.into_iter().chain(under_way).for_each(|part| {
+        assert_eq!(status(&replica.run(2, part)), OpStatus::OpOk);
+    });
+    let generation = |number, purge| Some(TenantGeneration { number, purge });
+    replica.run(3, Command { generation: generation(0, true), ..command(Vec::new()) });
+    assert_eq!(status(&replica.run(4, commit.clone())), OpStatus::OpTenantGone);
+    let successor = Command { generation: generation(1, false), ..commit };
+    assert_eq!(status(&replica.run(5, successor)), OpStatus::OpNotStaged);
+    // The ended generation and two request ids stay.
+    assert!(replica.rows().pairs <= before + 3, "{} {before}", replica.rows().pairs);
+    // A restore uses revision 1 again, and the hash state of the old text must not be continued.
+    let restored = Some(Restored { revision: 1, created_ms: 1, modified_ms: 1 });
+    let ops = || vec![Op { restored, ..write(A, &"b".repeat(LENGTH)) }, append(A, "c")];
+    let anew = Command { generation: generation(1, false), restoring: true, ..large() };
+    for op in ops() {
+        replica.run(6, Command { ops: vec![op], ..with_new_id(&anew) });
+    }
+    let (header, text) = replica.reader().get(TENANT, PHEXT, &key(A)).unwrap().unwrap();
+    assert_eq!((header.revision, text.len()), (2, LENGTH + 1));
+    assert_eq!(header.hash, Some(xxhash_rust::xxh3::xxh3_128(&text)));
+}
+
+/// The same command under a new request id.
+fn with_new_id(command: &Command) -> Command {
+    let request_id = ranch_proto::RequestId::random().0.to_vec().into();
+    Command { request_id, ..command.clone() }
+}
+
+#[test]
+fn uncommitted_uploads_expire() {
+    let mut replica = Replica::new();
+    let rows = replica.rows().pairs;
+    replica.run(1_000, reserving(1));
+    replica.run(2_000, reserving(2));
+    let mut stamp_ms = 2_000;
+    let mut quiet = |replica: &mut Replica, until_ms: u64| {
+        // An entry ages its shard by at most a minute, and expired rows are deleted by entries that
+        // begin a batch on every replica.
+        let mut entries = Vec::new();
+        while stamp_ms < until_ms {
+            stamp_ms = until_ms.min(stamp_ms + STEP_MAX_MS);
+            entries.push(entry(stamp_ms, Vec::new()));
+        }
+        entries.extend(vec![entry(stamp_ms, Vec::new()); 256]);
+        replica.apply(&entries);
+        replica.rows().pairs - rows - BARE
+    };
+    assert_eq!(quiet(&mut replica, 1_000 + STAGED_MS), 4);
+    assert_eq!(quiet(&mut replica, 1_001 + STAGED_MS), 2);
+    assert_eq!(quiet(&mut replica, 2_001 + STAGED_MS), 0);
+}
+
+#[test]
+fn malformed_parts_and_commits_are_refused() {
+    let mut replica = Replica::new();
+    let part = |change: fn(&mut StagePart)| {
+        let mut command = in_parts(&large()).remove(0);
+        change(command.stage.as_mut().unwrap());
+        command
+    };
+    for bad in [
+        part(|p| p.upload = vec![1; 15].into()),
+        part(|p| p.part = p.parts),
+        part(|p| p.parts += 1),
+        part(|p| p.length = 0),
+        part(|p| p.length = STAGED_BYTES_MAX + 1),
+        part(|p| p.bytes = Vec::new().into()),
+        part(|p| p.bytes = vec![0; 512 << 10].into()),
+        Command { tenant: "a\0b".into(), ..part(|_| ()) },
+    ] {
+        assert_eq!(status(&replica.run(1, bad.clone())), OpStatus::OpInvalid, "{bad:?}");
+    }
+    assert_eq!(replica.rows().pairs, BARE);
+    let commit = Command { commit: Some(StageCommit::default()), ..command(Vec::new()) };
+    assert_eq!(status(&replica.run(1, commit)), OpStatus::OpNotStaged);
+    // The assembled command must be valid, and not a part or commit itself.
+    for inside in [part(|_| ()), Command { commit: Some(StageCommit::default()), ..large() }] {
+        let answers = in_parts(&inside).into_iter().map(|command| replica.run(2, command));
+        assert_eq!(status(&answers.last().unwrap()), OpStatus::OpInvalid);
+    }
+    assert_eq!(replica.rows().pairs, BARE);
+}

@@ -1,0 +1,291 @@
+//! A replica of one shard in a directory of its own, and short constructors for commands.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use prost::Message;
+use ranch_proto::coordinate::Coordinate;
+use ranch_proto::ids::GroupId;
+use ranch_proto::schema::LogId;
+use ranch_proto::schema::entry::Payload;
+use ranch_proto::schema::{
+    Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, SnapshotEnd, op::Kind,
+};
+use ranch_proto::stage::CommandParts;
+use ranch_proto::versions::{FORMATS, Feature};
+use ranch_store::{
+    ApplyResult, Entry, ShardReader, SnapshotPiece, SnapshotSource, StateMachine, StateOptions,
+    StateStore,
+};
+
+pub const GROUP: GroupId = GroupId(3);
+pub const TENANT: &str = "will";
+pub const PHEXT: &str = "index";
+
+/// A directory for durability tests, which must not be on a file system in memory.
+pub fn real_disk() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+}
+
+pub fn options() -> StateOptions {
+    StateOptions {
+        block_cache_bytes: 1 << 20,
+        write_buffer_bytes: 1 << 20,
+        auto_compaction: false,
+        ..StateOptions::default()
+    }
+}
+
+pub fn log_id(index: u64) -> LogId {
+    LogId { term: 1, leader: 1 << 32 | 1, index }
+}
+
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
+}
+
+/// The state machine of a shard with its store. Its first entry has the index 0.
+pub struct Replica {
+    // Dropped before its directory. Otherwise its last flush fails, and RocksDB waits a second.
+    open: Option<OpenReplica>,
+    dir: tempfile::TempDir,
+    options: StateOptions,
+    pub next: u64,
+}
+
+struct OpenReplica {
+    store: Arc<StateStore>,
+    machine: StateMachine,
+    reader: ShardReader,
+}
+
+impl Replica {
+    pub fn new() -> Self {
+        Self::with(options())
+    }
+
+    pub fn with(options: StateOptions) -> Self {
+        let dir = real_disk();
+        let open = Some(open(dir.path(), options));
+        Self { open, dir, options, next: 0 }
+    }
+
+    pub fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    pub fn store(&self) -> &Arc<StateStore> {
+        &self.open.as_ref().unwrap().store
+    }
+
+    pub fn machine(&mut self) -> &mut StateMachine {
+        &mut self.open.as_mut().unwrap().machine
+    }
+
+    pub fn reader(&self) -> &ShardReader {
+        &self.open.as_ref().unwrap().reader
+    }
+
+    /// Applies entries as one batch, and returns the answers of each.
+    pub fn apply(&mut self, entries: &[ShardEntry]) -> Vec<Vec<CommandResult>> {
+        let first = self.next;
+        self.next += entries.len() as u64;
+        let entries = entries.iter().zip(first..).map(|(entry, index)| normal(index, entry));
+        let applied = self.machine().replay(entries.collect::<Vec<_>>()).unwrap();
+        let answers = applied.into_iter().map(|applied| match applied {
+            ApplyResult::Commands(results) => results,
+            other => panic!("not answers of a shard: {other}"),
+        });
+        answers.collect()
+    }
+
+    /// Applies a command in an entry of its own.
+    pub fn run(&mut self, stamp_ms: u64, command: Command) -> CommandResult {
+        self.apply(&[entry(stamp_ms, vec![command])]).remove(0).remove(0)
+    }
+
+    /// Applies an operation in a command of its own.
+    pub fn op(&mut self, op: Op) -> OpResult {
+        let stamp_ms = 1_000 + self.next;
+        self.run(stamp_ms, command(vec![op])).results.remove(0)
+    }
+
+    /// The text at a coordinate of [`PHEXT`].
+    pub fn text(&self, coordinate: &str) -> Option<String> {
+        let found = self.reader().get(TENANT, PHEXT, &key(coordinate)).unwrap();
+        found.map(|(_, text)| String::from_utf8(text.to_vec()).unwrap())
+    }
+
+    /// Closes the store regularly and opens it again. Nothing is lost.
+    pub fn reopen(&mut self) {
+        self.open = None;
+        self.open = Some(open(self.dir.path(), self.options));
+        assert_eq!(self.applied_next(), self.next);
+    }
+
+    /// Closes the store, changes its rows directly, and opens it again.
+    pub fn edit_database(&mut self, edit: impl FnOnce(&rocksdb::DB)) {
+        self.open = None;
+        let mut options = rocksdb::Options::default();
+        options.set_merge_operator_associative("append", |_, row, added| {
+            Some(row.into_iter().chain(added).flatten().copied().collect())
+        });
+        edit(&rocksdb::DB::open(&options, self.path().join("db")).unwrap());
+        self.reopen();
+    }
+
+    /// Continues from what is on disk, as after a crash. Returns the index of the next entry.
+    pub fn crash(&mut self) -> u64 {
+        let image = self.image();
+        self.open = None;
+        self.dir = image;
+        self.open = Some(open(self.dir.path(), self.options));
+        self.next = self.applied_next();
+        self.next
+    }
+
+    /// A copy of the files as of one moment. The database compacts and removes files meanwhile, so
+    /// the copy is repeated until nothing changes.
+    pub fn image(&self) -> tempfile::TempDir {
+        loop {
+            let (image, before) = (real_disk(), listing(self.dir.path()));
+            if copy_dir(self.dir.path(), image.path()).is_ok() && listing(self.dir.path()) == before
+            {
+                return image;
+            }
+        }
+    }
+
+    fn applied_next(&mut self) -> u64 {
+        self.machine().applied().last.map_or(0, |id| id.index + 1)
+    }
+
+    /// Number and hash of all rows.
+    pub fn rows(&self) -> SnapshotEnd {
+        rows(self.store(), GROUP)
+    }
+}
+
+fn open(path: &Path, options: StateOptions) -> OpenReplica {
+    let store = StateStore::open(path, options).unwrap();
+    let (machine, reader) = StateMachine::shard(&store, GROUP).unwrap();
+    OpenReplica { store, machine, reader }
+}
+
+pub fn rows(store: &Arc<StateStore>, group: GroupId) -> SnapshotEnd {
+    block_on(async {
+        let mut source = SnapshotSource::open(store, group).await.unwrap();
+        loop {
+            if let SnapshotPiece::End(end) = source.next().await.unwrap() {
+                return end;
+            }
+        }
+    })
+}
+
+fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        let target: PathBuf = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            std::fs::create_dir_all(&target)?;
+            copy_dir(&entry.path(), &target)?;
+        } else {
+            std::fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
+}
+
+/// All files below a directory with their lengths; `None` for those that are removed meanwhile.
+fn listing(dir: &Path) -> BTreeMap<PathBuf, Option<u64>> {
+    let mut found = BTreeMap::new();
+    for entry in std::fs::read_dir(dir).unwrap().flatten() {
+        let about = entry.metadata().ok();
+        if about.as_ref().is_some_and(std::fs::Metadata::is_dir) {
+            found.extend(listing(&entry.path()));
+        } else {
+            found.insert(entry.path(), about.map(|about| about.len()));
+        }
+    }
+    found
+}
+
+pub fn normal(index: u64, entry: &ShardEntry) -> Entry {
+    let payload = Payload::Normal(entry.encode_to_vec().into());
+    Entry { log_id: log_id(index), payload }
+}
+
+pub fn entry(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
+    ShardEntry { version: FORMATS.max, stamp_ms, commands }
+}
+
+/// An entry of the last cluster version that kept texts of up to 1 MiB in body rows.
+pub fn entry_without_text_rows(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
+    ShardEntry { version: Feature::TextRows.since() - 1, stamp_ms, commands }
+}
+
+pub fn command(ops: Vec<Op>) -> Command {
+    Command {
+        request_id: ranch_proto::RequestId::random().0.to_vec().into(),
+        tenant: TENANT.into(),
+        ops,
+        ..Command::default()
+    }
+}
+
+/// The commands that bring a command in parts. The last one commits it.
+pub fn in_parts(command: &Command) -> Vec<Command> {
+    let cut = CommandParts::new(command.clone());
+    let parts = (0..cut.parts()).map(|part| cut.part(part));
+    let (quota_bytes, scroll_max_bytes) = (command.quota_bytes, command.scroll_max_bytes);
+    let commit = Command { quota_bytes, scroll_max_bytes, ..cut.commit() };
+    parts.chain([commit]).collect()
+}
+
+pub fn key(coordinate: &str) -> Vec<u8> {
+    Coordinate::parse(coordinate).unwrap().to_key()
+}
+
+fn op(kind: Kind, coordinate: &str, text: &str) -> Op {
+    Op {
+        kind: kind.into(),
+        phext: PHEXT.into(),
+        coordinate: key(coordinate).into(),
+        text: text.to_owned().into(),
+        ..Op::default()
+    }
+}
+
+pub fn write(coordinate: &str, text: &str) -> Op {
+    op(Kind::Write, coordinate, text)
+}
+
+pub fn append(coordinate: &str, text: &str) -> Op {
+    op(Kind::Append, coordinate, text)
+}
+
+pub fn delete(coordinate: &str) -> Op {
+    op(Kind::Delete, coordinate, "")
+}
+
+pub fn read(coordinate: &str) -> Op {
+    op(Kind::Read, coordinate, "")
+}
+
+pub fn at_revision(revision: u64, op: Op) -> Op {
+    Op { if_revision: Some(revision), ..op }
+}
+
+pub fn ok(revision: u64, bytes: u64) -> OpResult {
+    OpResult { status: OpStatus::OpOk.into(), revision, bytes, text: None }
+}
+
+pub fn ok_text(revision: u64, text: &str) -> OpResult {
+    OpResult { text: Some(text.to_owned().into()), ..ok(revision, text.len() as u64) }
+}
+
+pub fn refused(status: OpStatus, revision: u64) -> OpResult {
+    OpResult { status: status.into(), revision, bytes: 0, text: None }
+}
