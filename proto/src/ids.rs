@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// Length of the id by which a certificate is revoked.
+pub const CERTIFICATE_ID_BYTES: usize = 16;
+
 /// A Raft group: 0 is the meta group, all others are shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);

@@ -4,11 +4,11 @@
 use std::io;
 use std::path::PathBuf;
 
-use ranch_proto::coordinate::KeyError;
 use ranch_proto::keys::KeyError;
 use ranch_proto::pattern::PatternError;
 use ranch_proto::value::ValueError;
 use ranch_proto::versions::VersionRange;
+use ranch_search::{CursorError, QueryError};
 
 use crate::rocks::damage;
 

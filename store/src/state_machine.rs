@@ -7,7 +7,6 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt};
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
@@ -16,7 +15,7 @@ use ranch_proto::schema::{LogId, SnapshotMeta, StoredMembership};
 
 use crate::db::applied::{decode_applied, nothing_applied};
 use crate::db::batch::{ApplyBatch, SLOW_BYTES};
-use crate::db::machine::ApplyResult;
+use crate::db::machine::{ApplyResult, BATCH_ALIGNMENT, Machine};
 use crate::db::progress::Progress;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::{StateStore, crash_point};

@@ -14,14 +14,17 @@ use serde_json::Value;
 use sources::{Source, files, root};
 
 /// Crates of this workspace, each with those it may depend on.
-const DEPENDENCIES: [(&str, &[&str]); 11] = [
+const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("ranch-proto", &[]),
-    ("ranch-raft", &["ranch-proto", "ranch-search"]),
-    ("ranch-node", &["ranch-proto", "ranch-raft"]),
+    ("ranch-search", &[]),
+    ("ranch-net", &["ranch-proto"]),
+    ("ranch-store", &["ranch-proto", "ranch-search"]),
+    ("ranch-raft", &["ranch-proto", "ranch-store"]),
+    ("ranch-node", &["ranch-net", "ranch-proto", "ranch-raft", "ranch-store"]),
     ("ranch-api", &["ranch-proto"]),
-    ("ranch-router", &["ranch-api", "ranch-proto", "ranch-search"]),
+    ("ranch-router", &["ranch-api", "ranch-net", "ranch-proto", "ranch-search"]),
     ("ranch-chaos", &["ranch-proto"]),
-    ("ranch-http-client", &["ranch-proto"]),
+    ("ranch-http-client", &["ranch-net", "ranch-proto"]),
     ("ranch-backup", &["ranch-api", "ranch-http-client", "ranch-proto"]),
     (
         "ranch",
@@ -29,20 +32,20 @@ const DEPENDENCIES: [(&str, &[&str]); 11] = [
             "ranch-api",
             "ranch-backup",
             "ranch-http-client",
+            "ranch-net",
             "ranch-node",
             "ranch-proto",
-            "ranch-raft",
             "ranch-router",
         ],
     ),
-    ("ranch-search", &[]),
     ("ranch-tidy", &[]),
 ];
 /// Further dependencies of tests.
-const TEST_DEPENDENCIES: [(&str, &str); 1] = [("ranch", "ranch-chaos")];
+const TEST_DEPENDENCIES: &[(&str, &str)] =
+    &[("ranch", "ranch-chaos"), ("ranch", "ranch-store"), ("ranch-router", "ranch-store")];
 /// Libraries that only some crates may use.
 const RESTRICTED: [(&str, &[&str]); 2] =
-    [("rocksdb", &["ranch-raft"]), ("openraft", &["ranch-raft", "ranch-node"])];
+    [("rocksdb", &["ranch-store", "ranch-raft"]), ("openraft", &["ranch-raft", "ranch-node"])];
 /// Functions that the state machines must not call: applying a command must have the same result on
 /// every replica, and when it is repeated.
 const NOT_DETERMINISTIC: [&str; 4] =
@@ -67,6 +70,22 @@ const NODE_MODULES: [&str; 17] = [
     "server",
     "storage",
     "verify",
+];
+/// Modules of `store/src`. Each may import only those before it.
+const STORE_LAYERS: &[&str] = &[
+    "background",
+    "rocks",
+    "error",
+    "db",
+    "scrolls",
+    "history",
+    "compat",
+    "shard",
+    "meta",
+    "read",
+    "snapshot",
+    "state_machine",
+    "lib",
 ];
 /// Phrases about earlier builds, which belong in `CHANGELOG.md`.
 const HISTORY: [&str; 9] = [
@@ -109,7 +128,7 @@ fn crates_depend_only_on_permitted_crates() {
     let packages = packages();
     let known: BTreeSet<_> = DEPENDENCIES.iter().map(|(name, _)| (*name).to_owned()).collect();
     assert_eq!(packages.keys().cloned().collect::<BTreeSet<_>>(), known, "crates of the workspace");
-    for (name, allowed) in DEPENDENCIES {
+    for &(name, allowed) in DEPENDENCIES {
         for (dependency, kind) in &packages[name] {
             // A crate may depend on itself to enable features in its tests.
             let is_ours = known.contains(dependency) && dependency != name;
@@ -282,6 +301,23 @@ fn the_node_has_few_modules_at_its_top_level() {
         if module.is_some_and(|name| !name.contains('/') && !NODE_MODULES.contains(&name)) {
             faults.push(format!("{path}: move it into a folder"));
         }
+    }
+    assert_none(&faults);
+}
+
+#[test]
+fn modules_of_the_store_import_only_lower_layers() {
+    let layer = |path: &str| {
+        let module = path.split(['/', '.', ':', ';', ' ']).next();
+        STORE_LAYERS.iter().position(|layer| Some(*layer) == module)
+    };
+    let mut faults = Vec::new();
+    for Source { path, text } in files(&["rs"]) {
+        let Some(file) = path.strip_prefix("store/src/") else { continue };
+        let Some(own) = layer(file) else { panic!("{path}: add its folder to STORE_LAYERS") };
+        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+        let upward = code.split("use crate::").skip(1).filter_map(layer).filter(|&used| used > own);
+        faults.extend(upward.map(|used| format!("{path} imports {}", STORE_LAYERS[used])));
     }
     assert_none(&faults);
 }

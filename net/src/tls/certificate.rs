@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ranch_proto::hex;
+use ranch_proto::ids::CERTIFICATE_ID_BYTES;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_cert::der::Decode as _;
@@ -19,11 +20,11 @@ use super::now_s;
 /// Identifies a certificate by a hash of its public key. A hash of the whole certificate would not
 /// do, because anybody can turn an ECDSA signature into another valid one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CertificateId(pub [u8; 16]);
+pub struct CertificateId(pub [u8; CERTIFICATE_ID_BYTES]);
 
 impl CertificateId {
     fn of(public_key: &[u8]) -> Self {
-        let mut id = [0; 16];
+        let mut id = [0; CERTIFICATE_ID_BYTES];
         blake3::Hasher::new().update(public_key).finalize_xof().fill(&mut id);
         Self(id)
     }

@@ -17,7 +17,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::value::{TextRows, parts_of};

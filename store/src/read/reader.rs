@@ -10,8 +10,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::{GroupId, is_tenant_id};
-use ranch_proto::keys::{self, KeyError, Kind};
-use ranch_proto::pattern::PatternError;
+use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
     GetVersion, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextsReply,
@@ -19,7 +18,6 @@ use ranch_proto::schema::{
     VersionReply, VersionsReply, read_reply, read_request,
 };
 use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
-use ranch_search::{CursorError, QueryError};
 use tokio::sync::watch;
 
 use crate::db::progress::Progress;

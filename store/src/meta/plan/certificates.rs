@@ -1,14 +1,14 @@
 //! Revoked certificates, with which no process can connect to a node.
 
 use bytes::Bytes;
-use ranch_net::tls::CertificateId;
 use ranch_proto::directory::Directory;
+use ranch_proto::ids::CERTIFICATE_ID_BYTES;
 use ranch_proto::schema::{Revocation, record::Entity};
 
 use super::{Plan, Refusal, put};
 
 pub(super) fn revoke(directory: &Directory, id: Bytes, stamp_ms: u64) -> Result<Plan, Refusal> {
-    if id.len() != size_of::<CertificateId>() {
+    if id.len() != CERTIFICATE_ID_BYTES {
         return Err(Refusal::invalid("the id of a certificate must have 16 bytes"));
     }
     if let Some(known) = directory.revoked_certificates.get(&id[..]) {

@@ -3,20 +3,19 @@
 //! Writes never touch an index. A search first adds the changes up to its own view, if they are
 //! few. All longer work is done after a search has been answered.
 
-use std::io;
 use std::sync::Arc;
 
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{ChangeKind, ListChanges};
 use ranch_proto::value::BodyRow;
-use ranch_search::{Index, IndexError, SegmentBuilder};
+use ranch_search::{Index, SegmentBuilder};
 
 use super::{Texts, cut};
 use crate::db::search_index_cache::{IndexCache, IndexKey, IndexingError, TenantIndex};
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::{View, decode_body};
-use crate::error::{ReadError, StateError};
+use crate::error::StateError;
 use crate::read::changes;
 use crate::read::reader::usage_row;
 
