@@ -25,8 +25,10 @@ async fn results_have_pages() {
     let first = client.get("/api/v2/search?q=LEADER&limit=1").await;
     assert_eq!(first.header("content-type"), "application/json");
     let first = first.json();
+    let score = first["results"][0]["score"].as_f64().unwrap();
+    assert!(score > 0.0);
     let hit = json!({
-        "p": "a", "coordinate": "1.1.1/1.1.1/1.1.1", "score": 0.0, "revision": 1, "offset": 8,
+        "p": "a", "coordinate": "1.1.1/1.1.1/1.1.1", "score": score, "revision": 1, "offset": 8,
         "parts": ["The new ", "leader", ""],
     });
     assert_eq!(first["results"], json!([hit]));

@@ -1,4 +1,4 @@
-//! [`Shards`] in memory, for tests only: three nodes that share one state. Node 1 leads every group
+//! [`Shards`] in one process: three nodes that share one state machine. Node 1 leads every group
 //! until a test changes that, and the others redirect to it. A script of faults makes single calls
 //! fail as in a real cluster.
 
@@ -10,14 +10,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{
-    CommandResult, GroupStatus, NodeStatusReply, OpResult, OpStatus, ReadReply, ReadRequest,
-    RecordCall, ReplicaHash, ReplicaProgress, Reply, Request, TransferLeadershipReply,
+    Command, CommandResult, GroupStatus, NodeStatusReply, OpResult, OpStatus, ReadReply,
+    ReadRequest, RecordCall, ReplicaHash, ReplicaProgress, Reply, Request, TransferLeadershipReply,
     VerifyResult, VerifyRowsReply, meta_command, read_reply, read_request, reply, request,
     verify_result::Verdict,
 };
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::tenant_load::TenantLoad;
-use ranch_proto::{NodeId, ReplicaId, ShardError, Shards};
+use ranch_proto::{NodeId, ReplicaId, RequestId, ShardError, Shards};
 use tokio::sync::watch;
 
 use super::meta;
@@ -89,7 +89,7 @@ pub struct Uploads {
     lose: u32,
     /// Number of uploads that are still to be forgotten before their commit.
     forget: u32,
-    /// A tenant, and the new text of its first scroll before the next part is read.
+    /// A tenant, and the new text of the scroll whose part is read next.
     change: Option<(String, String)>,
 }
 
@@ -133,27 +133,31 @@ impl MemoryShards {
         self.uploads.lock().forget = count;
     }
 
-    /// Changes the text of a tenant's first scroll just before the next part of a text is read.
+    /// Replaces a tenant's text just before the next part of it is read.
     pub fn change_before_next_part(&self, tenant: &str, text: &str) {
         self.uploads.lock().change = Some((tenant.to_owned(), text.to_owned()));
     }
 
     /// Injects the faults of uploads into a request. Returns whether its reply is to be lost.
-    fn inject_upload_fault(&self, body: &request::Body) -> bool {
+    fn inject_upload_fault(&self, body: &mut request::Body) -> bool {
         let mut uploads = self.uploads.lock();
         match body {
-            request::Body::Command(command) if command.commit.is_some() => {
+            request::Body::Command(Command { commit: Some(commit), .. }) => {
                 if uploads.forget > 0 {
                     uploads.forget -= 1;
-                    self.state.lock().staged.clear();
+                    commit.upload = RequestId::random().0.to_vec().into();
                 }
                 let lose = uploads.lose > 0;
                 uploads.lose = uploads.lose.saturating_sub(1);
                 lose
             }
-            request::Body::Read(read) if matches!(read.kind, Some(read_request::Kind::Part(_))) => {
+            request::Body::Read(ReadRequest {
+                kind: Some(read_request::Kind::Part(part)), ..
+            }) => {
                 if let Some((tenant, text)) = uploads.change.take() {
-                    self.state.lock().replace_first(&tenant, &text);
+                    self.state.lock().replace(&tenant, part, &text);
+                    // As if the history had not kept the replaced version.
+                    part.revision = u64::MAX;
                 }
                 false
             }
@@ -245,14 +249,17 @@ impl MemoryShards {
                 self.state.lock().record_calls(&pending_calls);
                 reply::Body::Pong(true)
             }
-            request::Body::Command(command) => {
+            request::Body::Command(mut command) => {
                 let directory = self.directory.read();
-                let quota = directory.tenants.get(&command.tenant).unwrap().quota_bytes;
-                let result = self.state.lock().apply(&command, quota);
+                let tenant = &directory.tenants[&command.tenant];
+                command.generation.get_or_insert_default().number = tenant.generation;
+                let mut state = self.state.lock();
+                state.version = directory.version();
+                let result = state.apply(&command, tenant.quota_bytes);
                 self.changed.send_replace(());
                 reply::Body::Command(result)
             }
-            request::Body::Read(read) => reply::Body::Read(self.state.lock().read(&read)),
+            request::Body::Read(read) => reply::Body::Read(self.state.lock().read(&read)?),
             request::Body::Meta(command) if *self.directory_lags.lock() => {
                 let mut changed = self.directory.read().clone();
                 let result = meta::apply_command(&mut changed, command);
@@ -266,8 +273,10 @@ impl MemoryShards {
             }
             request::Body::Meta(command) => {
                 let mut directory = self.directory.write();
-                if let Some(meta_command::Action::PurgeTenant(id)) = &command.action {
-                    self.state.lock().purge(id);
+                if let Some(meta_command::Action::PurgeTenant(id)) = &command.action
+                    && let Some(tenant) = directory.tenants.get(id)
+                {
+                    self.state.lock().purge(id, tenant.generation);
                 }
                 let result = meta::apply_command(&mut directory, command);
                 self.epoch.send_replace(directory.epoch);
@@ -336,7 +345,7 @@ impl Shards for MemoryShards {
     ) -> Result<Reply, ShardError> {
         assert!(request.deadline_ms > 0, "every attempt has a deadline");
         let Request { record_call, relay, group, body, .. } = request;
-        let body = body.unwrap();
+        let mut body = body.unwrap();
         if matches!(&body, request::Body::Read(read) if read.stale && read.tenant.is_empty()) {
             // The router asks for the applied index before its first write, not for a client.
             return Ok(Reply { body: Some(self.execute(node, relay, group, record_call, body)?) });
@@ -372,7 +381,8 @@ impl Shards for MemoryShards {
             Some(Fault::TooOld) => {
                 let status = OpStatus::OpTooOld.into();
                 let results = vec![OpResult { status, ..OpResult::default() }];
-                let result = CommandResult { results, index: 7, ..CommandResult::default() };
+                let index = self.state.lock().applied_index();
+                let result = CommandResult { results, index, ..CommandResult::default() };
                 return Ok(Reply { body: Some(reply::Body::Command(result)) });
             }
             Some(Fault::Overloaded) => return Err(ShardError::Overloaded { detail: detail() }),
@@ -382,7 +392,7 @@ impl Shards for MemoryShards {
                 return Err(ShardError::Unknown { detail: detail() });
             }
         }
-        let lost = self.inject_upload_fault(&body);
+        let lost = self.inject_upload_fault(&mut body);
         let wait = wait_of(&body);
         let body = if wait.is_zero() {
             self.execute(node, relay, group, record_call, body)?
