@@ -2,7 +2,6 @@
 
 mod admin_key;
 mod api;
-mod atomic_file;
 mod backup;
 mod bench;
 mod build;

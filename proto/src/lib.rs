@@ -6,6 +6,7 @@
 //! format and tests of the exact bytes.
 
 pub mod api_key;
+pub mod atomic_file;
 pub mod backup;
 pub mod boot_clock;
 pub mod calls;

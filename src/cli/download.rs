@@ -8,7 +8,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use super::atomic_file::{self, AtomicFile};
+use ranch_proto::atomic_file::{self, AtomicFile};
+
 use super::error::CliError;
 use super::output;
 
@@ -95,7 +96,7 @@ impl Target {
         };
         let new = AtomicFile::create(&path, atomic_file::SHARED)?;
         if let Some(permissions) = permissions {
-            new.set_permissions(permissions)?;
+            new.file().set_permissions(permissions)?;
         }
         Ok(Self::Replace(new))
     }

@@ -8,10 +8,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use ranch_proto::api_key::{self, Secret};
+use ranch_proto::atomic_file;
 use ranch_proto::text_file;
 
 use super::error::CliError;
-use super::{atomic_file, platform};
 
 /// Reads the key in `path`; `None` if the file does not exist.
 pub fn read(path: &Path) -> Result<Option<Secret>, CliError> {
@@ -50,7 +50,7 @@ pub fn read_or_create(path: &Path) -> Result<Secret, CliError> {
 pub fn rename(from: &Path, to: &Path) -> Result<(), CliError> {
     fs::rename(from, to).map_err(CliError::file("write", to))?;
     let dir = atomic_file::parent(to);
-    platform::sync_dir(dir).map_err(CliError::file("sync", dir))
+    atomic_file::sync_dir(dir).map_err(CliError::file("sync", dir))
 }
 
 #[cfg(test)]

@@ -44,18 +44,6 @@ pub fn is_volume(_: &Path) -> bool {
     false
 }
 
-/// Makes new and renamed entries of a directory durable.
-#[cfg(unix)]
-pub fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
-}
-
-/// Windows does not sync directories.
-#[cfg(windows)]
-pub fn sync_dir(_: &Path) -> io::Result<()> {
-    Ok(())
-}
-
 /// Gives way to other processes: lowers the priority of this thread and of those that it starts.
 /// When they compete for a processor, they get about a tenth of its time.
 pub fn lower_priority() {

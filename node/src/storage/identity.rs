@@ -4,10 +4,10 @@
 //! The incarnation is 0 until the ranch has assigned one. Without an incarnation no replica runs.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ranch_proto::atomic_file;
 use ranch_proto::{NodeId, hex};
 use serde::{Deserialize, Serialize};
 
@@ -133,15 +133,7 @@ impl Identity {
 
 /// Replaces a file atomically and durably: after a crash it is either the old one or the new one.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
-    let temporary = path.with_extension("new");
-    let write = || {
-        let mut out = fs::File::create(&temporary)?;
-        out.write_all(bytes)?;
-        out.sync_all()?;
-        fs::rename(&temporary, path)?;
-        path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
-    };
-    write().map_err(file_error("write", path))
+    atomic_file::write(path, bytes, atomic_file::SHARED).map_err(file_error("write", path))
 }
 
 /// Converts an I/O error on `path`, for `map_err`.

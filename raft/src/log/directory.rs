@@ -15,9 +15,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ranch_proto::atomic_file::sync_dir;
+
 use super::compat::rocks_engine::RocksEngine;
 use super::crash_point::crash_point;
-use super::engine::{Engine, EngineError, EngineWriter as _, LogEngine, sync_dir};
+use super::engine::{Engine, EngineError, EngineWriter as _, LogEngine};
 use super::options::LogOptions;
 use super::segments::Segments;
 

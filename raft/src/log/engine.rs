@@ -5,9 +5,7 @@
 //! change and is as durable as the change. Any thread can read. Only the log writer, which owns the
 //! single [`EngineWriter`], can change it.
 
-use std::fs::File;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use ranch_proto::schema::MetricFamily;
@@ -126,11 +124,6 @@ pub trait EngineWriter: Send + 'static {
     /// When the batch may not be durable. The caller may retry only after
     /// [`EngineError::NoSpace`], which keeps the batch.
     fn commit(&mut self) -> Result<u64, EngineError>;
-}
-
-/// Makes the names of the files in a directory durable.
-pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 impl From<io::Error> for EngineError {

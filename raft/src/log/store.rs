@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use parking_lot::{Mutex, RwLock};
+use ranch_proto::atomic_file::sync_dir;
 use ranch_proto::schema::MetricFamily;
 use ranch_proto::{GroupId, keys};
 use ranch_store::{DamageMarker, DiskSpace};
@@ -14,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::compat::conversion;
 use super::directory::{Format, LogDirectory};
-use super::engine::{Engine, EngineError, EngineWriter, LogEngine, sync_dir};
+use super::engine::{Engine, EngineError, EngineWriter, LogEngine};
 use super::error::LogError;
 use super::group_log::GroupLog;
 use super::group_state::GroupState;

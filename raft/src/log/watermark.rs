@@ -14,8 +14,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use ranch_proto::atomic_file;
+
 use super::directory::Format;
-use super::engine::sync_dir;
 use super::error::LogError;
 
 const SLOT_BYTES: usize = 13;
@@ -53,19 +54,13 @@ pub(super) struct Watermark {
 impl Watermark {
     /// Creates the file with the number 0, and syncs it.
     pub(super) fn create(path: &Path) -> Result<Self, LogError> {
-        let temporary = path.with_extension("new");
-        let created = (|| {
-            let mut options = OpenOptions::new();
-            options.read(true).write(true).create(true).truncate(true);
-            let file = options.open(&temporary)?;
-            for offset in SLOT_OFFSETS {
-                file.write_all_at(&encode_slot(Format::Database, 0), offset)?;
-            }
-            file.sync_all()?;
-            std::fs::rename(&temporary, path)?;
-            sync_dir(path.parent().unwrap_or(Path::new(".")))?;
-            Ok(file)
-        })();
+        let mut contents = Vec::new();
+        for offset in SLOT_OFFSETS {
+            contents.resize(offset as usize, 0);
+            contents.extend(encode_slot(Format::Database, 0));
+        }
+        let created = atomic_file::write(path, &contents, atomic_file::SHARED)
+            .and_then(|()| OpenOptions::new().read(true).write(true).open(path));
         let file = created.map_err(|source| io_error(path, "creating", source))?;
         Ok(Self { file, path: path.to_owned(), format: Format::Database, next_slot: 0 })
     }

@@ -4,9 +4,10 @@
 use std::path::Path;
 
 use ranch_net::tls::CertFiles;
+use ranch_proto::atomic_file;
 
 use super::super::error::CliError;
-use super::super::{atomic_file, platform};
+use super::super::platform;
 
 /// File modes of keys and certificates.
 pub const KEY_MODE: u32 = 0o600;

@@ -10,14 +10,15 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 
+use ranch_proto::atomic_file;
 use ranch_proto::phext::DEFAULT_PHEXT;
 use ranch_proto::{Coordinate, backup, hex, text_file};
 
 use super::super::api::PhextClient;
 use super::super::download::Destination;
 use super::super::error::CliError;
+use super::super::output;
 use super::super::text_folder::{self, DIGESTS_FILE, FolderEntry, Scope, is_document, is_hidden};
-use super::super::{atomic_file, output};
 use super::ExportError;
 
 /// Begins a text with the byte order mark, which editors use to mark UTF-8.

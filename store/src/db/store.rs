@@ -4,14 +4,14 @@
 //! become durable only when the database is flushed or a snapshot is installed.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use ranch_proto::atomic_file;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::{LogId, MetricFamily};
@@ -295,7 +295,7 @@ pub(crate) fn crash_point(name: &'static str) {
 
 /// Makes the creation, renaming or removal of a file in `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), StateError> {
-    File::open(dir).and_then(|file| file.sync_all()).map_err(StateError::io("sync", dir))
+    atomic_file::sync_dir(dir).map_err(StateError::io("sync", dir))
 }
 
 fn check_version(root: &Path, database: &Path) -> Result<(), StateError> {
@@ -323,21 +323,12 @@ fn check_version(root: &Path, database: &Path) -> Result<(), StateError> {
                 let detail = format!("it has a database but no {VERSION_FILE} file");
                 return Err(StateError::Corrupt { path: root.to_owned(), detail });
             }
-            write_version(root, &file)
+            let text = format!("{VERSION_LABEL}{VERSION}\n");
+            atomic_file::write(&file, text.as_bytes(), atomic_file::SHARED)
+                .map_err(StateError::io("write", file))
         }
         Err(error) => Err(StateError::io("read", file)(error)),
     }
-}
-
-fn write_version(root: &Path, file: &Path) -> Result<(), StateError> {
-    let unfinished = root.join("VERSION.new");
-    let written = File::create(&unfinished).and_then(|mut out| {
-        writeln!(out, "{VERSION_LABEL}{VERSION}")?;
-        out.sync_all()
-    });
-    written.map_err(StateError::io("write", &unfinished))?;
-    fs::rename(&unfinished, file).map_err(StateError::io("write", file))?;
-    sync_dir(root)
 }
 
 fn clear_staging(staging: &Path) -> Result<(), StateError> {

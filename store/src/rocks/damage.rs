@@ -3,11 +3,12 @@
 //! The marker is written before anything else happens, so that the next start knows of the damage
 //! even if it would not read the damaged part.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use ranch_proto::atomic_file;
 use rocksdb::ErrorKind;
 
 /// Marker file for damaged data. It exists only if damage was found. Cheap to clone.
@@ -72,7 +73,7 @@ impl DamageMarker {
     pub fn remove(&self) -> io::Result<()> {
         match fs::remove_file(&*self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => sync_parent(&self.path),
+            _ => atomic_file::sync_dir(atomic_file::parent(&self.path)),
         }
     }
 }
@@ -102,16 +103,7 @@ fn is_read_failure_text(kind: &ErrorKind, text: &str) -> bool {
 }
 
 fn write(path: &Path, what: &str) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    writeln!(file, "{what}")?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    sync_parent(path)
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    atomic_file::write(path, format!("{what}\n").as_bytes(), atomic_file::SHARED)
 }
 
 #[cfg(test)]

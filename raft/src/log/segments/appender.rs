@@ -15,12 +15,12 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use ranch_proto::atomic_file::sync_dir;
 use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_setfl};
 
 use super::file::{Position, SegmentId};
 use super::frame::{BLOCK_BYTES, Frame};
 use crate::log::crash_point::crash_point;
-use crate::log::engine::sync_dir;
 
 /// Minimum bytes by which a file grows.
 const GROWTH_BYTES: usize = 256 << 10;

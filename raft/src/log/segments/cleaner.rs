@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::MutexGuard;
+use ranch_proto::atomic_file::sync_dir;
 use ranch_store::DiskSpace;
 
 use super::Segments;
@@ -13,7 +14,7 @@ use super::frame::{Batch, Operation};
 use super::index::Usage;
 use super::replay::{Frames, lost};
 use crate::log::crash_point::crash_point;
-use crate::log::engine::{EngineError, sync_dir};
+use crate::log::engine::EngineError;
 
 /// Bytes after which a batch of moved rows is written. The log writer waits for one at most.
 const BATCH_BYTES: usize = 256 << 10;

@@ -4,13 +4,11 @@
 //! name is short, so that the final name can have the maximum length, and hidden, so that an import
 //! ignores what a killed process leaves behind.
 
-use std::fs::Permissions;
+use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
-
-use super::platform;
 
 /// Mode of files that only their owner can read.
 pub const PRIVATE: u32 = 0o600;
@@ -36,9 +34,9 @@ impl AtomicFile {
         Ok(Self { temporary, path: path.to_owned() })
     }
 
-    /// Sets the permissions, whatever the umask.
-    pub fn set_permissions(&self, permissions: Permissions) -> io::Result<()> {
-        self.temporary.get_ref().as_file().set_permissions(permissions)
+    /// The temporary file, to set its permissions.
+    pub fn file(&self) -> &File {
+        self.temporary.get_ref().as_file()
     }
 
     pub fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -57,7 +55,7 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut file = AtomicFile::create(path, mode)?;
     file.write_all(bytes)?;
     file.commit()?;
-    platform::sync_dir(parent(path))
+    sync_dir(parent(path))
 }
 
 /// Creates a file durably. Fails with [`io::ErrorKind::AlreadyExists`] instead of replacing one.
@@ -65,12 +63,17 @@ pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut file = AtomicFile::create(path, mode)?;
     file.write_all(bytes)?;
     synced(file.temporary)?.persist_noclobber(path)?;
-    platform::sync_dir(parent(path))
+    sync_dir(parent(path))
 }
 
 /// The directory of a file, also if the path is only a name.
 pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Makes new, renamed and removed entries of a directory durable. Windows cannot do that.
+pub fn sync_dir(dir: &Path) -> io::Result<()> {
+    if cfg!(windows) { Ok(()) } else { File::open(dir)?.sync_all() }
 }
 
 fn synced(file: BufWriter<NamedTempFile>) -> io::Result<NamedTempFile> {
