@@ -22,6 +22,7 @@ impl PatchTenant {
                 }
                 Field::AdminEmail => tenant.admin_email.clone_from(&values.admin_email),
                 Field::FromFile => tenant.from_file = values.from_file,
+                Field::Language => tenant.language.clone_from(&values.language),
                 Field::Weight => tenant.weight = values.weight,
                 Field::Unspecified => return false,
             }

@@ -5,10 +5,13 @@
 //! - As arms of numeric and named coordinates, such as `1.5.*/3.7.3/*`. `*` matches any component.
 //!   Components may be omitted at the end of an arm, and arms at the end of the pattern.
 //! - As words of a path. `notes/todo` matches that path and everything below it. `notes/` and
-//!   `notes/*` only match what is below.
+//!   `notes/*` only match what is below. Within a word, `*` matches any characters, as in `*.md`.
+//!   The word `**` matches any number of words.
 //!
 //! [`Pattern::key_ranges`] returns the ranges of keys that contain all matches. They may contain
 //! other keys, so callers must also check [`Pattern::matches`].
+
+mod words;
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,9 +20,7 @@ use crate::coordinate::{
     self, BoundedText, CLASS_NAMED, CLASS_NUMERIC, COMPONENTS_MAX, Component, Coordinate,
     is_arm_separator, unescape,
 };
-
-/// The word that matches any word.
-const ANY_WORD: &str = "*";
+use words::Word;
 
 /// Inclusive lower and exclusive upper bound of a range of encoded coordinates. Without an upper
 /// bound, the range includes all keys from the lower one on.
@@ -35,9 +36,6 @@ pub struct Pattern {
     /// The words with which matching paths begin, if the text can be read as a path.
     words: Option<Vec<Word>>,
 }
-
-/// A word of a path; `None` matches any word.
-type Word = Option<Box<str>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Form {
@@ -85,7 +83,7 @@ impl Pattern {
         if matches!(&form, Some(Form::Arms(arms)) if arms.is_empty()) {
             return Ok(Self::ALL);
         }
-        let words = words(text, form.is_some());
+        let words = words::parse(text, form.is_some());
         if form.is_none() && words.is_none() {
             return Err(PatternError::new(text));
         }
@@ -98,6 +96,14 @@ impl Pattern {
         self.form.is_some() || *self == Self::ALL
     }
 
+    /// Whether the pattern is useless without `Feature::Wildcards`. Earlier versions read `*` only
+    /// as a whole word or component. `agent.*` means something to them, and `*.md` hardly does.
+    #[must_use]
+    pub fn needs_wildcards(&self) -> bool {
+        let is_extension = self.text.rsplit('/').next().is_some_and(|last| last.starts_with("*."));
+        (self.form.is_none() || is_extension) && self.words.iter().flatten().any(Word::is_wildcard)
+    }
+
     /// Whether the pattern matches `coordinate`.
     #[must_use]
     pub fn matches(&self, coordinate: &Coordinate) -> bool {
@@ -108,7 +114,8 @@ impl Pattern {
             }
             _ => *self == Self::ALL,
         };
-        by_arms || self.words.as_ref().is_some_and(|words| words_match(words, coordinate))
+        let by_words = |words| coordinate.path().is_some_and(|path| words::begin(words, &path));
+        by_arms || self.words.as_deref().is_some_and(by_words)
     }
 
     /// Whether arms apply to coordinates that represent paths, whose first arm is `1.1`. This is
@@ -175,9 +182,9 @@ impl Pattern {
     /// The prefixes of the keys of all paths that match the words.
     fn path_prefixes(&self) -> Vec<Vec<u8>> {
         let Some(words) = &self.words else { return Vec::new() };
-        let Some(Some(first)) = words.first() else { return vec![vec![CLASS_NAMED]] };
+        let Some(Word::Literal(first)) = words.first() else { return vec![vec![CLASS_NAMED]] };
         let mut below = coordinate::PATH_ROOT.to_vec();
-        for word in words.iter().map_while(Option::as_deref) {
+        for word in words.iter().map_while(Word::literal) {
             // Leading zeros are encoded after the number, and scrolls of earlier versions lack
             // them.
             if coordinate::encode_word_start(word, &mut below) > 0 {
@@ -196,17 +203,6 @@ impl Pattern {
         });
         in_arms.into_iter().chain([below]).collect()
     }
-}
-
-/// Whether `coordinate` is a path that begins with `words`.
-fn words_match(words: &[Word], coordinate: &Coordinate) -> bool {
-    let Some(path) = coordinate.path() else { return false };
-    let mut actual = path.split('/');
-    words.iter().all(|word| match (word, actual.next()) {
-        (_, None) => false,
-        (None, Some(_)) => true,
-        (Some(word), Some(actual)) => **word == *actual,
-    })
 }
 
 /// Whether each arm of `coordinate` begins with the parts of the same arm in `arms`.
@@ -297,19 +293,6 @@ impl Part {
 /// Whether the first components of `arm` match `parts`.
 fn is_prefix<C>(parts: &[Part], arm: &[C], matches: impl Fn(&Part, &C) -> bool) -> bool {
     parts.len() <= arm.len() && parts.iter().zip(arm).all(|(part, c)| matches(part, c))
-}
-
-/// Parses the words of a path. A text of numbers only is not a path if it is malformed as arms
-/// (`is_arms` is false), unless it clearly names a folder.
-fn words(text: &str, is_arms: bool) -> Option<Vec<Word>> {
-    let text = coordinate::normalized_path(text);
-    let is_folder = text.ends_with('/') || text.ends_with("/*");
-    if !is_folder && !is_arms && coordinate::looks_numeric(&text) {
-        return None;
-    }
-    let path = if text.ends_with('/') { format!("{text}{ANY_WORD}") } else { text.into_owned() };
-    coordinate::check_path(&path).ok()?;
-    Some(path.split('/').map(|word| (word != ANY_WORD).then(|| word.into())).collect())
 }
 
 /// Parses a pattern like versions before `Feature::ExactPaths`. A text without dots that begins

@@ -78,6 +78,10 @@ pub enum Feature {
     TextRows,
     /// Scrolls can expire, and changes are recorded with their details.
     Expiry,
+    /// Nodes search for any word of a question, and tenants have languages.
+    Questions,
+    /// Patterns have wildcards within the words of paths.
+    Wildcards,
     /// Tenants have weights.
     TenantWeights,
     /// Nodes limit lists of phexts and replies about many scrolls by their bytes.
@@ -107,6 +111,8 @@ impl Feature {
             Self::Revocations
             | Self::TextRows
             | Self::Expiry
+            | Self::Questions
+            | Self::Wildcards
             | Self::TenantWeights
             | Self::PagedReplies
             | Self::SplitKeyedBatches

@@ -38,6 +38,7 @@ mod collector;
 mod cursor;
 mod fold;
 mod index;
+mod language;
 mod needle;
 mod parse;
 mod query;
@@ -56,6 +57,7 @@ pub use cursor::CursorError;
 pub use index::{
     Index, IndexError, Scope, Segment, SegmentBuilder, SelectedText, Selection, Storage,
 };
+pub use language::{Language, UnknownLanguage};
 pub use query::{QUERY_BYTES_MAX, Query, QueryError, TERMS_MAX};
 pub use scan::Scan;
 pub use search::{Hit, LIMIT_MAX, Page, Search};

@@ -215,6 +215,8 @@ pub struct NewTenant {
     pub calls_per_day: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
     /// `sq` or `memory`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub profile: Option<&'static str>,

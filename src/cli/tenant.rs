@@ -28,7 +28,7 @@ pub enum TenantCommand {
     List(ListArgs),
     /// Show state, limits, profile and number of keys of a tenant.
     Show(TenantArgs),
-    /// Change limits, weight, profile or contact of a tenant.
+    /// Change limits, weight, language, profile or contact of a tenant.
     Set(change::SetArgs),
     /// Set the storage quota of a tenant.
     Quota(change::QuotaArgs),
@@ -75,6 +75,9 @@ pub struct AddArgs {
     /// Share of a busy node relative to other tenants, from 1 to 1000 [default: 1].
     #[arg(long, value_name = "N")]
     weight: Option<u32>,
+    /// Default language of searches, such as `german` or `de` [default: english].
+    #[arg(long, value_name = "NAME")]
+    language: Option<String>,
     /// Behaviour of `insert` and `select`.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
@@ -204,6 +207,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         rate_per_s: args.rate_per_s,
         calls_per_day: args.calls_per_day,
         weight: args.weight,
+        language: args.language,
         profile: args.profile.map(Profile::name),
     };
     let added = api::add_tenant(&http, &tenant).await?;

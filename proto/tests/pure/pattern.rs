@@ -17,6 +17,14 @@ fn covers(pattern: &str, coordinate: &str) -> bool {
     pattern.matches(&Coordinate::parse(coordinate).unwrap())
 }
 
+fn glob(pattern: &[u8], word: &[u8]) -> bool {
+    match pattern {
+        [] => word.is_empty(),
+        [b'*', rest @ ..] => (0..=word.len()).any(|at| glob(rest, &word[at..])),
+        [first, rest @ ..] => word.first() == Some(first) && glob(rest, &word[1..]),
+    }
+}
+
 /// A naive reference implementation of patterns, which compares printed coordinates.
 fn covers_by_text(pattern: &str, coordinate: &Coordinate) -> bool {
     let pattern: String = pattern.nfc().collect();
@@ -27,7 +35,16 @@ fn covers_by_text(pattern: &str, coordinate: &Coordinate) -> bool {
     };
     let words = split(&pattern, '/');
     let path = coordinate.path();
-    if path.as_ref().is_some_and(|path| begins(&words, &split(path, '/'))) {
+    let is_numeric = pattern.contains(char::is_numeric) && !pattern.contains(char::is_alphabetic);
+    let is_numeric = is_numeric && !pattern.contains(['_', '-']);
+    let is_below = |path: &str| {
+        let given = split(path, '/');
+        let has_wildcards = !is_numeric && words.len() <= given.len();
+        let mut pairs = words.iter().zip(&given);
+        begins(&words, &given)
+            || (has_wildcards && pairs.all(|(word, given)| glob(word.as_bytes(), given.as_bytes())))
+    };
+    if path.as_deref().is_some_and(is_below) {
         return true;
     }
     let letter = |c: char| c.is_ascii_alphabetic() || c == '_' || c == '-';
@@ -94,13 +111,38 @@ fn what_patterns_cover() {
         ("notes/*/x", "notes/todo/x", Some("notes/todo/y")),
         ("notes.*", "notes.1/a.1.1/1.1.1", Some("notes/todo")),
         ("agent.1/notes", "agent.1.1/notes.x.1/1.1.1", Some("agent.2.1/notes.x.1/1.1.1")),
+        ("*.md", "Blade Runner.md", Some("films/Blade Runner.md")),
+        ("*.md", ".md", Some("a.mdx")),
+        ("notes.*", "notes.md", Some("notes")),
+        ("Plugins/Daily*", "Plugins/Daily notes.md", Some("Plugins/My Daily")),
+        ("Plugins/Daily*", "Plugins/Daily/2026", Some("Plugins/daily")),
+        ("a*b*b", "a*bb", Some("ab")),
+        ("a*a/", "aa/x", Some("aa")),
+        ("2026*", "2026-01.md", Some("2025-01.md")),
+        ("log/2026-*-01", "log/2026-03-01", Some("log/2026-03-02")),
+        ("**/todo", "todo", Some("todos")),
+        ("**/todo", "a/b/todo/c", Some("a/b/done")),
+        ("**/*.md", "a/b/c.md", Some("a/b/c.txt")),
+        ("a/**/b/**/c", "a/b/x/b/y/c", Some("a/c/b")),
+        ("notes/**", "notes/a/b", Some("notes")),
+        ("*.2", "7.2.1/1.1.1/1.1.1", Some("report-v1.2")),
         ("*.*.*.*", "1.1.1.1/a.1.1/1.1.1", Some("1.1.1/1.1.1/1.1.1")),
     ] {
         assert!(covers(pattern, inside), "{pattern} should cover {inside}");
         if let Some(outside) = outside {
             assert!(!covers(pattern, outside), "{pattern} should not cover {outside}");
         }
+        let key = Coordinate::parse(inside).unwrap().to_key();
+        let ranges = Pattern::parse(pattern).unwrap().key_ranges();
+        assert!(ranges.iter().any(|range| within(range, &key)), "{pattern}");
     }
+}
+
+#[test]
+fn patterns_of_earlier_versions_need_no_wildcards() {
+    let needs = |text: &str| Pattern::parse(text).unwrap().needs_wildcards();
+    assert!(["*.md", "Plugins/Daily*", "**/todo", "notes/*.md"].into_iter().all(needs));
+    assert!(!["*", "notes/*/x", "1.5.*/3.7.3/*", "*.2", "agent.*/notes"].into_iter().any(needs));
 }
 
 #[test]
@@ -258,8 +300,8 @@ proptest! {
     /// A folder matches exactly the paths that begin with its whole words.
     #[test]
     fn a_folder_covers_what_is_below_it(folder in path_text(), other in path_text()) {
-        // In a pattern, the word `*` matches any word.
-        prop_assume!(folder.split('/').all(|word| word != "*"));
+        // In a pattern, `*` is a wildcard.
+        prop_assume!(!folder.contains('*'));
         let coordinate = |text: &str| Coordinate::parse(text).unwrap();
         let (below, beside) = (format!("{folder}/{other}"), format!("{folder}x/{other}"));
         let is_below = coordinate(&other).to_string();

@@ -1,9 +1,8 @@
 //! `list/{prefix}`: the coordinates that match a pattern, as lines or as JSON, on request with
 //! sizes, revisions and times.
 
-use ranch_proto::pattern::PatternError;
 use ranch_proto::schema::{ScanScrolls, Scroll};
-use ranch_proto::{Coordinate, Pattern, Shards};
+use ranch_proto::{Coordinate, Shards};
 use serde::Serialize;
 
 use crate::api::pages::{self, Pages, Render};
@@ -22,11 +21,8 @@ pub async fn respond<S: Shards>(
     prefix: &str,
 ) -> Result<Response, ApiError> {
     versions::reject_moment(call.query)?;
-    let pattern = Pattern::parse(prefix)?;
+    let pattern = scrolls::pattern(call, prefix)?;
     let exact_paths = scrolls::has_exact_paths(call);
-    if !exact_paths && !pattern.is_legacy_syntax() {
-        return Err(PatternError::new(prefix).into());
-    }
     let after = call.query.get("after").map(Coordinate::parse).transpose()?;
     let after = after.map(|after| scrolls::stored(after, exact_paths)).transpose()?;
     if call.query.get("group").is_some() {

@@ -4,13 +4,14 @@
 use bytes::Bytes;
 use http::header::{HeaderName, HeaderValue};
 use ranch_proto::coordinate::CoordinateError;
+use ranch_proto::pattern::PatternError;
 use ranch_proto::phext::{PhextName, is_delimiter};
 use ranch_proto::schema::{
     Command, GetScroll, Idempotency, Op, OpResult, OpStatus, ReadRequest, Scroll, op::Kind,
     read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
-use ranch_proto::{Coordinate, RequestId, Shards};
+use ranch_proto::{Coordinate, Pattern, RequestId, Shards};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::api::Call;
@@ -66,6 +67,42 @@ impl ScrollAddress {
 /// Whether each path has a scroll of its own, which all nodes must support.
 pub fn has_exact_paths<S: Shards>(call: &Call<'_, S>) -> bool {
     call.app.shards.directory().read().allows(Feature::ExactPaths)
+}
+
+/// Rejects a request for `what` until all nodes support its feature.
+pub fn require<S: Shards>(
+    call: &Call<'_, S>,
+    feature: Feature,
+    what: &str,
+) -> Result<(), ApiError> {
+    let directory = call.app.shards.directory().read();
+    if directory.allows(feature) {
+        return Ok(());
+    }
+    let (at, from) = (directory.version(), feature.since());
+    let reason = format!(
+        "{what} needs cluster version {from}, and the cluster is at {at}; upgrade all nodes, see \
+         `ranch status`"
+    );
+    Err(ApiError::NotNow { reason })
+}
+
+/// Parses a pattern that all nodes understand.
+pub fn pattern<S: Shards>(call: &Call<'_, S>, text: &str) -> Result<Pattern, ApiError> {
+    let pattern = Pattern::parse(text)?;
+    if !has_exact_paths(call) && !pattern.is_legacy_syntax() {
+        return Err(PatternError::new(text).into());
+    }
+    check_wildcards(call, &pattern)?;
+    Ok(pattern)
+}
+
+/// Rejects a pattern for which older nodes would silently find nothing.
+pub fn check_wildcards<S: Shards>(call: &Call<'_, S>, pattern: &Pattern) -> Result<(), ApiError> {
+    if pattern.needs_wildcards() {
+        require(call, Feature::Wildcards, "a pattern with wildcards")?;
+    }
+    Ok(())
 }
 
 /// The coordinate under which a scroll is stored. Until the cluster has exact paths, it is the one

@@ -21,7 +21,7 @@ use ranch_proto::schema::{
 use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId, Shards};
 
-use crate::api::Call;
+use crate::api::{Call, scrolls};
 use crate::audit::{self, Details};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -104,6 +104,14 @@ fn check_weight<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<
          all nodes, see `ranch status`"
     );
     Err(ApiError::NotNow { reason })
+}
+
+/// Whether records may have languages yet. If not, a record with a language is an error.
+fn check_language<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<bool, ApiError> {
+    match scrolls::require(call, Feature::Questions, "a language other than English") {
+        Err(error) if !tenant.language.is_empty() => Err(error),
+        allowed => Ok(allowed.is_ok()),
+    }
 }
 
 /// The location of a tenant's data, as the API shows it.

@@ -48,6 +48,7 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<R
     let pattern = call.query.get("in").map(Pattern::parse).transpose();
     let pattern = pattern.map_err(|_| ApiError::BadParameter { field: "in", expected })?;
     let pattern = pattern.unwrap_or(Pattern::ALL);
+    scrolls::check_wildcards(call, &pattern)?;
     let phext = match call.query.get("p") {
         Some(_) => scrolls::phext(call.query)?,
         None => String::new(),

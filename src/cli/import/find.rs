@@ -88,6 +88,7 @@ pub struct TenantSettings {
     rate_per_s: Option<f64>,
     calls_per_day: Option<u64>,
     weight: Option<u32>,
+    language: Option<String>,
     profile: Option<String>,
     admin_email: Option<String>,
 }
@@ -107,8 +108,9 @@ impl TenantSettings {
             key: None,
             rate_per_s: self.rate_per_s,
             calls_per_day: self.calls_per_day,
-            // Older routers reject the field.
+            // Older routers reject these fields.
             weight: self.weight.filter(|weight| *weight != 1),
+            language: self.language.filter(|language| language != "english"),
             profile: (self.profile.as_deref() == Some("memory")).then_some("memory"),
         }
     }

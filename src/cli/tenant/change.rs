@@ -1,4 +1,4 @@
-//! Changes limits, weight, profile and contact of a tenant, or purges it.
+//! Changes limits, weight, language, profile and contact of a tenant, or purges it.
 
 use std::str::FromStr;
 
@@ -32,6 +32,9 @@ pub struct SetArgs {
     /// Share of a busy node relative to other tenants, from 1 to 1000.
     #[arg(long, value_name = "N")]
     weight: Option<u32>,
+    /// Default language of searches, such as `german` or `de`.
+    #[arg(long, value_name = "NAME")]
+    language: Option<String>,
     /// Behaviour of `insert` and `select`.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
@@ -116,6 +119,7 @@ pub async fn set(args: SetArgs) -> Result<(), CliError> {
     put("rate_per_s", args.rate_per_s.map(Value::from));
     put("calls_per_day", args.calls_per_day.map(Value::from));
     put("weight", args.weight.map(Value::from));
+    put("language", args.language.map(Value::from));
     put("profile", args.profile.map(|profile| profile.name().into()));
     put("admin_email", args.email.map(Value::from));
     patch(&args.id, Value::Object(body), args.json, &args.admin).await

@@ -8,7 +8,7 @@ use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::{Deserialize, Serialize};
 
 use super::input::{self, ProfileName};
-use super::{check_weight, data_dir, keys, propose_for_tenant, status};
+use super::{check_language, check_weight, data_dir, keys, propose_for_tenant, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::date;
@@ -25,6 +25,7 @@ struct NewTenant {
     rate_per_s: Option<f64>,
     calls_per_day: Option<u64>,
     weight: Option<u64>,
+    language: Option<String>,
     profile: Option<ProfileName>,
 }
 
@@ -42,6 +43,7 @@ pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Response
     let secret = keys::secret(new.key.as_deref())?;
     let tenant = new.record()?;
     check_weight(call, &tenant)?;
+    check_language(call, &tenant)?;
     if call.app.shards.directory().read().tenants.contains_key(&id) {
         return Err(ApiError::TenantTaken { tenant: id });
     }
@@ -69,6 +71,7 @@ impl NewTenant {
             rate_per_s: self.rate_per_s.map(input::rate).transpose()?,
             calls_per_day: self.calls_per_day,
             weight: input::weight(self.weight)?,
+            language: input::language(self.language.as_deref())?,
             created_ms: date::now_ms(),
             ..TenantRecord::default()
         };

@@ -9,7 +9,7 @@ use ranch_proto::schema::{PatchTenant, TenantRecord, meta_command::Action};
 use serde::{Deserialize, Serialize};
 
 use super::input::{self, PatchField, ProfileName};
-use super::{check_weight, propose_for_tenant, show, status};
+use super::{check_language, check_weight, propose_for_tenant, show, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::response::{self, Response};
@@ -22,6 +22,7 @@ struct Changes {
     rate_per_s: PatchField<f64>,
     calls_per_day: PatchField<u64>,
     weight: PatchField<u64>,
+    language: PatchField<String>,
     profile: PatchField<ProfileName>,
     enabled: PatchField<bool>,
     admin_email: PatchField<String>,
@@ -44,6 +45,9 @@ pub async fn patch<S: Shards>(
     if !check_weight(call, patch.values.get_or_insert_default())? {
         // Every tenant has the default weight, and older nodes would reject the field.
         patch.fields.retain(|field| *field != i32::from(Field::Weight));
+    }
+    if !check_language(call, patch.values.get_or_insert_default())? {
+        patch.fields.retain(|field| *field != i32::from(Field::Language));
     }
     let tenant = propose_for_tenant(call, Action::PatchTenant(patch), "change tenant", id).await?;
     let keys = call.app.shards.directory().read().keys_of(id).count();
@@ -82,6 +86,10 @@ impl Changes {
         if self.weight.is_present() {
             values.weight = input::weight(self.weight.value())?;
             fields.push(Field::Weight);
+        }
+        if self.language.is_present() {
+            values.language = input::language(self.language.value().as_deref())?;
+            fields.push(Field::Language);
         }
         if self.profile.is_present() {
             values.set_profile(self.profile.value().unwrap_or(ProfileName::Sq).into());

@@ -3,6 +3,7 @@
 use ranch_api::MB;
 use ranch_proto::schema::Profile;
 use ranch_proto::tenant_load::WEIGHT_MAX;
+use ranch_search::Language;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -107,6 +108,15 @@ pub(super) fn weight(weight: Option<u64>) -> Result<u32, ApiError> {
             expected: "a whole number from 1 to 1000",
         }),
     }
+}
+
+/// Validates a language, and converts it to its stored form, in which the default is empty.
+pub(super) fn language(name: Option<&str>) -> Result<String, ApiError> {
+    let language = name.map(Language::parse).transpose();
+    let language = language
+        .map_err(|error| ApiError::BadSearch { field: "language", reason: error.to_string() })?;
+    let language = language.filter(|language| *language != Language::default());
+    Ok(language.map_or("", Language::name).to_owned())
 }
 
 /// Bytes as megabytes.

@@ -23,7 +23,9 @@ use ranch_proto::{RequestId, Shards, hex};
 
 pub use operations::OPERATIONS;
 
-use super::{check_weight, find_tenant, input, keys, propose, propose_for_tenant, status};
+use super::{
+    check_language, check_weight, find_tenant, input, keys, propose, propose_for_tenant, status,
+};
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
@@ -129,6 +131,7 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, A
     let id = tenant.id.clone();
     check_version(call)?;
     check_weight(call, tenant)?;
+    check_language(call, tenant)?;
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
     let response = BeginRestoreResponse {

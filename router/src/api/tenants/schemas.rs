@@ -10,7 +10,7 @@ const TENANT_FORM: &str = r#"{
     "additionalProperties": false,
     "required": [
         "tenant_id", "status", "shard", "data_dir", "quota_mb", "rate_per_s", "calls_per_day",
-        "profile", "admin_email", "created", "keys", "weight"
+        "profile", "admin_email", "created", "keys", "weight", "language"
     ],
     "properties": {
         "tenant_id": {"type": "string"},
@@ -24,6 +24,7 @@ const TENANT_FORM: &str = r#"{
         "admin_email": {"type": ["string", "null"]},
         "created": {"type": "string", "format": "date-time"},
         "keys": {"type": "integer", "minimum": 0},
+        "language": {"type": "string"},
         "weight": {"type": "integer", "minimum": 1}
     }
 }"#;
@@ -164,6 +165,7 @@ pub const NEW: &str = r#"{
         "rate_per_s": {"type": ["number", "null"], "exclusiveMinimum": 0},
         "calls_per_day": {"type": ["integer", "null"], "minimum": 1},
         "weight": {"type": ["integer", "null"], "minimum": 1, "maximum": 1000},
+        "language": {"type": ["string", "null"]},
         "profile": {"type": ["string", "null"], "enum": ["sq", "memory", null]}
     }
 }"#;
@@ -177,6 +179,7 @@ pub const CHANGES: &str = r#"{
         "rate_per_s": {"type": ["number", "null"], "exclusiveMinimum": 0},
         "calls_per_day": {"type": ["integer", "null"], "minimum": 0},
         "weight": {"type": ["integer", "null"], "minimum": 1, "maximum": 1000},
+        "language": {"type": ["string", "null"]},
         "profile": {"type": ["string", "null"], "enum": ["sq", "memory", null]},
         "enabled": {"type": "boolean"},
         "admin_email": {"type": ["string", "null"]}

@@ -33,6 +33,7 @@ pub(super) struct TenantInfo {
     created: String,
     keys: usize,
     weight: u32,
+    language: &'static str,
 }
 
 #[derive(Serialize)]
@@ -75,6 +76,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
         created: date::rfc3339(tenant.created_ms),
         keys,
         weight: tenant.effective_weight(),
+        language: ranch_search::Language::parse(&tenant.language).unwrap_or_default().name(),
     }
 }
 

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Items, ToolError};
-use crate::api::Call;
 use crate::api::versions::{self, Version};
 use crate::api::watch::{self, Watcher};
+use crate::api::{Call, scrolls};
 use crate::auth::Caller;
 use crate::change_feeds::{Cursor, SharedChange};
 use crate::error::ApiError;
@@ -99,6 +99,7 @@ pub async fn recent_changes<S: Shards>(
     let phext = phext.map(|name| super::phext(Some(&name))).transpose()?.unwrap_or_default();
     let pattern = pattern.as_deref().map(Pattern::parse).transpose();
     let pattern = pattern.map_err(ApiError::from)?.unwrap_or(Pattern::ALL);
+    scrolls::check_wildcards(call, &pattern)?;
     let list = ListChanges { phext, pattern: pattern.to_string(), ..ListChanges::default() };
     let outcome = match after {
         Some(after) => {

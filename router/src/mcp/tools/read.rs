@@ -1,8 +1,7 @@
 //! The tools that read.
 
-use ranch_proto::pattern::PatternError;
 use ranch_proto::schema::ScanScrolls;
-use ranch_proto::{Coordinate, Pattern, Shards};
+use ranch_proto::{Coordinate, Shards};
 use rmcp::model::CallToolResult;
 use serde::{Deserialize, Serialize};
 
@@ -96,10 +95,7 @@ pub async fn toc<S: Shards>(
 ) -> Result<(Items, bool), ApiError> {
     let exact_paths = scrolls::has_exact_paths(call);
     let pattern = pattern.as_deref().unwrap_or("*");
-    let parsed = Pattern::parse(pattern)?;
-    if !exact_paths && !parsed.is_legacy_syntax() {
-        return Err(PatternError::new(pattern).into());
-    }
+    let parsed = scrolls::pattern(call, pattern)?;
     let after = after.as_deref().map(Coordinate::parse).transpose()?;
     let after = after.map(|after| scrolls::stored(after, exact_paths)).transpose()?;
     let scan = ScanScrolls {
