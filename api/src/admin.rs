@@ -12,7 +12,8 @@ mod verify;
 
 pub use backup::{
     BackupInfo, BackupResult, BeginRestoreResponse, ExistingTenant, ExistingTenants,
-    ExpectedTotals, ExportPiece, ExportedTenant, FinishRestoreResponse, ShardExport,
+    ExpectedTotals, ExportPiece, ExportedTenant, ExportedTenants, FinishRestoreResponse,
+    ShardExport,
 };
 pub use cluster::{
     Backlog, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, TenantShard,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::backup::PART_BYTES;
 use ranch_proto::schema::export_reply::Content;
-use ranch_proto::schema::{ExportReply, ExportRequest, ExportedChunk};
+use ranch_proto::schema::{ExportReply, ExportRequest, ExportedChunk, ExportedTenants};
 use ranch_proto::{GroupId, ShardError};
 use ranch_store::{ExportPiece, ShardExport, StateError};
 
@@ -26,6 +26,8 @@ const IDLE_MAX: Duration = Duration::from_mins(10);
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum wait for this replica to catch up.
 const CATCH_UP_MAX: Duration = Duration::from_secs(3);
+/// Maximum tenants in one reply.
+const PAGE_TENANTS: usize = 4_000;
 
 /// The open exports of a node.
 #[derive(Default)]
@@ -81,10 +83,19 @@ impl BackupReader {
             return Ok(ExportReply { export: id, ..ExportReply::default() });
         }
         let mut cursor = export.cursor.lock().await;
-        let piece = cursor.read(request.piece).await?;
-        let content = match request.offset {
-            Some(offset) => Content::Bytes(part(piece, offset, request.length)?),
-            None => describe(piece),
+        let content = if let Some(from) = request.list_from {
+            Content::Tenants(page(&cursor.export, from))
+        } else if let Some(bits) = request.selection {
+            if !cursor.export.select(bits) {
+                return Err(ShardError::invalid("a piece of this export was already requested"));
+            }
+            Content::Selected(true)
+        } else {
+            let piece = cursor.read(request.piece).await?;
+            match request.offset {
+                Some(offset) => Content::Bytes(part(piece, offset, request.length)?),
+                None => describe(piece),
+            }
         };
         Ok(ExportReply { export: id, content: Some(content), ..ExportReply::default() })
     }
@@ -145,6 +156,13 @@ impl BackupReader {
         *export.last_used.lock() = Instant::now();
         Ok(export)
     }
+}
+
+fn page(export: &ShardExport, from: u64) -> ExportedTenants {
+    let from = usize::try_from(from).unwrap_or(usize::MAX);
+    let rest = export.tenants().get(from..).unwrap_or_default();
+    let tenants = rest.iter().take(PAGE_TENANTS).cloned().collect();
+    ExportedTenants { tenants, more: rest.len() > PAGE_TENANTS }
 }
 
 fn describe(piece: &ExportPiece) -> Content {

@@ -68,6 +68,26 @@ pub struct ExportedTenant {
     pub revision: u64,
     /// Time of the last write in milliseconds since the Unix epoch.
     pub last_write_ms: u64,
+    /// Time on the clock by which the tenant's scrolls expire; absent if none has an expiry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry_clock_ms: Option<u64>,
+    /// Grows whenever the expiry of a scroll is set, also without a new revision.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub expiry_changes: u64,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// `GET backup/copies/NAME/tenants`: a page of the tenants of an export.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct ExportedTenants {
+    /// In the order of their pieces.
+    pub tenants: Vec<ExportedTenant>,
+    /// Whether further tenants follow.
+    pub more: bool,
 }
 
 /// `POST backup/result`: the result of a run of `ranch backup`.

@@ -4,9 +4,9 @@
 mod last;
 
 use bytes::{Bytes, BytesMut};
-use http::StatusCode;
 use http::header::HeaderValue;
-use ranch_api::admin::{BackupInfo, ExportPiece, ExportedTenant, ShardExport};
+use http::{Method, StatusCode};
+use ranch_api::admin::{BackupInfo, ExportPiece, ExportedTenant, ExportedTenants, ShardExport};
 use ranch_proto::backup::{CHUNK_BYTES_MAX, PART_BYTES, encode_records};
 use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{self, ExportReply, ExportRequest, Record, TenantRecord, record};
@@ -14,8 +14,8 @@ use ranch_proto::shares::Owner;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, Shards, hex};
 
 use crate::api::describe::{
-    HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json_body, operation, query,
-    reply,
+    Body, HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json_body, operation,
+    query, reply,
 };
 use crate::api::tenants::audit;
 use crate::api::{Call, Methods};
@@ -42,6 +42,8 @@ pub enum Endpoint<'a> {
     Open,
     /// Closes an export.
     Close(&'a str),
+    /// Lists the tenants of an export, or selects some.
+    Tenants(&'a str),
     /// A piece of an export.
     Piece(&'a str, &'a str),
     /// The bytes of a piece.
@@ -60,6 +62,7 @@ impl<'a> Endpoint<'a> {
             ["result"] => Some(Self::Result),
             ["copies"] => Some(Self::Open),
             ["copies", copy] => Some(Self::Close(copy)),
+            ["copies", copy, "tenants"] => Some(Self::Tenants(copy)),
             ["copies", copy, piece] => Some(Self::Piece(copy, piece)),
             ["copies", copy, piece, "bytes"] => Some(Self::Bytes(copy, piece)),
             _ => None,
@@ -70,6 +73,7 @@ impl<'a> Endpoint<'a> {
         match self {
             Self::About | Self::Records | Self::Piece(..) | Self::Bytes(..) => Methods::READ,
             Self::Open | Self::Result => Methods::POST,
+            Self::Tenants(_) => Methods::READ_AND_POST,
             Self::Close(_) => Methods::DELETE,
         }
     }
@@ -133,6 +137,7 @@ pub async fn respond<S: Shards>(
             export_name(copy)?.request(call, request).await?;
             Ok(response::empty(StatusCode::NO_CONTENT))
         }
+        Endpoint::Tenants(copy) => tenants(call, &export_name(copy)?, body).await,
         Endpoint::Piece(copy, piece) => {
             let request = ExportRequest { piece: number(piece)?, ..ExportRequest::default() };
             let reply = export_name(copy)?.request(call, request).await?;
@@ -210,6 +215,33 @@ async fn open<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     Ok(response::json(StatusCode::CREATED, &export))
 }
 
+/// Lists the tenants of an export, or selects those whose pieces it provides.
+async fn tenants<S: Shards>(
+    call: &Call<'_, S>,
+    export: &ExportName,
+    body: &Bytes,
+) -> Result<Response, ApiError> {
+    let mut request = ExportRequest::default();
+    if call.method == Method::POST {
+        request.selection = Some(body.clone());
+    } else {
+        request.list_from = Some(call.query.number("offset")?.unwrap_or(0));
+    }
+    match export.request(call, request).await?.content {
+        Some(Content::Tenants(schema::ExportedTenants { tenants, more })) => {
+            let tenants = tenants.into_iter().map(describe_tenant).collect();
+            Ok(response::json(StatusCode::OK, &ExportedTenants { tenants, more }))
+        }
+        Some(Content::Selected(_)) => Ok(response::empty(StatusCode::NO_CONTENT)),
+        _ => Err(ApiError::Refused {
+            reason: format!(
+                "node {} cannot list the tenants of an export: upgrade it",
+                export.node
+            ),
+        }),
+    }
+}
+
 /// All bytes of a chunk. The node sends them in parts.
 async fn bytes<S: Shards>(
     call: &Call<'_, S>,
@@ -278,26 +310,30 @@ fn number(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| NOT_ONE)
 }
 
-/// The description of a piece; `None` if the node sent bytes instead.
+/// The description of a piece; `None` if the node sent something else.
 fn describe(content: Content) -> Option<ExportPiece> {
     match content {
         Content::Chunk(chunk) => {
             Some(ExportPiece::Chunk { digest: hex::encode(&chunk.digest), bytes: chunk.length })
         }
-        Content::Tenant(schema::ExportedTenant { tenant, generation, totals }) => {
-            let totals = totals.unwrap_or_default();
-            Some(ExportPiece::Tenant(ExportedTenant {
-                tenant_id: tenant,
-                generation,
-                scrolls: totals.scrolls,
-                storage_bytes: totals.storage_bytes,
-                phexts: totals.phexts,
-                revision: totals.revision,
-                last_write_ms: totals.last_write_ms,
-            }))
-        }
+        Content::Tenant(tenant) => Some(ExportPiece::Tenant(describe_tenant(tenant))),
         Content::End(_) => Some(ExportPiece::End(true)),
-        Content::Bytes(_) => None,
+        Content::Bytes(_) | Content::Tenants(_) | Content::Selected(_) => None,
+    }
+}
+
+fn describe_tenant(exported: schema::ExportedTenant) -> ExportedTenant {
+    let totals = exported.totals.unwrap_or_default();
+    ExportedTenant {
+        tenant_id: exported.tenant,
+        generation: exported.generation,
+        scrolls: totals.scrolls,
+        storage_bytes: totals.storage_bytes,
+        phexts: totals.phexts,
+        revision: totals.revision,
+        last_write_ms: totals.last_write_ms,
+        expiry_clock_ms: totals.expiry_clock_ms,
+        expiry_changes: totals.expiry_changes,
     }
 }
 
@@ -309,6 +345,9 @@ const PIECE: Parameter =
 const OFFSET: Parameter = query("offset", NUMBER, "Number of bytes to skip (default: 0).");
 const LENGTH: Parameter =
     query("length", NUMBER, "Maximum bytes; with this or `offset`, at most 1 MiB.");
+const SKIPPED: Parameter = query("offset", NUMBER, "Number of tenants to skip (default: 0).");
+const SELECTION: Body =
+    Body { content_type: "application/octet-stream", schema: BINARY, required: true };
 const SHARD: Parameter = query("shard", NUMBER, "The shard's id.");
 const DESCRIBED: &[Reply] = &[reply(200, &[("application/json", OBJECT)], "The requested data.")];
 const OPENED: &[Reply] = &[reply(201, &[("application/json", OBJECT)], "The open export.")];
@@ -345,6 +384,21 @@ pub static OPERATIONS: &[Operation] = &[
         OPENED,
     ),
     operation(HttpMethod::Delete, "admin/backup/copies/{copy}", "Close an export", &[COPY], CLOSED),
+    operation(
+        HttpMethod::Get,
+        "admin/backup/copies/{copy}/tenants",
+        "List the tenants of an export with their totals",
+        &[COPY, SKIPPED],
+        DESCRIBED,
+    ),
+    operation(
+        HttpMethod::Post,
+        "admin/backup/copies/{copy}/tenants",
+        "Limit an export to some tenants: a bit for each listed one, least significant bit first",
+        &[COPY],
+        REPORTED,
+    )
+    .with_body(SELECTION),
     operation(
         HttpMethod::Get,
         "admin/backup/copies/{copy}/{piece}",

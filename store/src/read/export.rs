@@ -3,6 +3,8 @@
 //! A thread holds a database snapshot. It reads when the first piece is requested, one piece ahead,
 //! and ends after the last piece or when the receiver is gone. The rows that it read of a tenant
 //! must match the tenant's totals, because a backup that lacks scrolls is worthless.
+//!
+//! The totals of all tenants are known from the start, so a backup can select those that changed.
 
 use std::sync::Arc;
 
@@ -41,11 +43,17 @@ pub enum ExportPiece {
 #[derive(Debug)]
 pub struct ShardExport {
     applied: u64,
+    tenants: Vec<ExportedTenant>,
+    selection: Selection,
     /// Starts the thread's reading.
-    begin: Option<oneshot::Sender<()>>,
+    begin: Option<oneshot::Sender<Selection>>,
     pieces: Pieces,
 }
 
+/// A bit for each tenant, least significant bit first; `None` for all tenants.
+type Selection = Option<Bytes>;
+/// The log index of an export, and its tenants.
+type Opened = Result<(u64, Vec<ExportedTenant>), StateError>;
 type Pieces = mpsc::Receiver<Result<ExportPiece, StateError>>;
 type PieceSender = mpsc::Sender<Result<ExportPiece, StateError>>;
 
@@ -72,13 +80,25 @@ impl ShardExport {
             let _ = last.transpose().map(|last| out.blocking_send(last).is_ok());
         });
         spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
-        let applied = opening.await.map_err(|_| LOST)??;
-        Ok(Self { applied, begin: Some(begin), pieces })
+        let (applied, tenants) = opening.await.map_err(|_| LOST)??;
+        Ok(Self { applied, tenants, selection: None, begin: Some(begin), pieces })
     }
 
     /// Index of the last log entry that the export includes.
     pub fn applied(&self) -> u64 {
         self.applied
+    }
+
+    /// All tenants with their totals, in the order of their pieces.
+    pub fn tenants(&self) -> &[ExportedTenant] {
+        &self.tenants
+    }
+
+    /// Limits the pieces to the [`ShardExport::tenants`] whose bit is set, least significant bit
+    /// first. Returns false, without any effect, once a piece has been requested.
+    pub fn select(&mut self, bits: Bytes) -> bool {
+        self.selection = Some(bits);
+        self.begin.is_some()
     }
 
     /// The next piece. None follows [`ExportPiece::End`].
@@ -88,7 +108,7 @@ impl ShardExport {
     pub async fn next(&mut self) -> Result<ExportPiece, StateError> {
         if let Some(begin) = self.begin.take() {
             // If the thread has ended, `pieces` has its error or is closed.
-            let _ = begin.send(());
+            let _ = begin.send(self.selection.take());
         }
         self.pieces.recv().await.ok_or(LOST)?
     }
@@ -98,28 +118,36 @@ impl ShardExport {
 fn read(
     store: &StateStore,
     group: GroupId,
-    opened: oneshot::Sender<Result<u64, StateError>>,
-    beginning: oneshot::Receiver<()>,
+    opened: oneshot::Sender<Opened>,
+    beginning: oneshot::Receiver<Selection>,
     out: &PieceSender,
 ) -> Result<Option<ExportPiece>, StateError> {
     let view = View::snapshot(store);
-    let applied = applied(&view, group);
-    let usable = applied.is_ok();
-    // Sending fails if the caller of `open` is gone.
-    if opened.send(applied).is_err() || !usable || beginning.blocking_recv().is_err() {
-        return Ok(None);
-    }
-    for (tenant, usage) in tenants(&view, group)? {
-        if !export_tenant(&view, group, &tenant, &usage, out)? {
+    let listed = applied(&view, group).and_then(|applied| Ok((applied, tenants(&view, group)?)));
+    // Sending fails if the caller of `open` is gone. Then `beginning` is closed, too.
+    let tenants = match listed {
+        Ok((applied, tenants)) => {
+            let totals = tenants.iter().map(|(exported, _)| exported.clone());
+            let _ = opened.send(Ok((applied, totals.collect())));
+            tenants
+        }
+        Err(error) => {
+            store.record_damage(&error);
+            let _ = opened.send(Err(error));
             return Ok(None);
         }
-        let mut totals = Usage::default();
-        usage.fill(&mut totals);
-        // Which names count depends on when a scroll was stored, which a restore changes.
-        (totals.storage_bytes, totals.name_bytes) = (usage.storage_bytes, 0);
-        let exported =
-            ExportedTenant { tenant, generation: usage.generation, totals: Some(totals) };
-        if out.blocking_send(Ok(ExportPiece::Tenant(exported))).is_err() {
+    };
+    let Ok(selection) = beginning.blocking_recv() else { return Ok(None) };
+    for (position, (exported, usage)) in tenants.into_iter().enumerate() {
+        let is_set = |bits: &Bytes| {
+            bits.get(position / 8).is_some_and(|byte| byte & (1 << (position % 8)) != 0)
+        };
+        if !selection.as_ref().is_none_or(is_set) {
+            continue;
+        }
+        if !export_tenant(&view, group, &exported.tenant, &usage, out)?
+            || out.blocking_send(Ok(ExportPiece::Tenant(exported))).is_err()
+        {
             return Ok(None);
         }
     }
@@ -131,12 +159,18 @@ fn applied(view: &View<'_>, group: GroupId) -> Result<u64, StateError> {
     Ok(decode_applied(&row)?.last.map_or(0, |id| id.index))
 }
 
-fn tenants(view: &View<'_>, group: GroupId) -> Result<Vec<(String, UsageRow)>, StateError> {
+fn tenants(view: &View<'_>, group: GroupId) -> Result<Vec<(ExportedTenant, UsageRow)>, StateError> {
     let mut tenants = Vec::new();
     view.for_each_uncached(keys::kind_bounds(group, Kind::Usage), |key, row| {
         let tenant =
             keys::read_usage(key).map_err(|source| StateError::Key { what: "usage", source })?;
-        tenants.push((tenant.to_owned(), UsageRow::decode(row)?));
+        let usage = UsageRow::decode(row)?;
+        let mut totals = Usage::default();
+        usage.fill(&mut totals);
+        // Which names count depends on when a scroll was stored, which a restore changes.
+        (totals.storage_bytes, totals.name_bytes) = (usage.storage_bytes, 0);
+        let (tenant, generation) = (tenant.to_owned(), usage.generation);
+        tenants.push((ExportedTenant { tenant, generation, totals: Some(totals) }, usage));
         Ok(true)
     })?;
     Ok(tenants)

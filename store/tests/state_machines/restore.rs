@@ -219,6 +219,29 @@ fn a_backup_shows_one_moment() {
     assert!(same > 0 && after != before.0, "{same} of {}", after.len());
 }
 
+#[test]
+fn an_export_lists_all_tenants_and_reads_only_selected_ones() {
+    let replica = original();
+    let (_, tenants) = exported(&replica);
+    block_on(async {
+        for (bits, selected) in [(vec![], 0), (vec![0], 0), (vec![1], 1)] {
+            let mut source = ShardExport::open(replica.store(), GROUP).await.unwrap();
+            assert_eq!(source.tenants(), tenants);
+            assert!(source.select(bits.into()));
+            let (mut chunks, mut read) = (0, Vec::new());
+            loop {
+                match source.next().await.unwrap() {
+                    ExportPiece::Chunk(_) => chunks += 1,
+                    ExportPiece::Tenant(tenant) => read.push(tenant),
+                    ExportPiece::End => break,
+                }
+            }
+            assert_eq!((&read[..], chunks > 0), (&tenants[..selected], selected > 0));
+            assert!(!source.select(vec![1].into()), "a selection must precede the pieces");
+        }
+    });
+}
+
 fn from_backup(id: &str) -> RestoreTenant {
     let restored = RestoredFrom { backup: vec![4; 32].into(), enabled: true, complete: true };
     RestoreTenant {
