@@ -248,6 +248,7 @@ impl<'a> Restore<'a> {
             phexts: tenant.phexts,
             revision: tenant.revision,
             last_write_ms: tenant.last_write_ms,
+            expiry_clock_ms: None,
             new_key: is_single,
         };
         let finished = self.api.finish(name, &expected).await?;

@@ -7,6 +7,7 @@
 mod addresses;
 pub(crate) mod admin_key;
 pub(crate) mod expire_history;
+pub(crate) mod expire_scrolls;
 mod leader_balance;
 mod membership_changes;
 mod membership_plan;

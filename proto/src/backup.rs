@@ -14,8 +14,10 @@ use crate::phext::PHEXT_NAME_BYTES_MAX;
 use crate::schema::{BackupChunk, BackupRecords, BackupScroll, Record};
 use crate::value::{SCROLL_MAX, scroll_cost};
 
-/// The only version of chunks and records.
+/// The version of records, and of chunks whose scrolls do not expire.
 const VERSION: u32 = 1;
+/// The version of other chunks. An earlier release would restore their scrolls without expiry.
+const VERSION_WITH_EXPIRY: u32 = 2;
 /// Minimum size of a chunk, in bytes, unless it is the last one or precedes a large scroll.
 const CHUNK_BYTES_MIN: usize = 256 << 10;
 /// Average number of bytes after the minimum until a chunk ends.
@@ -99,7 +101,9 @@ fn is_boundary(scroll: &BackupScroll, size: usize) -> bool {
 }
 
 fn encode(scrolls: Vec<BackupScroll>) -> Chunk {
-    let bytes: Bytes = BackupChunk { version: VERSION, scrolls }.encode_to_vec().into();
+    let expires = scrolls.iter().any(|scroll| scroll.expires_ms > 0);
+    let version = if expires { VERSION_WITH_EXPIRY } else { VERSION };
+    let bytes: Bytes = BackupChunk { version, scrolls }.encode_to_vec().into();
     Chunk { digest: digest(&bytes), bytes }
 }
 
@@ -113,10 +117,7 @@ pub enum BackupError {
         reason: String,
     },
     /// An unknown format version.
-    #[error(
-        "it has format {found}, but this binary reads format {VERSION}: use the release that wrote \
-         it"
-    )]
+    #[error("it has format {found}, which this binary cannot read: use the release that wrote it")]
     Version {
         /// The version in the file.
         found: u32,
@@ -138,7 +139,7 @@ pub enum BackupError {
 pub fn decode(bytes: Bytes) -> Result<Vec<BackupScroll>, BackupError> {
     let chunk = BackupChunk::decode(bytes)
         .map_err(|error| BackupError::Malformed { reason: error.to_string() })?;
-    if chunk.version != VERSION {
+    if !matches!(chunk.version, VERSION | VERSION_WITH_EXPIRY) {
         return Err(BackupError::Version { found: chunk.version });
     }
     for scroll in &chunk.scrolls {
@@ -208,7 +209,7 @@ mod tests {
             modified_ms: 9,
             hash: xxh3_128(text.as_bytes()).to_be_bytes().to_vec().into(),
             text: text.to_owned().into(),
-            shared_path: false,
+            ..BackupScroll::default()
         }
     }
 
@@ -296,7 +297,7 @@ mod tests {
         let error = decode(damaged.into()).unwrap_err().to_string();
         assert!(error.contains("1.1.1/1.1.1/1.1.2") && error.contains("hash"), "{error}");
         assert!(decode(bytes.slice(..bytes.len() - 1)).is_err());
-        let newer = BackupChunk { version: 2, scrolls: Vec::new() }.encode_to_vec();
-        assert_eq!(decode(newer.into()), Err(BackupError::Version { found: 2 }));
+        let newer = BackupChunk { version: 3, scrolls: Vec::new() }.encode_to_vec();
+        assert_eq!(decode(newer.into()), Err(BackupError::Version { found: 3 }));
     }
 }

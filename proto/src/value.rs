@@ -11,6 +11,8 @@
 //!            | header, but its first byte is 0x05, then since u64 written u32
 //! ```
 //!
+//! If the scroll expires, 0x80 is added to the first byte, and `expires_ms u64` follows the hash.
+//!
 //! A text of more than [`INLINE_MAX`] bytes has rows of its own, see [`TextRows`]. The body row is
 //! then a manifest without a text. Before cluster version 4, this limit was [`WHOLE_MAX`], and the
 //! first builds had none, so existing body rows may be longer.
@@ -24,7 +26,7 @@ use crate::phext::SCROLL_BYTES_MAX;
 
 /// Maximum bytes of the first line in a header row.
 pub const FIRST_LINE_MAX: usize = 256;
-/// Size of an encoded [`ScrollHeader`], in bytes.
+/// Size of an encoded [`ScrollHeader`] without a deadline, in bytes.
 pub const HEADER_BYTES: usize = 45;
 /// Maximum size of a text that is stored in its body row, in bytes. A change may copy such a text.
 pub const INLINE_MAX: u64 = 4 << 10;
@@ -54,6 +56,8 @@ const VERSION_IN_PARTS_SINCE: u8 = 3;
 const VERSION_WITHOUT_HASH: u8 = 4;
 /// The version of a manifest of a short text, or of one with chunks.
 const VERSION_WITH_CHUNKS: u8 = 5;
+/// Flag in the version of a row whose header has a deadline.
+const EXPIRES: u8 = 0x80;
 /// The text continues after the first line in the header row.
 const MORE: u8 = 1;
 /// The first line is the whole text.
@@ -72,6 +76,8 @@ pub struct ScrollHeader {
     pub length: u32,
     /// XXH3-128 of the text; `None` if the text has appended chunks.
     pub hash: Option<u128>,
+    /// The deadline on the tenant's expiry clock; 0 if the scroll does not expire.
+    pub expires_ms: u64,
 }
 
 /// Where a text with rows of its own is stored: first in parts, as it was written, and then in
@@ -208,7 +214,14 @@ impl ScrollHeader {
     #[must_use]
     pub fn describe(text: &[u8], revision: u64, created_ms: u64, modified_ms: u64) -> Self {
         let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
-        Self { revision, created_ms, modified_ms, length, hash: Some(xxh3_128(text)) }
+        Self {
+            revision,
+            created_ms,
+            modified_ms,
+            length,
+            hash: Some(xxh3_128(text)),
+            expires_ms: 0,
+        }
     }
 
     /// This header with the hash of its whole `text`, which is computed unless it is stored.
@@ -219,12 +232,19 @@ impl ScrollHeader {
 
     /// Appends the encoded header to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(if self.hash.is_some() { VERSION } else { VERSION_WITHOUT_HASH });
+        self.encode_as(if self.hash.is_some() { VERSION } else { VERSION_WITHOUT_HASH }, out);
+    }
+
+    fn encode_as(&self, version: u8, out: &mut Vec<u8>) {
+        out.push(if self.expires_ms > 0 { version | EXPIRES } else { version });
         out.extend_from_slice(&self.revision.to_be_bytes());
         out.extend_from_slice(&self.created_ms.to_be_bytes());
         out.extend_from_slice(&self.modified_ms.to_be_bytes());
         out.extend_from_slice(&self.length.to_be_bytes());
         out.extend_from_slice(&self.hash.unwrap_or(0).to_be_bytes());
+        if self.expires_ms > 0 {
+            out.extend_from_slice(&self.expires_ms.to_be_bytes());
+        }
     }
 
     /// Decodes the header at the beginning of a row, and returns it with the rest of the row.
@@ -232,12 +252,12 @@ impl ScrollHeader {
     /// # Errors
     /// If the version is unknown or the row is too short.
     pub fn decode(row: &[u8]) -> Result<(Self, &[u8]), ValueError> {
-        match row.first() {
-            Some(&VERSION) => Self::fields(row),
-            Some(&VERSION_WITHOUT_HASH) => {
+        match version_of(row) {
+            Some(VERSION) => Self::fields(row),
+            Some(VERSION_WITHOUT_HASH) => {
                 Self::fields(row).map(|(header, rest)| (Self { hash: None, ..header }, rest))
             }
-            Some(&found) => Err(ValueError::Version { found }),
+            Some(_) => Err(ValueError::Version { found: row[0] }),
             None => Err(ValueError::Truncated { found: 0 }),
         }
     }
@@ -246,15 +266,26 @@ impl ScrollHeader {
     fn fields(row: &[u8]) -> Result<(Self, &[u8]), ValueError> {
         let truncated = ValueError::Truncated { found: row.len() };
         let (fixed, rest) = row.split_first_chunk::<HEADER_BYTES>().ok_or(truncated)?;
+        let (expires_ms, rest) = if fixed[0] & EXPIRES == 0 {
+            (0, rest)
+        } else {
+            let (expires_ms, rest) = rest.split_first_chunk().ok_or(truncated)?;
+            (u64::from_be_bytes(*expires_ms), rest)
+        };
         let header = Self {
             revision: u64::from_be_bytes(field(fixed, 1)),
             created_ms: u64::from_be_bytes(field(fixed, 9)),
             modified_ms: u64::from_be_bytes(field(fixed, 17)),
             length: u32::from_be_bytes(field(fixed, 25)),
             hash: Some(u128::from_be_bytes(field(fixed, 29))),
+            expires_ms,
         };
         Ok((header, rest))
     }
+}
+
+fn version_of(row: &[u8]) -> Option<u8> {
+    row.first().map(|first| first & !EXPIRES)
 }
 
 fn field<const N: usize>(fixed: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
@@ -323,14 +354,13 @@ pub fn encode_body_row(header: &ScrollHeader, text: &[u8], out: &mut Vec<u8>) {
 /// Writes the manifest of a scroll to `out`, replacing its contents.
 pub fn encode_manifest(header: &ScrollHeader, rows: TextRows, out: &mut Vec<u8>) {
     out.clear();
-    header.encode(out);
     if !rows.is_legacy(header.length) {
-        out[0] = VERSION_WITH_CHUNKS;
+        header.encode_as(VERSION_WITH_CHUNKS, out);
         out.extend_from_slice(&rows.to_bytes());
     } else if rows.since == 0 {
-        out[0] = VERSION_IN_PARTS;
+        header.encode_as(VERSION_IN_PARTS, out);
     } else {
-        out[0] = VERSION_IN_PARTS_SINCE;
+        header.encode_as(VERSION_IN_PARTS_SINCE, out);
         out.extend_from_slice(&rows.since.to_be_bytes());
     }
 }
@@ -340,7 +370,7 @@ pub fn encode_manifest(header: &ScrollHeader, rows: TextRows, out: &mut Vec<u8>)
 /// # Errors
 /// If the version is unknown or the row is malformed.
 pub fn decode_body_row(row: &[u8]) -> Result<BodyRow<'_>, ValueError> {
-    if row.first() == Some(&VERSION_WITH_CHUNKS) {
+    if version_of(row) == Some(VERSION_WITH_CHUNKS) {
         let (header, rest) = ScrollHeader::fields(row)?;
         let malformed = ValueError::Length { expected: header.length, found: rest.len() };
         let Some((rows, [])) = TextRows::decode(rest) else { return Err(malformed) };
@@ -348,9 +378,9 @@ pub fn decode_body_row(row: &[u8]) -> Result<BodyRow<'_>, ValueError> {
         let manifest = BodyRow::InParts(ScrollHeader { hash, ..header }, rows);
         return (rows.written <= header.length).then_some(manifest).ok_or(malformed);
     }
-    if let Some(version @ (&VERSION_IN_PARTS | &VERSION_IN_PARTS_SINCE)) = row.first() {
+    if let Some(version @ (VERSION_IN_PARTS | VERSION_IN_PARTS_SINCE)) = version_of(row) {
         let (header, rest) = ScrollHeader::fields(row)?;
-        let since = match *version {
+        let since = match version {
             VERSION_IN_PARTS => rest.is_empty().then_some(0),
             _ => rest.try_into().ok().map(u64::from_be_bytes),
         };

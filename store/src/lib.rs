@@ -42,10 +42,12 @@ pub use history::change_rows::VERSION_COST;
 pub use history::change_waiters::Waiter;
 pub use history::clock::CLOCK_JUMP_MS;
 pub use meta::MetaFeed;
+pub use read::expiry::{DueTenant, ShardExpiry};
 pub use read::export::{ExportPiece, ShardExport};
 pub use read::reader::ShardReader;
 pub use rocks::blob_gc::DiskSpace;
 pub use rocks::damage::DamageMarker;
+pub use scrolls::tenant_clock::EXPIRY_GRACE_MS;
 pub use shard::{
     DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, IDEMPOTENCY_MS, READ_BYTES_MAX,
     STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, dedup_id, is_postponed,

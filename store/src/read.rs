@@ -3,6 +3,7 @@
 pub(crate) mod appended_texts;
 pub(crate) mod changes;
 pub(crate) mod expired_history;
+pub(crate) mod expiry;
 pub(crate) mod export;
 pub(crate) mod reader;
 pub(crate) mod scan;

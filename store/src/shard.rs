@@ -122,11 +122,13 @@ impl ShardMachine {
         totals: &Arc<ShardTotals>,
         waiters: &Arc<Waiters>,
     ) -> Result<Self, StateError> {
+        let clock = Clock::load(store, group)?;
+        totals.expiry.set_timer(clock.timer());
         Ok(Self {
             group,
             executor: ScrollExecutor::open(store, group, totals, waiters)?,
             changes_state: ChangesState::load(store, group)?,
-            clock: Clock::load(store, group)?,
+            clock,
             calls: CallCounters::new(Arc::clone(store), group),
             dedup: DedupWindow::load(store, group)?,
             idempotency_keys: IdempotencyKeys::new(Arc::clone(store), group),
@@ -395,6 +397,9 @@ impl ShardMachine {
                     None => result.status = OpStatus::OpAborted.into(),
                 }
             }
+            if result.status == OK {
+                result = self.executor.repeated_with_ttl(&command.tenant, op, result)?;
+            }
             results.push(result);
         }
         Ok(repeated_answer(results))
@@ -450,6 +455,8 @@ impl Machine for ShardMachine {
         }
         self.executor.begin_entry(entry.version, records_changes, self.clock.has_history_clock());
         let now = self.clock.advance(stamp_ms);
+        let has_time = self.clock.advance_timer(entry.clock);
+        self.executor.set_timer(self.clock.timer(), has_time);
         let time = EntryTime { index, stamp_ms, age_ms: now.age_ms, expiry: now.expiry };
         if entry.version >= Feature::CommandAge.since() {
             self.dedup.begin_refusing(index, entry.version);
@@ -511,8 +518,10 @@ pub fn dedup_id(command: &Command) -> Option<RequestId> {
     Some(RequestId(mixed.to_be_bytes()))
 }
 
+/// Whether a command must not be applied twice. Repeating an expiry does no harm, and a million of
+/// them must not push the request ids of clients out of the window.
 fn writes(command: &Command) -> bool {
-    command.ops.iter().any(|op| op.kind != i32::from(OpKind::Read))
+    command.ops.iter().any(|op| !matches!(op.kind(), OpKind::Read | OpKind::Expire))
 }
 
 fn has_changed_something(command: &Command, results: &[OpResult]) -> bool {

@@ -349,7 +349,7 @@ mod tests {
 
     fn entry(index: u64, bytes: usize) -> Entry {
         let commands = vec![Command { tenant: "t".repeat(bytes), ..Command::default() }];
-        let entry = ShardEntry { version: 1, stamp_ms: 1, commands }.encode_to_vec();
+        let entry = ShardEntry { version: 1, stamp_ms: 1, commands, clock: None }.encode_to_vec();
         let payload = Payload::Normal(entry.into());
         Entry { log_id: LogId { term: 1, leader: 1, index }, payload }
     }

@@ -149,8 +149,12 @@ impl Tenant {
     fn run(&mut self, command: Command) -> Vec<OpResult> {
         let index = self.next_index;
         self.next_index += 1;
-        let entry =
-            ShardEntry { version: FORMATS.max, stamp_ms: index + 1, commands: vec![command] };
+        let entry = ShardEntry {
+            version: FORMATS.max,
+            stamp_ms: index + 1,
+            commands: vec![command],
+            clock: None,
+        };
         let entry = Entry {
             log_id: LogId { term: 1, leader: 1, index },
             payload: Payload::Normal(entry.encode_to_vec().into()),

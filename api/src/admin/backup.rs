@@ -154,6 +154,9 @@ pub struct ExpectedTotals {
     pub revision: u64,
     /// Time of the last write in milliseconds since the Unix epoch.
     pub last_write_ms: u64,
+    /// The clock by which its scrolls expire, as it was at the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry_clock_ms: Option<u64>,
     /// Whether to create a key if the tenant has none.
     #[serde(default)]
     pub new_key: bool,

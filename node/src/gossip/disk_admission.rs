@@ -203,7 +203,7 @@ fn shortage(
 pub(crate) fn frees_space(command: &Command) -> bool {
     let purges = command.generation.as_ref().is_some_and(|generation| generation.purge);
     let removes = |op: &Op| match op.kind() {
-        op::Kind::Delete => true,
+        op::Kind::Delete | op::Kind::Expire => true,
         op::Kind::Write => op.text.is_empty(),
         _ => false,
     };

@@ -1,5 +1,5 @@
 //! Gossip between nodes, several times a second: whether disks are full, how far logs are on disk,
-//! and which groups each node leads.
+//! which groups each node leads, and what the clock of its machine shows.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
         name: context.node_config.name.clone(),
         addr: context.node_config.addr.clone(),
         oldest_router: replicas.routers.oldest_follower(),
-        clock: None,
+        clock: Some(context.store.clocks().now()),
     }
 }
 
@@ -58,6 +58,9 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
     if !received.addr.is_empty() {
         replicas.context.links.learn_address(node, &received.addr);
         replicas.claims.merge(node, received);
+    }
+    if let Some(clock) = received.clock {
+        replicas.context.store.clocks().observe(clock);
     }
     replicas.routers.merge(received);
     replicas.log_positions.merge(received)

@@ -44,7 +44,7 @@ impl EntryCodec for MetaCodec {
         ""
     }
 
-    fn encode(version: u32, stamp_ms: u64, commands: Vec<MetaCommand>) -> Bytes {
+    fn encode(&self, version: u32, stamp_ms: u64, commands: Vec<MetaCommand>) -> Bytes {
         // An entry that raises the cluster version has the new version already, so that a binary
         // that does not support it does not apply the entry.
         let versions = commands.iter().map(|command| match &command.action {
@@ -88,7 +88,7 @@ impl MetaGroup {
         N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
     {
         let core = GroupCore::build(options, log, machine, network).await?;
-        let proposer = Proposer::start(options, &core);
+        let proposer = Proposer::start(options, &core, MetaCodec);
         Ok(Self { core, proposer, feed })
     }
 

@@ -44,7 +44,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
 
 /// Encodes the entries of a state machine, and decodes their results.
-pub(super) trait EntryCodec: Send + 'static {
+pub(super) trait EntryCodec: Send + Sync + 'static {
     /// A command of the state machine.
     type Command: Send + 'static;
     /// Result of applying a command.
@@ -62,7 +62,7 @@ pub(super) trait EntryCodec: Send + 'static {
     /// The tenant that pays for a command; empty for commands of the cluster itself.
     fn tenant(command: &Self::Command) -> &str;
     /// Encodes an entry with these commands for the given cluster version.
-    fn encode(version: u32, stamp_ms: u64, commands: Vec<Self::Command>) -> Bytes;
+    fn encode(&self, version: u32, stamp_ms: u64, commands: Vec<Self::Command>) -> Bytes;
     /// The results of an entry's commands, or `None` if they come from another state machine.
     fn outcomes(applied: ApplyResult) -> Option<Vec<Self::Outcome>>;
 }
@@ -108,11 +108,12 @@ impl<C: EntryCodec> Clone for Proposer<C> {
 
 impl<C: EntryCodec> Proposer<C> {
     /// Starts the proposer of a group.
-    pub(super) fn start(options: &GroupOptions, core: &GroupCore) -> Self {
+    pub(super) fn start(options: &GroupOptions, core: &GroupCore, codec: C) -> Self {
         let (queue, commands) = mpsc::channel(options.queue);
         let admission = Arc::clone(&options.admission);
         let pause = ProposalPause::new();
-        let batcher = Batcher::<C> {
+        let batcher = Batcher {
+            codec,
             core: core.clone(),
             version: options.version.clone(),
             stamp_ms: 0,
@@ -191,6 +192,7 @@ type InFlightEntry<C> =
 
 /// The proposer's task.
 struct Batcher<C: EntryCodec> {
+    codec: C,
     core: GroupCore,
     version: ClusterVersion,
     /// Time of the last entry, in milliseconds.
@@ -327,8 +329,10 @@ impl<C: EntryCodec> Batcher<C> {
         replies: Replies<C>,
         cost: EntryCost,
     ) {
-        let entry = C::encode(self.version.get(), self.next_stamp(), commands);
-        match self.core.submit(Proposal(entry), writes).await {
+        let (version, stamp_ms) = (self.version.get(), self.next_stamp());
+        let codec = &self.codec;
+        let entry = move || Proposal(codec.encode(version, stamp_ms, commands));
+        match self.core.submit(Box::new(entry), writes).await {
             Ok(applied) => {
                 self.in_flight.push(Box::pin(async move { (applied.await, replies, cost) }));
             }

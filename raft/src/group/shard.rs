@@ -13,7 +13,9 @@ use ranch_proto::schema::{
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
 use ranch_proto::{ReplicaId, ShardError};
-use ranch_store::{ApplyResult, ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed};
+use ranch_store::{
+    ApplyResult, ShardExpiry, ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed,
+};
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
@@ -26,7 +28,7 @@ use crate::admission::work;
 use crate::log::GroupLog;
 use crate::types::TypeConfig;
 
-struct ShardCodec;
+struct ShardCodec(ShardExpiry);
 
 impl EntryCodec for ShardCodec {
     type Command = Command;
@@ -51,13 +53,14 @@ impl EntryCodec for ShardCodec {
         &command.tenant
     }
 
-    fn encode(version: u32, stamp_ms: u64, mut commands: Vec<Command>) -> Bytes {
+    fn encode(&self, version: u32, stamp_ms: u64, mut commands: Vec<Command>) -> Bytes {
         if version < Feature::CommandAge.since() {
             for command in &mut commands {
                 command.sent_after = None;
             }
         }
-        ShardEntry { version, stamp_ms, commands }.encode_to_vec().into()
+        let clock = (version >= Feature::Expiry.since()).then(|| self.0.entry_clock());
+        ShardEntry { version, stamp_ms, commands, clock }.encode_to_vec().into()
     }
 
     fn outcomes(applied: ApplyResult) -> Option<Vec<CommandResult>> {
@@ -94,7 +97,7 @@ impl ShardGroup {
         N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
     {
         let core = GroupCore::build(options, log, machine, network).await?;
-        let proposer = Proposer::start(options, &core);
+        let proposer = Proposer::start(options, &core, ShardCodec(reader.expiry()));
         let (admission, load) = (Arc::clone(&options.admission), options.tenant_load.clone());
         let reads = Reads::new(reader.clone(), admission, load);
         Ok(Self { core, proposer, reader, reads })

@@ -69,7 +69,8 @@ fn writing(index: u64) -> Entry {
         ops: vec![op],
         ..Command::default()
     };
-    let entry = ShardEntry { version: FORMATS.max, stamp_ms: index, commands: vec![command] };
+    let entry =
+        ShardEntry { version: FORMATS.max, stamp_ms: index, commands: vec![command], clock: None };
     let payload = EntryPayload::Normal(Proposal(entry.encode_to_vec().into()));
     Entry { log_id: openraft::testing::log_id::<TypeConfig>(1, 1, index), payload }
 }

@@ -219,6 +219,7 @@ fn read_outcome(op: &Op, scroll: Option<Scroll>) -> Result<OpResult, ApiError> {
         status: OpStatus::OpOk.into(),
         revision: found,
         bytes: scroll.as_ref().map_or(0, |scroll| scroll.length),
+        ttl_ms: scroll.as_ref().map_or(0, |scroll| scroll.ttl_ms),
         text: scroll.and_then(|scroll| scroll.text),
     })
 }

@@ -23,7 +23,7 @@ use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
-use crate::history::change_rows::{ChangeKind, ChangeRow, VERSION_COST};
+use crate::history::change_rows::{ChangeKind, ChangeRow, Details, VERSION_COST};
 
 /// Maximum scrolls that get change rows in one step, which takes a few milliseconds.
 pub const PREPARED_SCROLLS_MAX: usize = 1_024;
@@ -139,6 +139,7 @@ impl ChangesState {
                 .map_err(|source| StateError::Value { what: "header", source })?;
             if header.revision <= unrecorded_until {
                 let change = ChangeRow {
+                    details: Details::default(),
                     kind: ChangeKind::Write,
                     stamp_ms: header.modified_ms,
                     replaced: 0,

@@ -12,6 +12,7 @@ use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 use ranch_proto::atomic_file;
+use ranch_proto::boot_clock::BootClocks;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::{LogId, MetricFamily};
@@ -44,6 +45,7 @@ const FLUSH_OVERHEAD_BYTES: u64 = 1 << 20;
 pub struct StateStore {
     db: DB,
     staging: PathBuf,
+    clocks: BootClocks,
     pub(crate) writer: Writer,
     write_buffer_bytes: u64,
     plain: ReadOptions,
@@ -76,6 +78,15 @@ impl StateStore {
     /// [`StateError::InUse`], [`StateError::Corrupt`], [`StateError::UnknownVersion`], or what the
     /// system or the database reports.
     pub fn open(path: impl AsRef<Path>, options: StateOptions) -> Result<Arc<Self>, StateError> {
+        Self::open_with_clocks(path, options, BootClocks::of_this_machine())
+    }
+
+    /// As [`StateStore::open`], with other clocks than those of this machine.
+    pub fn open_with_clocks(
+        path: impl AsRef<Path>,
+        options: StateOptions,
+        clocks: BootClocks,
+    ) -> Result<Arc<Self>, StateError> {
         let root = path.as_ref();
         fs::create_dir_all(root).map_err(StateError::io("create", root))?;
         let database = root.join(DATABASE_DIR);
@@ -86,6 +97,7 @@ impl StateStore {
         Ok(Arc::new(Self {
             db,
             staging,
+            clocks,
             writer: Writer::new(),
             write_buffer_bytes: options.write_buffer_bytes as u64,
             plain: ReadOptions::default(),
@@ -100,6 +112,11 @@ impl StateStore {
             compactions: Mutex::default(),
             removed: Mutex::default(),
         }))
+    }
+
+    /// The clocks by which readers and leaders judge deadlines. State machines never read them.
+    pub fn clocks(&self) -> &BootClocks {
+        &self.clocks
     }
 
     /// Makes all rows durable. Blocks on the disk.

@@ -9,6 +9,7 @@ use std::cell::{Cell, RefCell};
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
+use ranch_proto::schema::ChangeDetails;
 
 use crate::db::view::View;
 use crate::error::StateError;
@@ -91,6 +92,15 @@ impl<'a> ChangeLog<'a> {
         match self.view.get(&keys::change(self.group, self.tenant, revision))? {
             Some(change) => read(&change).map(Some),
             None => self.with_record(revision, |record| read(record.change)),
+        }
+    }
+
+    /// The details of a change, if it has any and is still stored.
+    pub(crate) fn details(&self, revision: u64) -> Result<Option<ChangeDetails>, StateError> {
+        let read = |change: &[u8]| ChangeRow::decode(change)?.details.decode();
+        match self.view.get(&keys::change(self.group, self.tenant, revision))? {
+            Some(change) => read(&change),
+            None => Ok(self.with_record(revision, |record| read(record.change))?.flatten()),
         }
     }
 

@@ -13,9 +13,14 @@
 //! rows     = since u64 written u32
 //! scroll   = phext 0x00 coordinate                                 as in keys
 //! ```
+//! If a change or deletion has details, 0x80 is added to its first byte, and `length u16` and the
+//! message `ChangeDetails` precede the scroll.
+//!
 //! Numbers are big-endian. A change of the first form has `since` if the text that it replaced is
 //! in parts. Each row has the first form that can express it.
 
+use prost::Message as _;
+use ranch_proto::schema::{Cause, ChangeDetails, Command, Op};
 use ranch_proto::value::{TextRows, WHOLE_MAX};
 
 use crate::error::StateError;
@@ -26,6 +31,7 @@ pub const VERSION_COST: u64 = 128;
 const VERSION: u8 = 1;
 const WITH_OVERHEAD: u8 = 2;
 const WITH_ROWS: u8 = 3;
+const HAS_DETAILS: u8 = 0x80;
 const WHOLE: u8 = 1;
 const IN_PARTS: u8 = 2;
 const BEGINNING: u8 = 3;
@@ -55,9 +61,14 @@ pub(crate) struct ChangeRow<'a> {
     pub(crate) overhead: u16,
     /// The rows of that text, if it has its own. Without `kept_bytes`, it was dropped at once.
     pub(crate) rows: Option<TextRows>,
+    pub(crate) details: Details<'a>,
     /// The part of the scroll's key after the tenant.
     pub(crate) scroll: &'a [u8],
 }
+
+/// Encoded [`ChangeDetails`]; empty if there are none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Details<'a>(pub(crate) &'a [u8]);
 
 /// One of the latest deletions of a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +77,7 @@ pub(crate) struct DeletionRow<'a> {
     pub(crate) stamp_ms: u64,
     /// The last revision of the deleted scroll.
     pub(crate) replaced: u64,
+    pub(crate) details: Details<'a>,
     /// The part of the scroll's key after the tenant.
     pub(crate) scroll: &'a [u8],
 }
@@ -93,6 +105,42 @@ pub(crate) enum VersionText<'a> {
     InJournal,
 }
 
+impl<'a> Details<'a> {
+    /// Encodes the details of the change that an operation makes.
+    pub(crate) fn encode(command: &Command, op: &Op) -> Vec<u8> {
+        if command.key_id.is_empty() && op.cause() == Cause::Unspecified && op.origin.is_none() {
+            return Vec::new();
+        }
+        let (key_id, origin) = (command.key_id.clone(), op.origin.clone());
+        let encoded = ChangeDetails { cause: op.cause, key_id, origin }.encode_to_vec();
+        // Valid names are much shorter.
+        if u16::try_from(encoded.len()).is_ok() { encoded } else { Vec::new() }
+    }
+
+    pub(crate) fn decode(self) -> Result<Option<ChangeDetails>, StateError> {
+        let details = (!self.0.is_empty()).then(|| ChangeDetails::decode(self.0)).transpose();
+        details.map_err(|_| StateError::Row { what: "change" })
+    }
+
+    fn append_to(self, row: &mut Vec<u8>) {
+        if !self.0.is_empty() {
+            row[0] |= HAS_DETAILS;
+            row.extend_from_slice(&(self.0.len() as u16).to_be_bytes());
+            row.extend_from_slice(self.0);
+        }
+    }
+
+    /// Splits the details from the rest of a row that begins with the byte `first`.
+    fn split(first: u8, rest: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        if first & HAS_DETAILS == 0 {
+            return Some((Self::default(), rest));
+        }
+        let (length, rest) = rest.split_first_chunk()?;
+        let (details, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
+        Some((Self(details), rest))
+    }
+}
+
 impl ChangeRow<'_> {
     /// Bytes that the replaced version counts in the history.
     pub(crate) fn cost(&self) -> u64 {
@@ -115,12 +163,14 @@ impl ChangeRow<'_> {
         } else if let Some(rows) = self.rows {
             out.extend_from_slice(&rows.since.to_be_bytes());
         }
+        self.details.append_to(out);
         out.extend_from_slice(self.scroll);
     }
 
     pub(crate) fn decode(row: &[u8]) -> Result<ChangeRow<'_>, StateError> {
         let parts = || {
-            let [form @ VERSION..=WITH_ROWS, kind, row @ ..] = row else { return None };
+            let [first, kind, row @ ..] = row else { return None };
+            let form @ VERSION..=WITH_ROWS = first & !HAS_DETAILS else { return None };
             let kind = match kind {
                 1 => ChangeKind::Write,
                 2 => ChangeKind::Append,
@@ -131,11 +181,11 @@ impl ChangeRow<'_> {
             let (replaced, row) = number(row)?;
             let (kept_bytes, row) = row.split_first_chunk()?;
             let kept_bytes = u32::from_be_bytes(*kept_bytes);
-            let (overhead, row) = match *form {
+            let (overhead, row) = match form {
                 VERSION => (VERSION_COST as u16, row),
                 _ => row.split_first_chunk().map(|(it, row)| (u16::from_be_bytes(*it), row))?,
             };
-            let (rows, scroll) = match *form {
+            let (rows, row) = match form {
                 WITH_ROWS => TextRows::decode(row).map(|(rows, rest)| (Some(rows), rest))?,
                 VERSION if u64::from(kept_bytes) > WHOLE_MAX => {
                     let (since, rest) = number(row)?;
@@ -143,7 +193,17 @@ impl ChangeRow<'_> {
                 }
                 _ => (None, row),
             };
-            Some(ChangeRow { kind, stamp_ms, replaced, kept_bytes, overhead, rows, scroll })
+            let (details, scroll) = Details::split(*first, row)?;
+            Some(ChangeRow {
+                kind,
+                stamp_ms,
+                replaced,
+                kept_bytes,
+                overhead,
+                rows,
+                details,
+                scroll,
+            })
         };
         parts().ok_or(StateError::Row { what: "change" })
     }
@@ -157,16 +217,18 @@ impl DeletionRow<'_> {
         for number in [self.revision, self.stamp_ms, self.replaced] {
             out.extend_from_slice(&number.to_be_bytes());
         }
+        self.details.append_to(out);
         out.extend_from_slice(self.scroll);
     }
 
     pub(crate) fn decode(row: &[u8]) -> Result<DeletionRow<'_>, StateError> {
         let parts = || {
-            let (&VERSION, row) = row.split_first()? else { return None };
+            let (&first, row) = row.split_first().filter(|it| it.0 & !HAS_DETAILS == VERSION)?;
             let (revision, row) = number(row)?;
             let (stamp_ms, row) = number(row)?;
-            let (replaced, scroll) = number(row)?;
-            Some(DeletionRow { revision, stamp_ms, replaced, scroll })
+            let (replaced, row) = number(row)?;
+            let (details, scroll) = Details::split(first, row)?;
+            Some(DeletionRow { revision, stamp_ms, replaced, details, scroll })
         };
         parts().ok_or(StateError::Row { what: "deletion" })
     }
@@ -247,12 +309,19 @@ mod tests {
             kept_bytes: 5,
             overhead: 128,
             rows: None,
+            details: Details::default(),
             scroll,
         };
         change.encode(&mut row);
         let golden = [&[1, 2][..], &eight(3), &eight(4), &[0, 0, 0, 5], scroll].concat();
         assert_eq!(row, golden);
         assert_eq!(ChangeRow::decode(&row).unwrap(), change);
+        let details = Details(b"\x08\x01\x12\x02k1");
+        ChangeRow { details, ..change }.encode(&mut row);
+        assert_eq!(row, [&[0x81][..], &golden[1..22], &[0, 6], details.0, scroll].concat());
+        assert_eq!(ChangeRow::decode(&row).unwrap(), ChangeRow { details, ..change });
+        let decoded = details.decode().unwrap().unwrap();
+        assert_eq!((decoded.cause(), decoded.key_id.as_str()), (Cause::Expiry, "k1"));
         let rows = TextRows { since: 6, written: 2 };
         let rows_bytes = [&eight(6)[..], &[0, 0, 0, 2]].concat();
         for (rows, form, rest) in [(None, 2, &[][..]), (Some(rows), 3, &rows_bytes)] {
@@ -268,7 +337,10 @@ mod tests {
         assert_eq!(row, large);
         assert_eq!(ChangeRow::decode(&row).unwrap(), change);
 
-        let deletion = DeletionRow { revision: 7, stamp_ms: 8, replaced: 9, scroll };
+        let deletion = DeletionRow { revision: 7, stamp_ms: 8, replaced: 9, details, scroll };
+        deletion.encode(&mut row);
+        assert_eq!((row[0], DeletionRow::decode(&row).unwrap()), (0x81, deletion));
+        let deletion = DeletionRow { details: Details::default(), ..deletion };
         deletion.encode(&mut row);
         assert_eq!(row, [&[1][..], &eight(7), &eight(8), &eight(9), scroll].concat());
         assert_eq!(DeletionRow::decode(&row).unwrap(), deletion);

@@ -30,7 +30,9 @@ use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::budget::Budget;
 use crate::history::change_log::{ChangeLog, Stored};
-use crate::history::change_rows::{ChangeKind, ChangeRow, DeletionRow, VersionRow, VersionText};
+use crate::history::change_rows::{
+    ChangeKind, ChangeRow, DeletionRow, Details, VersionRow, VersionText,
+};
 use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::history::journal_writer::JournalWriter;
 use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
@@ -63,6 +65,8 @@ pub(crate) struct Change {
     pub(crate) discarded: Option<(ScrollMeta, bool)>,
     /// Number of the deletion.
     pub(crate) deletion: Option<u64>,
+    /// See [`Details`].
+    pub(crate) details: Vec<u8>,
 }
 
 impl Change {
@@ -180,7 +184,9 @@ impl History {
             let (revision, stamp_ms) = (change.revision, change.stamp_ms);
             let (kind, kept_bytes) = (change.kind, change.kept_bytes());
             let (overhead, rows) = (change.overhead, change.kept_rows());
-            let row = ChangeRow { kind, stamp_ms, replaced, kept_bytes, overhead, rows, scroll };
+            let details = Details(&change.details);
+            let row =
+                ChangeRow { kind, stamp_ms, replaced, kept_bytes, overhead, rows, details, scroll };
             row.encode(&mut self.row);
             if revision > totals.history_start {
                 let text = change.journal_text().unwrap_or_default();
@@ -192,7 +198,7 @@ impl History {
                 batch.put(&self.key, &self.row);
             }
             if let Some(number) = change.deletion {
-                DeletionRow { revision, stamp_ms, replaced, scroll }.encode(&mut self.row);
+                DeletionRow { revision, stamp_ms, replaced, details, scroll }.encode(&mut self.row);
                 batch.put(keys::deletion(self.group, name, number), &self.row);
                 if let Some(oldest) = number.checked_sub(DELETIONS_KEPT) {
                     batch.delete(keys::deletion(self.group, name, oldest));

@@ -15,7 +15,7 @@ use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
-use ranch_proto::schema::{self, Change, ChangesReply, ListChanges};
+use ranch_proto::schema::{self, Change, ChangeDetails, ChangesReply, ListChanges};
 use ranch_proto::value::{ScrollHeader, WHOLE_MAX};
 
 use crate::compat::change_backfill;
@@ -56,6 +56,7 @@ struct Deletion {
     revision: u64,
     stamp_ms: u64,
     replaced: u64,
+    details: Option<ChangeDetails>,
     scroll: Vec<u8>,
 }
 
@@ -197,9 +198,11 @@ impl Deletions<'_> {
             if self.revision(middle)? <= after { low = middle + 1 } else { high = middle }
         }
         self.view.for_each(keys::deletions_from(self.group, self.tenant, low), |_, row| {
-            let DeletionRow { revision, stamp_ms, replaced, scroll } = DeletionRow::decode(row)?;
+            let DeletionRow { revision, stamp_ms, replaced, details, scroll } =
+                DeletionRow::decode(row)?;
             if revision <= last {
-                found.push(Deletion { revision, stamp_ms, replaced, scroll: scroll.to_vec() });
+                let (details, scroll) = (details.decode()?, scroll.to_vec());
+                found.push(Deletion { revision, stamp_ms, replaced, details, scroll });
             }
             Ok(revision < last)
         })?;
@@ -296,6 +299,7 @@ impl Page<'_> {
         change.revision = revision;
         change.kind = wire_kind(row.kind).into();
         change.modified_ms = row.stamp_ms;
+        change.details = row.details.decode()?;
         if row.kind == ChangeKind::Delete {
             let is_listed = in_history || self.needs_deletion(row.scroll, revision)?;
             return Ok(if is_listed { self.push(change) } else { self.pass(revision) });
@@ -357,6 +361,7 @@ impl Page<'_> {
             revision: deletion.revision,
             kind: schema::ChangeKind::ChangeDelete.into(),
             modified_ms: deletion.stamp_ms,
+            details: deletion.details.clone(),
             ..change
         }))
     }
@@ -394,7 +399,9 @@ impl Page<'_> {
     /// Adds a change, unless the page has too little room.
     fn push(&mut self, change: Change) -> bool {
         let text = change.text.as_ref().map_or(0, Bytes::len);
-        let bytes = self.bytes + text + change.phext.len() + change.coordinate.len() + CHANGE_BYTES;
+        let details = change.details.as_ref().map_or(0, prost::Message::encoded_len);
+        let names = change.phext.len() + change.coordinate.len();
+        let bytes = self.bytes + text + names + details + CHANGE_BYTES;
         if bytes > PAGE_BYTES && !self.reply.changes.is_empty() {
             return false;
         }

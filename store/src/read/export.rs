@@ -24,6 +24,9 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
+use crate::read::expiry::fill_usage;
+use crate::scrolls::tenant_clock::TenantClock;
+use crate::shard::Clock;
 
 /// Pieces read before they are requested.
 const AHEAD: usize = 1;
@@ -123,7 +126,8 @@ fn read(
     out: &PieceSender,
 ) -> Result<Option<ExportPiece>, StateError> {
     let view = View::snapshot(store);
-    let listed = applied(&view, group).and_then(|applied| Ok((applied, tenants(&view, group)?)));
+    let listed =
+        applied(&view, group).and_then(|applied| Ok((applied, tenants(store, &view, group)?)));
     // Sending fails if the caller of `open` is gone. Then `beginning` is closed, too.
     let tenants = match listed {
         Ok((applied, tenants)) => {
@@ -159,7 +163,12 @@ fn applied(view: &View<'_>, group: GroupId) -> Result<u64, StateError> {
     Ok(decode_applied(&row)?.last.map_or(0, |id| id.index))
 }
 
-fn tenants(view: &View<'_>, group: GroupId) -> Result<Vec<(ExportedTenant, UsageRow)>, StateError> {
+fn tenants(
+    store: &StateStore,
+    view: &View<'_>,
+    group: GroupId,
+) -> Result<Vec<(ExportedTenant, UsageRow)>, StateError> {
+    let timer_ms = Clock::load(store, group)?.timer().now_ms(store.clocks());
     let mut tenants = Vec::new();
     view.for_each_uncached(keys::kind_bounds(group, Kind::Usage), |key, row| {
         let tenant =
@@ -167,6 +176,7 @@ fn tenants(view: &View<'_>, group: GroupId) -> Result<Vec<(ExportedTenant, Usage
         let usage = UsageRow::decode(row)?;
         let mut totals = Usage::default();
         usage.fill(&mut totals);
+        fill_usage(TenantClock::read(view, group, tenant)?, timer_ms, &mut totals);
         // Which names count depends on when a scroll was stored, which a restore changes.
         (totals.storage_bytes, totals.name_bytes) = (usage.storage_bytes, 0);
         let (tenant, generation) = (tenant.to_owned(), usage.generation);
@@ -214,7 +224,7 @@ fn scroll(
 ) -> Result<BackupScroll, StateError> {
     let at = keys::read_scroll(key).map_err(|source| StateError::Key { what: "body", source })?;
     let (header, text) = view.whole_text(key, row)?;
-    let ScrollHeader { revision, created_ms, modified_ms, hash, .. } = header;
+    let ScrollHeader { revision, created_ms, modified_ms, hash, expires_ms, .. } = header;
     let hash = hash.unwrap_or_else(|| xxh3_128(&text));
     Ok(BackupScroll {
         phext: at.phext.to_owned(),
@@ -224,6 +234,7 @@ fn scroll(
         modified_ms,
         hash: Bytes::copy_from_slice(&hash.to_be_bytes()),
         text,
+        expires_ms,
         shared_path: at.coordinate >= &FIRST_NAMED_KEY[..] && usage.is_shared(revision),
     })
 }

@@ -28,10 +28,12 @@ use crate::error::{ReadError, StateError};
 use crate::history::change_log::ChangeLog;
 use crate::history::change_waiters::{Waiter, Waiters};
 use crate::history::earlier_versions::EarlierVersions;
+use crate::read::expiry::{self, ShardExpiry};
 use crate::read::scroll_history::Versions;
 use crate::read::{changes, expired_history, scan, scroll_counts, search, usage_page};
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
+use crate::scrolls::tenant_clock::TenantClock;
 use crate::shard::{CallsRow, is_storable_phext};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
@@ -115,7 +117,7 @@ impl ShardReader {
     pub fn read(&self, request: &ReadRequest) -> Result<ReadReply, ReadError> {
         let applied = self.applied();
         let tenant = request.tenant.as_str();
-        let kind = match &request.kind {
+        let mut kind = match &request.kind {
             Some(read_request::Kind::Get(get)) => {
                 read_reply::Kind::Get(GetReply { scroll: self.get_scroll(tenant, get)? })
             }
@@ -152,7 +154,16 @@ impl ShardReader {
             }
             None => return Err(ReadError::UnknownRequest),
         };
+        if expiry::expiring_scrolls(&mut kind).next().is_some() {
+            self.expiry().fill_ttls(tenant, &mut kind)?;
+        }
         Ok(ReadReply { applied, kind: Some(kind) })
+    }
+
+    /// The scrolls that expire, and the time by which they do.
+    pub fn expiry(&self) -> ShardExpiry {
+        let (store, totals) = (Arc::clone(&self.store), Arc::clone(&self.totals));
+        ShardExpiry { store, group: self.group(), totals }
     }
 
     /// A scroll with its whole text, however large. `coordinate` is encoded.
@@ -382,6 +393,8 @@ impl ShardReader {
         if let Some(row) = self.store.get(&keys::calls(self.group(), tenant))? {
             CallsRow::decode(&row)?.fill(&mut usage);
         }
+        let clock = TenantClock::read(&View::Latest(&self.store), self.group(), tenant)?;
+        expiry::fill_usage(clock, self.expiry().now_ms(), &mut usage);
         Ok(usage)
     }
 

@@ -272,6 +272,7 @@ pub(crate) fn without_text(coordinate: Bytes, header: &ScrollHeader) -> Scroll {
         modified_ms: header.modified_ms,
         length: header.length.into(),
         hash: hash_bytes(header.hash),
+        expires_ms: header.expires_ms,
         ..Scroll::default()
     }
 }

@@ -207,13 +207,15 @@ impl<'a> Versions<'a> {
         // Scrolls from before changes were recorded may have none yet.
         let kind = self.changes.get(revision)?.map(|(kind, _)| wire_kind(kind));
         let kind = kind.unwrap_or(schema::ChangeKind::ChangeWrite).into();
-        Ok(Change { revision, kind, modified_ms, length: length.into(), ..Change::default() })
+        let (length, details) = (length.into(), self.changes.details(revision)?);
+        Ok(Change { revision, kind, modified_ms, length, details, ..Change::default() })
     }
 
     fn deletion(&self, revision: u64) -> Result<Change, StateError> {
         let modified_ms = self.changes.get(revision)?.map_or(0, |(_, stamp_ms)| stamp_ms);
         let kind = schema::ChangeKind::ChangeDelete.into();
-        Ok(Change { revision, kind, modified_ms, ..Change::default() })
+        let details = self.changes.details(revision)?;
+        Ok(Change { revision, kind, modified_ms, details, ..Change::default() })
     }
 
     fn source(&self, version: EarlierVersion) -> Result<Source, StateError> {

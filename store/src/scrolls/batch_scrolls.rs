@@ -36,6 +36,8 @@ pub(crate) struct ScrollMeta {
     pub(crate) since: u64,
     /// Bytes of the text that are in chunks. Known like `since`.
     pub(crate) appended: u64,
+    /// The deadline on the tenant's clock; 0 if the scroll does not expire.
+    pub(crate) expires_ms: u64,
 }
 
 impl ScrollMeta {
@@ -51,8 +53,8 @@ impl ScrollMeta {
     }
 
     pub(crate) fn header(&self, hash: Option<u128>) -> ScrollHeader {
-        let Self { revision, created_ms, modified_ms, length, .. } = *self;
-        ScrollHeader { revision, created_ms, modified_ms, length: length as u32, hash }
+        let Self { revision, created_ms, modified_ms, length, expires_ms, .. } = *self;
+        ScrollHeader { revision, created_ms, modified_ms, length: length as u32, hash, expires_ms }
     }
 }
 
@@ -413,6 +415,9 @@ impl BatchScrolls {
         // Each text is freed as soon as the batch has its copy.
         for slot in self.slots.drain(..) {
             let Slot { key, scroll, stored, dirty: true } = &slot else { continue };
+            let deadline = |meta: Option<&ScrollMeta>| meta.map_or(0, |meta| meta.expires_ms);
+            let new = scroll.as_ref().map(|(meta, _)| meta);
+            requeue(key, deadline(stored.as_ref()), deadline(new), batch)?;
             let old_length = stored.map(|meta| if keeps_parts { 0 } else { meta.length });
             match scroll {
                 None => self.writer.delete(key, old_length, batch),
@@ -441,6 +446,22 @@ impl BatchScrolls {
         }
         Ok(())
     }
+}
+
+/// Moves the scroll with this header key in its tenant's expiry queue. A deadline of 0 has no row.
+fn requeue(key: &[u8], old_ms: u64, new_ms: u64, batch: &mut ApplyBatch) -> Result<(), StateError> {
+    if old_ms == new_ms {
+        return Ok(());
+    }
+    let scroll =
+        keys::read_scroll(key).map_err(|source| StateError::Key { what: "header", source })?;
+    if old_ms > 0 {
+        batch.delete(keys::expiry_queue(scroll, old_ms));
+    }
+    if new_ms > 0 {
+        batch.put(keys::expiry_queue(scroll, new_ms), b"");
+    }
+    Ok(())
 }
 
 /// Loads the end of a text in parts, from its last full part on. `key` is that of the body.
@@ -473,5 +494,6 @@ fn meta_of(header: &ScrollHeader) -> ScrollMeta {
         length: header.length.into(),
         since: 0,
         appended: 0,
+        expires_ms: header.expires_ms,
     }
 }

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use ranch_proto::keys;
 use ranch_proto::value::{self, PART_BYTES, ScrollHeader, TextRows, parts_of};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
@@ -93,7 +93,7 @@ impl ScrollRowWriter {
         old_length: Option<u64>,
         batch: &mut ApplyBatch,
     ) {
-        let header = ScrollHeader::describe(text, meta.revision, meta.created_ms, meta.modified_ms);
+        let header = meta.header(Some(xxh3_128(text)));
         value::encode_header_row(&header, text, &mut self.row);
         batch.put(key, &self.row);
         let parts = parts_of(text.len() as u64);

@@ -1,8 +1,9 @@
-//! Totals over all tenants of a shard, kept in memory for status reports.
+//! Totals over all tenants of a shard, kept in memory for status reports and for the leader.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::db::totals_rows::UsageRow;
+use crate::scrolls::expiry_schedule::ExpirySchedule;
 
 /// What a shard stores in total.
 #[derive(Debug, Default)]
@@ -11,6 +12,7 @@ pub(crate) struct ShardTotals {
     bytes: AtomicU64,
     history_bytes: AtomicU64,
     last_write_ms: AtomicU64,
+    pub(crate) expiry: ExpirySchedule,
 }
 
 impl ShardTotals {

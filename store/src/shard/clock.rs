@@ -10,22 +10,26 @@
 //! ```text
 //! clock = 0x01 stamp_ms u64 age_ms u64                                 big-endian
 //!       | 0x02 stamp_ms u64 age_ms u64 now_ms u64 unsettled_ms u64     with a history clock
+//!       | 0x03 … as 0x02, then boot u64 boot_ms u64 elapsed_ms u64     with a [`ShardTimer`]
 //! ```
 
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
+use ranch_proto::schema::{BootTime, EntryClock};
 
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::history::clock::{Expiry, HistoryClock};
+use crate::scrolls::shard_timer::ShardTimer;
 
 /// Maximum milliseconds by which one entry ages its shard.
 pub const STEP_MAX_MS: u64 = 60_000;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_HISTORY: u8 = 2;
+const VERSION_WITH_TIMER: u8 = 3;
 
 /// The clock of a shard. Its age starts at the stamp of the first entry.
 pub(crate) struct Clock {
@@ -42,6 +46,8 @@ struct ClockState {
     age_ms: u64,
     /// Present from the shard's first entry of `Feature::TextRows` on.
     history: Option<HistoryClock>,
+    /// Runs from the first entry with a clock on, which needs the history clock.
+    timer: Option<ShardTimer>,
 }
 
 /// The time of an entry.
@@ -75,10 +81,23 @@ impl Clock {
 
     /// Starts the history clock before an entry with this stamp, unless it is running.
     pub(crate) fn start_history_clock(&mut self, stamp_ms: u64) {
-        let last =
-            self.last.get_or_insert(ClockState { stamp_ms, age_ms: stamp_ms, history: None });
+        let first = ClockState { stamp_ms, age_ms: stamp_ms, history: None, timer: None };
+        let last = self.last.get_or_insert(first);
         self.changed |= last.history.is_none();
         last.history.get_or_insert(HistoryClock::starting_at(last.stamp_ms));
+    }
+
+    pub(crate) fn timer(&self) -> ShardTimer {
+        self.last.and_then(|last| last.timer).unwrap_or_default()
+    }
+
+    /// Adds the clock of an entry. Returns false if the entry or the shard is too old to have one.
+    pub(super) fn advance_timer(&mut self, clock: Option<EntryClock>) -> bool {
+        let last = self.last.as_mut().filter(|last| last.history.is_some());
+        let Some((last, clock)) = last.zip(clock) else { return false };
+        last.timer = Some(last.timer.unwrap_or_default().advanced(clock));
+        self.changed = true;
+        true
     }
 
     /// Adds an entry's stamp, and returns the time of that entry.
@@ -89,7 +108,8 @@ impl Clock {
         });
         let history = self.last.and_then(|last| last.history);
         let history = history.map(|history| history.advanced(self.stamp_ms(), stamp_ms));
-        let reading = Some(ClockState { stamp_ms, age_ms, history });
+        let timer = self.last.and_then(|last| last.timer);
+        let reading = Some(ClockState { stamp_ms, age_ms, history, timer });
         self.changed |= reading != self.last;
         self.last = reading;
         ClockReading {
@@ -112,25 +132,35 @@ impl Component for Clock {
 }
 
 fn encode(state: ClockState) -> Vec<u8> {
-    let version = if state.history.is_some() { VERSION_WITH_HISTORY } else { VERSION };
+    let version = match state {
+        ClockState { timer: Some(_), .. } => VERSION_WITH_TIMER,
+        ClockState { history: Some(_), .. } => VERSION_WITH_HISTORY,
+        _ => VERSION,
+    };
+    let timer = state.timer.iter().flat_map(|it| [it.last.boot, it.last.ms, it.elapsed_ms]);
     let history = state.history.iter().flat_map(|clock| [clock.now_ms, clock.unsettled_ms]);
-    let numbers = [state.stamp_ms, state.age_ms].into_iter().chain(history);
+    let numbers = [state.stamp_ms, state.age_ms].into_iter().chain(history).chain(timer);
     std::iter::once(version).chain(numbers.flat_map(u64::to_be_bytes)).collect()
 }
 
 fn decode(row: &[u8]) -> Result<ClockState, StateError> {
     let parts = || {
         let (&version, row) = row.split_first()?;
-        let ([stamp, age, history @ ..], []) = row.as_chunks::<8>() else { return None };
+        let ([stamp, age, rest @ ..], []) = row.as_chunks::<8>() else { return None };
         let number = |bytes: &[u8; 8]| u64::from_be_bytes(*bytes);
-        let history = match (version, history) {
-            (VERSION, []) => None,
-            (VERSION_WITH_HISTORY, [now, unsettled]) => {
-                Some(HistoryClock { now_ms: number(now), unsettled_ms: number(unsettled) })
+        let history = |now: &[u8; 8], unsettled: &[u8; 8]| {
+            Some(HistoryClock { now_ms: number(now), unsettled_ms: number(unsettled) })
+        };
+        let (history, timer) = match (version, rest) {
+            (VERSION, []) => (None, None),
+            (VERSION_WITH_HISTORY, [now, unsettled]) => (history(now, unsettled), None),
+            (VERSION_WITH_TIMER, [now, unsettled, boot, ms, elapsed]) => {
+                let last = BootTime { boot: number(boot), ms: number(ms) };
+                (history(now, unsettled), Some(ShardTimer { last, elapsed_ms: number(elapsed) }))
             }
             _ => return None,
         };
-        Some(ClockState { stamp_ms: number(stamp), age_ms: number(age), history })
+        Some(ClockState { stamp_ms: number(stamp), age_ms: number(age), history, timer })
     };
     parts().ok_or(StateError::Row { what: "clock" })
 }
@@ -164,7 +194,7 @@ mod tests {
 
     #[test]
     fn the_row_matches_the_golden_bytes() {
-        let reading = ClockState { stamp_ms: 0x0102, age_ms: 3, history: None };
+        let reading = ClockState { stamp_ms: 0x0102, age_ms: 3, history: None, timer: None };
         let row = [1, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 3];
         assert_eq!(encode(reading), row);
         assert_eq!(decode(&row).unwrap(), reading);
@@ -174,5 +204,9 @@ mod tests {
         let row = [&[2], &row[1..], &[4, 5].map(u64::to_be_bytes).concat()].concat();
         assert_eq!(encode(ClockState { history, ..reading }), row);
         assert_eq!(decode(&row).unwrap(), ClockState { history, ..reading });
+        let timer = Some(ShardTimer { last: BootTime { boot: 6, ms: 7 }, elapsed_ms: 8 });
+        let row = [&[3], &row[1..], &[6, 7, 8].map(u64::to_be_bytes).concat()].concat();
+        assert_eq!(encode(ClockState { history, timer, ..reading }), row);
+        assert_eq!(decode(&row).unwrap(), ClockState { history, timer, ..reading });
     }
 }

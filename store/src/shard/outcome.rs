@@ -36,7 +36,7 @@ impl OpOutcome {
             status: self.status.into(),
             revision: self.revision,
             bytes: self.bytes.into(),
-            text: None,
+            ..OpResult::default()
         }
     }
 }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn outcomes_match_the_golden_bytes() {
-        let result = OpResult { status: 1, revision: 0x0102, bytes: 3, text: None };
+        let result = OpResult { status: 1, revision: 0x0102, bytes: 3, ..OpResult::default() };
         let bytes = [0, 0, 0, 1, 1, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 3];
         let outcome = Outcome::of(std::slice::from_ref(&result));
         let mut row = Vec::new();
@@ -119,7 +119,7 @@ mod tests {
     fn outcomes_of_any_number_of_operations_are_decoded() {
         for count in [0, 2, 50] {
             let results: Vec<_> = (0..count)
-                .map(|revision| OpResult { status: 2, revision, bytes: 9, text: None })
+                .map(|revision| OpResult { status: 2, revision, bytes: 9, ..OpResult::default() })
                 .collect();
             let mut row = Vec::new();
             Outcome::of(&results).encode(&mut row);

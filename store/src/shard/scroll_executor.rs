@@ -11,6 +11,7 @@
 
 mod compat;
 mod entry_load;
+mod expiry;
 mod recording;
 mod trial;
 
@@ -39,6 +40,7 @@ use crate::shard::{EntryTime, is_storable_phext};
 
 use compat::PathSlots;
 pub use entry_load::ENTRY_LOAD_BYTES_MAX;
+use expiry::TenantClocks;
 
 /// Maximum bytes of texts that the read operations of one command return. Each returns only a text
 /// of up to [`WHOLE_MAX`] bytes. Larger texts are read outside of commands.
@@ -54,6 +56,7 @@ pub(super) struct ScrollExecutor {
     tenants: TotalsTable<UsageRow>,
     phexts: TotalsTable<PhextRow>,
     history: History,
+    clocks: TenantClocks,
     /// Requests that wait for changes.
     waiters: Arc<Waiters>,
     shard_totals: Arc<ShardTotals>,
@@ -120,8 +123,8 @@ impl<'a> Run<'a> {
 /// Reverts one change and its effect on the totals of the phext.
 struct UndoStep {
     scroll: Undo,
-    phext: usize,
-    phext_before: PhextRow,
+    /// Slot and previous value of these totals, if they have changed.
+    phext: Option<(usize, PhextRow)>,
 }
 
 /// A change of one scroll by one operation.
@@ -171,6 +174,7 @@ impl ScrollExecutor {
             tenants: TotalsTable::default(),
             phexts: TotalsTable::default(),
             history: History::new(store, group),
+            clocks: TenantClocks::open(store, group, &shard_totals.expiry)?,
             waiters: Arc::clone(waiters),
             shard_totals: Arc::clone(shard_totals),
             key: Vec::with_capacity(128),
@@ -250,6 +254,9 @@ impl ScrollExecutor {
         if let Some(totals) = command.totals.filter(|_| command.restoring) {
             self.restore_totals(tenant, totals, generation_of(command));
         }
+        if let Some(time_ms) = command.expiry_clock_ms.filter(|_| command.restoring) {
+            self.set_expiry_clock(&command.tenant, time_ms)?;
+        }
         let used_before = self.tenants.get(tenant).used_bytes();
         let results = self.run_all(&mut Run::new(command, time.stamp_ms, tenant))?;
         if self.records_changes {
@@ -316,7 +323,9 @@ impl ScrollExecutor {
     fn revert(&mut self, run: &mut Run<'_>, usage_before: UsageRow) {
         for step in run.undo.take().into_iter().flatten().rev() {
             self.scrolls.undo(step.scroll);
-            self.phexts.set(step.phext, step.phext_before);
+            if let Some((phext, before)) = step.phext {
+                self.phexts.set(phext, before);
+            }
         }
         self.tenants.set(run.tenant, usage_before);
         self.history.roll_back();
@@ -340,6 +349,11 @@ impl ScrollExecutor {
         let given =
             self.upload.as_ref().map_or(run.text_bytes(at), |text| text.rows.written.into());
         let new_length = match kind {
+            Kind::Touch => return self.touch(run, op, located.visible()),
+            Kind::Append if given == 0 && op.ttl_ms.is_some() && scroll.is_some() => {
+                return self.touch(run, op, located.visible());
+            }
+            Kind::Expire => return self.expire(run, op, &located),
             Kind::Append => length + given,
             Kind::Write => given,
             Kind::Delete => 0,
@@ -349,7 +363,8 @@ impl ScrollExecutor {
                 }
                 run.read_bytes += length;
                 let text = if run.trial.is_some() { None } else { self.read(located.visible())? };
-                return Ok(OpResult { text, ..done(revision, length) });
+                let result = OpResult { text, ..done(revision, length) };
+                return self.with_ttl(&command.tenant, located.visible(), result);
             }
         };
         let changes_nothing = match kind {
@@ -384,7 +399,7 @@ impl ScrollExecutor {
                 .map_or_else(|| TextChange::Replace(op.text.clone()), TextChange::Adopt)
         };
         let new_revision = self.change(run, op, located.own, new_length, text)?;
-        Ok(done(new_revision, given))
+        self.with_ttl(&command.tenant, located.own, done(new_revision, given))
     }
 
     /// The whole text of a scroll, which counts towards what the entry loads.
@@ -463,19 +478,16 @@ impl ScrollExecutor {
         text: TextChange,
     ) -> Result<u64, StateError> {
         let before = self.scrolls.meta(slot);
-        let after = match op.restored {
-            Some(Restored { revision, created_ms, modified_ms }) => {
-                ScrollMeta { revision, created_ms, modified_ms, length, since: 0, appended: 0 }
-            }
-            None => ScrollMeta {
+        let Restored { revision, created_ms, modified_ms } =
+            op.restored.unwrap_or_else(|| Restored {
                 revision: self.tenants.get(run.tenant).next_revision(),
                 created_ms: before.map_or(run.stamp_ms, |scroll| scroll.created_ms),
                 modified_ms: run.stamp_ms,
-                length,
-                since: 0,
-                appended: 0,
-            },
-        };
+            });
+        let expires_ms = self.deadline(&run.command.tenant, op, before)?;
+        let (since, appended) = (0, 0);
+        let after =
+            ScrollMeta { revision, created_ms, modified_ms, length, since, appended, expires_ms };
         self.apply_change(run, op, ScrollChange { slot, before, after, text })?;
         Ok(after.revision)
     }
@@ -492,6 +504,9 @@ impl ScrollExecutor {
         let (existed, exists) = (before.is_some(), !matches!(change.text, TextChange::Delete));
         let old_cost = before.map_or(0, |scroll| scroll_cost(scroll.length));
         let new_cost = if exists { scroll_cost(after.length) } else { 0 };
+        if exists && after.expires_ms != before.map_or(0, |scroll| scroll.expires_ms) {
+            self.clocks.record(&run.command.tenant, after.expires_ms)?;
+        }
 
         keys::phext_into(&mut self.key, self.group, &run.command.tenant, &op.phext);
         let phext = self.phexts.find(&self.store, &self.key)?;
@@ -521,7 +536,7 @@ impl ScrollExecutor {
                 sizes.name_bytes - counted(before) + counted(exists.then_some(after));
         }
         if self.records_changes {
-            self.record(op, &mut usage, &change, names)?;
+            self.record(run.command, op, &mut usage, &change, names)?;
         }
         usage.storage_bytes = usage.storage_bytes - old_cost + new_cost;
         usage.scrolls = recount(usage.scrolls, existed, exists);
@@ -541,7 +556,7 @@ impl ScrollExecutor {
             TextChange::Append(addition) => self.scrolls.append(slot, after, &addition),
         };
         if let Some(undo) = &mut run.undo {
-            undo.push(UndoStep { scroll, phext, phext_before });
+            undo.push(UndoStep { scroll, phext: Some((phext, phext_before)) });
         }
         Ok(())
     }
@@ -576,6 +591,7 @@ impl ScrollExecutor {
         }
         self.tenants.end_batch();
         self.phexts.end_batch();
+        self.clocks.publish(&self.shard_totals.expiry);
     }
 
     /// The text of the scroll that `op` names, if it still has this revision and is not too large.
@@ -629,11 +645,13 @@ impl Component for ScrollExecutor {
         let phexts = keys::tenant_bounds(RowKind::Phext, self.group, tenant);
         self.phexts.forget_range(&phexts);
         self.history.forget_tenant(tenant);
+        self.clocks.forget_tenant(tenant);
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
         self.purged.clear();
         self.history.finish_batch(batch)?;
+        self.clocks.finish_batch(batch)?;
         self.scrolls.finish_batch(&self.store, self.records_changes, batch)?;
         self.phexts.finish_batch(batch, |_, _| ());
         let shard_totals = &self.shard_totals;
@@ -677,9 +695,9 @@ fn recount(count: u64, existed: bool, exists: bool) -> u64 {
 }
 
 fn done(revision: u64, bytes: u64) -> OpResult {
-    OpResult { status: OpStatus::OpOk.into(), revision, bytes, text: None }
+    OpResult { status: OpStatus::OpOk.into(), revision, bytes, ..OpResult::default() }
 }
 
 fn refused(status: OpStatus, revision: u64) -> OpResult {
-    OpResult { status: status.into(), revision, bytes: 0, text: None }
+    OpResult { status: status.into(), revision, ..OpResult::default() }
 }

@@ -195,7 +195,7 @@ fn op_of(kind: Kind, path: &str, text: &str) -> Op {
         Kind::Write => write(path, text),
         Kind::Append => append(path, text),
         Kind::Delete => delete(path),
-        Kind::Read | Kind::Unspecified => read(path),
+        _ => read(path),
     }
 }
 

@@ -218,12 +218,12 @@ pub fn normal(index: u64, entry: &ShardEntry) -> Entry {
 }
 
 pub fn entry(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
-    ShardEntry { version: FORMATS.max, stamp_ms, commands }
+    ShardEntry { version: FORMATS.max, stamp_ms, commands, clock: None }
 }
 
 /// An entry of the last cluster version that kept texts of up to 1 MiB in body rows.
 pub fn entry_without_text_rows(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
-    ShardEntry { version: Feature::TextRows.since() - 1, stamp_ms, commands }
+    ShardEntry { version: Feature::TextRows.since() - 1, stamp_ms, commands, clock: None }
 }
 
 pub fn command(ops: Vec<Op>) -> Command {
@@ -279,7 +279,7 @@ pub fn at_revision(revision: u64, op: Op) -> Op {
 }
 
 pub fn ok(revision: u64, bytes: u64) -> OpResult {
-    OpResult { status: OpStatus::OpOk.into(), revision, bytes, text: None }
+    OpResult { status: OpStatus::OpOk.into(), revision, bytes, ..OpResult::default() }
 }
 
 pub fn ok_text(revision: u64, text: &str) -> OpResult {
@@ -287,5 +287,5 @@ pub fn ok_text(revision: u64, text: &str) -> OpResult {
 }
 
 pub fn refused(status: OpStatus, revision: u64) -> OpResult {
-    OpResult { status: status.into(), revision, bytes: 0, text: None }
+    OpResult { status: status.into(), revision, ..OpResult::default() }
 }

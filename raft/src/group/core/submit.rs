@@ -16,16 +16,18 @@ impl GroupCore {
     /// resolves when the entry is applied here, and must be polled until then.
     ///
     /// The entry is bound to the leadership that this replica had before the expiry was checked. So
-    /// however long it waits for openraft, no later leadership of this replica appends it.
+    /// however long it waits for openraft, no later leadership of this replica appends it. It is
+    /// also encoded in that leadership, so its clock is read after those of all earlier entries.
     pub(in crate::group) async fn submit(
         &self,
-        entry: Proposal,
+        encode: Box<dyn FnOnce() -> Proposal + Send + '_>,
         writes: Vec<PendingWrite>,
     ) -> Result<
         impl Future<Output = Result<ClientWriteResponse<TypeConfig>, ShardError>> + use<>,
         ShardError,
     > {
         let (leader, index_min) = self.next_entry()?;
+        let entry = encode();
         let pending = self.pending.add(leader, index_min, writes);
         let pending = pending.ok_or_else(|| ShardError::unavailable("a command has expired"))?;
         let (responder, result) = ProgressResponder::complete_only();

@@ -26,6 +26,7 @@ pub use operations::OPERATIONS;
 use super::{
     check_language, check_weight, find_tenant, input, keys, propose, propose_for_tenant, status,
 };
+use crate::api::scrolls::require;
 use crate::api::{Call, Methods};
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
@@ -176,6 +177,9 @@ async fn scrolls<S: Shards>(
     let scrolls = backup::decode(chunk).map_err(|error| ApiError::Refused {
         reason: format!("the body is not a chunk: {error}"),
     })?;
+    if scrolls.iter().any(|scroll| scroll.expires_ms > 0) {
+        require(call, Feature::Expiry, "restoring scrolls that expire")?;
+    }
     let count = scrolls.len();
     // Backups of earlier versions do not have this for each scroll.
     let shared_paths = call.query.flag("shared_paths")?;
@@ -222,7 +226,7 @@ fn op_of(scroll: BackupScroll) -> Op {
     let BackupScroll { phext, coordinate, revision, created_ms, modified_ms, text, .. } = scroll;
     let restored = Some(Restored { revision, created_ms, modified_ms });
     let kind = op::Kind::Write.into();
-    Op { kind, phext, coordinate, text, restored, ..Op::default() }
+    Op { kind, phext, coordinate, text, restored, expires_ms: scroll.expires_ms, ..Op::default() }
 }
 
 async fn finish<S: Shards>(
@@ -239,10 +243,11 @@ async fn finish<S: Shards>(
     let tenant = restoring(call, id)?;
     let totals =
         RestoredTotals { revision: expected.revision, last_write_ms: expected.last_write_ms };
-    raise_totals(call, &tenant, totals).await?;
+    let clock_ms = expected.expiry_clock_ms.unwrap_or(0);
+    raise_totals(call, &tenant, totals, clock_ms).await?;
     compare(id, &usage(call, &tenant).await?, &expected)?;
     let revision = unused_revision(expected.revision, date::now_ms());
-    raise_totals(call, &tenant, RestoredTotals { revision, ..totals }).await?;
+    raise_totals(call, &tenant, RestoredTotals { revision, ..totals }, clock_ms).await?;
     let has_keys = call.app.shards.directory().read().keys_of(id).next().is_some();
     let secret = (expected.new_key && !has_keys).then(|| keys::secret(None)).transpose()?;
     if let Some(secret) = &secret {
@@ -260,11 +265,14 @@ async fn raise_totals<S: Shards>(
     call: &Call<'_, S>,
     tenant: &TenantRecord,
     totals: RestoredTotals,
+    expiry_clock_ms: u64,
 ) -> Result<(), ApiError> {
+    let has_expiry = call.app.shards.directory().read().allows(Feature::Expiry);
     let command = Command {
         request_id: Bytes::copy_from_slice(&RequestId::random().0),
         tenant: tenant.id.clone(),
         totals: Some(totals),
+        expiry_clock_ms: has_expiry.then_some(expiry_clock_ms),
         ..Command::default()
     };
     call.app.forward.command(TenantLocation::from(tenant), command).await?;

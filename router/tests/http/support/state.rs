@@ -73,8 +73,8 @@ impl State {
         let stamp_ms = EPOCH_MS + self.elapsed_ms + revision + 1;
         let commands =
             vec![Command { quota_bytes, scroll_max_bytes: Some(SCROLL_MAX), ..command.clone() }];
-        let mut entry = ShardEntry::default();
-        (entry.version, entry.stamp_ms, entry.commands) = (self.version, stamp_ms, commands);
+        let clock = Some(self.reader.expiry().entry_clock());
+        let entry = ShardEntry { version: self.version, stamp_ms, commands, clock };
         let log_id = LogId { term: 1, leader: 1, index: self.reader.applied() + 1 };
         let payload = Payload::Normal(entry.encode_to_vec().into());
         let applied = self.machine.replay([Entry { log_id, payload }]).unwrap().remove(0);

@@ -38,6 +38,9 @@ impl ScrollExecutor {
         command: &Command,
         batch: &mut ApplyBatch,
     ) -> Result<bool, StateError> {
+        if self.lacks_time(command) {
+            return Ok(false);
+        }
         if !self.scrolls.has_text_rows {
             return Ok(true);
         }

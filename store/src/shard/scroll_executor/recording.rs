@@ -8,7 +8,7 @@ use crate::db::batch::ApplyBatch;
 use crate::db::totals_rows::{ChangeTotals, UsageRow};
 use crate::error::StateError;
 use crate::history::budget::Budget;
-use crate::history::change_rows::{ChangeKind, VERSION_COST};
+use crate::history::change_rows::{ChangeKind, Details, VERSION_COST};
 use crate::history::clock::Expiry;
 use crate::history::recorder::Change;
 use crate::scrolls::batch_scrolls::OldText;
@@ -22,6 +22,7 @@ impl ScrollExecutor {
     /// `name_cost` bytes.
     pub(super) fn record(
         &mut self,
+        command: &Command,
         op: &Op,
         usage: &mut UsageRow,
         change: &ScrollChange,
@@ -65,6 +66,11 @@ impl ScrollExecutor {
             }),
             discarded: None,
             deletion: None,
+            details: if self.scrolls.has_text_rows {
+                Details::encode(command, op)
+            } else {
+                Vec::new()
+            },
         };
         if op.restored.is_some() {
             // The changes before the backup are unknown. Revisions come in any order.

@@ -1,0 +1,110 @@
+//! Deletes the expired scrolls of the shards that this node leads.
+//!
+//! The deletions are commands of their tenant, so admission control keeps them from delaying other
+//! tenants. Each tenant has one command in flight, and tenants take turns.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use ranch_proto::schema::{Command, Request, reply, request};
+use ranch_proto::{GroupId, RequestId, ShardError, ticker};
+use ranch_raft::ShardGroup;
+use ranch_store::DueTenant;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::server::request_handler::RequestHandler;
+
+/// Time between two looks at the schedules, which are in memory.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum tenants of a shard whose scrolls are deleted at a time.
+const CONCURRENT_MAX: usize = 32;
+
+/// Runs until it is dropped. A shard that cannot commit entries does not delay the others.
+pub(crate) async fn run(handler: Arc<RequestHandler>) {
+    let mut tasks = JoinSet::new();
+    let mut running: HashMap<GroupId, AbortHandle> = HashMap::new();
+    let mut tick = ticker(INTERVAL);
+    loop {
+        tick.tick().await;
+        while tasks.try_join_next().is_some() {}
+        running.retain(|_, task| !task.is_finished());
+        handler.replicas.shards().into_iter().filter(has_work).for_each(|shard| {
+            let start = || tasks.spawn(expire_shard(Arc::clone(&handler), shard.clone()));
+            running.entry(shard.core().group()).or_insert_with(start);
+        });
+    }
+}
+
+fn has_work(shard: &ShardGroup) -> bool {
+    let expiry = shard.reader().expiry();
+    shard.core().is_leader() && (expiry.is_due() || expiry.needs_entry())
+}
+
+/// Returns when no tenant is due, or this node has stopped leading.
+async fn expire_shard(handler: Arc<RequestHandler>, shard: ShardGroup) {
+    let (group, expiry) = (shard.core().group(), shard.reader().expiry());
+    if expiry.needs_entry() && handler.replicas.admission.admit(group, || false).is_ok() {
+        // Without a tenant, this command only advances the clocks of the shard.
+        let command = Command { expire_history: true, ..Command::default() };
+        if let Err(error) = shard.propose(command, 1, None).await {
+            tracing::debug!(%group, "cannot record the time now: {error}");
+        }
+    }
+    let mut tenants = FuturesUnordered::new();
+    loop {
+        while tenants.len() < CONCURRENT_MAX
+            && shard.core().is_leader()
+            && let Some(tenant) = expiry.take_due()
+        {
+            tenants.push(expire_tenant(&handler, group, tenant));
+        }
+        match tokio::time::timeout(INTERVAL, tenants.next()).await {
+            Ok(None) => return,
+            Ok(Some(Err(error))) => tracing::debug!(%group, "cannot expire scrolls now: {error}"),
+            Ok(Some(Ok(()))) | Err(_) => {}
+        }
+    }
+}
+
+async fn expire_tenant(
+    handler: &RequestHandler,
+    group: GroupId,
+    mut tenant: DueTenant,
+) -> Result<(), ShardError> {
+    if is_being_restored(handler, tenant.id()) {
+        return Ok(());
+    }
+    let (ops, tenant) = tokio::task::spawn_blocking(move || (tenant.operations(), tenant))
+        .await
+        .map_err(|error| ShardError::unavailable(error.to_string()))?;
+    let ops = ops.map_err(|error| ShardError::unavailable(error.to_string()))?;
+    if ops.is_empty() {
+        return Ok(());
+    }
+    let command = Command {
+        request_id: RequestId::random().0.to_vec().into(),
+        tenant: tenant.id().to_owned(),
+        ops,
+        independent: true,
+        ..Command::default()
+    };
+    let body = Some(request::Body::Command(command));
+    let request = Request { group: group.0, body, exact_paths: true, ..Request::default() };
+    match handler.handle(request).await.body {
+        Some(reply::Body::Refusal(refusal)) => return Err(refusal.into()),
+        Some(reply::Body::Command(done)) if done.results.iter().any(|op| op.bytes > 0) => {
+            tenant.continue_at_once();
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn is_being_restored(handler: &RequestHandler, tenant: &str) -> bool {
+    let directory = handler.replicas.context.feed.directory().read();
+    let restored = directory.tenants.get(tenant).and_then(|record| record.restored.as_ref());
+    restored.is_some_and(|backup| !backup.complete)
+}

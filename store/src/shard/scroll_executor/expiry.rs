@@ -1,0 +1,226 @@
+//! Sets and renews the deadlines of scrolls, and deletes scrolls that are past theirs.
+//!
+//! The leader only suggests which scrolls have expired. The deadline in the scroll's header and the
+//! time of the entry decide, so a renewal that overtakes the suggestion keeps the scroll.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind as RowKind};
+use ranch_proto::schema::{Command, Op, OpResult, op::Kind};
+
+use super::compat::PathSlots;
+use super::{Run, ScrollExecutor, UndoStep, done};
+use crate::db::batch::ApplyBatch;
+use crate::db::component::Component;
+use crate::db::store::StateStore;
+use crate::error::StateError;
+use crate::scrolls::batch_scrolls::ScrollMeta;
+use crate::scrolls::expiry_schedule::{Check, ExpirySchedule};
+use crate::scrolls::shard_timer::ShardTimer;
+use crate::scrolls::tenant_clock::{TenantClock, due_in_ms, ttl_ms};
+use crate::scrolls::totals_table::{TotalsRow as _, TotalsTable};
+
+/// The clocks of a shard's tenants, as the current batch has left them.
+pub(super) struct TenantClocks {
+    store: Arc<StateStore>,
+    group: GroupId,
+    rows: TotalsTable<TenantClock>,
+    /// The shard's timer at the current entry.
+    timer: ShardTimer,
+    /// Whether the current entry has advanced the timer.
+    has_time: bool,
+    /// Checks for the deadlines of the current batch.
+    checks: Vec<(String, Check)>,
+}
+
+impl TenantClocks {
+    /// Schedules a check of each tenant that has used expiry.
+    pub(super) fn open(
+        store: &Arc<StateStore>,
+        group: GroupId,
+        schedule: &ExpirySchedule,
+    ) -> Result<Self, StateError> {
+        store.for_each(keys::kind_bounds(group, RowKind::ExpiryClock), |key, _| {
+            let malformed = |source| StateError::Key { what: "expiry clock", source };
+            schedule.add(keys::read_expiry_clock(key).map_err(malformed)?, Check::default());
+            Ok(true)
+        })?;
+        Ok(Self {
+            store: Arc::clone(store),
+            group,
+            rows: TotalsTable::default(),
+            timer: schedule.timer(),
+            has_time: false,
+            checks: Vec::new(),
+        })
+    }
+
+    fn find(&mut self, tenant: &str) -> Result<(usize, TenantClock), StateError> {
+        let slot = self.rows.find(&self.store, &keys::expiry_clock(self.group, tenant))?;
+        Ok((slot, self.rows.get(slot)))
+    }
+
+    /// The tenant's time at the current entry.
+    fn now_ms(&mut self, tenant: &str) -> Result<u64, StateError> {
+        Ok(self.find(tenant)?.1.time_ms(self.timer.elapsed_ms))
+    }
+
+    /// Records that a scroll has got another deadline, or none. This need not be reverted.
+    pub(super) fn record(&mut self, tenant: &str, expires_ms: u64) -> Result<(), StateError> {
+        let (slot, clock) = self.find(tenant)?;
+        self.rows.set(slot, TenantClock { changes: clock.changes + 1, ..clock });
+        if expires_ms > 0 {
+            let shard_ms = self.timer.elapsed_ms;
+            let due_ms = shard_ms.saturating_add(due_in_ms(expires_ms, clock.time_ms(shard_ms)));
+            self.schedule(tenant, Check { due_ms, from_ms: expires_ms });
+        }
+        Ok(())
+    }
+
+    fn schedule(&mut self, tenant: &str, check: Check) {
+        match self.checks.last_mut() {
+            Some((last, earlier)) if last == tenant => *earlier = earlier.merged(check),
+            _ => self.checks.push((tenant.to_owned(), check)),
+        }
+    }
+
+    /// Passes the time and the deadlines of a batch that has been written to the leader.
+    pub(super) fn publish(&mut self, schedule: &ExpirySchedule) {
+        schedule.set_timer(self.timer);
+        for (tenant, check) in self.checks.drain(..) {
+            schedule.add(&tenant, check);
+        }
+        self.rows.end_batch();
+    }
+}
+
+impl Component for TenantClocks {
+    fn forget_tenant(&mut self, tenant: &str) {
+        self.rows.forget_range(&keys::tenant_bounds(RowKind::ExpiryClock, self.group, tenant));
+    }
+
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.rows.finish_batch(batch, |_, _| ());
+        Ok(())
+    }
+}
+
+impl ScrollExecutor {
+    /// Sets the timer for the current entry, which has advanced it if it `has_time`.
+    pub(in crate::shard) fn set_timer(&mut self, timer: ShardTimer, has_time: bool) {
+        (self.clocks.timer, self.clocks.has_time) = (timer, has_time);
+    }
+
+    /// Whether a command must wait for an entry with a clock. A router may learn the cluster
+    /// version before the leader does.
+    pub(super) fn lacks_time(&self, command: &Command) -> bool {
+        let needs_time = |op: &Op| {
+            op.ttl_ms.is_some()
+                || op.expires_ms > 0
+                || matches!(op.kind(), Kind::Touch | Kind::Expire)
+        };
+        !self.clocks.has_time
+            && (command.expiry_clock_ms.is_some_and(|ms| ms > 0)
+                || command.ops.iter().any(needs_time))
+    }
+
+    /// Lets the clock of a tenant whose rows come from another shard continue at `time_ms`, which
+    /// it had reached there.
+    pub(in crate::shard) fn set_expiry_clock(
+        &mut self,
+        tenant: &str,
+        time_ms: u64,
+    ) -> Result<(), StateError> {
+        let (slot, clock) = self.clocks.find(tenant)?;
+        if !clock.is_empty() {
+            let offset_ms = time_ms.wrapping_sub(self.clocks.timer.elapsed_ms);
+            self.clocks.rows.set(slot, TenantClock { offset_ms, ..clock });
+            self.clocks.schedule(tenant, Check::default());
+        }
+        Ok(())
+    }
+
+    /// The deadline of a scroll after an operation; 0 if it has none.
+    pub(super) fn deadline(
+        &mut self,
+        tenant: &str,
+        op: &Op,
+        before: Option<ScrollMeta>,
+    ) -> Result<u64, StateError> {
+        Ok(match op.ttl_ms {
+            Some(0) => 0,
+            Some(ttl_ms) => self.clocks.now_ms(tenant)?.saturating_add(ttl_ms),
+            None if op.kind() == Kind::Write && !op.keeps_expiry => op.expires_ms,
+            None => before.map_or(0, |scroll| scroll.expires_ms),
+        })
+    }
+
+    /// Adds the time until a scroll expires to a result.
+    pub(super) fn with_ttl(
+        &mut self,
+        tenant: &str,
+        slot: usize,
+        result: OpResult,
+    ) -> Result<OpResult, StateError> {
+        let Some(scroll) = self.scrolls.meta(slot).filter(|scroll| scroll.expires_ms > 0) else {
+            return Ok(result);
+        };
+        Ok(OpResult { ttl_ms: ttl_ms(scroll.expires_ms, self.clocks.now_ms(tenant)?), ..result })
+    }
+
+    /// As [`ScrollExecutor::with_ttl`] for a repeated result, if the scroll still has its revision.
+    pub(in crate::shard) fn repeated_with_ttl(
+        &mut self,
+        tenant: &str,
+        op: &Op,
+        result: OpResult,
+    ) -> Result<OpResult, StateError> {
+        if !self.scrolls.has_text_rows || self.check_op(op).is_none() {
+            return Ok(result);
+        }
+        let slot = self.locate(tenant, op, true)?.visible();
+        let is_same = self.scrolls.meta(slot).is_some_and(|it| it.revision == result.revision);
+        if is_same { self.with_ttl(tenant, slot, result) } else { Ok(result) }
+    }
+
+    /// Gives a scroll another deadline. Its revision stays, so it remains a fencing token.
+    pub(super) fn touch(
+        &mut self,
+        run: &mut Run<'_>,
+        op: &Op,
+        slot: usize,
+    ) -> Result<OpResult, StateError> {
+        let Some(before) = self.scrolls.meta(slot) else { return Ok(done(0, 0)) };
+        let tenant = run.command.tenant.as_str();
+        let expires_ms = self.deadline(tenant, op, Some(before))?;
+        if expires_ms != before.expires_ms {
+            self.clocks.record(tenant, expires_ms)?;
+            let after = ScrollMeta { expires_ms, ..before };
+            let scroll = self.scrolls.append(slot, after, &Bytes::new());
+            if let Some(undo) = &mut run.undo {
+                undo.push(UndoStep { scroll, phext: None });
+            }
+        }
+        self.with_ttl(tenant, slot, done(before.revision, 0))
+    }
+
+    /// Deletes a scroll if it is past its deadline.
+    pub(super) fn expire(
+        &mut self,
+        run: &mut Run<'_>,
+        op: &Op,
+        located: &PathSlots,
+    ) -> Result<OpResult, StateError> {
+        let now_ms = self.clocks.now_ms(&run.command.tenant)?;
+        let is_due = |it: &ScrollMeta| it.expires_ms > 0 && due_in_ms(it.expires_ms, now_ms) == 0;
+        // A tenant that is being restored gets its clock last.
+        match self.scrolls.meta(located.own).filter(is_due) {
+            Some(scroll) if !run.command.restoring => {
+                Ok(done(self.delete(run, op, located)?, scroll.length))
+            }
+            _ => Ok(done(0, 0)),
+        }
+    }
+}
