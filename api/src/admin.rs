@@ -13,7 +13,7 @@ mod verify;
 pub use backup::{
     BackupInfo, BackupResult, BeginRestoreResponse, ExistingTenant, ExistingTenants,
     ExpectedTotals, ExportPiece, ExportedTenant, ExportedTenants, FinishRestoreResponse,
-    ShardExport,
+    RestoredChunk, ShardExport,
 };
 pub use cluster::{
     Backlog, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, TenantShard,
@@ -21,6 +21,7 @@ pub use cluster::{
 };
 pub use load::{LoadResponse, TenantRates};
 pub use nodes::{
-    FinishUpgradeResponse, NodeResponse, TokenRequest, TokenResponse, TransferResponse,
+    FinishUpgradeResponse, NodeResponse, RevokedCertificate, RevokedTokens, TokenRequest,
+    TokenResponse, TransferResponse,
 };
 pub use verify::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};

@@ -5,6 +5,8 @@
 
 pub mod admin;
 mod cursor;
+pub mod keys;
+pub mod phext;
 pub mod tenants_file;
 
 pub use cursor::{Cursor, CursorError};

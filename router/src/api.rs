@@ -18,6 +18,7 @@ pub(crate) mod pages;
 pub(crate) mod phexts;
 pub(crate) mod reload;
 pub(crate) mod rest;
+pub(crate) mod schema;
 pub(crate) mod scroll_counts;
 pub(crate) mod scrolls;
 pub(crate) mod search;

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinHandle;
 
+pub(crate) use change::ChangeJson;
 pub use change::SharedChange;
 pub use position::Position;
 pub use ranch_api::Cursor;

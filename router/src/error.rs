@@ -9,6 +9,8 @@ use ranch_proto::coordinate::CoordinateError;
 use ranch_proto::pattern::PatternError;
 use ranch_proto::phext::PhextNameError;
 
+pub(crate) use render::Problem;
+
 use crate::budget::BudgetExhausted;
 use crate::forward::ForwardError;
 

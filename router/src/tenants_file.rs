@@ -20,13 +20,14 @@ mod sync;
 
 use ranch_api::tenants_file::FileError;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 pub use service::TenantsFile;
 
 use crate::forward::ForwardError;
 
 /// The result of a synchronisation with the file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Summary {
     /// The file was missing and has been created.
     pub made: bool,

@@ -1,9 +1,10 @@
 //! `admin/backup` and `admin/restore`, which `ranch backup` and `ranch restore` use.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// `GET backup`: the cluster to back up.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct BackupInfo {
     /// Its id in hex.
     pub cluster_id: String,
@@ -18,7 +19,7 @@ pub struct BackupInfo {
 }
 
 /// `POST backup/copies`: an open export of a shard.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ShardExport {
     /// Name of the export, for the requests that read it.
     #[serde(rename = "copy")]
@@ -34,7 +35,7 @@ pub struct ShardExport {
 }
 
 /// `GET backup/copies/NAME/NUMBER`: a piece of an export.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ExportPiece {
     /// A chunk of the tenant in the next [`ExportPiece::Tenant`].
@@ -51,7 +52,7 @@ pub enum ExportPiece {
 }
 
 /// A tenant in an export.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ExportedTenant {
     /// Its id.
     pub tenant_id: String,
@@ -82,7 +83,7 @@ fn is_zero(number: &u64) -> bool {
 }
 
 /// `GET backup/copies/NAME/tenants`: a page of the tenants of an export.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ExportedTenants {
     /// In the order of their pieces.
     pub tenants: Vec<ExportedTenant>,
@@ -91,7 +92,7 @@ pub struct ExportedTenants {
 }
 
 /// `POST backup/result`: the result of a run of `ranch backup`.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct BackupResult {
     /// Whether an intact backup was stored.
@@ -103,7 +104,7 @@ pub struct BackupResult {
 }
 
 /// `GET restore`: the tenants of the cluster that a backup is restored into.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ExistingTenants {
     /// All tenants.
     pub tenants: Vec<ExistingTenant>,
@@ -112,7 +113,7 @@ pub struct ExistingTenants {
 }
 
 /// A tenant of the cluster.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ExistingTenant {
     /// Its id.
     pub tenant_id: String,
@@ -125,7 +126,7 @@ pub struct ExistingTenant {
 }
 
 /// `POST restore/tenants`: the restore of a tenant has begun.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct BeginRestoreResponse {
     /// The tenant.
     pub tenant_id: String,
@@ -139,9 +140,17 @@ pub struct BeginRestoreResponse {
     pub whole: bool,
 }
 
+/// The response of `POST restore/tenants/ID/scrolls`.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct RestoredChunk {
+    pub tenant_id: String,
+    /// Number of scrolls in the chunk.
+    pub scrolls: usize,
+}
+
 /// The body of `POST restore/tenants/ID/finish`: totals of the tenant when it was backed up, which
 /// the restored data must have.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExpectedTotals {
     /// Number of its scrolls.
@@ -163,7 +172,7 @@ pub struct ExpectedTotals {
 }
 
 /// The response of `POST restore/tenants/ID/finish`.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct FinishRestoreResponse {
     /// The tenant.
     pub tenant_id: String,

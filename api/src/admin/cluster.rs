@@ -6,9 +6,10 @@ use ranch_proto::hex;
 use ranch_proto::schema::RouterStatus;
 use ranch_proto::versions::VersionRange;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The response: the status of the cluster and the tenants on it.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub struct ClusterResponse {
     /// `ok`, `degraded` or `down`.
     #[serde(default)]
@@ -22,7 +23,7 @@ pub struct ClusterResponse {
 }
 
 /// Where a tenant is stored.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct TenantShard {
     /// Id of the tenant.
     pub id: String,
@@ -31,7 +32,7 @@ pub struct TenantShard {
 }
 
 /// The status of a cluster at one moment.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
 pub struct Cluster {
     /// Its name; absent until the router has received the directory.
     pub name: Option<String>,
@@ -72,7 +73,7 @@ pub struct Cluster {
 }
 
 /// A node.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Node {
     /// Its id.
     pub id: u32,
@@ -107,7 +108,7 @@ pub struct Node {
 }
 
 /// A stand-alone router.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Router {
     /// The IP address from which it connects.
     pub host: String,
@@ -174,7 +175,7 @@ impl From<&RouterStatus> for Router {
 }
 
 /// A range of versions.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Versions {
     /// The oldest.
     pub min: u32,
@@ -183,7 +184,7 @@ pub struct Versions {
 }
 
 /// A Raft group.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Shard {
     /// Its id.
     pub id: u32,
@@ -207,7 +208,7 @@ pub struct Shard {
 }
 
 /// The entries that a replica has not applied yet, although it knows that they are committed.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Backlog {
     /// The node with the replica.
     pub node: u32,
@@ -218,7 +219,7 @@ pub struct Backlog {
 }
 
 /// Progress of all moves of replicas.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Moves {
     /// Moves in progress.
     pub running: u64,
@@ -237,7 +238,7 @@ pub struct Moves {
 }
 
 /// The move of one replica.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Moving {
     /// The node that receives a replica; absent if one is only removed.
     pub to: Option<u32>,
@@ -250,7 +251,7 @@ pub struct Moving {
 }
 
 /// The result of the last backup.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct LastBackup {
     /// When a complete backup was last stored; absent if never.
     pub stored_at: Option<String>,

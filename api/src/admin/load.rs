@@ -1,9 +1,10 @@
 //! `GET admin/load`: what each tenant costs at the moment.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The load of all tenants during an interval.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
 pub struct LoadResponse {
     /// Length of the interval.
     pub seconds: f64,
@@ -14,7 +15,7 @@ pub struct LoadResponse {
 }
 
 /// The load of one tenant on all nodes and on the router that responds.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
 pub struct TenantRates {
     /// Id of the tenant.
     pub tenant_id: String,

@@ -1,9 +1,12 @@
 //! `POST admin/cluster/…`: changes of nodes, leaders and the cluster version.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::keys::Revoked;
 
 /// The response of `nodes/ID/drain`, `undrain` and `remove`: the node after the change.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct NodeResponse {
     /// Its id.
     pub id: u32,
@@ -18,7 +21,7 @@ pub struct NodeResponse {
 }
 
 /// The response of `shards/ID/transfer`.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct TransferResponse {
     /// The shard.
     pub shard: u32,
@@ -27,7 +30,7 @@ pub struct TransferResponse {
 }
 
 /// The response of `upgrade/finish`.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct FinishUpgradeResponse {
     /// The present cluster version.
     pub cluster_version: u32,
@@ -35,8 +38,21 @@ pub struct FinishUpgradeResponse {
     pub before: u32,
 }
 
+/// The response of `tokens/revoke`.
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct RevokedTokens {
+    pub status: Revoked,
+}
+
+/// The response of `certificates/ID/revoke`.
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct RevokedCertificate {
+    pub id: String,
+    pub status: Revoked,
+}
+
 /// The body of `tokens`.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TokenRequest {
     /// Lifetime in seconds.
@@ -52,7 +68,7 @@ impl Default for TokenRequest {
 }
 
 /// The response of `tokens`.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct TokenResponse {
     /// Only this response shows it; the cluster stores a hash.
     pub token: String,

@@ -3,9 +3,10 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The response.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct VerifyResponse {
     /// A request with this id continues the comparison.
     pub id: u64,
@@ -18,7 +19,7 @@ pub struct VerifyResponse {
 }
 
 /// The result for a Raft group.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct VerifiedShard {
     /// Its id.
     pub id: u32,
@@ -39,7 +40,7 @@ pub struct VerifiedShard {
 }
 
 /// The rows of a replica.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct VerifiedReplica {
     /// Its node.
     pub node: u32,
@@ -53,7 +54,7 @@ pub struct VerifiedReplica {
 }
 
 /// What a comparison found. The discriminants order the variants from worst to best.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 pub enum Verdict {
     /// Replicas have different rows.
     #[serde(rename = "differ")]

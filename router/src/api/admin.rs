@@ -5,7 +5,7 @@ use http::{Method, StatusCode};
 use ranch_api::admin::{ClusterResponse, TenantShard};
 use ranch_proto::Shards;
 
-use crate::api::describe::{self, HttpMethod, Operation, Reply, operation, reply};
+use crate::api::describe::{self, HttpMethod, Operation, Reply, json, operation, reply};
 use crate::api::tenants::restore;
 use crate::api::{Call, Methods, admin_keys, backup, lifecycle, metrics, tenants, verify};
 use crate::error::ApiError;
@@ -185,9 +185,7 @@ async fn cluster<S: Shards>(call: &Call<'_, S>) -> Response {
     response::json(StatusCode::OK, &response)
 }
 
-const OBJECT: &str = r#"{"type":"object"}"#;
-const CURRENT_STATE: &[Reply] =
-    &[reply(200, &[("application/json", OBJECT)], "The current state.")];
+const CURRENT_STATE: &[Reply] = &[json::<ClusterResponse>(200, "The current state.")];
 
 pub static OPERATIONS: &[Operation] = &[
     operation(

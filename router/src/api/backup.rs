@@ -6,7 +6,9 @@ mod last;
 use bytes::{Bytes, BytesMut};
 use http::header::HeaderValue;
 use http::{Method, StatusCode};
-use ranch_api::admin::{BackupInfo, ExportPiece, ExportedTenant, ExportedTenants, ShardExport};
+use ranch_api::admin::{
+    BackupInfo, BackupResult, ExportPiece, ExportedTenant, ExportedTenants, ShardExport,
+};
 use ranch_proto::backup::{CHUNK_BYTES_MAX, PART_BYTES, encode_records};
 use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{self, ExportReply, ExportRequest, Record, TenantRecord, record};
@@ -14,8 +16,8 @@ use ranch_proto::shares::Owner;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, Shards, hex};
 
 use crate::api::describe::{
-    Body, HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json_body, operation,
-    query, reply,
+    BINARY, Body, HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json,
+    operation, query, reply,
 };
 use crate::api::tenants::audit;
 use crate::api::{Call, Methods};
@@ -337,8 +339,6 @@ fn describe_tenant(exported: schema::ExportedTenant) -> ExportedTenant {
     }
 }
 
-const OBJECT: &str = r#"{"type":"object"}"#;
-const BINARY: &str = r#"{"type":"string","format":"binary"}"#;
 const COPY: Parameter = argument("copy", STRING, "The export, from the response that opened it.");
 const PIECE: Parameter =
     argument("piece", NUMBER, "Number of the piece, from 0: the last one requested, or the next.");
@@ -349,15 +349,9 @@ const SKIPPED: Parameter = query("offset", NUMBER, "Number of tenants to skip (d
 const SELECTION: Body =
     Body { content_type: "application/octet-stream", schema: BINARY, required: true };
 const SHARD: Parameter = query("shard", NUMBER, "The shard's id.");
-const DESCRIBED: &[Reply] = &[reply(200, &[("application/json", OBJECT)], "The requested data.")];
-const OPENED: &[Reply] = &[reply(201, &[("application/json", OBJECT)], "The open export.")];
+const OPENED: &[Reply] = &[json::<ShardExport>(201, "The open export.")];
 const CLOSED: &[Reply] = &[reply(204, &[], "Closed.")];
 const REPORTED: &[Reply] = &[reply(204, &[], "Stored.")];
-const RESULT: &str = r#"{"type":"object","additionalProperties":false,"properties":{
-    "stored":{"type":"boolean","description":"A whole backup is stored."},
-    "failure":{"type":["string","null"],"description":"Why it failed; null if it succeeded."},
-    "damaged_chunks":{"type":"integer","minimum":0,
-        "description":"Stored chunks that are damaged and could not be fetched again."}}}"#;
 const BINARY_DATA: &[Reply] =
     &[reply(200, &[("application/octet-stream", BINARY)], "The binary data.")];
 
@@ -367,7 +361,7 @@ pub static OPERATIONS: &[Operation] = &[
         "admin/backup",
         "Show cluster id, version and shards, for a backup",
         &[],
-        DESCRIBED,
+        &[json::<BackupInfo>(200, "The requested data.")],
     ),
     operation(
         HttpMethod::Get,
@@ -389,7 +383,7 @@ pub static OPERATIONS: &[Operation] = &[
         "admin/backup/copies/{copy}/tenants",
         "List the tenants of an export with their totals",
         &[COPY, SKIPPED],
-        DESCRIBED,
+        &[json::<ExportedTenants>(200, "The requested data.")],
     ),
     operation(
         HttpMethod::Post,
@@ -404,7 +398,7 @@ pub static OPERATIONS: &[Operation] = &[
         "admin/backup/copies/{copy}/{piece}",
         "Describe a piece: a chunk, the tenant of the chunks before it, or the end",
         &[COPY, PIECE],
-        DESCRIBED,
+        &[json::<ExportPiece>(200, "The requested data.")],
     ),
     operation(
         HttpMethod::Get,
@@ -420,7 +414,7 @@ pub static OPERATIONS: &[Operation] = &[
         &[],
         REPORTED,
     )
-    .with_body(json_body(RESULT)),
+    .with_json::<BackupResult>(),
 ];
 
 #[cfg(test)]

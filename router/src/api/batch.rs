@@ -12,9 +12,7 @@ use ranch_proto::schema::{Command, GetScroll, Op, OpResult, OpStatus, Scroll, op
 use ranch_proto::shares::Share;
 use ranch_proto::{Coordinate, RequestId, Shards};
 
-use crate::api::describe::{
-    HttpMethod, IDEMPOTENCY_KEY, Operation, P, STALE, json_body, operation, reply,
-};
+use crate::api::describe::{HttpMethod, IDEMPOTENCY_KEY, Operation, P, STALE, json, operation};
 use crate::api::scrolls::{self, content_of, delimiter_in, hash};
 use crate::api::source::Source;
 use crate::api::{Call, Methods};
@@ -277,55 +275,11 @@ fn outcome(op: &Op, result: &OpResult) -> Result<(), ApiError> {
     }
 }
 
-const FORM: &str = r#"{
-    "type": "object",
-    "required": ["ops"],
-    "additionalProperties": false,
-    "properties": {
-        "ops": {
-            "type": "array",
-            "maxItems": 10000,
-            "items": {
-                "type": "object",
-                "required": ["op", "c"],
-                "additionalProperties": false,
-                "properties": {
-                    "op": {"type": "string", "enum": ["read", "write", "append", "delete"]},
-                    "p": {"type": "string"},
-                    "c": {"type": "string", "examples": ["1.1.1/1.1.1/1.1.1"]},
-                    "text": {"type": "string"},
-                    "if_rev": {"type": "integer", "minimum": 0}
-                }
-            }
-        },
-        "atomic": {"type": "boolean", "default": true}
-    }
-}"#;
-const RESULTS: &str = r#"{
-    "type": "object",
-    "required": ["results"],
-    "properties": {
-        "results": {
-            "type": "array",
-            "items": {
-                "type": "object",
-                "required": ["status", "revision"],
-                "properties": {
-                    "status": {"type": "integer"},
-                    "revision": {"type": "integer", "minimum": 0},
-                    "text": {"type": "string"},
-                    "error": {"type": "string"}
-                }
-            }
-        }
-    }
-}"#;
-
 pub const OPERATIONS: &[Operation] = &[operation(
     HttpMethod::Post,
     "batch",
     "Execute many operations, all or none unless `atomic` is false",
     &[P, STALE, IDEMPOTENCY_KEY],
-    &[reply(200, &[("application/json", RESULTS)], "A result for each operation, in order.")],
+    &[json::<Results>(200, "A result for each operation, in order.")],
 )
-.with_body(json_body(FORM))];
+.with_json::<Request>()];

@@ -1,7 +1,10 @@
 //! The vocabulary of the tables in which each endpoint's file describes its operations.
 //! `openapi.json` is generated from these tables.
 
+use utoipa::ToSchema;
 pub use utoipa::openapi::HttpMethod;
+
+use crate::api::schema::Derived;
 
 /// One method of one endpoint.
 pub struct Operation {
@@ -13,6 +16,8 @@ pub struct Operation {
     /// Parameters, including the arguments in the path.
     pub parameters: &'static [Parameter],
     pub body: Option<Body>,
+    /// The schema of a JSON body.
+    pub json_body: Option<Derived>,
     /// Successful responses.
     pub answers: &'static [Reply],
 }
@@ -34,7 +39,7 @@ pub struct Parameter {
     pub about: &'static str,
 }
 
-/// The body of a request.
+/// The body of a request, unless it is JSON.
 #[derive(Clone, Copy, Debug)]
 pub struct Body {
     /// A scroll can have any content type.
@@ -48,13 +53,18 @@ pub struct Body {
 #[derive(Clone, Copy, Debug)]
 pub struct Reply {
     pub status: u16,
-    /// Content types with their JSON schemas; empty without a body.
+    /// Content types other than JSON, with their schemas.
     pub content: &'static [(&'static str, &'static str)],
+    /// The schema of a response in JSON.
+    pub json: Option<Derived>,
     pub about: &'static str,
 }
 
 pub const STRING: &str = r#"{"type":"string"}"#;
 pub const NUMBER: &str = r#"{"type":"integer","minimum":0}"#;
+pub const BINARY: &str = r#"{"type":"string","format":"binary"}"#;
+/// JSON whose members depend on the request.
+pub const OBJECT: &str = r#"{"type":"object"}"#;
 pub const FLAG: &str = r#"{"type":"boolean"}"#;
 const COORDINATE: &str = r#"{"type":"string","examples":["1.1.1/1.1.1/1.1.1","notes/todo"]}"#;
 const CONSISTENCY: &str = r#"{"type": "string", "enum":["linearizable","stale"]}"#;
@@ -93,12 +103,13 @@ pub const IF_NONE_MATCH: Parameter = header("If-None-Match", "For a write `*`: i
 /// A scroll, with any content type.
 pub const SCROLL: Body = Body { content_type: "text/plain", schema: STRING, required: false };
 
-pub const fn json_body(schema: &'static str) -> Body {
-    Body { content_type: "application/json", schema, required: true }
+/// A response that is the JSON of `T`.
+pub const fn json<T: ToSchema>(status: u16, about: &'static str) -> Reply {
+    reply(status, &[], about).or_json::<T>()
 }
 
 pub const fn text(about: &'static str) -> Reply {
-    Reply { status: 200, content: &[("text/plain", STRING)], about }
+    reply(200, &[("text/plain", STRING)], about)
 }
 
 pub const fn reply(
@@ -106,7 +117,14 @@ pub const fn reply(
     content: &'static [(&'static str, &'static str)],
     about: &'static str,
 ) -> Reply {
-    Reply { status, content, about }
+    Reply { status, content, json: None, about }
+}
+
+impl Reply {
+    /// Adds the JSON of `T` as another form of this response.
+    pub const fn or_json<T: ToSchema>(self) -> Self {
+        Self { json: Some(Derived::of::<T>()), ..self }
+    }
 }
 
 pub const fn operation(
@@ -116,7 +134,7 @@ pub const fn operation(
     parameters: &'static [Parameter],
     answers: &'static [Reply],
 ) -> Operation {
-    Operation { method, path, summary, parameters, body: None, answers }
+    Operation { method, path, summary, parameters, body: None, json_body: None, answers }
 }
 
 impl Operation {
@@ -140,8 +158,14 @@ impl Operation {
         parameters.filter(|known| known.place == ParameterLocation::Query).map(|known| known.name)
     }
 
-    pub const fn with_body(self, body: Body) -> Self {
-        let Self { method, path, summary, parameters, answers, .. } = self;
-        Self { method, path, summary, parameters, body: Some(body), answers }
+    pub const fn with_body(mut self, body: Body) -> Self {
+        self.body = Some(body);
+        self
+    }
+
+    /// Adds a required body that is the JSON of `T`.
+    pub const fn with_json<T: ToSchema>(mut self) -> Self {
+        self.json_body = Some(Derived::of::<T>());
+        self
     }
 }

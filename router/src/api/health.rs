@@ -5,8 +5,10 @@ use http::StatusCode;
 use ranch_api::admin::{Backlog, Cluster};
 use ranch_proto::Shards;
 use serde::Serialize;
+use utoipa::ToSchema;
 
-use crate::api::describe::{self, HttpMethod, Operation, operation, reply};
+use crate::api::describe::{HttpMethod, Operation, Reply, json, operation};
+use crate::api::schema;
 use crate::app::App;
 use crate::http::date;
 use crate::http::response::{self, Response};
@@ -21,21 +23,23 @@ pub enum Endpoint {
     Ready,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Summary {
+    #[schema(schema_with = statuses)]
     status: &'static str,
     shards: usize,
     shards_with_leader: usize,
     nodes: usize,
     nodes_up: usize,
     scrolls: u64,
+    #[schema(required)]
     last_write: Option<String>,
     version: &'static str,
     /// The replicas that have a backlog.
     backlog: Vec<ReplicaBacklog>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct ReplicaBacklog {
     /// 0 is the meta group.
     shard: u32,
@@ -43,8 +47,9 @@ struct ReplicaBacklog {
     backlog: Backlog,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct State {
+    #[schema(schema_with = statuses)]
     status: &'static str,
 }
 
@@ -95,19 +100,16 @@ fn backlogs(cluster: &Cluster) -> Vec<ReplicaBacklog> {
     all.filter(|replica| replica.backlog.entries > 0).collect()
 }
 
-const SUMMARY_SCHEMA: &str = r#"{
-    "type": "object",
-    "required": ["status"],
-    "properties": {
-        "status": {"type": "string", "enum": ["ok", "degraded", "down", "ready", "not ready"]}
-    }
-}"#;
-const HEALTHY: describe::Reply = reply(200, &[("application/json", SUMMARY_SCHEMA)], "Healthy.");
-const NOT_READY: describe::Reply =
-    reply(503, &[("application/json", SUMMARY_SCHEMA)], "Not ready.");
+fn statuses() -> utoipa::openapi::Object {
+    schema::one_of(&["ok", "degraded", "down", "ready", "not ready"])
+}
+
+const SUMMARY: &[Reply] = &[json::<Summary>(200, "Healthy."), json::<Summary>(503, "Not ready.")];
+const HEALTHY: Reply = json::<State>(200, "Healthy.");
+const NOT_READY: Reply = json::<State>(503, "Not ready.");
 
 pub static OPERATIONS: &[Operation] = &[
-    operation(HttpMethod::Get, "/health", "Health of the cluster", &[], &[HEALTHY, NOT_READY]),
+    operation(HttpMethod::Get, "/health", "Health of the cluster", &[], SUMMARY),
     operation(HttpMethod::Get, "/health/live", "Whether this process is running", &[], &[HEALTHY]),
     operation(
         HttpMethod::Get,

@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use ranch_api::admin::{NodeResponse, TransferResponse};
+use ranch_api::admin::{
+    FinishUpgradeResponse, NodeResponse, RevokedCertificate, RevokedTokens, TokenRequest,
+    TokenResponse, TransferResponse,
+};
 use ranch_proto::schema::{
     DrainNode, MetaStatus, NodeRecord, Record, meta_command::Action, record,
 };
@@ -13,8 +16,7 @@ use ranch_proto::{GroupId, NodeId, Shards};
 use serde::Deserialize;
 
 use crate::api::describe::{
-    HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json_body, operation, query,
-    reply,
+    HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json, operation, query,
 };
 use crate::api::tenants::{audit, change_directory, input};
 use crate::api::{Call, Methods};
@@ -224,20 +226,17 @@ async fn propose<S: Shards>(
     record.and_then(|record| record.entity).ok_or(ApiError::InvalidReply)
 }
 
-const OBJECT: &str = r#"{"type":"object"}"#;
 const NODE: Parameter = argument("id", STRING, "The node's id or name.");
 const SHARD: Parameter = argument("id", NUMBER, "The shard's id.");
 const CERTIFICATE: Parameter = argument("id", STRING, "The id that `ranch certs show` prints.");
 const TO: Parameter = query("to", STRING, "The new leader; any suitable node if absent.");
-const NEW_STATE: &[Reply] = &[reply(200, &[("application/json", OBJECT)], "The new state.")];
+const NEW_STATE: &[Reply] = &[json::<NodeResponse>(200, "The new state.")];
 
 const STARTED: &[Reply] =
-    &[reply(202, &[("application/json", OBJECT)], "Started; `admin/cluster` shows the progress.")];
+    &[json::<NodeResponse>(202, "Started; `admin/cluster` shows the progress.")];
 
-const TOKEN_SCHEMA: &str = r#"{"type":"object","properties":{"lifetime_s":{"type":"integer"},
-    "uses":{"type":"integer"}}}"#;
 const TOKEN_CREATED: &[Reply] =
-    &[reply(201, &[("application/json", OBJECT)], "The token, which is shown only once.")];
+    &[json::<TokenResponse>(201, "The token, which is shown only once.")];
 
 pub static OPERATIONS: &[Operation] = &[
     operation(
@@ -266,14 +265,14 @@ pub static OPERATIONS: &[Operation] = &[
         "admin/cluster/shards/{id}/transfer",
         "Transfer the leadership of a shard",
         &[SHARD, TO],
-        NEW_STATE,
+        &[json::<TransferResponse>(200, "The new state.")],
     ),
     operation(
         HttpMethod::Post,
         "admin/cluster/upgrade/finish",
         "Raise the cluster version to the newest that all nodes support; irreversible",
         &[],
-        NEW_STATE,
+        &[json::<FinishUpgradeResponse>(200, "The new state.")],
     ),
     operation(
         HttpMethod::Post,
@@ -282,14 +281,20 @@ pub static OPERATIONS: &[Operation] = &[
         &[],
         TOKEN_CREATED,
     )
-    .with_body(json_body(TOKEN_SCHEMA)),
-    operation(HttpMethod::Post, "admin/cluster/tokens/revoke", "Revoke all tokens", &[], NEW_STATE),
+    .with_json::<TokenRequest>(),
+    operation(
+        HttpMethod::Post,
+        "admin/cluster/tokens/revoke",
+        "Revoke all tokens",
+        &[],
+        &[json::<RevokedTokens>(200, "The new state.")],
+    ),
     operation(
         HttpMethod::Post,
         "admin/cluster/certificates/{id}/revoke",
         "Revoke the certificate of a router or node, and end its connections; irreversible",
         &[CERTIFICATE],
-        NEW_STATE,
+        &[json::<RevokedCertificate>(200, "The new state.")],
     ),
 ];
 

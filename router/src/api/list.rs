@@ -4,6 +4,7 @@
 use ranch_proto::schema::{ScanScrolls, Scroll};
 use ranch_proto::{Coordinate, Shards};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::api::pages::{self, Pages, Render};
 use crate::api::{Call, scroll_counts, scrolls, versions};
@@ -73,12 +74,29 @@ struct JsonList {
     last: Option<String>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Item<'a> {
     coordinate: &'a str,
     size: u64,
     revision: u64,
     modified: String,
+}
+
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "the response is streamed, one element at a time")]
+pub(super) struct ListResponse<'a> {
+    results: Vec<Entry<'a>>,
+    #[schema(required)]
+    next: Option<String>,
+}
+
+/// A scroll, or with `group` the scrolls of a group.
+#[derive(ToSchema)]
+#[serde(untagged)]
+#[expect(dead_code, reason = "a response has only one kind of element")]
+enum Entry<'a> {
+    Scroll(Item<'a>),
+    Group(scroll_counts::Group<'a>),
 }
 
 impl Render for JsonList {

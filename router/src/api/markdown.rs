@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ranch_proto::Shards;
 
 use crate::api::Call;
-use crate::api::describe::{HttpMethod, Operation, SCROLL, operation, reply};
+use crate::api::describe::{self, HttpMethod, Operation, SCROLL, operation, reply};
 use crate::auth::Caller;
 use crate::call_accounting;
 use crate::error::ApiError;
@@ -38,13 +38,11 @@ pub async fn respond<S: Shards>(
     Ok(response)
 }
 
-const TREE: &str = r#"{"type":"object"}"#;
-
 pub static OPERATIONS: &[Operation] = &[operation(
     HttpMethod::Post,
     "markdown",
     "Parse up to 256 KiB of Markdown, for the explorer",
     &[],
-    &[reply(200, &[("application/json", TREE)], "The tree of the text.")],
+    &[reply(200, &[("application/json", describe::OBJECT)], "The tree of the text.")],
 )
 .with_body(SCROLL)];

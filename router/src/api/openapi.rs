@@ -11,13 +11,14 @@ use utoipa::openapi::security::{
     ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme,
 };
 use utoipa::openapi::{
-    ComponentsBuilder, ContentBuilder, InfoBuilder, OpenApi, OpenApiBuilder, Paths, RefOr,
+    ComponentsBuilder, Content, ContentBuilder, InfoBuilder, OpenApi, OpenApiBuilder, Paths, RefOr,
     Required, Schema,
 };
 
 use crate::api::describe::{
-    HttpMethod, Operation, Parameter, ParameterLocation, Reply, SCROLL, operation, reply,
+    HttpMethod, OBJECT, Operation, Parameter, ParameterLocation, Reply, SCROLL, operation, reply,
 };
+use crate::api::schema::{COMPONENTS, Derived};
 use crate::api::{
     admin, admin_keys, backup, batch, health, lifecycle, phexts, reload, rest, search, sq, tenants,
     verify, watch, whole,
@@ -25,21 +26,6 @@ use crate::api::{
 use crate::http::response::{self, JSON, Response};
 use crate::paths::BASE;
 
-/// An error (RFC 9457).
-const PROBLEM: &str = r#"{
-    "type": "object",
-    "required": ["type", "title", "status", "detail"],
-    "properties": {
-        "type": {"type": "string"},
-        "title": {"type": "string"},
-        "status": {"type": "integer"},
-        "detail": {"type": "string"},
-        "field": {"type": "string", "description": "The parameter, header or member at fault."},
-        "failed": {"type": "integer", "description": "The operation of a batch at fault, from 0."},
-        "outcome": {"type": "string", "description": "The write may or may not take effect."},
-        "revision": {"type": "integer", "description": "The tenant's current revision."}
-    }
-}"#;
 const UTF8_BYTES: &str = r#"{"type":"string","format":"binary","description":"Text in UTF-8."}"#;
 const ABOUT: &str =
     "A replicated store of scrolls at phext coordinates, with SQ's API and a REST API.";
@@ -77,7 +63,7 @@ static OPERATIONS: &[Operation] = &[operation(
     "openapi.json",
     "This description",
     &[],
-    &[reply(200, &[("application/json", r#"{"type":"object"}"#)], "OpenAPI 3.1")],
+    &[reply(200, &[("application/json", OBJECT)], "OpenAPI 3.1")],
 )];
 
 fn document() -> OpenApi {
@@ -92,10 +78,9 @@ fn document() -> OpenApi {
         .description(Some(ABOUT));
     let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).build();
     let header = ApiKey::Header(ApiKeyValue::new("X-SQ-API-Key"));
-    let shared = tenants::schemas::COMPONENTS.iter().chain([&admin_keys::COMPONENT]);
+    let shared = COMPONENTS.map(|component| (component.name(), derived(component.definition())));
     let components = ComponentsBuilder::new()
-        .schema("Problem", schema(PROBLEM))
-        .schemas_from_iter(shared.map(|(name, form)| (*name, schema(form))))
+        .schemas_from_iter(shared)
         .security_scheme(SCHEMES[0], SecurityScheme::Http(bearer))
         .security_scheme(SCHEMES[1], SecurityScheme::ApiKey(header));
     OpenApiBuilder::new()
@@ -143,6 +128,10 @@ fn operation_of(operation: &Operation) -> utoipa::openapi::path::Operation {
         }
         built = built.request_body(Some(described.required(Some(required)).build()));
     }
+    if let Some(body) = operation.json_body {
+        let described = RequestBodyBuilder::new().content("application/json", json_content(body));
+        built = built.request_body(Some(described.required(Some(Required::True)).build()));
+    }
     if operation.path.starts_with('/') {
         built = built.security(SecurityRequirement::default());
     }
@@ -180,7 +169,19 @@ fn response(reply: &Reply) -> utoipa::openapi::Response {
         let content = ContentBuilder::new().schema(Some(schema(form))).build();
         built = built.content(*content_type, content);
     }
+    if let Some(json) = reply.json {
+        built = built.content("application/json", json_content(json));
+    }
     built.build()
+}
+
+fn json_content(json: Derived) -> Content {
+    ContentBuilder::new().schema(Some(derived(json.usage()))).build()
+}
+
+/// Converts a derived schema; the tests convert all of them.
+fn derived(schema: serde_json::Value) -> RefOr<Schema> {
+    serde_json::from_value(schema).unwrap_or_default()
 }
 
 /// Parses a schema of the tables; the tests parse all of them.

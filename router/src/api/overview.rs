@@ -9,15 +9,16 @@ use ranch_api::admin::Cluster;
 use ranch_proto::Shards;
 use ranch_proto::schema::{Metric, MetricFamily, NodeStatusReply};
 use serde::Serialize;
+use utoipa::ToSchema;
 
-use crate::api::describe::{HttpMethod, Operation, operation, reply};
+use crate::api::describe::{HttpMethod, Operation, json, operation};
 use crate::api::{Call, metrics};
 use crate::http::response::{self, Response};
 
 /// Distinguishes the counters of routers behind one address, and those before a restart.
 static ROUTER_ID: LazyLock<u32> = LazyLock::new(|| fastrand::u32(..));
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Overview<'a> {
     status: &'static str,
     cluster: &'a Cluster,
@@ -28,9 +29,11 @@ struct Overview<'a> {
     requests: Requests,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Resources {
+    #[schema(required)]
     disk_free_bytes: Option<u64>,
+    #[schema(required)]
     disk_reserve_bytes: Option<u64>,
     data_bytes: f64,
     memory_bytes: f64,
@@ -38,16 +41,17 @@ struct Resources {
     uptime_s: f64,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Certificate {
     /// `None` for a certificate of this router.
+    #[schema(required)]
     node: Option<u32>,
     kind: String,
     expires_in_s: f64,
 }
 
 /// The requests of tenants to this router since its start.
-#[derive(Debug, Default, PartialEq, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize, ToSchema)]
 struct Requests {
     router: u32,
     uptime_s: f64,
@@ -143,12 +147,10 @@ fn requests(families: &[MetricFamily]) -> Requests {
     requests
 }
 
-const OVERVIEW: &str = r#"{"type":"object"}"#;
-
 pub static OPERATIONS: &[Operation] = &[operation(
     HttpMethod::Get,
     "admin/overview",
     "Status, resources of nodes, certificates and counters of requests, for the console",
     &[],
-    &[reply(200, &[("application/json", OVERVIEW)], "The current state.")],
+    &[json::<Overview<'_>>(200, "The current state.")],
 )];

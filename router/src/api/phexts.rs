@@ -7,9 +7,10 @@ use ranch_proto::schema::{
 };
 use ranch_proto::value::SCROLL_COST;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::api::describe::{
-    self, HttpMethod, Operation, Reply, STALE, operation, query as parameter, reply,
+    self, HttpMethod, Operation, Reply, STALE, operation, query as parameter, text,
 };
 use crate::api::source::Source;
 use crate::api::{Call, scroll_counts, scrolls};
@@ -20,13 +21,21 @@ use crate::http::output::Output;
 use crate::http::response::{self, JSON, Response, TEXT};
 use crate::http::{date, negotiate};
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 pub struct Phext {
     pub p: String,
     pub scrolls: u64,
     pub bytes: u64,
     pub revision: u64,
     pub modified: String,
+}
+
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "the response is streamed, one element at a time")]
+struct PhextList {
+    results: Vec<Phext>,
+    #[schema(required)]
+    next: Option<String>,
 }
 
 /// `limit` ends the list early, `after` continues after a name.
@@ -178,32 +187,7 @@ pub async fn described<S: Shards>(
     })
 }
 
-const PHEXTS: &str = r#"{
-    "type": "object",
-    "required": ["results", "next"],
-    "properties": {
-        "results": {
-            "type": "array",
-            "items": {
-                "type": "object",
-                "required": ["p", "scrolls", "bytes", "revision", "modified"],
-                "properties": {
-                    "p": {"type": "string"},
-                    "scrolls": {"type": "integer"},
-                    "bytes": {"type": "integer"},
-                    "revision": {"type": "integer"},
-                    "modified": {"type": "string"}
-                }
-            }
-        },
-        "next": {"type": ["string", "null"]}
-    }
-}"#;
-const LISTED: &[Reply] = &[reply(
-    200,
-    &[("text/plain", describe::STRING), ("application/json", PHEXTS)],
-    "One name a line, or JSON if requested.",
-)];
+const LISTED: &[Reply] = &[text("One name a line, or JSON if requested.").or_json::<PhextList>()];
 
 pub static OPERATIONS: &[Operation] = &[operation(
     HttpMethod::Get,

@@ -4,12 +4,12 @@
 use http::StatusCode;
 use ranch_proto::Shards;
 
-use crate::api::describe::{HttpMethod, Operation, operation, reply};
+use crate::api::describe::{HttpMethod, Operation, json, operation};
 use crate::app::App;
 use crate::auth::Identity;
 use crate::error::ApiError;
 use crate::http::response::{self, Response};
-use crate::tenants_file::TenantsFileError;
+use crate::tenants_file::{Summary, TenantsFileError};
 
 /// Responds with a summary of the changes.
 pub async fn respond<S: Shards>(
@@ -28,12 +28,10 @@ pub async fn respond<S: Shards>(
     }
 }
 
-const SUMMARY: &str = r#"{"type":"object"}"#;
-
 pub static OPERATIONS: &[Operation] = &[operation(
     HttpMethod::Post,
     "reload",
     "Reload the tenants file",
     &[],
-    &[reply(200, &[("application/json", SUMMARY)], "A summary of the changes.")],
+    &[json::<Summary>(200, "A summary of the changes.")],
 )];

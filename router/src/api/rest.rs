@@ -6,7 +6,7 @@ use ranch_proto::{Coordinate, Shards};
 
 use crate::api::describe::{
     self, AT, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, Operation, P, Parameter, Reply,
-    S, SCROLL, STALE, argument, operation, query, reply, text,
+    S, SCROLL, STALE, argument, json, operation, query, reply, text,
 };
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::{Call, Methods, list, sq, versions};
@@ -122,35 +122,8 @@ async fn read<S: Shards>(
 
 const WRITE: &[Parameter] = &[AT, P, S, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const UPDATED: &[Reply] = &[text("`Updated N bytes`.")];
-const LIST: &str = r#"{
-    "type": "object",
-    "required": ["results", "next"],
-    "properties": {
-        "results": {
-            "type": "array",
-            "items": {
-                "type": "object",
-                "description": "A scroll, or with `group` the scrolls of a group.",
-                "properties": {
-                    "coordinate": {"type": "string"},
-                    "size": {"type": "integer"},
-                    "revision": {"type": "integer"},
-                    "modified": {"type": "string"},
-                    "group": {"type": "string"},
-                    "folder": {"type": "boolean"},
-                    "scrolls": {"type": "integer"},
-                    "bytes": {"type": "integer"}
-                }
-            }
-        },
-        "next": {"type": ["string", "null"]}
-    }
-}"#;
-const LISTED: &[Reply] = &[reply(
-    200,
-    &[("text/plain", describe::STRING), ("application/json", LIST)],
-    "One coordinate a line, or JSON if requested or with `group`.",
-)];
+const LISTED: &[Reply] = &[text("One coordinate a line, or JSON if requested or with `group`.")
+    .or_json::<list::ListResponse<'_>>()];
 const LONG: Parameter = query("long", describe::FLAG, "Include sizes, revisions and times.");
 const GROUP: Parameter = query(
     "group",
@@ -160,26 +133,6 @@ const GROUP: Parameter = query(
 const LIMIT: Parameter = query("limit", describe::NUMBER, "Maximum coordinates or groups.");
 const AFTER: Parameter = query("after", describe::STRING, "Continue after this coordinate.");
 const MOMENT: &str = r#"{"type":"string","examples":["17","2026-01-02T03:04:05Z"]}"#;
-const HISTORY: &str = r#"{
-    "type": "object",
-    "required": ["results", "next"],
-    "properties": {
-        "results": {
-            "type": "array",
-            "items": {
-                "type": "object",
-                "required": ["revision", "op", "bytes", "modified"],
-                "properties": {
-                    "revision": {"type": "integer"},
-                    "op": {"type": "string", "enum": ["write", "append", "delete"]},
-                    "bytes": {"type": "integer"},
-                    "modified": {"type": "string"}
-                }
-            }
-        },
-        "next": {"type": ["string", "null"]}
-    }
-}"#;
 const PREFIX: Parameter =
     argument("prefix", describe::STRING, "A pattern: `1.5.*/3.7.3/*`, `2.1`, `notes/`.");
 
@@ -216,7 +169,7 @@ pub static OPERATIONS: &[Operation] = &[
             query("limit", describe::NUMBER, "Maximum versions."),
             query("after", describe::NUMBER, "Continue after this revision."),
         ],
-        &[reply(200, &[("application/json", HISTORY)], "Versions and deletions, newest first.")],
+        &[json::<versions::History>(200, "Versions and deletions, newest first.")],
     ),
     operation(
         HttpMethod::Post,

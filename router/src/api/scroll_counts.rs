@@ -14,6 +14,7 @@ use ranch_proto::shares::Share;
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, Shards};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::api::source::Source;
 use crate::api::{Call, scrolls};
@@ -47,11 +48,12 @@ struct Groups<'a> {
     next: Option<String>,
 }
 
-#[derive(Serialize)]
-struct Group<'a> {
+#[derive(Serialize, ToSchema)]
+pub(super) struct Group<'a> {
     #[serde(rename = "group")]
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     folder: Option<bool>,
     scrolls: u64,
     bytes: u64,

@@ -11,9 +11,10 @@ use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, Shards};
 use ranch_search::{Case, LIMIT_MAX, Order, Query, Search};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::api::describe::{
-    self, HttpMethod, Operation, Reply, STALE, operation, query as parameter, reply,
+    self, HttpMethod, Operation, Reply, STALE, json, operation, query as parameter,
 };
 use crate::api::source::Source;
 use crate::api::{Call, scrolls};
@@ -31,21 +32,25 @@ const TIME_MAX: Duration = Duration::from_secs(2);
 /// them, that page would be empty.
 const REPEATED_TIME_MAX: Duration = Duration::from_secs(5);
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Page {
     results: Vec<Hit>,
+    #[schema(required)]
     next: Option<String>,
     revision: u64,
+    /// False if time ran out.
     complete: bool,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Hit {
     p: String,
     coordinate: String,
     score: f64,
     revision: u64,
+    /// The first match, in bytes.
     offset: u64,
+    /// An excerpt; every second part is a match.
     parts: Vec<String>,
 }
 
@@ -156,36 +161,7 @@ fn hit(hit: SearchHit) -> Result<Hit, ForwardError> {
     Ok(Hit { p, coordinate: coordinate.to_string(), score, revision, offset, parts })
 }
 
-const PAGE: &str = r#"{
-    "type": "object",
-    "required": ["results", "next", "revision", "complete"],
-    "properties": {
-        "results": {
-            "type": "array",
-            "items": {
-                "type": "object",
-                "required": ["p", "coordinate", "score", "revision", "offset", "parts"],
-                "properties": {
-                    "p": {"type": "string"},
-                    "coordinate": {"type": "string"},
-                    "score": {"type": "number"},
-                    "revision": {"type": "integer"},
-                    "offset": {"type": "integer", "description": "The first match, in bytes."},
-                    "parts": {
-                        "type": "array",
-                        "items": {"type": "string"},
-                        "description": "An excerpt; every second part is a match."
-                    }
-                }
-            }
-        },
-        "next": {"type": ["string", "null"]},
-        "revision": {"type": "integer"},
-        "complete": {"type": "boolean", "description": "False if time ran out."}
-    }
-}"#;
-const FOUND: &[Reply] =
-    &[reply(200, &[("application/json", PAGE)], "The results and how to continue.")];
+const FOUND: &[Reply] = &[json::<Page>(200, "The results and how to continue.")];
 const ORDER: &str = r#"{"type": "string", "enum": ["rank", "coordinate", "newest"]}"#;
 const UP_TO_100: &str = r#"{"type": "integer", "minimum": 1, "maximum": 100}"#;
 

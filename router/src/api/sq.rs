@@ -5,10 +5,11 @@ use http::StatusCode;
 use ranch_proto::Shards;
 use ranch_proto::schema::{Profile, op::Kind};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::api::describe::{
     self, C, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, Operation, P, Parameter, Reply,
-    S, SCROLL, STALE, operation, query, reply, text,
+    S, SCROLL, STALE, operation, query, text,
 };
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::{Call, Methods, coordinate_for_text, versions};
@@ -36,7 +37,7 @@ pub enum Endpoint {
     Where,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Version {
     version: &'static str,
 }
@@ -151,8 +152,6 @@ pub async fn delete<S: Shards>(
     scrolls::change(call, caller, address, Kind::Delete, Bytes::new(), sentence).await
 }
 
-const VERSION_SCHEMA: &str =
-    r#"{"type":"object","required":["version"],"properties":{"version":{"type":"string"}}}"#;
 const WRITE: &[Parameter] = &[P, C, S, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const REMOVE: &[Parameter] = &[P, C, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const INSERTED: &[Reply] = &[text("`Inserted N bytes`.")];
@@ -165,11 +164,7 @@ pub static OPERATIONS: &[Operation] = &[
         "version",
         "Show the version",
         &[],
-        &[reply(
-            200,
-            &[("text/plain", describe::STRING), ("application/json", VERSION_SCHEMA)],
-            "JSON if `Accept` allows it.",
-        )],
+        &[text("JSON if `Accept` allows it.").or_json::<Version>()],
     ),
     operation(
         HttpMethod::Get,

@@ -10,7 +10,6 @@ pub(crate) mod load;
 pub(crate) mod operations;
 pub(crate) mod purge;
 pub(crate) mod restore;
-pub(crate) mod schemas;
 pub(crate) mod show;
 pub(crate) mod usage;
 
@@ -20,6 +19,8 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId, Shards};
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::api::{Call, scrolls};
 use crate::audit::{self, Details};
@@ -119,13 +120,37 @@ fn data_dir(tenant: &TenantRecord) -> String {
     format!("shard-{}/{}", tenant.shard, tenant.id)
 }
 
-fn status(tenant: &TenantRecord) -> &'static str {
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum TenantStatus {
+    Active,
+    Disabled,
+    Restoring,
+    Purging,
+    Purged,
+}
+
+impl std::fmt::Display for TenantStatus {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The response to a change of a tenant's status.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct State<'a> {
+    tenant_id: &'a str,
+    status: TenantStatus,
+}
+
+fn status(tenant: &TenantRecord) -> TenantStatus {
     match (tenant.purging, tenant.enabled) {
-        (true, _) => "purging",
-        (false, true) => "active",
+        (true, _) => TenantStatus::Purging,
+        (false, true) => TenantStatus::Active,
         (false, false) if tenant.restored.as_ref().is_some_and(|from| !from.complete) => {
-            "restoring"
+            TenantStatus::Restoring
         }
-        (false, false) => "disabled",
+        (false, false) => TenantStatus::Disabled,
     }
 }

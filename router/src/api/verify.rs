@@ -13,7 +13,7 @@ use ranch_proto::schema::{ReplicaHash, VerifyResult, verify_result};
 use ranch_proto::{GroupId, ReplicaId, Shards, hex};
 
 use crate::api::Call;
-use crate::api::describe::{HttpMethod, NUMBER, Operation, Parameter, operation, query, reply};
+use crate::api::describe::{HttpMethod, NUMBER, Operation, Parameter, json, operation, query};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::date;
@@ -102,7 +102,6 @@ fn without_result(group: GroupId, error: Option<ApiError>) -> VerifiedShard {
     }
 }
 
-const OBJECT: &str = r#"{"type":"object"}"#;
 const ID: Parameter =
     query("id", NUMBER, "The `id` of an earlier response, to continue that comparison.");
 const WAIT: Parameter =
@@ -113,7 +112,7 @@ pub static OPERATIONS: &[Operation] = &[operation(
     "admin/cluster/verify",
     "Compare the rows of all replicas of all shards",
     &[WAIT, ID],
-    &[reply(200, &[("application/json", OBJECT)], "A verdict for each shard.")],
+    &[json::<VerifyResponse>(200, "A verdict for each shard.")],
 )];
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::api::Call;
 use crate::api::scrolls::{self, REVISION, ScrollAddress};
@@ -23,27 +24,36 @@ use crate::http::{date, preconditions};
 /// Maximum versions in a response.
 const VERSIONS_MAX: u64 = 1_000;
 
-#[derive(Serialize)]
-struct History {
+#[derive(Serialize, ToSchema)]
+pub(super) struct History {
     results: Vec<Version>,
+    #[schema(required)]
     next: Option<String>,
 }
 
 /// A version or a deletion of a scroll.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 pub struct Version {
     revision: u64,
-    op: &'static str,
+    op: VersionOp,
     bytes: u64,
     modified: String,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum VersionOp {
+    Write,
+    Append,
+    Delete,
 }
 
 impl From<&Change> for Version {
     fn from(change: &Change) -> Self {
         let op = match change.kind() {
-            ChangeKind::ChangeAppend => "append",
-            ChangeKind::ChangeDelete => "delete",
-            ChangeKind::ChangeWrite | ChangeKind::ChangeUnspecified => "write",
+            ChangeKind::ChangeAppend => VersionOp::Append,
+            ChangeKind::ChangeDelete => VersionOp::Delete,
+            ChangeKind::ChangeWrite | ChangeKind::ChangeUnspecified => VersionOp::Write,
         };
         let modified = date::rfc3339(change.modified_ms);
         Self { revision: change.revision, op, bytes: change.length, modified }

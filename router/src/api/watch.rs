@@ -15,13 +15,14 @@ use ranch_proto::schema::ListChanges;
 use ranch_proto::versions::Feature;
 use ranch_proto::{Pattern, Shards};
 use tokio::time::Instant;
+use utoipa::ToSchema;
 
 use crate::api::describe::{
     self, HttpMethod, Operation, Reply, header, operation, query as parameter, reply,
 };
 use crate::api::{Call, scrolls};
 use crate::auth::Caller;
-use crate::change_feeds::{Cursor, SharedChange};
+use crate::change_feeds::{ChangeJson, Cursor, SharedChange};
 use crate::error::ApiError;
 use crate::http::response::{self, BodyError, EVENTS, JSON, Pieces, Response};
 
@@ -197,30 +198,14 @@ fn document<S: Shards>(watcher: Watcher<S>, changes: Changes) -> Pieces {
     }))
 }
 
-const CHANGES: &str = r#"{
-    "type": "object",
-    "required": ["changes", "revision"],
-    "properties": {
-        "changes": {
-            "type": "array",
-            "items": {
-                "type": "object",
-                "required": ["revision", "op", "p", "coordinate", "bytes", "modified"],
-                "properties": {
-                    "revision": {"type": "integer"},
-                    "op": {"type": "string", "enum": ["write", "delete"]},
-                    "p": {"type": "string"},
-                    "coordinate": {"type": "string"},
-                    "bytes": {"type": "integer"},
-                    "modified": {"type": "string"},
-                    "cursor": {"type": "string"},
-                    "text": {"type": "string"}
-                }
-            }
-        },
-        "revision": {"type": "integer", "description": "The `from` of the next request."}
-    }
-}"#;
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "the response is streamed, one element at a time")]
+struct PollResponse<'a> {
+    changes: Vec<ChangeJson<'a>>,
+    /// The `from` of the next request.
+    revision: u64,
+}
+
 /// Schema of one event of the stream.
 const EVENT: &str = r#"{
     "type": "object",
@@ -233,9 +218,10 @@ const EVENT: &str = r#"{
 }"#;
 const WATCHED: &[Reply] = &[reply(
     200,
-    &[("text/event-stream", EVENT), ("application/json", CHANGES)],
+    &[("text/event-stream", EVENT)],
     "Events `change`, `ready` and `bookmark`, or JSON with `wait`.",
-)];
+)
+.or_json::<PollResponse<'_>>()];
 const CURSOR: &str = r#"{"type": ["integer", "string"]}"#;
 const SECONDS: &str = r#"{"type": "integer", "minimum": 0, "maximum": 300}"#;
 

@@ -11,12 +11,13 @@ pub(crate) mod text;
 mod toc_modes;
 
 use futures_util::stream;
+use ranch_api::phext::{ExportedScroll, FetchedScroll, KnownScroll, QueriedScroll, Seed};
 use ranch_proto::phext::{self, Checksum};
 use ranch_proto::schema::{ScanScrolls, Scroll};
 use ranch_proto::{Coordinate, Shards};
 
 use crate::api::describe::{
-    self, HttpMethod, Operation, P, Parameter, Reply, S, SCROLL, STALE, operation,
+    self, HttpMethod, Operation, P, Parameter, Reply, S, SCROLL, STALE, json, operation,
     query as parameter, reply, text as plain,
 };
 use crate::api::pages::{self, Pages, Render};
@@ -240,22 +241,6 @@ impl Render for JsonExport {
     }
 }
 
-const EXPORT: &str = r#"{
-    "type": "array",
-    "items": {
-        "type": "object",
-        "required": ["coord", "scroll"],
-        "properties": {"coord": {"type": "string"}, "scroll": {"type": "string"}}
-    }
-}"#;
-const RESULTS: &str = r#"{
-    "type": "array",
-    "items": {
-        "type": "object",
-        "required": ["coordinate", "scroll"],
-        "properties": {"coordinate": {"type": "string"}, "scroll": {"type": "string"}}
-    }
-}"#;
 const ASK: &[Parameter] = &[
     P,
     parameter("from", describe::STRING, "First coordinate of a range."),
@@ -276,46 +261,7 @@ const TOC: &[Parameter] = &[
     parameter("scale", describe::NUMBER, "For `matches`: 9, 6 or, for the last three, 3."),
     STALE,
 ];
-const SEED: &str = r#"{
-    "type": "object",
-    "required": ["algorithm", "hashes", "scrolls"],
-    "properties": {
-        "algorithm": {"type": "string"},
-        "hashes": {
-            "type": "array",
-            "items": {
-                "type": "object",
-                "required": ["coordinate", "hash"],
-                "properties": {"coordinate": {"type": "string"}, "hash": {"type": "string"}}
-            }
-        },
-        "scrolls": {"type": "integer"}
-    }
-}"#;
-const FETCHED: &str = r#"{
-    "type": "object",
-    "required": ["coordinate", "hash", "unchanged"],
-    "properties": {
-        "coordinate": {"type": "string"},
-        "hash": {"type": "string"},
-        "unchanged": {"type": "boolean"},
-        "scroll": {"type": "string"}
-    }
-}"#;
-const FETCHED_LIST: &str = r#"{"type":"array","items":{"type":"object"}}"#;
-const KNOWN: &str = r#"{
-    "type": "array",
-    "items": {
-        "type": "object",
-        "required": ["coordinate"],
-        "properties": {
-            "coordinate": {"type": "string"},
-            "hash": {"type": "string"},
-            "has_content": {"type": "boolean"}
-        }
-    }
-}"#;
-const FOUND: &[Reply] = &[reply(200, &[("application/json", RESULTS)], "The scrolls, in order.")];
+const FOUND: &[Reply] = &[json::<Vec<QueriedScroll>>(200, "The scrolls, in order.")];
 const DIFFERENT: &[Reply] = &[plain("Phext text of the scrolls that differ.")];
 
 pub static OPERATIONS: &[Operation] = &[
@@ -333,7 +279,7 @@ pub static OPERATIONS: &[Operation] = &[
         TOC,
         &[reply(
             200,
-            &[("text/plain", describe::STRING), ("application/json", r#"{"type":"object"}"#)],
+            &[("text/plain", describe::STRING), ("application/json", describe::OBJECT)],
             "`* C: first line`; JSON with a mode other than `full`.",
         )],
     ),
@@ -356,14 +302,14 @@ pub static OPERATIONS: &[Operation] = &[
         "json-export",
         "Read all scrolls as JSON",
         &[P, STALE],
-        &[reply(200, &[("application/json", EXPORT)], "Scrolls, in order.")],
+        &[json::<Vec<ExportedScroll>>(200, "Scrolls, in order.")],
     ),
     operation(
         HttpMethod::Get,
         "seed",
         "List the checksums of all scrolls",
         &[P, STALE],
-        &[reply(200, &[("application/json", SEED)], "Checksums, in order.")],
+        &[json::<Seed>(200, "Checksums, in order.")],
     ),
     operation(
         HttpMethod::Get,
@@ -376,16 +322,16 @@ pub static OPERATIONS: &[Operation] = &[
             parameter("has", describe::STRING, "`1` if the client has the text."),
             STALE,
         ],
-        &[reply(200, &[("application/json", FETCHED)], "The scroll, or that it is unchanged.")],
+        &[json::<FetchedScroll>(200, "The scroll, or that it is unchanged.")],
     ),
     operation(
         HttpMethod::Post,
         "fetch",
         "Read the scrolls that the client lacks",
         &[P, STALE],
-        &[reply(200, &[("application/json", FETCHED_LIST)], "The same for each scroll.")],
+        &[json::<Vec<FetchedScroll>>(200, "The same for each scroll.")],
     )
-    .with_body(describe::json_body(KNOWN)),
+    .with_json::<Vec<KnownScroll>>(),
     operation(HttpMethod::Get, "delta", "Compare with a list", &[P, S, STALE], DIFFERENT),
     operation(HttpMethod::Post, "delta", "Compare with a list", &[P, S, STALE], DIFFERENT)
         .with_body(SCROLL),

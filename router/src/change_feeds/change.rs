@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{Change, ChangeKind};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::Cursor;
 use crate::forward::ForwardError;
@@ -29,19 +30,28 @@ pub struct SharedChange {
     json_at: usize,
 }
 
-#[derive(Serialize)]
-struct Data<'a> {
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ChangeJson<'a> {
     revision: u64,
-    op: &'static str,
+    op: ChangeOp,
     p: &'a str,
     coordinate: String,
     bytes: u64,
     modified: String,
     /// Only if the revision is not enough to continue.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<String>)]
     cursor: Option<Cursor>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     text: Option<&'a str>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum ChangeOp {
+    Write,
+    Delete,
 }
 
 impl SharedChange {
@@ -55,9 +65,9 @@ impl SharedChange {
         let text = change.text.as_deref().map(std::str::from_utf8).transpose();
         let is_deletion = change.kind() == ChangeKind::ChangeDelete;
         let cursor = Cursor::new(change.revision, listed);
-        let data = Data {
+        let data = ChangeJson {
             revision: change.revision,
-            op: if is_deletion { "delete" } else { "write" },
+            op: if is_deletion { ChangeOp::Delete } else { ChangeOp::Write },
             p: &change.phext,
             coordinate: coordinate.to_string(),
             bytes: change.length,

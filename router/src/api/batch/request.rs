@@ -7,26 +7,36 @@ use std::fmt;
 use ranch_proto::schema::op::Kind;
 use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use utoipa::ToSchema;
 
 use crate::error::ApiError;
 
-#[derive(Debug)]
+#[derive(Debug, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct Request {
+    #[schema(max_items = 10000)]
     pub ops: Vec<RequestedOp>,
     /// Whether either all operations are executed or none.
+    #[schema(required = false, default = true)]
     pub atomic: bool,
 }
 
 /// An operation as the client sent it.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct RequestedOp {
+    #[schema(rename = "op", schema_with = kind_names)]
     pub kind: Kind,
     /// The phext.
+    #[schema(nullable = false)]
     pub p: Option<String>,
     /// The coordinate.
+    #[schema(required, nullable = false, examples("1.1.1/1.1.1/1.1.1"))]
     pub c: Option<String>,
+    #[schema(nullable = false)]
     pub text: Option<String>,
     /// The revision that the scroll must have.
+    #[schema(nullable = false)]
     pub if_rev: Option<u64>,
 }
 
@@ -173,6 +183,11 @@ fn field<'de, A: MapAccess<'de>, T: Deserialize<'de>>(
 
 fn unexpected<E: de::Error>(name: &str, known: &str) -> E {
     E::custom(format_args!("{name:?} is given twice or not known; there are {known}"))
+}
+
+/// The names that [`kind_of`] accepts.
+fn kind_names() -> utoipa::openapi::Object {
+    crate::api::schema::one_of(&["read", "write", "append", "delete"])
 }
 
 fn kind_of<E: de::Error>(name: &str) -> Result<Kind, E> {

@@ -5,6 +5,7 @@ use http::StatusCode;
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{Op, OpResult, op::Kind};
+use utoipa::ToSchema;
 
 use crate::api::scrolls::REVISION;
 use crate::error::ApiError;
@@ -12,18 +13,21 @@ use crate::forward::ForwardError;
 use crate::http::output::Output;
 use crate::http::response::{JSON, Response};
 
-#[derive(Debug)]
+#[derive(Debug, ToSchema)]
 pub struct Item {
     status: u16,
     revision: u64,
+    #[schema(value_type = Option<String>, nullable = false)]
     text: Option<Bytes>,
+    #[schema(nullable = false)]
     error: Option<String>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, ToSchema)]
 pub struct Results {
     results: Vec<Item>,
     /// Highest revision among the writes.
+    #[schema(ignore)]
     revision: Option<u64>,
 }
 

@@ -1,10 +1,11 @@
 //! Revokes the certificate of a router or node.
 
 use http::StatusCode;
+use ranch_api::admin::RevokedCertificate;
+use ranch_api::keys::Revoked;
 use ranch_net::tls::CertificateId;
 use ranch_proto::Shards;
 use ranch_proto::schema::meta_command::Action;
-use serde_json::json;
 
 use super::propose;
 use crate::api::{Call, admin_keys};
@@ -17,5 +18,8 @@ pub(super) async fn revoke<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Re
     admin_keys::check_version(call)?;
     propose(call, Action::RevokeCertificate(id.0.to_vec().into()), "revoke certificate", "")
         .await?;
-    Ok(response::json(StatusCode::OK, &json!({"id": id.to_string(), "status": "revoked"})))
+    Ok(response::json(
+        StatusCode::OK,
+        &RevokedCertificate { id: id.to_string(), status: Revoked::Revoked },
+    ))
 }

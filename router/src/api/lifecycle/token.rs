@@ -4,7 +4,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use http::StatusCode;
-use ranch_api::admin::{TokenRequest, TokenResponse};
+use ranch_api::admin::{RevokedTokens, TokenRequest, TokenResponse};
+use ranch_api::keys::Revoked;
 use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Shards, join_token};
@@ -73,5 +74,5 @@ pub(super) async fn revoke_all<S: Shards>(call: &Call<'_, S>) -> Result<Response
     if result.status() != MetaStatus::MetaOk {
         return Err(ApiError::Refused { reason: result.reason });
     }
-    Ok(response::json(StatusCode::OK, &serde_json::json!({"status": "revoked"})))
+    Ok(response::json(StatusCode::OK, &RevokedTokens { status: Revoked::Revoked }))
 }

@@ -225,7 +225,30 @@ fn path_arguments_are_described_and_schemas_are_valid() {
             assert!(serde_json::from_str::<RefOr<Schema>>(text).is_ok(), "{text}");
         }
     }
-    assert!(serde_json::from_str::<RefOr<Schema>>(PROBLEM).is_ok());
+}
+
+/// Operations whose JSON has no type: its members depend on the request, or it is recursive.
+const UNTYPED: [&str; 3] = ["toc", "markdown", "openapi.json"];
+
+#[test]
+fn schemas_of_json_are_derived_and_complete() {
+    let mut schemas = COMPONENTS.map(|component| component.definition()).to_vec();
+    for operation in operations() {
+        let replies = operation.answers.iter();
+        let written = replies.clone().flat_map(|reply| reply.content).map(|(name, _)| *name);
+        let mut written = written.chain(operation.body.map(|body| body.content_type));
+        let is_derived = written.all(|content_type| content_type != "application/json");
+        assert!(is_derived || UNTYPED.contains(&operation.path), "{}", operation.path);
+        let all = replies.filter_map(|reply| reply.json).chain(operation.json_body);
+        schemas.extend(all.map(|json| json.usage()));
+    }
+    for schema in schemas {
+        assert!(serde_json::from_value::<RefOr<Schema>>(schema.clone()).is_ok(), "{schema}");
+        for reference in schema.to_string().split("#/components/schemas/").skip(1) {
+            let name = reference.split('"').next().unwrap();
+            assert!(COMPONENTS.iter().any(|component| component.name() == name), "{name}");
+        }
+    }
 }
 
 #[test]

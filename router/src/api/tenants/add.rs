@@ -6,35 +6,45 @@ use ranch_proto::Shards;
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::input::{self, ProfileName};
-use super::{check_language, check_weight, data_dir, keys, propose_for_tenant, status};
+use super::{
+    TenantStatus, check_language, check_weight, data_dir, keys, propose_for_tenant, status,
+};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
 /// Body of `tenants/add`.
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct NewTenant {
+pub(super) struct NewTenant {
+    #[schema(pattern = "^[a-z0-9][a-z0-9_-]{0,62}$")]
     tenant_id: String,
+    #[schema(exclusive_minimum = 0)]
     quota_mb: Option<f64>,
     admin_email: Option<String>,
+    #[schema(min_length = 16)]
     key: Option<String>,
+    #[schema(exclusive_minimum = 0)]
     rate_per_s: Option<f64>,
+    #[schema(minimum = 1)]
     calls_per_day: Option<u64>,
+    #[schema(minimum = 1, maximum = 1000)]
     weight: Option<u64>,
     language: Option<String>,
     profile: Option<ProfileName>,
 }
 
-#[derive(Serialize)]
-struct AddResponse<'a> {
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AddResponse<'a> {
     tenant_id: &'a str,
     api_key: &'a str,
     data_dir: String,
-    status: &'static str,
+    status: TenantStatus,
 }
 
 pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Response, ApiError> {

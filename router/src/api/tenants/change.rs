@@ -6,32 +6,35 @@ use http::StatusCode;
 use ranch_proto::Shards;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{PatchTenant, TenantRecord, meta_command::Action};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
+use utoipa::ToSchema;
 
 use super::input::{self, PatchField, ProfileName};
-use super::{check_language, check_weight, propose_for_tenant, show, status};
+use super::{State, check_language, check_weight, propose_for_tenant, show, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::response::{self, Response};
 
 /// Body of PATCH. An absent field stays as it is; null clears it or lifts a limit.
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
-struct Changes {
+pub(super) struct Changes {
+    #[schema(value_type = Option<f64>, minimum = 0)]
     quota_mb: PatchField<f64>,
+    #[schema(value_type = Option<f64>, exclusive_minimum = 0)]
     rate_per_s: PatchField<f64>,
+    #[schema(value_type = Option<u64>)]
     calls_per_day: PatchField<u64>,
+    #[schema(value_type = Option<u64>, minimum = 1, maximum = 1000)]
     weight: PatchField<u64>,
+    #[schema(value_type = Option<String>)]
     language: PatchField<String>,
+    #[schema(value_type = Option<ProfileName>)]
     profile: PatchField<ProfileName>,
+    #[schema(value_type = bool)]
     enabled: PatchField<bool>,
+    #[schema(value_type = Option<String>)]
     admin_email: PatchField<String>,
-}
-
-#[derive(Serialize)]
-struct State<'a> {
-    tenant_id: &'a str,
-    status: &'static str,
 }
 
 /// Changes the given fields.

@@ -6,11 +6,12 @@ use ranch_proto::tenant_load::WEIGHT_MAX;
 use ranch_search::Language;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
 
 use crate::error::ApiError;
 
 /// Behaviour of a tenant's `insert` and `select`.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum ProfileName {
     Sq,
@@ -46,7 +47,8 @@ pub(crate) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 }
 
 /// A field of a PATCH body: absent keeps the value, null clears it.
-#[derive(Default)]
+#[derive(Default, Serialize)] // utoipa serializes the default
+#[serde(untagged)]
 pub(super) enum PatchField<T> {
     #[default]
     Absent,

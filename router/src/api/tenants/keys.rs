@@ -4,12 +4,12 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use ranch_api::keys::{CreatedKey, Key, KeyRole, KeyStatus, Keys, NewKey, Revoked, RevokedKey};
 use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Shards;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::schema::{KeyRecord, RemoveKey, Role, meta_command::Action, record};
 use ranch_proto::versions::Feature;
-use serde::{Deserialize, Serialize};
 
 use super::{find_tenant, input, propose};
 use crate::api::Call;
@@ -22,84 +22,35 @@ use crate::tenant_records::key_record;
 /// Maximum length of a label, in characters.
 const LABEL_MAX: usize = 100;
 
-#[derive(Clone, Copy, Default, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum RoleName {
-    #[default]
-    Rw,
-    Ro,
-    Metrics,
-}
-
-/// Body of `POST …/keys`, where `R` has the names of the possible roles.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NewKey<R> {
-    #[serde(default)]
-    role: R,
-    label: Option<String>,
-    expires_at: Option<String>,
-    key: Option<String>,
-}
-
-/// A key as the API shows it. `api_key` is present only when the key is created.
-#[derive(Serialize)]
-pub(crate) struct KeyInfo {
-    key_id: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    api_key: Option<String>,
-    role: &'static str,
-    label: Option<String>,
-    status: &'static str,
-    expires_at: Option<String>,
-    created: String,
-}
-
-#[derive(Serialize)]
-struct WithTenant<'a, T: Serialize> {
-    tenant_id: &'a str,
-    #[serde(flatten)]
-    shown: T,
-}
-
-#[derive(Serialize)]
-pub(crate) struct List {
-    keys: Vec<KeyInfo>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct RevokeResponse<'a> {
-    key_id: &'a str,
-    status: &'static str,
-}
-
 /// Creates a key.
 pub async fn add<S: Shards>(
     call: &Call<'_, S>,
     tenant: &str,
     body: &Bytes,
 ) -> Result<Response, ApiError> {
-    let new: NewKey<RoleName> = input::json(body)?;
+    let new: NewKey = input::json(body)?;
     find_tenant(call, tenant)?;
     let role = match new.role {
-        RoleName::Rw => Role::ReadWrite,
-        RoleName::Ro => Role::ReadOnly,
-        RoleName::Metrics => Role::Metrics,
+        KeyRole::Rw => Role::ReadWrite,
+        KeyRole::Ro => Role::ReadOnly,
+        KeyRole::Metrics => Role::Metrics,
     };
     if role == Role::Metrics && !call.app.shards.directory().read().allows(Feature::MetricsKeys) {
         let reason = "keys for metrics need cluster version 3: upgrade all nodes first";
         return Err(ApiError::NotNow { reason: reason.to_owned() });
     }
-    let shown = create(call, tenant, role, new).await?;
-    Ok(response::json(StatusCode::CREATED, &WithTenant { tenant_id: tenant, shown }))
+    let (key, api_key) = create(call, tenant, role, new).await?;
+    let created = CreatedKey { tenant_id: tenant.to_owned(), api_key, key };
+    Ok(response::json(StatusCode::CREATED, &created))
 }
 
-pub(crate) async fn create<S: Shards, R>(
+/// Returns the key and its secret.
+pub(crate) async fn create<S: Shards>(
     call: &Call<'_, S>,
     tenant: &str,
     role: Role,
-    new: NewKey<R>,
-) -> Result<KeyInfo, ApiError> {
+    new: NewKey,
+) -> Result<(Key, String), ApiError> {
     let secret = secret(new.key.as_deref())?;
     let key = KeyRecord {
         label: new.label.map(label).transpose()?.unwrap_or_default(),
@@ -109,24 +60,24 @@ pub(crate) async fn create<S: Shards, R>(
     let audit_name = if tenant.is_empty() { "add admin key" } else { "add key" };
     let record = propose(call, Action::AddKey(key), audit_name, tenant).await?;
     let Some(record::Entity::Key(key)) = record.entity else { return Err(ApiError::InvalidReply) };
-    Ok(KeyInfo { api_key: Some(secret.expose().to_owned()), ..key_info(&key) })
+    Ok((key_info(&key), secret.expose().to_owned()))
 }
 
 /// Lists the keys of a tenant.
 pub fn list<S: Shards>(call: &Call<'_, S>, tenant: &str) -> Result<Response, ApiError> {
     find_tenant(call, tenant)?;
-    let shown = unrevoked(call, tenant);
-    Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
+    let keys = Keys { tenant_id: tenant.to_owned(), keys: unrevoked(call, tenant) };
+    Ok(response::json(StatusCode::OK, &keys))
 }
 
 /// The keys of a tenant that are not revoked, oldest first.
-pub(crate) fn unrevoked<S: Shards>(call: &Call<'_, S>, tenant: &str) -> List {
+pub(crate) fn unrevoked<S: Shards>(call: &Call<'_, S>, tenant: &str) -> Vec<Key> {
     let mut keys: Vec<KeyRecord> = {
         let directory = call.app.shards.directory().read();
         directory.keys_of(tenant).cloned().collect()
     };
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.key_id).cmp(&(b.created_ms, &b.key_id)));
-    List { keys: keys.iter().map(key_info).collect() }
+    keys.iter().map(key_info).collect()
 }
 
 /// Revokes a key permanently.
@@ -136,41 +87,40 @@ pub async fn revoke<S: Shards>(
     key_id: &str,
 ) -> Result<Response, ApiError> {
     find_tenant(call, tenant)?;
-    let shown = remove(call, tenant, key_id).await?;
-    Ok(response::json(StatusCode::OK, &WithTenant { tenant_id: tenant, shown }))
+    remove(call, tenant, key_id).await?;
+    let (tenant_id, key_id) = (tenant.to_owned(), key_id.to_owned());
+    Ok(response::json(StatusCode::OK, &RevokedKey { tenant_id, key_id, status: Revoked::Revoked }))
 }
 
-pub(crate) async fn remove<'a, S: Shards>(
+pub(crate) async fn remove<S: Shards>(
     call: &Call<'_, S>,
     tenant: &str,
-    key_id: &'a str,
-) -> Result<RevokeResponse<'a>, ApiError> {
+    key_id: &str,
+) -> Result<(), ApiError> {
     let (audit_name, missing) = match tenant {
         "" => ("revoke admin key", ApiError::NoAdminKey),
         _ => ("revoke key", ApiError::NoKey),
     };
     let remove = RemoveKey { tenant: tenant.to_owned(), key_id: key_id.to_owned(), forget: false };
     match propose(call, Action::RemoveKey(remove), audit_name, tenant).await {
-        Ok(_) => Ok(RevokeResponse { key_id, status: "revoked" }),
+        Ok(_) => Ok(()),
         Err(ApiError::NoTenant { .. }) => Err(missing),
         Err(ApiError::Exists { reason }) => Err(ApiError::NotNow { reason }),
         Err(error) => Err(error),
     }
 }
 
-fn key_info(key: &KeyRecord) -> KeyInfo {
+fn key_info(key: &KeyRecord) -> Key {
     let expired = key.expires_ms.is_some_and(|expires| expires <= date::now_ms());
-    KeyInfo {
+    Key {
         key_id: key.key_id.clone(),
-        api_key: None,
         role: match key.role() {
-            Role::ReadOnly => "ro",
-            Role::Metrics => "metrics",
-            Role::Admin => "admin",
-            Role::ReadWrite | Role::Unspecified => "rw",
+            Role::ReadOnly => KeyRole::Ro,
+            Role::Metrics => KeyRole::Metrics,
+            Role::ReadWrite | Role::Admin | Role::Unspecified => KeyRole::Rw,
         },
         label: (!key.label.is_empty()).then(|| key.label.clone()),
-        status: if expired { "expired" } else { "active" },
+        status: if expired { KeyStatus::Expired } else { KeyStatus::Active },
         expires_at: key.expires_ms.map(date::rfc3339),
         created: date::rfc3339(key.created_ms),
     }

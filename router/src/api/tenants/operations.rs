@@ -1,13 +1,16 @@
 //! The endpoints for tenants in the vocabulary of `openapi.json`.
 
+use ranch_api::admin::LoadResponse;
+use ranch_api::keys::{CreatedKey, Keys, NewKey, RevokedKey};
+
+use super::State;
+use super::add::{AddResponse, NewTenant};
+use super::change::Changes;
+use super::show::{List, Stats, TenantInfo};
 use crate::api::describe::{
-    self, HttpMethod, Operation, Parameter, Reply, argument, json_body, operation, query, reply,
-};
-use crate::api::tenants::schemas::{
-    ADDED, ADDED_KEY, CHANGES, KEYS, LOAD, NEW, NEW_KEY, REVOKED, STATE, STATS, TENANT, TENANTS,
+    self, HttpMethod, Operation, Parameter, Reply, argument, json, operation, query, reply,
 };
 
-const TAR: &str = r#"{"type":"string","format":"binary"}"#;
 const ID: Parameter = argument("id", describe::STRING, "The tenant's id.");
 const KEY_ID: Parameter = argument("key_id", describe::STRING, "The key's id.");
 const PURGE: Parameter =
@@ -17,22 +20,21 @@ const SECONDS: Parameter = query(
     r#"{"type":"integer","minimum":1,"maximum":30}"#,
     "Length of the measurement; 2 if absent.",
 );
-const JSON: &str = "application/json";
-const SHOWN: &[Reply] = &[reply(200, &[(JSON, TENANT)], "The tenant.")];
-const LISTED: &[Reply] = &[reply(200, &[(JSON, TENANTS)], "All tenants.")];
-const TENANT_CREATED: &[Reply] = &[reply(201, &[(JSON, ADDED)], "The tenant and its key.")];
-const ENABLED: &[Reply] = &[reply(200, &[(JSON, STATE)], "Enabled.")];
-const STORED: &[Reply] = &[reply(200, &[(JSON, STATS)], "Storage and calls.")];
-const RATES: &[Reply] = &[reply(200, &[(JSON, LOAD)], "The active tenants, loudest first.")];
-const KEY_LIST: &[Reply] = &[reply(200, &[(JSON, KEYS)], "The keys, without their secrets.")];
-const KEY_CREATED: &[Reply] =
-    &[reply(201, &[(JSON, ADDED_KEY)], "The key, which is shown only once.")];
-const KEY_REVOKED: &[Reply] = &[reply(200, &[(JSON, REVOKED)], "The key is revoked.")];
+const SHOWN: &[Reply] = &[json::<TenantInfo>(200, "The tenant.")];
+const LISTED: &[Reply] = &[json::<List>(200, "All tenants.")];
+const TENANT_CREATED: &[Reply] = &[json::<AddResponse<'_>>(201, "The tenant and its key.")];
+const ENABLED: &[Reply] = &[json::<State<'_>>(200, "Enabled.")];
+const STORED: &[Reply] = &[json::<Stats<'_>>(200, "Storage and calls.")];
+const RATES: &[Reply] = &[json::<LoadResponse>(200, "The active tenants, loudest first.")];
+const KEY_LIST: &[Reply] = &[json::<Keys>(200, "The keys, without their secrets.")];
+const KEY_CREATED: &[Reply] = &[json::<CreatedKey>(201, "The key, which is shown only once.")];
+const KEY_REVOKED: &[Reply] = &[json::<RevokedKey>(200, "The key is revoked.")];
 const REMOVED: &[Reply] = &[
-    reply(200, &[(JSON, STATE)], "Disabled, or deleted with `purge`."),
-    reply(202, &[(JSON, STATE)], "The deletion continues in the background."),
+    json::<State<'_>>(200, "Disabled, or deleted with `purge`."),
+    json::<State<'_>>(202, "The deletion continues in the background."),
 ];
-const ARCHIVE: &[Reply] = &[reply(200, &[("application/x-tar", TAR)], "All data, as a tar.")];
+const ARCHIVE: &[Reply] =
+    &[reply(200, &[("application/x-tar", describe::BINARY)], "All data, as a tar.")];
 
 pub static OPERATIONS: &[Operation] = &[
     operation(HttpMethod::Get, "admin/tenants", "List all tenants", &[], LISTED),
@@ -44,10 +46,10 @@ pub static OPERATIONS: &[Operation] = &[
         &[],
         TENANT_CREATED,
     )
-    .with_body(json_body(NEW)),
+    .with_json::<NewTenant>(),
     operation(HttpMethod::Get, "admin/tenants/{id}", "Show a tenant", &[ID], SHOWN),
     operation(HttpMethod::Patch, "admin/tenants/{id}", "Change the given fields", &[ID], SHOWN)
-        .with_body(json_body(CHANGES)),
+        .with_json::<Changes>(),
     operation(
         HttpMethod::Delete,
         "admin/tenants/{id}",
@@ -77,7 +79,7 @@ pub static OPERATIONS: &[Operation] = &[
         &[ID],
         KEY_CREATED,
     )
-    .with_body(json_body(NEW_KEY)),
+    .with_json::<NewKey>(),
     operation(
         HttpMethod::Delete,
         "admin/tenants/{id}/keys/{key_id}",

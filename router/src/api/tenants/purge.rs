@@ -4,19 +4,12 @@
 use http::StatusCode;
 use ranch_proto::Shards;
 use ranch_proto::schema::meta_command::Action;
-use serde::Serialize;
 
-use super::propose_for_tenant;
+use super::{State, TenantStatus, propose_for_tenant};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::response::{self, Response};
 use crate::wait_for_directory::wait_for_directory;
-
-#[derive(Serialize)]
-struct State<'a> {
-    tenant_id: &'a str,
-    status: &'static str,
-}
 
 /// Starts the deletion and waits for its end (200). If it takes longer than a request may, it
 /// continues in the background (202).
@@ -28,7 +21,10 @@ pub async fn purge<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, 
             directory.tenants.get(id).is_none_or(|now| now.generation != tenant.generation)
         })
         .await;
-    let (code, status) =
-        if gone { (StatusCode::OK, "purged") } else { (StatusCode::ACCEPTED, "purging") };
+    let (code, status) = if gone {
+        (StatusCode::OK, TenantStatus::Purged)
+    } else {
+        (StatusCode::ACCEPTED, TenantStatus::Purging)
+    };
     Ok(response::json(code, &State { tenant_id: id, status }))
 }

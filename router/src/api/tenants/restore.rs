@@ -10,6 +10,7 @@ use http::StatusCode;
 use prost::Message;
 use ranch_api::admin::{
     BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals, FinishRestoreResponse,
+    RestoredChunk,
 };
 use ranch_proto::backup::{self, CHUNK_BYTES_MAX};
 use ranch_proto::schema::{
@@ -116,7 +117,7 @@ async fn list<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     };
     let tenants = tenants.iter().map(|tenant| ExistingTenant {
         tenant_id: tenant.id.clone(),
-        status: status(tenant).to_owned(),
+        status: status(tenant).to_string(),
         backup: tenant.restored.as_ref().map(|from| hex::encode(&from.backup)),
         whole: tenant.restored.as_ref().is_none_or(|from| from.complete),
     });
@@ -136,7 +137,7 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, A
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
     let response = BeginRestoreResponse {
-        status: status(&tenant).to_owned(),
+        status: status(&tenant).to_string(),
         shard: tenant.shard,
         keys: call.app.shards.directory().read().keys_of(&id).count() as u64,
         whole: tenant.restored.is_none_or(|from| from.complete),
@@ -194,7 +195,7 @@ async fn scrolls<S: Shards>(
         }
     });
     sending.buffer_unordered(IN_FLIGHT).try_collect::<Vec<()>>().await?;
-    Ok(response::json(StatusCode::OK, &serde_json::json!({"tenant_id": id, "scrolls": count})))
+    Ok(response::json(StatusCode::OK, &RestoredChunk { tenant_id: id.to_owned(), scrolls: count }))
 }
 
 /// Groups scrolls into commands that fit into log entries.
@@ -289,7 +290,7 @@ fn unused_revision(in_backup: u64, now_ms: u64) -> u64 {
 }
 
 fn finish_response(tenant: &TenantRecord, api_key: Option<String>) -> FinishRestoreResponse {
-    let (tenant_id, status) = (tenant.id.clone(), status(tenant).to_owned());
+    let (tenant_id, status) = (tenant.id.clone(), status(tenant).to_string());
     FinishRestoreResponse { tenant_id, status, api_key }
 }
 

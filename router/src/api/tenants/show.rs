@@ -4,48 +4,64 @@ use http::StatusCode;
 use ranch_proto::Shards;
 use ranch_proto::schema::{ReadRequest, TenantRecord, TenantUsage, read_reply, read_request};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::input::{ProfileName, mb};
-use super::{data_dir, find_tenant, status};
+use super::{TenantStatus, data_dir, find_tenant, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::forward::TenantLocation;
 use crate::http::date;
 use crate::http::response::{self, Response};
 
-#[derive(Serialize)]
-struct List {
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct List {
     tenants: Vec<TenantInfo>,
 }
 
 /// A tenant as the list, GET and PATCH show it.
-#[derive(Serialize)]
-pub(super) struct TenantInfo {
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = Tenant)]
+pub(crate) struct TenantInfo {
     tenant_id: String,
-    status: &'static str,
+    status: TenantStatus,
+    #[schema(minimum = 1)]
     shard: u32,
     data_dir: String,
+    #[schema(required)]
     quota_mb: Option<f64>,
+    #[schema(required)]
     rate_per_s: Option<f64>,
+    #[schema(required)]
     calls_per_day: Option<u64>,
     profile: ProfileName,
+    #[schema(required)]
     admin_email: Option<String>,
+    #[schema(format = DateTime)]
     created: String,
     keys: usize,
+    #[schema(minimum = 1)]
     weight: u32,
     language: &'static str,
 }
 
-#[derive(Serialize)]
-struct Stats<'a> {
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Stats<'a> {
     tenant_id: &'a str,
+    #[schema(minimum = 0)]
     storage_used_mb: f64,
     storage_used_bytes: u64,
+    #[schema(required)]
     quota_mb: Option<f64>,
     scrolls: u64,
     phexts: u64,
     api_calls_today: u64,
+    #[schema(required, format = DateTime)]
     last_active: Option<String>,
+    #[schema(minimum = 1)]
     shard: u32,
 }
 

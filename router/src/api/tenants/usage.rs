@@ -12,8 +12,9 @@ use ranch_proto::schema::{TenantRecord, TenantUsage, Usage, read_reply, read_req
 use ranch_proto::shares::Owner;
 use ranch_proto::{Directory, GroupId, Shards};
 use serde::Serialize;
+use utoipa::ToSchema;
 
-use crate::api::describe::{self, HttpMethod, Operation, operation, query, reply};
+use crate::api::describe::{self, HttpMethod, Operation, json, operation, query};
 use crate::api::source::Source;
 use crate::api::{Call, metrics};
 use crate::app::App;
@@ -49,7 +50,7 @@ struct Selection {
 /// The value by which each tenant is sorted, by shard and id. A tenant that moves is on two shards.
 type SortValues = HashMap<u32, HashMap<String, u64>>;
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Page {
     /// Tenants that match, on all pages.
     total: usize,
@@ -58,16 +59,21 @@ struct Page {
     tenants: Vec<Row>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 struct Row {
     tenant_id: String,
-    status: &'static str,
+    status: super::TenantStatus,
     shard: u32,
+    #[schema(required)]
     quota_bytes: Option<u64>,
     created: String,
+    #[schema(required)]
     storage_bytes: Option<u64>,
+    #[schema(required)]
     scrolls: Option<u64>,
+    #[schema(required)]
     calls_today: Option<u64>,
+    #[schema(required)]
     last_active: Option<String>,
 }
 
@@ -212,7 +218,6 @@ fn row(tenant: TenantRecord, usage: Option<&Usage>) -> Row {
 
 const SORT: &str = r#"{"type":"string",
     "enum":["id","status","shard","quota","created","storage","scrolls","calls","active"]}"#;
-const PAGE: &str = r#"{"type":"object"}"#;
 
 pub static OPERATIONS: &[Operation] = &[operation(
     HttpMethod::Get,
@@ -226,5 +231,5 @@ pub static OPERATIONS: &[Operation] = &[operation(
         query("offset", describe::NUMBER, "Tenants to skip."),
         query("limit", describe::NUMBER, "Maximum tenants, up to 200; 50 if absent."),
     ],
-    &[reply(200, &[("application/json", PAGE)], "The number of matches, and one page.")],
+    &[json::<Page>(200, "The number of matches, and one page.")],
 )];

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 
 use futures_util::stream;
 use http::Method;
+use ranch_api::phext::KnownScroll;
 use ranch_proto::phext::checksum_hex;
 use ranch_proto::schema::{GetScroll, Scroll};
 use ranch_proto::{Coordinate, Shards, hex};
-use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::source::Source;
@@ -30,16 +30,6 @@ const SCROLLS_MAX: usize = 100_000;
 pub(super) const SCROLLS_AT_ONCE: usize = 16;
 /// Maximum bytes of their texts in one reply.
 pub(super) const BYTES_AT_ONCE: u32 = 1 << 20;
-
-/// A scroll in the list of a client.
-#[derive(Deserialize)]
-struct RequestItem {
-    coordinate: String,
-    /// Checksum of the text that the client has.
-    hash: Option<String>,
-    #[serde(default)]
-    has_content: bool,
-}
 
 /// A scroll that the client asks for.
 struct RequestedScroll {
@@ -89,10 +79,10 @@ pub async fn respond<S: Shards>(
 }
 
 fn requested(
-    listed: Vec<RequestItem>,
+    listed: Vec<KnownScroll>,
     exact_paths: bool,
 ) -> Result<Vec<RequestedScroll>, ApiError> {
-    let wanted = listed.into_iter().map(|RequestItem { coordinate, hash, has_content }| {
+    let wanted = listed.into_iter().map(|KnownScroll { coordinate, hash, has_content }| {
         let coordinate = scrolls::stored(Coordinate::parse(&coordinate)?, exact_paths)?;
         let known = hash.filter(|_| has_content).map(|hash| hash.trim().to_ascii_lowercase());
         Ok(RequestedScroll { coordinate, known })
@@ -104,16 +94,16 @@ fn nothing() -> ApiError {
     ApiError::BadQuery { reason: "fetch needs the coordinate of a scroll".to_owned() }
 }
 
-fn single<S>(call: &Call<'_, S>) -> Option<RequestItem> {
+fn single<S>(call: &Call<'_, S>) -> Option<KnownScroll> {
     let given = |name| call.query.get(name).map(str::trim).filter(|value| !value.is_empty());
     let has_content =
         given("has").is_some_and(|has| has == "1" || has.eq_ignore_ascii_case("true"));
     let hash = given("h").map(str::to_owned);
-    Some(RequestItem { coordinate: given("c")?.to_owned(), hash, has_content })
+    Some(KnownScroll { coordinate: given("c")?.to_owned(), hash, has_content })
 }
 
-fn list(body: &[u8]) -> Result<Vec<RequestItem>, ApiError> {
-    let listed: Vec<RequestItem> = serde_json::from_slice(body)
+fn list(body: &[u8]) -> Result<Vec<KnownScroll>, ApiError> {
+    let listed: Vec<KnownScroll> = serde_json::from_slice(body)
         .map_err(|error| ApiError::BadJson { detail: error.to_string() })?;
     match listed.len() {
         0 => Err(nothing()),

@@ -1,33 +1,19 @@
 //! Describes the endpoints below `admin/restore` for `openapi.json`.
 
-use crate::api::describe::{
-    self, Body, HttpMethod, Operation, Parameter, Reply, argument, json_body, operation, query,
-    reply,
+use ranch_api::admin::{
+    BeginRestoreResponse, ExistingTenants, ExpectedTotals, FinishRestoreResponse, RestoredChunk,
 };
 
-const OBJECT: &str = r#"{"type":"object"}"#;
-const BINARY: &str = r#"{"type":"string","format":"binary"}"#;
-const TOTALS: &str = r#"{
-    "type": "object",
-    "additionalProperties": false,
-    "required": ["scrolls", "storage_bytes", "phexts", "revision", "last_write_ms"],
-    "properties": {
-        "scrolls": {"type": "integer", "minimum": 0},
-        "storage_bytes": {"type": "integer", "minimum": 0},
-        "phexts": {"type": "integer", "minimum": 0},
-        "revision": {"type": "integer", "minimum": 0},
-        "last_write_ms": {"type": "integer", "minimum": 0},
-        "new_key": {"type": "boolean"}
-    }
-}"#;
+use crate::api::describe::{
+    self, BINARY, Body, HttpMethod, Operation, Parameter, Reply, argument, json, operation, query,
+};
+
 const ID: Parameter = argument("id", describe::STRING, "The tenant's id.");
 const SHARED: Parameter =
     query("shared_paths", describe::FLAG, "Whether the backup is older than exact paths.");
 const BINARY_BODY: Body =
     Body { content_type: "application/octet-stream", schema: BINARY, required: true };
-const CURRENT_STATE: &[Reply] =
-    &[reply(200, &[("application/json", OBJECT)], "The current state.")];
-const STARTED: &[Reply] = &[reply(201, &[("application/json", OBJECT)], "Started.")];
+const STARTED: &[Reply] = &[json::<BeginRestoreResponse>(201, "Started.")];
 
 pub static OPERATIONS: &[Operation] = &[
     operation(
@@ -35,7 +21,7 @@ pub static OPERATIONS: &[Operation] = &[
         "admin/restore",
         "List tenants, the backups they come from, and whether they are complete",
         &[],
-        CURRENT_STATE,
+        &[json::<ExistingTenants>(200, "The current state.")],
     ),
     operation(
         HttpMethod::Post,
@@ -50,7 +36,7 @@ pub static OPERATIONS: &[Operation] = &[
         "admin/restore/tenants/{id}/scrolls",
         "Upload a chunk of a backup",
         &[ID, SHARED],
-        CURRENT_STATE,
+        &[json::<RestoredChunk>(200, "The current state.")],
     )
     .with_body(BINARY_BODY),
     operation(
@@ -58,7 +44,7 @@ pub static OPERATIONS: &[Operation] = &[
         "admin/restore/tenants/{id}/finish",
         "Enable a restored tenant if it is complete",
         &[ID],
-        CURRENT_STATE,
+        &[json::<FinishRestoreResponse>(200, "The current state.")],
     )
-    .with_body(json_body(TOTALS)),
+    .with_json::<ExpectedTotals>(),
 ];

@@ -1,0 +1,133 @@
+//! The JSON of keys: those of tenants below `admin/tenants/ID/keys`, and admin keys below
+//! `admin/keys`.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// What a key of a tenant allows.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyRole {
+    #[default]
+    Rw,
+    Ro,
+    Metrics,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AdminRole {
+    #[default]
+    Admin,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyStatus {
+    Active,
+    Expired,
+}
+
+/// The status of something that has been revoked.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Revoked {
+    Revoked,
+}
+
+/// The request for a key of a tenant.
+#[derive(Clone, Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewKey {
+    #[serde(default)]
+    pub role: KeyRole,
+    #[schema(max_length = 100)]
+    pub label: Option<String>,
+    #[schema(format = DateTime)]
+    pub expires_at: Option<String>,
+    /// The key itself; a random one if absent.
+    #[schema(min_length = 16)]
+    pub key: Option<String>,
+}
+
+/// The request for an admin key.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewAdminKey {
+    #[serde(default)]
+    #[schema(value_type = String, pattern = "^admin$")]
+    pub role: AdminRole,
+    #[schema(max_length = 100)]
+    pub label: Option<String>,
+    #[schema(format = DateTime)]
+    pub expires_at: Option<String>,
+    /// The key itself; a random one if absent.
+    #[schema(min_length = 16)]
+    pub key: Option<String>,
+}
+
+/// A key of a tenant, without its secret.
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct Key {
+    pub key_id: String,
+    pub role: KeyRole,
+    #[schema(required)]
+    pub label: Option<String>,
+    pub status: KeyStatus,
+    #[schema(required, format = DateTime)]
+    pub expires_at: Option<String>,
+    #[schema(format = DateTime)]
+    pub created: String,
+}
+
+/// A new key of a tenant.
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct CreatedKey {
+    pub tenant_id: String,
+    /// Only this response shows it.
+    pub api_key: String,
+    #[serde(flatten)]
+    pub key: Key,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct Keys {
+    pub tenant_id: String,
+    pub keys: Vec<Key>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct RevokedKey {
+    pub tenant_id: String,
+    pub key_id: String,
+    pub status: Revoked,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct AdminKey {
+    pub key_id: String,
+    /// Only when the key is created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub api_key: Option<String>,
+    #[schema(value_type = String, pattern = "^admin$")]
+    pub role: AdminRole,
+    #[schema(required)]
+    pub label: Option<String>,
+    pub status: KeyStatus,
+    #[schema(required, format = DateTime)]
+    pub expires_at: Option<String>,
+    #[schema(format = DateTime)]
+    pub created: String,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct AdminKeys {
+    pub keys: Vec<AdminKey>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+pub struct RevokedAdminKey {
+    pub key_id: String,
+    pub status: Revoked,
+}
