@@ -39,9 +39,11 @@ const VERBS: [(CallMethod, &str); METHODS] = [
 ];
 
 impl CallMethod {
-    /// The method of an endpoint's verb; `Unspecified` for an unknown verb.
+    /// The method of an endpoint's verb; `Unspecified` for an unknown verb. A renewal counts as a
+    /// write.
     #[must_use]
     pub fn from_verb(verb: &str) -> Self {
+        let verb = if verb == "touch" { "write" } else { verb };
         let found = VERBS.iter().find(|(_, known)| *known == verb);
         found.map_or(Self::Unspecified, |(method, _)| *method)
     }

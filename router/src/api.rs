@@ -6,6 +6,7 @@ pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod coordinate_for_text;
 pub(crate) mod describe;
+pub(crate) mod expiry;
 pub(crate) mod explorer;
 pub(crate) mod health;
 pub(crate) mod lifecycle;

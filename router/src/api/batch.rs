@@ -15,7 +15,7 @@ use ranch_proto::{Coordinate, RequestId, Shards};
 use crate::api::describe::{HttpMethod, IDEMPOTENCY_KEY, Operation, P, STALE, json, operation};
 use crate::api::scrolls::{self, content_of, delimiter_in, hash};
 use crate::api::source::Source;
-use crate::api::{Call, Methods};
+use crate::api::{Call, Methods, expiry};
 use crate::auth::Caller;
 use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
@@ -58,6 +58,7 @@ pub async fn respond<S: Shards>(
         phext: call.query.get("p").map(str::to_owned),
         text_max: call.app.options.scroll_max_bytes,
         exact_paths: scrolls::has_exact_paths(call),
+        expiry: expiry::check_version(call),
         may_write: caller.may_write,
         has_key: scrolls::has_idempotency_key(call),
     };
@@ -89,6 +90,8 @@ struct Checker {
     phext: Option<String>,
     text_max: u64,
     exact_paths: bool,
+    /// Whether the cluster supports expiry.
+    expiry: Result<(), ApiError>,
     may_write: bool,
     has_key: bool,
 }
@@ -136,6 +139,15 @@ impl Checker {
         if let Some(error) = delimiter_in(text.as_bytes()) {
             return Err(error);
         }
+        let ttl_ms = match (given.kind, given.ttl_s) {
+            (Kind::Touch, None) => return Err(missing("ttl_s")),
+            (Kind::Read | Kind::Delete, Some(_)) => {
+                let expected = "omitted, except for write, append and touch";
+                return Err(ApiError::BadParameter { field: "ttl_s", expected });
+            }
+            (_, Some(ttl_s)) => Some(self.expiry.clone().and_then(|()| expiry::ttl_ms(ttl_s))?),
+            (_, None) => None,
+        };
         // Writing an empty text deletes the scroll.
         let removes = given.kind == Kind::Write && text.is_empty();
         Ok(Op {
@@ -144,6 +156,7 @@ impl Checker {
             coordinate: coordinate.to_key().into(),
             text: text.into(),
             if_revision: given.if_rev,
+            ttl_ms,
             ..Op::default()
         })
     }

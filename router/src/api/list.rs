@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::pages::{self, Pages, Render};
-use crate::api::{Call, scroll_counts, scrolls, versions};
+use crate::api::{Call, expiry, scroll_counts, scrolls, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -46,7 +46,7 @@ pub async fn respond<S: Shards>(
 }
 
 /// One coordinate a line. The long form adds size, revision and time of the last change, separated
-/// by tabs.
+/// by tabs, and the seconds left if the scroll expires.
 struct Lines {
     long: bool,
 }
@@ -58,7 +58,9 @@ impl Render for Lines {
         let coordinate = pages::coordinate(scroll)?;
         let line = if self.long {
             let modified = date::rfc3339(scroll.modified_ms);
-            format!("{coordinate}\t{}\t{}\t{modified}\n", scroll.length, scroll.revision)
+            let ttl = expiry::ttl_s(scroll.ttl_ms).map(|seconds| format!("\t{seconds}"));
+            let ttl = ttl.unwrap_or_default();
+            format!("{coordinate}\t{}\t{}\t{modified}{ttl}\n", scroll.length, scroll.revision)
         } else {
             format!("{coordinate}\n")
         };
@@ -80,6 +82,10 @@ struct Item<'a> {
     size: u64,
     revision: u64,
     modified: String,
+    /// Seconds until the scroll expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ttl_s: Option<u64>,
 }
 
 #[derive(ToSchema)]
@@ -114,6 +120,7 @@ impl Render for JsonList {
             size: scroll.length,
             revision: scroll.revision,
             modified: date::rfc3339(scroll.modified_ms),
+            ttl_s: expiry::ttl_s(scroll.ttl_ms),
         };
         // Neither writing to a Vec nor serializing this struct can fail.
         serde_json::to_writer(out, &item).map_err(|_| ForwardError::InvalidReply)?;

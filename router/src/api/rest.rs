@@ -8,6 +8,7 @@ use crate::api::describe::{
     self, AT, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, Operation, P, Parameter, Reply,
     S, SCROLL, STALE, argument, json, operation, query, reply, text,
 };
+use crate::api::expiry::{self, KEEP_TTL, TTL_S};
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::{Call, Methods, list, sq, versions};
 use crate::auth::Caller;
@@ -31,6 +32,8 @@ pub enum Endpoint {
     History,
     /// Writes an earlier version of a scroll again.
     Restore,
+    /// Sets the expiry of a scroll.
+    Touch,
 }
 
 impl Endpoint {
@@ -42,6 +45,7 @@ impl Endpoint {
             "delete" => Self::Delete,
             "history" => Self::History,
             "restore" => Self::Restore,
+            "touch" => Self::Touch,
             _ => return None,
         })
     }
@@ -51,7 +55,7 @@ impl Endpoint {
             Self::Read | Self::List | Self::History => Methods::READ,
             Self::Write => Methods::PUT,
             Self::Delete => Methods::DELETE,
-            Self::Restore => Methods::POST,
+            Self::Restore | Self::Touch => Methods::POST,
         }
     }
 
@@ -62,7 +66,7 @@ impl Endpoint {
             Self::Read => params::is_given(query, "at"),
             Self::List => params::is_given(query, "group"),
             Self::Write | Self::Delete => false,
-            Self::History | Self::Restore => true,
+            Self::History | Self::Restore | Self::Touch => true,
         }
     }
 }
@@ -83,6 +87,7 @@ pub async fn respond<S: Shards>(
     match endpoint {
         Endpoint::Write => sq::update(call, caller, address, body).await,
         Endpoint::Delete => sq::delete(call, caller, address).await,
+        Endpoint::Touch => Box::pin(expiry::touch(call, caller, address)).await,
         Endpoint::History => Box::pin(versions::history(call, caller, address)).await,
         Endpoint::Restore => Box::pin(versions::restore(call, caller, address)).await,
         Endpoint::Read if call.query.get("at").is_some() => {
@@ -102,13 +107,13 @@ async fn read<S: Shards>(
     let applied = found.applied;
     let none = || ApiError::NoScroll { coordinate: coordinate.to_string(), applied };
     let scroll = found.scroll.ok_or_else(none)?;
-    let (revision, modified_ms, mut response);
+    let (revision, modified_ms, ttl_ms, mut response);
     if preconditions::is_known(call.headers, scroll.revision) {
-        (revision, modified_ms) = (scroll.revision, scroll.modified_ms);
+        (revision, modified_ms, ttl_ms) = (scroll.revision, scroll.modified_ms, scroll.ttl_ms);
         response = response::empty(StatusCode::NOT_MODIFIED);
     } else {
         let whole = scrolls::whole(call, caller, &phext, scroll).await?.ok_or_else(none)?;
-        (revision, modified_ms) = (whole.revision, whole.modified_ms);
+        (revision, modified_ms, ttl_ms) = (whole.revision, whole.modified_ms, whole.ttl_ms);
         response = response::text(whole.text.unwrap_or_default());
     }
     let headers = response.headers_mut();
@@ -116,11 +121,12 @@ async fn read<S: Shards>(
     if let Ok(modified) = HeaderValue::from_maybe_shared(date::http(modified_ms)) {
         headers.insert(LAST_MODIFIED, modified);
     }
+    expiry::add_header(&mut response, ttl_ms);
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
 }
 
-const WRITE: &[Parameter] = &[AT, P, S, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
+const WRITE: &[Parameter] = &[AT, P, S, TTL_S, KEEP_TTL, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const UPDATED: &[Reply] = &[text("`Updated N bytes`.")];
 const LISTED: &[Reply] = &[text("One coordinate a line, or JSON if requested or with `group`.")
     .or_json::<list::ListResponse<'_>>()];
@@ -159,6 +165,7 @@ pub static OPERATIONS: &[Operation] = &[
         &[AT, P, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH],
         &[text("`Removed N bytes`.")],
     ),
+    expiry::TOUCH,
     operation(
         HttpMethod::Get,
         "history/{c}",
@@ -179,6 +186,8 @@ pub static OPERATIONS: &[Operation] = &[
             AT,
             P,
             query("at", MOMENT, "The revision or time whose text is restored."),
+            TTL_S,
+            KEEP_TTL,
             IDEMPOTENCY_KEY,
             IF_MATCH,
             IF_NONE_MATCH,

@@ -15,6 +15,7 @@ use ranch_proto::{Coordinate, Pattern, RequestId, Shards};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::api::Call;
+use crate::api::expiry::{self, Lifetime};
 use crate::api::source::Source;
 use crate::auth::Caller;
 use crate::budget::SMALL_BYTES;
@@ -205,7 +206,7 @@ pub fn delimiter_in(text: &[u8]) -> Option<ApiError> {
 /// Changes one scroll exactly once, and responds with `sentence`, which receives the number of
 /// bytes that the shard counted.
 ///
-/// `kind` is write, append or delete. Writing an empty text deletes the scroll.
+/// `kind` is write, append, delete or touch. Writing an empty text deletes the scroll.
 pub async fn change<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
@@ -218,12 +219,15 @@ pub async fn change<S: Shards>(
     let coordinate = stored(address.coordinate, has_exact_paths(call))?;
     let mut revisions = preconditions::for_write(call.headers)?;
     revisions.reverse();
+    let Lifetime { ttl_ms, keeps_expiry } = Lifetime::of_query(call)?;
     let op = Op {
         kind: kind.into(),
         phext: address.phext,
         coordinate: coordinate.to_key().into(),
         text,
         if_revision: revisions.pop(),
+        ttl_ms,
+        keeps_expiry,
         ..Op::default()
     };
     let mut content = Bytes::new();
@@ -257,7 +261,11 @@ pub async fn change<S: Shards>(
         }
     };
     check(&result)?;
+    if kind == Kind::Touch && result.revision == 0 {
+        return Err(ApiError::NoScroll { coordinate: coordinate.to_string(), applied: None });
+    }
     let mut response = response::text(sentence(result.bytes));
+    expiry::add_header(&mut response, result.ttl_ms);
     let headers = response.headers_mut();
     headers.insert(REVISION, HeaderValue::from(result.revision));
     let stored_at = coordinate.namespaced(&caller.tenant);
@@ -307,13 +315,15 @@ pub fn idempotency<S>(
 /// Hash of everything that an operation does.
 pub fn content_of(op: &Op) -> Bytes {
     let condition = op.if_revision.map(u64::to_be_bytes);
-    hash([
+    let content = hash([
         &op.kind.to_be_bytes()[..],
         op.phext.as_bytes(),
         &op.coordinate,
         &op.text,
         condition.as_ref().map_or(&[], |bytes| &bytes[..]),
-    ])
+    ]);
+    // Other operations keep the hash that earlier versions compute.
+    op.ttl_ms.map_or_else(|| content.clone(), |ttl_ms| hash([&content[..], &ttl_ms.to_be_bytes()]))
 }
 
 /// XXH3-128 over parts. Each part follows its length as a big-endian u64, so that different parts

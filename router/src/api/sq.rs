@@ -11,6 +11,7 @@ use crate::api::describe::{
     self, C, HttpMethod, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, Operation, P, Parameter, Reply,
     S, SCROLL, STALE, operation, query, text,
 };
+use crate::api::expiry::{self, KEEP_TTL, TTL_S};
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::{Call, Methods, coordinate_for_text, versions};
 use crate::auth::Caller;
@@ -101,6 +102,7 @@ async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Respon
         Some(scroll) => scrolls::whole(call, caller, &phext, scroll).await?,
         None => None,
     };
+    let ttl_ms = whole.as_ref().map_or(0, |whole| whole.ttl_ms);
     let text = match (whole, printed) {
         (Some(whole), _) => whole.text.unwrap_or_default(),
         (None, Some(coordinate)) => {
@@ -109,6 +111,7 @@ async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Respon
         (None, None) => Bytes::new(),
     };
     let mut response = response::text(text);
+    expiry::add_header(&mut response, ttl_ms);
     scrolls::mark_stale(&mut response, found.applied);
     Ok(response)
 }
@@ -152,7 +155,7 @@ pub async fn delete<S: Shards>(
     scrolls::change(call, caller, address, Kind::Delete, Bytes::new(), sentence).await
 }
 
-const WRITE: &[Parameter] = &[P, C, S, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
+const WRITE: &[Parameter] = &[P, C, S, TTL_S, KEEP_TTL, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const REMOVE: &[Parameter] = &[P, C, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const INSERTED: &[Reply] = &[text("`Inserted N bytes`.")];
 const UPDATED: &[Reply] = &[text("`Updated N bytes`.")];

@@ -13,6 +13,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::Call;
+use crate::api::expiry::ChangeCause;
 use crate::api::scrolls::{self, REVISION, ScrollAddress};
 use crate::auth::Caller;
 use crate::error::ApiError;
@@ -38,6 +39,9 @@ pub struct Version {
     op: VersionOp,
     bytes: u64,
     modified: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    cause: Option<ChangeCause>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -56,7 +60,13 @@ impl From<&Change> for Version {
             ChangeKind::ChangeWrite | ChangeKind::ChangeUnspecified => VersionOp::Write,
         };
         let modified = date::rfc3339(change.modified_ms);
-        Self { revision: change.revision, op, bytes: change.length, modified }
+        Self {
+            revision: change.revision,
+            op,
+            bytes: change.length,
+            modified,
+            cause: ChangeCause::of(change),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::Cursor;
+use crate::api::expiry::ChangeCause;
 use crate::forward::ForwardError;
 use crate::http::date;
 
@@ -25,6 +26,7 @@ pub struct SharedChange {
     /// Size of the text in bytes.
     pub length: u64,
     pub modified_ms: u64,
+    pub cause: Option<ChangeCause>,
     event: Bytes,
     /// Where the JSON begins in `event`.
     json_at: usize,
@@ -38,6 +40,9 @@ pub(crate) struct ChangeJson<'a> {
     coordinate: String,
     bytes: u64,
     modified: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    cause: Option<ChangeCause>,
     /// Only if the revision is not enough to continue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
@@ -65,6 +70,7 @@ impl SharedChange {
         let text = change.text.as_deref().map(std::str::from_utf8).transpose();
         let is_deletion = change.kind() == ChangeKind::ChangeDelete;
         let cursor = Cursor::new(change.revision, listed);
+        let cause = ChangeCause::of(&change);
         let data = ChangeJson {
             revision: change.revision,
             op: if is_deletion { ChangeOp::Delete } else { ChangeOp::Write },
@@ -72,6 +78,7 @@ impl SharedChange {
             coordinate: coordinate.to_string(),
             bytes: change.length,
             modified: date::rfc3339(change.modified_ms),
+            cause,
             cursor: cursor.listed().map(|_| cursor),
             text: text.map_err(|_| ForwardError::InvalidReply)?,
         };
@@ -90,6 +97,7 @@ impl SharedChange {
             is_deletion,
             length,
             modified_ms,
+            cause,
             event,
             json_at,
         })

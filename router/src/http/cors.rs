@@ -15,7 +15,7 @@ const ACCEPTED: HeaderValue = HeaderValue::from_static(
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Request-Id, X-Ranch-Revision, X-Ranch-Stored-At, X-Ranch-Applied, \
-     X-Ranch-Omitted, Mcp-Session-Id",
+     X-Ranch-Omitted, X-Ranch-TTL, Mcp-Session-Id",
 );
 const DAY: HeaderValue = HeaderValue::from_static("86400");
 const ANY: HeaderValue = HeaderValue::from_static("*");

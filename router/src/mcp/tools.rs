@@ -119,6 +119,10 @@ static DEFINITIONS: &[Definition] = &[
                 "type": "integer",
                 "minimum": 0,
                 "description": "The revision that you have read; 0 if there must be no scroll."
+            },
+            "ttl_s": {
+                "type": "integer",
+                "description": "Delete it after these seconds, e.g. a claim. Write again to renew."
             }
         }"#,
         required: &["coordinate", "text"],
@@ -132,7 +136,8 @@ static DEFINITIONS: &[Definition] = &[
             "phext": {"type": "string", "description": "Default: index."},
             "coordinate": {"type": "string", "description": "notes/todo or 1.1.1/1.1.1/1.1.1"},
             "text": {"type": "string"},
-            "if_revision": {"type": "integer", "minimum": 0}
+            "if_revision": {"type": "integer", "minimum": 0},
+            "ttl_s": {"type": "integer"}
         }"#,
         required: &["coordinate", "text"],
     },

@@ -38,6 +38,9 @@ pub struct RequestedOp {
     /// The revision that the scroll must have.
     #[schema(nullable = false)]
     pub if_rev: Option<u64>,
+    /// Seconds until the scroll expires; 0 for never.
+    #[schema(nullable = false)]
+    pub ttl_s: Option<u64>,
 }
 
 impl Request {
@@ -149,12 +152,12 @@ impl<'de> Visitor<'de> for OneOp {
     type Value = RequestedOp;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with op, p, c, text or if_rev")
+        f.write_str("an object with op, p, c, text, if_rev or ttl_s")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RequestedOp, A::Error> {
         let mut kind = None;
-        let (mut p, mut c, mut text, mut if_rev) = (None, None, None, None);
+        let (mut p, mut c, mut text, mut if_rev, mut ttl_s) = (None, None, None, None, None);
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
                 "op" if kind.is_none() => {
@@ -164,12 +167,13 @@ impl<'de> Visitor<'de> for OneOp {
                 "c" if c.is_none() => c = Some(field(&mut map, "c")?),
                 "text" if text.is_none() => text = Some(field(&mut map, "text")?),
                 "if_rev" if if_rev.is_none() => if_rev = Some(field(&mut map, "if_rev")?),
-                _ => return Err(unexpected(&name, "op, p, c, text and if_rev")),
+                "ttl_s" if ttl_s.is_none() => ttl_s = Some(field(&mut map, "ttl_s")?),
+                _ => return Err(unexpected(&name, "op, p, c, text, if_rev and ttl_s")),
             }
         }
         let kind = kind.ok_or_else(|| de::Error::missing_field("op"))?;
         let (p, c, text) = (p.flatten(), c.flatten(), text.flatten());
-        Ok(RequestedOp { kind, p, c, text, if_rev: if_rev.flatten() })
+        Ok(RequestedOp { kind, p, c, text, if_rev: if_rev.flatten(), ttl_s: ttl_s.flatten() })
     }
 }
 
@@ -187,7 +191,7 @@ fn unexpected<E: de::Error>(name: &str, known: &str) -> E {
 
 /// The names that [`kind_of`] accepts.
 fn kind_names() -> utoipa::openapi::Object {
-    crate::api::schema::one_of(&["read", "write", "append", "delete"])
+    crate::api::schema::one_of(&["read", "write", "append", "delete", "touch"])
 }
 
 fn kind_of<E: de::Error>(name: &str) -> Result<Kind, E> {
@@ -196,8 +200,9 @@ fn kind_of<E: de::Error>(name: &str) -> Result<Kind, E> {
         "write" => Kind::Write,
         "append" => Kind::Append,
         "delete" => Kind::Delete,
+        "touch" => Kind::Touch,
         _ => {
-            let known = "read, write, append or delete";
+            let known = "read, write, append, delete or touch";
             return Err(E::custom(format_args!("op: {name:?} is not one of {known}")));
         }
     })
@@ -224,8 +229,16 @@ mod tests {
             c: some("1.1"),
             text: some("ä\n"),
             if_rev: Some(0),
+            ttl_s: None,
         };
-        let second = RequestedOp { kind: Kind::Read, p: None, c: None, text: None, if_rev: None };
+        let second = RequestedOp {
+            kind: Kind::Read,
+            p: None,
+            c: None,
+            text: None,
+            if_rev: None,
+            ttl_s: None,
+        };
         assert_eq!(request.ops, [first, second]);
         assert!(Request::parse(br#"{"ops":[]}"#, 0).unwrap().atomic);
     }
@@ -240,7 +253,7 @@ mod tests {
             (r#"{"ops":[{"op":"read","colour":1}]}"#, "\"colour\" is given twice or not known"),
             (r#"{"ops":[{"op":"read","c":"1","c":"2"}]}"#, "\"c\" is given twice"),
             (r#"{"ops":[{"c":"1"}]}"#, "missing field `op`"),
-            (r#"{"ops":[7]}"#, "expected an object with op, p, c, text or if_rev"),
+            (r#"{"ops":[7]}"#, "expected an object with op, p, c, text, if_rev"),
             (r#"{"ops":[{"op":"read""#, "op 0: "),
             (r#"{"ops":{}}"#, "expected ops, an array"),
             (r#"{"ops":[],"atomic":1}"#, "atomic: invalid type"),

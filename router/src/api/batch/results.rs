@@ -7,6 +7,7 @@ use ranch_proto::Coordinate;
 use ranch_proto::schema::{Op, OpResult, op::Kind};
 use utoipa::ToSchema;
 
+use crate::api::expiry;
 use crate::api::scrolls::REVISION;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -21,6 +22,9 @@ pub struct Item {
     text: Option<Bytes>,
     #[schema(nullable = false)]
     error: Option<String>,
+    /// Seconds until the scroll expires.
+    #[schema(nullable = false)]
+    ttl_s: Option<u64>,
 }
 
 #[derive(Debug, Default, ToSchema)]
@@ -37,7 +41,7 @@ impl Item {
     /// # Errors
     /// [`ApiError::InvalidReply`] for a malformed coordinate.
     pub fn done(op: &Op, result: OpResult) -> Result<Self, ApiError> {
-        if op.kind() == Kind::Read && result.revision == 0 {
+        if matches!(op.kind(), Kind::Read | Kind::Touch) && result.revision == 0 {
             let coordinate =
                 Coordinate::from_key(&op.coordinate).map_err(|_| ApiError::InvalidReply)?;
             // The response as a whole has the applied index of a stale read.
@@ -46,13 +50,14 @@ impl Item {
             return Ok(Self::refused(&none, 0));
         }
         let (status, revision) = (StatusCode::OK.as_u16(), result.revision);
-        Ok(Self { status, revision, text: result.text, error: None })
+        let ttl_s = expiry::ttl_s(result.ttl_ms);
+        Ok(Self { status, revision, text: result.text, error: None, ttl_s })
     }
 
     /// The result of a failed operation. `found` is the scroll's revision if that is the reason.
     pub fn refused(error: &ApiError, found: u64) -> Self {
         let status = error.status().as_u16();
-        Self { status, revision: found, text: None, error: Some(error.message()) }
+        Self { status, revision: found, text: None, error: Some(error.message()), ttl_s: None }
     }
 }
 
@@ -69,12 +74,16 @@ impl Results {
     pub fn respond(self) -> Result<Response, ForwardError> {
         let mut out = Output::default();
         out.extend_from_slice(br#"{"results":["#);
-        for (index, Item { status, revision, text, error }) in self.results.into_iter().enumerate()
+        for (index, Item { status, revision, text, error, ttl_s }) in
+            self.results.into_iter().enumerate()
         {
             let comma = if index > 0 { "," } else { "" };
             out.extend_from_slice(
                 format!(r#"{comma}{{"status":{status},"revision":{revision}"#).as_bytes(),
             );
+            if let Some(ttl_s) = ttl_s {
+                out.extend_from_slice(format!(r#","ttl_s":{ttl_s}"#).as_bytes());
+            }
             if text.is_some() {
                 out.extend_from_slice(br#","text":"#);
                 out.json_string(text.as_ref())?;

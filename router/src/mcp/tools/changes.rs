@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Items, ToolError};
+use crate::api::expiry::ChangeCause;
 use crate::api::versions::{self, Version};
 use crate::api::watch::{self, Watcher};
 use crate::api::{Call, scrolls};
@@ -54,6 +55,8 @@ struct ChangeItem<'a> {
     op: &'static str,
     bytes: u64,
     modified: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<ChangeCause>,
 }
 
 impl<'a> From<&'a SharedChange> for ChangeItem<'a> {
@@ -65,6 +68,7 @@ impl<'a> From<&'a SharedChange> for ChangeItem<'a> {
             op: if change.is_deletion { "delete" } else { "write" },
             bytes: change.length,
             modified: date::rfc3339(change.modified_ms),
+            cause: change.cause,
         }
     }
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::super::ANSWER_MAX;
 use super::ToolError;
+use crate::api::expiry;
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::source::Source;
 use crate::api::versions::{self, Part};
@@ -34,6 +35,8 @@ struct Properties {
     revision: u64,
     modified: String,
     bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_s: Option<u64>,
     next: Option<String>,
 }
 
@@ -130,6 +133,7 @@ impl Excerpt {
             revision: scroll.revision,
             modified: date::rfc3339(scroll.modified_ms),
             bytes: scroll.length,
+            ttl_s: expiry::ttl_s(scroll.ttl_ms),
             next,
         };
         Ok(Self { text: text.to_owned(), properties })

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{Excerpt, ToolError};
 use crate::api::Call;
+use crate::api::expiry::{self, Lifetime};
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::source::Source;
 use crate::auth::Caller;
@@ -28,6 +29,7 @@ pub struct Write {
     coordinate: String,
     text: String,
     if_revision: Option<u64>,
+    ttl_s: Option<u64>,
 }
 
 /// Arguments of `edit_scroll`.
@@ -46,6 +48,8 @@ struct WriteOutput<'a> {
     phext: &'a str,
     coordinate: String,
     revision: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_s: Option<u64>,
     /// Only for an empty text: whether there was a scroll.
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<bool>,
@@ -56,25 +60,27 @@ struct WriteOutput<'a> {
 pub async fn write_scroll<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
-    Write { phext, coordinate, text, if_revision }: Write,
+    Write { phext, coordinate, text, if_revision, ttl_s }: Write,
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
     // Writing an empty text deletes the scroll.
     let kind = if text.is_empty() { Kind::Delete } else { Kind::Write };
-    let outcome = change(call, caller, &address, kind, text, if_revision).await;
+    let lifetime = Lifetime::new(call, ttl_s)?;
+    let outcome = change(call, caller, &address, kind, text, if_revision, lifetime).await;
     respond(call, caller, &address, kind, outcome).await
 }
 
 pub async fn append_scroll<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
-    Write { phext, coordinate, text, if_revision }: Write,
+    Write { phext, coordinate, text, if_revision, ttl_s }: Write,
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
     if text.is_empty() {
         return Err(ToolError::Arguments { detail: "`text` is empty".to_owned() });
     }
-    let outcome = change(call, caller, &address, Kind::Append, text, if_revision).await;
+    let lifetime = Lifetime::new(call, ttl_s)?;
+    let outcome = change(call, caller, &address, Kind::Append, text, if_revision, lifetime).await;
     respond(call, caller, &address, Kind::Append, outcome).await
 }
 
@@ -116,7 +122,7 @@ pub async fn edit_scroll<S: Shards>(
         };
         let edited = replace(text, &old_text, &new_text)?;
         let kind = if edited.is_empty() { Kind::Delete } else { Kind::Write };
-        match change(call, caller, &address, kind, edited, Some(revision)).await {
+        match change(call, caller, &address, kind, edited, Some(revision), Lifetime::KEPT).await {
             Err(ApiError::Changed { found: 0 }) if is_alias => {
                 let detail = "separate the arms of `coordinate` with /".to_owned();
                 return Err(ToolError::Arguments { detail });
@@ -165,6 +171,7 @@ async fn change<S: Shards>(
     kind: Kind,
     text: String,
     if_revision: Option<u64>,
+    Lifetime { ttl_ms, keeps_expiry }: Lifetime,
 ) -> Result<OpResult, ApiError> {
     let limit = call.app.options.scroll_max_bytes;
     if text.len() as u64 > limit {
@@ -176,7 +183,16 @@ async fn change<S: Shards>(
     let coordinate = address.coordinate.clone();
     let coordinate = scrolls::stored(coordinate, scrolls::has_exact_paths(call))?.to_key().into();
     let (phext, text) = (address.phext.clone(), text.into());
-    let op = Op { kind: kind.into(), phext, coordinate, text, if_revision, ..Op::default() };
+    let op = Op {
+        kind: kind.into(),
+        phext,
+        coordinate,
+        text,
+        if_revision,
+        ttl_ms,
+        keeps_expiry,
+        ..Op::default()
+    };
     let command = Command {
         request_id: Bytes::copy_from_slice(&RequestId::random().0),
         tenant: caller.tenant.clone(),
@@ -200,12 +216,13 @@ async fn respond<S: Shards>(
     outcome: Result<OpResult, ApiError>,
 ) -> Result<CallToolResult, ToolError> {
     match outcome {
-        Ok(OpResult { revision, bytes, .. }) => {
+        Ok(OpResult { revision, bytes, ttl_ms, .. }) => {
             let coordinate = address.coordinate.to_string();
             let deleted = (kind == Kind::Delete).then_some(bytes > 0);
             let note = deleted.map(|deleted| if deleted { DELETED } else { NOTHING_DELETED });
             let phext = &address.phext;
-            let written = WriteOutput { phext, coordinate, revision, deleted, note };
+            let ttl_s = expiry::ttl_s(ttl_ms);
+            let written = WriteOutput { phext, coordinate, revision, ttl_s, deleted, note };
             // Serializing fails only for maps with other keys than strings.
             let written = serde_json::to_string(&written).unwrap_or_default();
             return Ok(CallToolResult::success(vec![ContentBlock::text(written)]));
