@@ -20,6 +20,7 @@ mod jsonl;
 mod key_file;
 mod lifecycle;
 mod local;
+mod lock;
 #[cfg(feature = "server")]
 mod logging;
 mod mcp;
@@ -146,6 +147,10 @@ enum Command {
     Write(scroll::WriteArgs),
     /// Append to the scroll at a coordinate.
     Append(scroll::AppendArgs),
+    /// Set the time after which a scroll expires.
+    Touch(scroll::TouchArgs),
+    /// Run a command while holding a lock.
+    Lock(lock::LockArgs),
     /// Delete the scroll at a coordinate.
     Delete(scroll::DeleteArgs),
     /// List the coordinates that match a pattern.
@@ -266,6 +271,8 @@ impl Command {
             Self::Read(args) => scroll::read(args).await,
             Self::Write(args) => scroll::write(args).await,
             Self::Append(args) => scroll::append(args).await,
+            Self::Touch(args) => scroll::touch(args).await,
+            Self::Lock(args) => lock::run(args).await,
             Self::Delete(args) => scroll::delete(args).await,
             Self::List(args) => scroll::list(args).await,
             Self::Mcp(args) => mcp::run(args).await,

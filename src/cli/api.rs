@@ -1,6 +1,7 @@
 //! Client for the HTTP endpoints of a ranch: paths, queries and response types.
 
 mod batch;
+mod expiry;
 mod search;
 mod versions;
 
@@ -57,7 +58,20 @@ impl PhextClient {
         text: Bytes,
         only_if: Option<Precondition>,
     ) -> Result<Bytes, ClientError> {
-        let path = self.endpoint_path(&resource("write", at), &[]);
+        self.write_with_ttl(at, text, only_if, None).await
+    }
+
+    /// As [`PhextClient::write`], with the seconds until the scroll expires.
+    pub async fn write_with_ttl(
+        &self,
+        at: &Coordinate,
+        text: Bytes,
+        only_if: Option<Precondition>,
+        ttl_s: Option<u64>,
+    ) -> Result<Bytes, ClientError> {
+        let ttl_s = ttl_s.map(|seconds| seconds.to_string());
+        let pairs = ttl_s.as_deref().map(|seconds| ("ttl_s", seconds));
+        let path = self.endpoint_path(&resource("write", at), pairs.as_slice());
         let mut call = Call::new(Method::PUT, path, format!("writing {at}"));
         call.headers.extend(only_if.map(|condition| match condition {
             Precondition::Absent => ("if-none-match", "*".to_owned()),
@@ -74,8 +88,12 @@ impl PhextClient {
         at: &Coordinate,
         text: Bytes,
         id: &str,
+        ttl_s: Option<u64>,
     ) -> Result<Bytes, ClientError> {
-        let path = self.endpoint_path("insert", &[("c", &at.to_string())]);
+        let (c, ttl_s) = (at.to_string(), ttl_s.map(|seconds| seconds.to_string()));
+        let mut pairs = vec![("c", c.as_str())];
+        pairs.extend(ttl_s.as_deref().map(|seconds| ("ttl_s", seconds)));
+        let path = self.endpoint_path("insert", &pairs);
         let mut call = Call::new(Method::POST, path, format!("appending to {at}"));
         call.headers.push(("content-type", "text/plain; charset=utf-8".to_owned()));
         call.headers.push(("idempotency-key", id.to_owned()));

@@ -14,6 +14,9 @@ use super::versions::revert_command;
 /// Response to the deletion of a scroll that does not exist.
 const NOTHING_REMOVED: &[u8] = b"Removed 0 bytes";
 
+/// Maximum time to live that a ranch accepts, in seconds.
+pub const TTL_S_MAX: u64 = 315_360_000;
+
 /// Arguments of `ranch read`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -49,6 +52,10 @@ pub struct WriteArgs {
     /// Write only if the scroll has this revision.
     #[arg(long, value_name = "N")]
     if_revision: Option<u64>,
+    /// Delete the scroll after this time [default: never].
+    #[arg(long, value_name = "SECONDS")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=TTL_S_MAX))]
+    ttl: Option<u64>,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -64,6 +71,26 @@ pub struct AppendArgs {
     /// Text to append, or `-` for standard input [default: -]. A text that begins with `-` must
     /// follow `--`.
     text: Option<String>,
+    /// Delete the scroll after this time; 0 for never [default: keep its expiry].
+    #[arg(long, value_name = "SECONDS")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=TTL_S_MAX))]
+    ttl: Option<u64>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct TouchArgs {
+    /// Coordinate or path of the scroll.
+    #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
+    at: Coordinate,
+    /// Delete the scroll after this time; 0 for never.
+    #[arg(long, value_name = "SECONDS")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=TTL_S_MAX))]
+    ttl: u64,
+    /// Change the expiry only if the scroll has this revision.
+    #[arg(long, value_name = "N")]
+    if_revision: Option<u64>,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -128,7 +155,7 @@ pub async fn write(args: WriteArgs) -> Result<(), CliError> {
         };
     }
     let deletes = asks_to_delete && client.read(&at).await?.is_some();
-    print_response(&client.write(&at, text, only_if).await?)?;
+    print_response(&client.write_with_ttl(&at, text, only_if, args.ttl).await?)?;
     if deletes {
         report_deletion(&client, &at).await;
     }
@@ -139,7 +166,12 @@ pub async fn write(args: WriteArgs) -> Result<(), CliError> {
 pub async fn append(args: AppendArgs) -> Result<(), CliError> {
     let text = read_text(args.text).await?;
     let id = format!("{:032x}", u128::from_be_bytes(RequestId::random().0));
-    print_response(&phext_client(args.client)?.append(&args.at, text, &id).await?)
+    print_response(&phext_client(args.client)?.append(&args.at, text, &id, args.ttl).await?)
+}
+
+/// Sets the expiry of one scroll.
+pub async fn touch(args: TouchArgs) -> Result<(), CliError> {
+    print_response(&phext_client(args.client)?.touch(&args.at, args.ttl, args.if_revision).await?)
 }
 
 /// Deletes one scroll.
