@@ -33,7 +33,7 @@ use crate::membership::{joined_config, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushOptions, LogKeepOptions};
 use crate::placement::shard_moves::MoveLimits;
-use crate::placement::{Placement, expire_history, expire_scrolls, prepare_changes};
+use crate::placement::{Placement, expire_history, expire_scrolls, prepare_changes, tenant_moves};
 use crate::replicas::{NodeContext, Replicas};
 use crate::replication::failure_detector;
 use crate::replication::snapshot::SnapshotSender;
@@ -334,6 +334,7 @@ impl BackgroundTasks {
         tasks.spawn(periodic_tasks::flush_calls(handler()));
         tasks.spawn(periodic_tasks::close_idle_exports(handler()));
         tasks.spawn(prepare_changes::run(replicas()));
+        tasks.spawn(tenant_moves::run(handler()));
         tasks.spawn(expire_history::run(replicas()));
         tasks.spawn(expire_scrolls::run(handler()));
         tasks.spawn(periodic_tasks::watch_damage(replicas(), data_dir()));

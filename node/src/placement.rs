@@ -16,6 +16,7 @@ mod purge_tenants;
 mod raise_version;
 mod replica_gc;
 pub(crate) mod shard_moves;
+pub(crate) mod tenant_moves;
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use crate::api_key::KeyHash;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::schema::{
-    BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, NodeRecord, Record, RemovedNode,
-    Revocation, ShardRecord, TenantRecord, record::Entity,
+    BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, Loads, NodeRecord, Record,
+    RemovedNode, Revocation, ShardRecord, TenantMove, TenantRecord, record::Entity,
 };
 use crate::versions::{FORMATS, Feature};
 
@@ -29,6 +29,10 @@ pub struct Directory {
     pub shards: BTreeMap<GroupId, ShardRecord>,
     /// Tenants by id.
     pub tenants: BTreeMap<String, TenantRecord>,
+    /// Moves in progress, by tenant id.
+    pub tenant_moves: BTreeMap<String, TenantMove>,
+    /// `None` until a shard is large or busy enough to matter for placement.
+    pub loads: Option<Loads>,
     /// Removed nodes by id.
     pub removed_nodes: BTreeMap<NodeId, RemovedNode>,
     /// Join tokens by hash.
@@ -57,6 +61,10 @@ impl Directory {
             Some(Entity::Tenant(tenant)) => {
                 put(&mut self.tenants, tenant.id.clone(), tenant, removed);
             }
+            Some(Entity::TenantMove(moving)) => {
+                put(&mut self.tenant_moves, moving.tenant.clone(), moving, removed);
+            }
+            Some(Entity::Loads(loads)) => self.loads = (!removed).then_some(loads),
             Some(Entity::Key(key)) => self.apply_key(key, removed),
             Some(Entity::RemovedNode(node)) => {
                 put(&mut self.removed_nodes, NodeId(node.id), node, removed);
@@ -111,6 +119,8 @@ impl Directory {
         let file_entries = self.file_entries.values().cloned().map(Entity::FileEntry);
         let backup = self.backup.iter().cloned().map(Entity::Backup);
         let all = all.chain(removed_nodes).chain(tokens).chain(file_entries).chain(backup);
+        let all = all.chain(self.tenant_moves.values().cloned().map(Entity::TenantMove));
+        let all = all.chain(self.loads.iter().cloned().map(Entity::Loads));
         let certificates = self.revoked_certificates.values().cloned();
         let all = all.chain(certificates.map(Entity::RevokedCertificate));
         let all = all.chain(self.withdrawn_keys.values().cloned().map(Entity::WithdrawnKey));

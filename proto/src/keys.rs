@@ -14,6 +14,7 @@ mod bounds;
 mod expiry;
 mod log;
 mod read;
+mod transfer;
 
 pub use bounds::{
     Bounds, changes_after, dedup_bounds, deletions_from, erasure, erasure_bounds,
@@ -30,6 +31,7 @@ pub use read::{
     read_index, read_meta_record, read_phext, read_scroll, read_upload, read_usage, scroll_part,
     split_scroll_part,
 };
+pub use transfer::{Transfer, fence, moved_key, tenant_of, tenant_ranges, without_group};
 
 use crate::ids::GroupId;
 
@@ -81,6 +83,8 @@ pub enum Kind {
     Clock = 0x38,
     /// Which scrolls have [`Kind::Change`] rows. No rest.
     ChangesState = 0x39,
+    /// Which requests of a tenant that has moved are served. It outlives the tenant. Rest: `tenant`.
+    Fence = 0x3A,
     /// A record of the directory. Rest: `type u8 id`.
     MetaRecord = 0x40,
     /// The directory's epoch. No rest.
@@ -145,7 +149,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 24] = [
+    const ALL: [Self; 25] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -166,6 +170,7 @@ impl Kind {
         Self::Staged,
         Self::Clock,
         Self::ChangesState,
+        Self::Fence,
         Self::MetaRecord,
         Self::MetaEpoch,
         Self::MetaDedup,
@@ -203,6 +208,7 @@ impl Kind {
             | Self::IdempotentExpiry
             | Self::Clock
             | Self::ChangesState
+            | Self::Fence
             | Self::MetaRecord
             | Self::MetaEpoch
             | Self::MetaDedup => Owner::Group,

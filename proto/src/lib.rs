@@ -31,6 +31,7 @@ pub mod shards;
 pub mod shares;
 pub mod stage;
 pub mod tenant_load;
+mod tenure;
 pub mod text_file;
 mod ticker;
 pub mod value;

@@ -29,6 +29,12 @@ pub enum ShardError {
         /// The cause.
         detail: String,
     },
+    /// The tenant is moving to or from this shard, or has left it.
+    #[error("the tenant is moving to another shard")]
+    Moving {
+        /// No copy of the command has been or will be applied by this shard.
+        is_final: bool,
+    },
     /// The request may have taken effect.
     #[error("the outcome is unknown: {detail}")]
     Unknown {
@@ -93,7 +99,10 @@ impl From<Refusal> for ShardError {
                 term: refusal.term,
             },
             Ok(Reason::NoReplica) => Self::NoReplica,
-            Ok(Reason::Unavailable) => Self::Unavailable { detail },
+            Ok(Reason::Unavailable) => match refusal.moving {
+                Some(is_final) => Self::Moving { is_final },
+                None => Self::Unavailable { detail },
+            },
             Ok(Reason::Overloaded) => Self::Overloaded { detail },
             Ok(Reason::Invalid) => Self::Invalid { detail },
             Ok(Reason::DiskFull) => Self::DiskFull { node: NodeId(refusal.node) },
@@ -120,6 +129,10 @@ impl From<ShardError> for Refusal {
             }
             ShardError::NoReplica => (Reason::NoReplica, String::new()),
             ShardError::Unavailable { detail } => (Reason::Unavailable, detail),
+            ShardError::Moving { is_final } => {
+                let reason = Reason::Unavailable.into();
+                return Self { reason, moving: Some(is_final), ..Self::default() };
+            }
             ShardError::Unknown { detail } => (Reason::Unknown, detail),
             ShardError::Overloaded { detail } => (Reason::Overloaded, detail),
             ShardError::Invalid { detail } => (Reason::Invalid, detail),
@@ -158,6 +171,8 @@ mod tests {
             ShardError::DiskFull { node: NodeId(3) },
             ShardError::RateLimited { retry_after_ms: 250 },
             ShardError::CallsExhausted { retry_after_ms: 86_400_000 },
+            ShardError::Moving { is_final: false },
+            ShardError::Moving { is_final: true },
         ] {
             assert_eq!(ShardError::from(Refusal::from(error.clone())), error);
         }

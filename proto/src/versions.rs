@@ -84,6 +84,8 @@ pub enum Feature {
     Wildcards,
     /// Tenants have weights.
     TenantWeights,
+    /// Tenants move between shards, and the numbers of shards and replicas can be changed.
+    TenantMoves,
     /// Nodes limit lists of phexts and replies about many scrolls by their bytes.
     PagedReplies,
     /// A shard that begins to refuse commands by their age accepts those that it still remembers.
@@ -114,6 +116,7 @@ impl Feature {
             | Self::Questions
             | Self::Wildcards
             | Self::TenantWeights
+            | Self::TenantMoves
             | Self::PagedReplies
             | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,

@@ -125,8 +125,9 @@ impl<S: Shards> Access<'_, S> {
                 Identity::Tenant(now) => now,
                 _ => auth::on_behalf_of(&directory, &before.tenant)?,
             };
-            // The location includes the generation, so a new tenant with the same id differs.
-            let is_same = now.tenant == before.tenant && now.shard == before.shard;
+            // A new tenant with the same id has another generation. The shard may change.
+            let is_same =
+                now.tenant == before.tenant && now.shard.generation == before.shard.generation;
             if !is_same || now.may_write != before.may_write {
                 return Err(ApiError::Unauthorized);
             }

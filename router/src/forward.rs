@@ -13,6 +13,7 @@
 mod applied;
 mod error;
 mod export;
+mod relocate;
 mod retry_policy;
 mod staged;
 
@@ -140,10 +141,10 @@ impl<S: Shards> Forward<S> {
         }
         let kind = Some(read_request::Kind::Usages(ListUsages { limit: 1, ..Default::default() }));
         let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
-        let request = request(shard, request::Body::Read(read));
+        let mut request = request(shard, request::Body::Read(read));
         // Without the index, a write that is sent twice may have an unknown outcome.
-        let asked =
-            Box::pin(self.send_with_retries(request, RequestKind::StaleRead, INDEX_MAX)).await;
+        let (kind, deadline) = (RequestKind::StaleRead, Instant::now() + INDEX_MAX);
+        let asked = Box::pin(self.send_to_group(&mut request, kind, deadline, INDEX_MAX)).await;
         Some(if asked.is_ok() { self.applied.get(shard).unwrap_or(0) } else { 0 })
     }
 
@@ -298,10 +299,31 @@ impl<S: Shards> Forward<S> {
         limit: Duration,
     ) -> Result<reply::Body, ForwardError> {
         let deadline = Instant::now() + limit;
+        loop {
+            if self.follow_tenant(&mut request)
+                && let Some(request::Body::Command(command)) = &mut request.body
+                && command.sent_after.is_some()
+            {
+                command.sent_after = Box::pin(self.sent_after(GroupId(request.group))).await;
+            }
+            if let Some(body) = self.send_to_group(&mut request, kind, deadline, limit).await? {
+                return Ok(body);
+            }
+        }
+    }
+
+    /// Returns `None` if the request's tenant has moved, and this group will never execute it.
+    async fn send_to_group(
+        &self,
+        request: &mut Request,
+        kind: RequestKind,
+        deadline: Instant,
+        limit: Duration,
+    ) -> Result<Option<reply::Body>, ForwardError> {
         request.expires_at_us = clock_us(deadline);
         let group = GroupId(request.group);
         let mut policy = RetryPolicy::new(kind == RequestKind::Write);
-        let work = work_time(&request);
+        let work = work_time(request);
         let mut longest = FIRST_ATTEMPT_MAX + work;
         loop {
             let now = Instant::now();
@@ -322,7 +344,9 @@ impl<S: Shards> Forward<S> {
                         return Err(not_before_expiry(ForwardError::OutcomeUnknown, deadline).await);
                     }
                     Ok(body) => {
-                        let Some(index) = self.answered(group, &body) else { return Ok(body) };
+                        let Some(index) = self.answered(group, &body) else {
+                            return Ok(Some(body));
+                        };
                         if let Next::Stop(verdict) = policy.after_too_old() {
                             return Err(not_before_expiry(verdict, deadline).await);
                         }
@@ -363,7 +387,15 @@ impl<S: Shards> Forward<S> {
                     tracing::debug!(%group, %error, "a request was refused");
                     return Err(not_before_expiry(verdict, deadline).await);
                 }
+                _ if !policy.is_outcome_unknown() && self.has_moved(request) => return Ok(None),
                 Next::AtOnce => {}
+                Next::AfterWait(wait) if matches!(error, ShardError::Moving { .. }) => {
+                    let left = deadline.saturating_duration_since(Instant::now());
+                    let pause = jittered(wait).min(left);
+                    if Box::pin(self.wait_for_move(request, &policy, pause)).await {
+                        return Ok(None);
+                    }
+                }
                 Next::AfterWait(wait) => {
                     let left = deadline.saturating_duration_since(Instant::now());
                     let pause = jittered(wait).min(left);
@@ -442,6 +474,7 @@ impl<S: Shards> Forward<S> {
             | ShardError::Unavailable { .. }
             | ShardError::Unknown { .. } => routes.invalidate(group, node),
             ShardError::Overloaded { .. }
+            | ShardError::Moving { .. }
             | ShardError::DiskFull { .. }
             | ShardError::Invalid { .. }
             | ShardError::RateLimited { .. }

@@ -117,7 +117,7 @@ impl Metrics {
     pub fn retry(&self, why: &ShardError) {
         let reason = match why {
             ShardError::NotLeader { .. } => 0,
-            ShardError::NoReplica | ShardError::Unavailable { .. } => 1,
+            ShardError::NoReplica | ShardError::Unavailable { .. } | ShardError::Moving { .. } => 1,
             ShardError::Unknown { .. } => 2,
             _ => 3,
         };

@@ -15,6 +15,9 @@ use crate::rocks::damage;
 /// Why state could not be opened, read, applied or replaced.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
+    /// The changes of a moving tenant are no longer known, so its copy must start again.
+    #[error("cannot follow the changes of the tenant: {reason}")]
+    ChangesLost { reason: &'static str },
     /// Another process has the database open.
     #[error(
         "the state in {path} is in use by another process: stop that one first, \

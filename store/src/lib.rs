@@ -50,10 +50,11 @@ pub use rocks::damage::DamageMarker;
 pub use scrolls::tenant_clock::EXPIRY_GRACE_MS;
 pub use shard::{
     DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, IDEMPOTENCY_MS, READ_BYTES_MAX,
-    STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, dedup_id, is_postponed,
+    STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, dedup_id, is_postponed, moving_error,
 };
 pub use snapshot::{
-    HashAt, KindHash, Snapshot, SnapshotBuilder, SnapshotHandle, SnapshotPiece, SnapshotSink,
-    SnapshotSource, SnapshotStage, StateHash, hash_at,
+    HashAt, KindHash, MovePass, MovePiece, Snapshot, SnapshotBuilder, SnapshotHandle,
+    SnapshotPiece, SnapshotSink, SnapshotSource, SnapshotStage, StateHash, TenantSource, hash_at,
+    hash_tenant_rows,
 };
 pub use state_machine::{Entry, StateMachine};

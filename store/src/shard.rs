@@ -1,6 +1,6 @@
 //! The state machine of a shard: commands that change and read the scrolls of its tenants.
 //!
-//! A command is checked in this order:
+//! A command that the fence of its tenant admits (see [`moving`]) is checked in this order:
 //! 1. A command for a purged generation of a tenant is refused. A purge deletes all rows of its
 //!    tenant.
 //! 2. If its request id was seen within the window, the command gets its first answer again.
@@ -31,7 +31,9 @@
 mod calls;
 mod clock;
 mod dedup;
+mod fences;
 mod idempotency_keys;
+mod moving;
 mod outcome;
 mod quota;
 mod scroll_executor;
@@ -68,12 +70,17 @@ pub(crate) use clock::Clock;
 pub use clock::STEP_MAX_MS;
 use dedup::DedupWindow;
 pub use dedup::{DEDUP_OPS_MAX, DEDUP_WINDOW_MS};
+use fences::Fences;
+pub(crate) use fences::{all_fences, decode_fence};
 pub use idempotency_keys::IDEMPOTENCY_MS;
 use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup};
+pub(crate) use moving::digest_after;
+pub use moving::moving_error;
 use outcome::Outcome;
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
 use staging::Staging;
+pub(crate) use staging::first_upload_number;
 pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
 
 /// Commands with at least this many operations take milliseconds. Heartbeats of other groups must
@@ -90,6 +97,7 @@ pub(crate) struct ShardMachine {
     dedup: DedupWindow,
     idempotency_keys: IdempotencyKeys,
     staging: Staging,
+    fences: Fences,
     waiters: Arc<Waiters>,
     /// Whether no batch was applied since the rows were read.
     is_fresh: bool,
@@ -133,6 +141,7 @@ impl ShardMachine {
             dedup: DedupWindow::load(store, group)?,
             idempotency_keys: IdempotencyKeys::new(Arc::clone(store), group),
             staging: Staging::load(store, group)?,
+            fences: Fences::load(store, group, totals)?,
             waiters: Arc::clone(waiters),
             is_fresh: true,
         })
@@ -158,8 +167,10 @@ impl ShardMachine {
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
         if !command.calls.is_empty() {
-            self.record_calls(&command.calls, time.stamp_ms)?;
-            return Ok(CommandResult::default());
+            return self.record_calls(&command.calls, time.stamp_ms).map(first_answer);
+        }
+        if let Some(result) = self.intercept_for_move(command, time, batch)? {
+            return Ok(result);
         }
         if command.prepare_changes {
             self.changes_state.request_step(batch);
@@ -405,14 +416,24 @@ impl ShardMachine {
         Ok(repeated_answer(results))
     }
 
-    /// Counts calls. Those of purged tenants are dropped.
-    fn record_calls(&mut self, calls: &[TenantCalls], stamp_ms: u64) -> Result<(), StateError> {
-        for calls in calls.iter().filter(|calls| is_tenant_id(&calls.tenant)) {
-            if self.executor.is_current(&calls.tenant, calls.generation)? {
+    /// Counts calls. Those of purged tenants are dropped. Returns a result for each tenant whose
+    /// calls were not counted because it is moving, with its position as the revision.
+    fn record_calls(
+        &mut self,
+        calls: &[TenantCalls],
+        stamp_ms: u64,
+    ) -> Result<Vec<OpResult>, StateError> {
+        let mut moving = Vec::new();
+        for (revision, calls) in (0..).zip(calls).filter(|(_, it)| is_tenant_id(&it.tenant)) {
+            let (tenant, tenure) = (&calls.tenant, calls.generation.max(calls.arrived));
+            if self.fences.is_changing(tenant) || self.fences.get(tenant).check(tenure).is_err() {
+                let status = OpStatus::OpAborted.into();
+                moving.push(OpResult { status, revision, ..OpResult::default() });
+            } else if self.executor.is_current(tenant, calls.generation)? {
                 self.calls.record(calls, stamp_ms)?;
             }
         }
-        Ok(())
+        Ok(moving)
     }
 
     /// Deletes all rows of a tenant, unless its id has been given to another one since.
@@ -444,6 +465,7 @@ impl Machine for ShardMachine {
         let entry = ShardEntry::decode(payload)
             .map_err(|source| StateError::MalformedEntry { index, source })?;
         check_entry(index, entry.version)?;
+        batch.track_keys(&self.fences.store, self.group);
         self.staging.begin_entry(index);
         let is_first = self.clock.is_new();
         let records_changes = self.changes_state.begin_entry(entry.version, is_first, batch)?;
@@ -495,6 +517,7 @@ impl Machine for ShardMachine {
             // After a snapshot, anything may have changed.
             self.waiters.wake_all();
         }
+        self.fences.publish(&self.waiters);
         self.executor.publish();
     }
 }

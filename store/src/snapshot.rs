@@ -11,6 +11,7 @@ pub(crate) mod row_hasher;
 mod sink;
 mod source;
 mod stage;
+mod tenant_source;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +30,7 @@ pub(crate) use source::applied;
 pub use source::{SnapshotPiece, SnapshotSource};
 pub use stage::SnapshotStage;
 pub(crate) use stage::StagedSnapshot;
+pub use tenant_source::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
 
 /// The rows of a group as of one applied entry.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ const SMALL_BYTES_MAX: usize = 16 << 10;
 pub enum Flow {
     /// The ranch's own messages about a group, including those of Raft.
     Internal(u32),
-    /// Pieces of a backup of a group.
+    /// Pieces of a backup of a group, and rows of tenants that move to it.
     Export(u32),
     /// Reads of one scroll, or of the usage.
     Lookup(u64),
@@ -51,7 +51,9 @@ impl Flow {
                 let flow = if is_small(command) { Self::SmallCommand } else { Self::BulkCommand };
                 flow(xxh3_64(command.tenant.as_bytes()))
             }
-            Some(request::Body::Export(_)) => Self::Export(request.group),
+            Some(request::Body::Export(_) | request::Body::MoveStep(_)) => {
+                Self::Export(request.group)
+            }
             Some(request::Body::Ping(_)) => Self::LINK,
             _ => Self::Internal(request.group),
         }

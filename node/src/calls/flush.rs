@@ -1,6 +1,7 @@
 //! Writes the counted calls to the logs of their shards once a second, and warns of tenants that
 //! are close to their quota.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -26,10 +27,12 @@ const REARM_AT: f64 = 0.85;
 /// Writes the calls on all shards.
 pub(crate) async fn flush(replicas: &Replicas, counters: &CallCounters) {
     let shards = counters.all();
-    join_all(shards.iter().map(|(group, counters)| flush_shard(replicas, *group, counters))).await;
+    join_all(shards.iter().map(|(group, _)| flush_shard(replicas, *group, counters))).await;
 }
 
-async fn flush_shard(replicas: &Replicas, group: GroupId, counters: &ShardCounters) {
+/// Writes the calls on one shard, and passes on those of tenants that have left it.
+pub(crate) async fn flush_shard(replicas: &Replicas, group: GroupId, all: &CallCounters) {
+    let counters = &*all.shard(group);
     if !replicas.context.feed.version().allows(Feature::CallsInLog)
         || replicas.admission.admit(group, || false).is_err()
     {
@@ -37,13 +40,21 @@ async fn flush_shard(replicas: &Replicas, group: GroupId, counters: &ShardCounte
         return;
     }
     let flushing = counters.flushing.lock().await;
-    let calls = counters.take(now_ms());
+    let mut calls = counters.take(now_ms());
+    for (shard, calls) in take_moved(replicas, group, &mut calls) {
+        match replicas.context.leaders.table().leader(shard) {
+            Some(leader) if leader == replicas.context.node => all.shard(shard).add_all(&calls),
+            Some(leader) => send_to_leader(replicas, shard, counters, leader, calls).await,
+            None => counters.add_all(&calls),
+        }
+    }
     if calls.is_empty() {
         return;
     }
     let tenants: Vec<String> = calls.iter().map(|calls| calls.tenant.clone()).collect();
     match tokio::time::timeout(WRITE_MAX, propose(replicas, group, calls.clone())).await {
-        Ok(Ok(())) => {
+        Ok(Ok(moving)) => {
+            counters.add_all(&moving);
             drop(flushing);
             for tenant in &tenants {
                 update_tenant(replicas, group, counters, tenant);
@@ -62,11 +73,28 @@ async fn flush_shard(replicas: &Replicas, group: GroupId, counters: &ShardCounte
     }
 }
 
+/// Removes the calls of tenants that live on other shards now, and returns them by shard.
+fn take_moved(
+    replicas: &Replicas,
+    group: GroupId,
+    calls: &mut Vec<TenantCalls>,
+) -> BTreeMap<GroupId, Vec<TenantCalls>> {
+    let directory = replicas.context.feed.directory().read();
+    let mut by_shard: BTreeMap<GroupId, Vec<TenantCalls>> = BTreeMap::new();
+    for calls in calls.drain(..) {
+        let known = directory.tenants.get(&calls.tenant);
+        by_shard.entry(known.map_or(group, |known| GroupId(known.shard))).or_default().push(calls);
+    }
+    calls.extend(by_shard.remove(&group).unwrap_or_default());
+    by_shard
+}
+
+/// Writes calls, and returns those that the shard has refused because their tenants are moving.
 async fn propose(
     replicas: &Replicas,
     group: GroupId,
     mut calls: Vec<TenantCalls>,
-) -> Result<(), ShardError> {
+) -> Result<Vec<TenantCalls>, ShardError> {
     let shard = replicas.shard(group).ok_or(ShardError::NoReplica)?;
     {
         // Calls of tenants that have been deleted are dropped.
@@ -74,23 +102,27 @@ async fn propose(
         calls.retain_mut(|calls| {
             let known = directory.tenants.get(&calls.tenant).filter(|known| !known.purging);
             calls.generation = known.map_or(0, |known| known.generation);
+            let here = known.filter(|known| known.shard == group.0);
+            calls.arrived = here.map_or(0, |known| known.arrived);
             known.is_some()
         });
     }
-    let mut some_written = false;
+    let (mut some_written, mut moving) = (false, Vec::new());
     for chunk in calls.chunks(TENANTS_MAX) {
         let command = Command { calls: chunk.to_vec(), ..Command::default() };
-        shard.propose(command, 1, None).await.map_err(|error| match error {
+        let refused = shard.propose(command, 1, None).await.map_err(|error| match error {
             // The caller must not write them again.
             error if some_written => ShardError::Unknown { detail: error.to_string() },
             error => error,
         })?;
         some_written = true;
+        let positions = refused.results.iter().map(|result| result.revision as usize);
+        moving.extend(positions.filter_map(|at| chunk.get(at)).cloned());
     }
-    Ok(())
+    Ok(moving)
 }
 
-/// Sends calls that a deposed leader has counted to its successor.
+/// Sends calls that were counted here to the leader of their shard.
 async fn send_to_leader(
     replicas: &Replicas,
     group: GroupId,

@@ -45,7 +45,12 @@ impl CallCounters {
         result: &Result<T, ShardError>,
     ) {
         if let Some(RecordedCall { group, tenant, method }) = call
-            && matches!(result, Err(ShardError::NotLeader { .. } | ShardError::Unavailable { .. }))
+            && matches!(
+                result,
+                Err(ShardError::NotLeader { .. }
+                    | ShardError::Unavailable { .. }
+                    | ShardError::Moving { .. })
+            )
         {
             self.shard(group).with(&tenant, |counter| counter.undo(method));
         }

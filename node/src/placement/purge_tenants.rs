@@ -27,7 +27,10 @@ pub(super) async fn purge_all(handler: &Arc<RequestHandler>) {
     let purging: Vec<TenantRecord> = {
         let directory = replicas.context.feed.directory().read();
         let tenants = directory.tenants.values();
-        tenants.filter(|tenant| tenant.purging).take(CONCURRENT_MAX).cloned().collect()
+        // A purge cancels the tenant's move, whose rollback deletes the copy on the target.
+        let is_due =
+            |it: &&TenantRecord| it.purging && !directory.tenant_moves.contains_key(&it.id);
+        tenants.filter(is_due).take(CONCURRENT_MAX).cloned().collect()
     };
     join_all(purging.iter().map(|tenant| async move {
         match purge(handler, meta, tenant).await {

@@ -106,6 +106,11 @@ impl SnapshotSender {
         }
     }
 
+    /// Waits until rows of a moving tenant may be sent. They share the rate of snapshots.
+    pub(crate) async fn throttle(&self, bytes: u64) {
+        self.limiter.acquire(bytes, true).await;
+    }
+
     /// Which log entries the members of a group still need.
     pub(crate) fn retention(&self, group: GroupId) -> Arc<Retention> {
         Arc::clone(self.retentions.lock().entry(group).or_default())

@@ -31,7 +31,9 @@ impl Refusals {
     pub(crate) fn count(&self, error: &ShardError) {
         let counter = match error {
             ShardError::NotLeader { .. } => &self.not_leader,
-            ShardError::NoReplica | ShardError::Unavailable { .. } => &self.unavailable,
+            ShardError::NoReplica | ShardError::Unavailable { .. } | ShardError::Moving { .. } => {
+                &self.unavailable
+            }
             ShardError::Overloaded { .. } => &self.overloaded,
             ShardError::Unknown { .. } => &self.unknown,
             ShardError::Invalid { .. } => &self.invalid,

@@ -25,6 +25,7 @@ use crate::gossip::disk_admission::{frees_space, is_admitted_when_full};
 use crate::gossip::exchange;
 use crate::membership::{join_server, upgrade};
 use crate::placement::shard_moves::why_not_remove;
+use crate::placement::tenant_moves::{self, MoveReports};
 use crate::replicas::Replicas;
 use crate::replication::transfer_leadership;
 use crate::server::metrics::{Refusals, node_metrics};
@@ -44,6 +45,7 @@ pub(crate) struct RequestHandler {
     pub(crate) calls: CallCounters,
     pub(crate) backups: BackupReader,
     pub(crate) verifier: Verifier,
+    pub(crate) tenant_moves: MoveReports,
     refusals: Refusals,
     /// When this process started, in milliseconds since the Unix epoch.
     started_ms: u64,
@@ -58,6 +60,7 @@ impl RequestHandler {
             backups: BackupReader::default(),
             verifier: Verifier::new(verify_bytes_per_s, data_dir),
             refusals: Refusals::default(),
+            tenant_moves: MoveReports::default(),
             started_ms: now_ms(),
         }
     }
@@ -135,6 +138,7 @@ impl RequestHandler {
             waiting_for: replicas.claims.waiting_for(),
             boot: replicas.context.links.options().boot,
             routers: replicas.routers.followers(),
+            tenant_moves: self.tenant_moves.all(),
             settings: replicas.context.settings.clone().into_iter().collect(),
         }
     }
@@ -201,13 +205,22 @@ impl RequestHandler {
                     Box::pin(raft_requests::transfer(replicas, group, target, transfer)).await;
                 reply.map(reply::Body::Transfer)
             }
-            request::Body::Command(command) => {
+            request::Body::Command(mut command) => {
+                command.arrived = request.arrived;
                 if !request.exact_paths {
                     self.check_router_version(&command)?;
                 }
                 self.command(group, command, call, expires).await
             }
-            request::Body::Read(read) => self.read(group, request.generation, read, call).await,
+            request::Body::Read(read) => {
+                self.read(group, (request.generation, request.arrived), read, call).await
+            }
+            request::Body::MoveStep(command) => {
+                Box::pin(tenant_moves::propose_step(self, group, command)).await
+            }
+            request::Body::HashTenantRows(range) => {
+                Box::pin(tenant_moves::hash_rows(replicas, group, range)).await
+            }
             request::Body::PendingCalls(pending) => self.pending_calls(group, &pending, call),
             request::Body::Meta(command) => Box::pin(self.meta_command(command, expires)).await,
             request::Body::Members(_) => Box::pin(self.members(group)).await,
@@ -269,6 +282,9 @@ impl RequestHandler {
         if !command.calls.is_empty() {
             return Err(ShardError::invalid("only the leader of a shard writes counted calls"));
         }
+        if command.move_step.is_some() {
+            return Err(ShardError::invalid("only the leader of a shard moves its tenants"));
+        }
         if command.prepare_changes {
             return Err(ShardError::invalid("only the leader of a shard prepares its change feed"));
         }
@@ -279,6 +295,7 @@ impl RequestHandler {
             group,
             tenant: &command.tenant,
             generation: generation.number,
+            arrived: command.arrived,
             purge: generation.purge,
         };
         let admission = self.admit(tenant)?;
@@ -294,6 +311,8 @@ impl RequestHandler {
             return Err(ShardError::unavailable("this node cannot store the path yet"));
         }
         command.restoring = admission.restoring;
+        command.arrived = Some(admission.arrived).filter(|arrived| *arrived > 0);
+        command.superseded = admission.superseded;
         // A backup is restored completely, even if the limits are lower now.
         command.quota_bytes = admission.quota_bytes.filter(|_| !admission.restoring);
         let scroll_max = if admission.restoring { SCROLL_MAX } else { context.scroll_max_bytes };
@@ -315,7 +334,7 @@ impl RequestHandler {
     async fn read(
         &self,
         group: GroupId,
-        generation: u64,
+        (generation, arrived): (u64, Option<u64>),
         read: ReadRequest,
         call: Option<RecordCall>,
     ) -> HandlerResult {
@@ -326,14 +345,20 @@ impl RequestHandler {
                 return Box::pin(self.calls.read_usages(&shard, read)).await.map(reply::Body::Read);
             }
             Some(read_request::Kind::Usage(_)) => {
-                self.admit(TenantRef::current(group, &read.tenant))?;
-                return Box::pin(self.calls.read_usage(&shard, read)).await.map(reply::Body::Read);
+                let (id, is_stale) = (read.tenant.clone(), read.stale);
+                let admission = self.admit(TenantRef::current(group, &id))?;
+                admission.check_fence(&shard, &id, is_stale)?;
+                let usage = Box::pin(self.calls.read_usage(&shard, read)).await?;
+                admission.check_fence(&shard, &id, is_stale)?;
+                return Ok(reply::Body::Read(usage));
             }
             _ => {}
         }
         let id = read.tenant.clone();
-        let tenant = TenantRef { generation, ..TenantRef::current(group, &id) };
-        let TenantAdmission { limits, generation, weight, .. } = self.admit(tenant)?;
+        let tenant = TenantRef { generation, arrived, ..TenantRef::current(group, &id) };
+        let (admission, is_stale) = (self.admit(tenant)?, read.stale);
+        let TenantAdmission { limits, generation, weight, .. } = admission;
+        admission.check_fence(&shard, &id, is_stale)?;
         if read.stale && !shard.has_generation(&id, generation) {
             // This replica may still have the rows of a purged tenant. Others have caught up.
             return Err(ShardError::unavailable(
@@ -346,6 +371,7 @@ impl RequestHandler {
         };
         let result = shard.read(read, weight).await.map(reply::Body::Read);
         self.count_rejection(&id, &result);
+        let result = admission.check_fence(&shard, &id, is_stale).and(result);
         // If the id was reused meanwhile, the reply could contain the text of the new tenant.
         let is_same = self.admit(TenantRef { generation, ..tenant });
         let result = result.and_then(|body| is_same.map(|_| body));
@@ -386,8 +412,9 @@ impl RequestHandler {
         }
         let counters = self.calls.shard(group);
         for calls in &pending.tenants {
-            // Calls of tenants that have been deleted are dropped.
-            if self.admit(TenantRef::current(group, &calls.tenant)).is_ok() {
+            // Calls of deleted tenants are dropped. The next flush passes on those of moved ones.
+            let admitted = self.admit(TenantRef::current(group, &calls.tenant));
+            if matches!(admitted, Ok(_) | Err(ShardError::Moving { .. })) {
                 counters.add(calls);
             }
         }

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use ranch_proto::directory::Directory;
 use ranch_proto::{GroupId, ShardError};
+use ranch_raft::ShardGroup;
 
 use crate::calls::CallLimits;
 
@@ -15,6 +16,8 @@ pub(crate) struct TenantRef<'a> {
     /// Distinguishes the tenants that have had this id. 0 is the current one, which is all that an
     /// older router can ask for.
     pub(crate) generation: u64,
+    /// Distinguishes the shards on which the tenant has lived. `None` is the current one.
+    pub(crate) arrived: Option<u64>,
     /// The request purges the tenant.
     pub(crate) purge: bool,
 }
@@ -22,7 +25,7 @@ pub(crate) struct TenantRef<'a> {
 impl<'a> TenantRef<'a> {
     /// The current tenant of this id.
     pub(crate) fn current(group: GroupId, tenant: &'a str) -> Self {
-        Self { group, tenant, generation: 0, purge: false }
+        Self { group, tenant, generation: 0, arrived: None, purge: false }
     }
 }
 
@@ -33,8 +36,37 @@ pub(crate) struct TenantAdmission {
     /// The tenant's share of a busy node, relative to other tenants. At least 1.
     pub(crate) weight: u32,
     pub(crate) generation: u64,
+    pub(crate) arrived: u64,
+    /// The tenant has moved since the request was sent. The shard only answers retries then.
+    pub(crate) superseded: bool,
     /// The tenant is being restored from a backup that is not complete here yet.
     pub(crate) restoring: bool,
+}
+
+impl TenantAdmission {
+    /// Checks that a replica has the tenant's current rows. A read checks this before it begins,
+    /// and again when it has its result.
+    pub(crate) fn check_fence(
+        &self,
+        shard: &ShardGroup,
+        tenant: &str,
+        is_stale: bool,
+    ) -> Result<(), ShardError> {
+        let moving = ShardError::Moving { is_final: false };
+        if self.superseded {
+            return Err(moving);
+        }
+        if !is_stale && !shard.reader().has_fences() && shard.core().is_leader() {
+            return Ok(());
+        }
+        let fence = shard.reader().fence(tenant);
+        let fence = fence.map_err(|error| ShardError::unavailable(error.to_string()))?;
+        if is_stale && fence.floor < self.arrived {
+            // This replica has not applied the arrival of the tenant.
+            return Err(moving);
+        }
+        fence.check(self.generation.max(self.arrived))
+    }
 }
 
 /// Checks that a tenant lives in this shard, and returns its limits.
@@ -46,8 +78,15 @@ pub(crate) fn admit(
         // The router may have received the directory before this node.
         return Err(ShardError::unavailable("this node does not know the tenant yet"));
     };
-    if record.shard != wanted.group.0 {
-        return Err(ShardError::invalid("the tenant does not live in this shard"));
+    let arrived = wanted.arrived.unwrap_or(record.arrived);
+    let superseded = arrived < record.arrived;
+    if arrived > record.arrived || (record.shard != wanted.group.0 && !superseded) {
+        let has_moved = arrived > 0 || directory.tenant_moves.contains_key(wanted.tenant);
+        return Err(if has_moved {
+            ShardError::Moving { is_final: false }
+        } else {
+            ShardError::invalid("the tenant does not live in this shard")
+        });
     }
     let generation = if wanted.generation == 0 { record.generation } else { wanted.generation };
     match record.generation.cmp(&generation) {
@@ -69,7 +108,9 @@ pub(crate) fn admit(
             limits: CallLimits::of(record),
             weight: record.effective_weight(),
             generation,
-            restoring: record.restored.as_ref().is_some_and(|backup| !backup.complete),
+            arrived,
+            superseded,
+            restoring: record.is_restoring(),
         }),
     }
 }

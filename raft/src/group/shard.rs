@@ -15,6 +15,7 @@ use ranch_proto::versions::Feature;
 use ranch_proto::{ReplicaId, ShardError};
 use ranch_store::{
     ApplyResult, ShardExpiry, ShardReader, SnapshotHandle, StateMachine, dedup_id, is_postponed,
+    moving_error,
 };
 
 use super::barrier::Followers;
@@ -117,6 +118,7 @@ impl ShardGroup {
     /// - [`ShardError::NotLeader`]: this replica does not lead, and nothing was done.
     /// - [`ShardError::Unavailable`]: the command could not be proposed in time, and nothing was
     ///   done.
+    /// - [`ShardError::Moving`]: the fence of the tenant has refused the command.
     /// - [`ShardError::Unknown`]: the outcome is unknown, for example after a loss of leadership.
     pub async fn propose(
         &self,
@@ -127,7 +129,7 @@ impl ShardGroup {
         loop {
             let result = self.proposer.propose(command.clone(), weight, deadline).await?;
             if !is_postponed(&result) {
-                return Ok(result);
+                return moving_error(&result).map_or(Ok(result), Err);
             }
         }
     }
@@ -173,6 +175,11 @@ impl ShardGroup {
 
         let deadline = Instant::now() + wait;
         let waiter = self.reader.waiter(&request.tenant);
+        let fence = |tenant: &str| {
+            let stored = self.reader.has_fences().then(|| self.reader.fence(tenant));
+            stored.and_then(Result::ok).unwrap_or_default()
+        };
+        let first_fence = fence(&request.tenant);
         loop {
             let mut notified = std::pin::pin!(waiter.notified());
             notified.as_mut().enable();
@@ -180,6 +187,10 @@ impl ShardGroup {
             let Some(read_reply::Kind::Changes(changes)) = &reply.kind else { return Ok(reply) };
             let is_complete = changes.complete_to >= changes.revision;
             if !changes.changes.is_empty() || changes.too_old || !is_complete {
+                return Ok(reply);
+            }
+            if fence(&request.tenant) != first_fence {
+                // The tenant is moving, and its next change may happen on another shard.
                 return Ok(reply);
             }
             if let Some(Kind::Changes(list)) = &mut request.kind {

@@ -125,6 +125,11 @@ impl RetryPolicy {
                 self.outcome_unknown |= self.writes;
                 self.fail(node)
             }
+            ShardError::Moving { is_final } => {
+                self.outcome_unknown &= !is_final;
+                self.failed = None;
+                self.wait()
+            }
             ShardError::Overloaded { .. } => self.back_off(),
             ShardError::DiskFull { node } => self.stop(ForwardError::DiskFull { node: node.0 }),
             ShardError::Invalid { .. } => self.stop(ForwardError::Invalid),

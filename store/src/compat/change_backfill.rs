@@ -88,6 +88,11 @@ impl ChangesState {
         Ok(false)
     }
 
+    /// Whether all scrolls have change rows.
+    pub(crate) fn is_done(&self) -> bool {
+        self.state == Some(State::Done)
+    }
+
     /// Schedules a step for the next entry.
     pub(crate) fn request_step(&mut self, batch: &mut ApplyBatch) {
         if let Some(State::Preparing { requested, .. }) = &mut self.state {

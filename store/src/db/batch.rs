@@ -11,6 +11,7 @@ use ranch_proto::schema::SnapshotMeta;
 use rocksdb::WriteBatch;
 
 use crate::db::applied::encode_applied;
+use crate::db::changed_keys::BatchKeys;
 use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
 use crate::db::reclaim::RemovedRanges;
 use crate::db::run_blocking::run_blocking;
@@ -33,6 +34,7 @@ pub(crate) struct ApplyBatch {
     held_bytes: usize,
     closed: bool,
     removed: RemovedRanges,
+    tracked: BatchKeys,
     /// Present while the batch contains a large command.
     permit: Option<LargeCommandPermit>,
 }
@@ -45,6 +47,7 @@ impl Default for ApplyBatch {
             held_bytes: 0,
             closed: false,
             removed: RemovedRanges::default(),
+            tracked: BatchKeys::default(),
             permit: None,
         }
     }
@@ -96,24 +99,60 @@ impl ApplyBatch {
         self.closed || self.entries >= ENTRIES_MAX || self.bytes() >= BYTES_MAX
     }
 
+    /// Collects the keys of the group's moving tenants from now on.
+    pub(crate) fn track_keys(&mut self, store: &StateStore, group: GroupId) {
+        self.tracked.begin(&store.key_trackers, group);
+    }
+
     pub(crate) fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.tracked.note(key.as_ref());
         self.rows.put(key, value);
     }
 
     /// Appends to a row, or creates it, without reading it.
     pub(crate) fn append(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.tracked.note(key.as_ref());
         self.rows.merge(key, value);
     }
 
     pub(crate) fn delete(&mut self, key: impl AsRef<[u8]>) {
+        self.tracked.note(key.as_ref());
         self.rows.delete(key);
     }
 
     /// Deletes all rows of a range: those in the database, and those put into this batch so far.
     /// The node later erases their bytes, which is expensive.
     pub(crate) fn delete_range(&mut self, (low, high): Bounds) {
+        self.tracked.note_range(&low);
         self.rows.delete_range(&low, &high);
         self.removed.ranges.push((low, high));
+    }
+
+    /// As [`ApplyBatch::delete_range`], for a range that this batch has added nothing to. Deletes
+    /// few rows one by one, because thousands of range tombstones slow down all reads.
+    pub(crate) fn delete_stored(
+        &mut self,
+        store: &StateStore,
+        bounds: Bounds,
+    ) -> Result<(), StateError> {
+        /// Bytes of rows from which a range tombstone is cheaper.
+        const FEW_BYTES_MAX: usize = 64 << 10;
+
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        store.for_each(bounds.clone(), |key, value| {
+            found.push(key.to_vec());
+            bytes += key.len() + value.len();
+            Ok(bytes <= FEW_BYTES_MAX)
+        })?;
+        if bytes > FEW_BYTES_MAX {
+            self.delete_range(bounds);
+        } else {
+            for key in found {
+                self.delete(key);
+            }
+            self.removed.ranges.push(bounds);
+        }
+        Ok(())
     }
 
     /// Counts the bytes of rows in deleted ranges.
@@ -132,7 +171,7 @@ impl ApplyBatch {
         for range in &self.removed.ranges {
             store.mark_for_erasure(range, &mut self.rows);
         }
-        store.write(self.rows)?;
+        self.tracked.publish(|| store.write(self.rows))?;
         store.record_removed(self.removed);
         Ok(())
     }

@@ -19,6 +19,7 @@ use ranch_proto::schema::{LogId, MetricFamily};
 use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
 
 use crate::db::applied::decode_applied;
+use crate::db::changed_keys::KeyTrackers;
 use crate::db::large_command_permit::LargeCommandLimiter;
 use crate::db::options::StateOptions;
 use crate::db::progress::Progress;
@@ -51,6 +52,7 @@ pub struct StateStore {
     plain: ReadOptions,
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
+    pub(crate) key_trackers: KeyTrackers,
     /// Limits the memory of apply batches, however many groups have entries to apply.
     pub(crate) large_batches: Arc<tokio::sync::Semaphore>,
     pub(crate) search_indexes: IndexCache,
@@ -103,6 +105,7 @@ impl StateStore {
             plain: ReadOptions::default(),
             machines: Mutex::default(),
             large_commands: Arc::default(),
+            key_trackers: KeyTrackers::default(),
             large_batches: Arc::new(tokio::sync::Semaphore::new(options.large_batches_max)),
             search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
             damage: OnceLock::new(),

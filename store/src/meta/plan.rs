@@ -4,11 +4,13 @@
 mod backups;
 mod certificates;
 mod file_entries;
+mod growth;
 mod keys;
 mod leaving;
 mod moves;
 mod nodes;
 mod restore;
+mod tenant_moves;
 mod tenants;
 mod versions;
 
@@ -101,6 +103,12 @@ pub(super) fn plan(
         Request::PlanShards(plan) => moves::plan_shards(directory, &plan),
         Request::StartMove(start) => moves::start_move(directory, &start, stamp_ms),
         Request::EndMove(end) => moves::end_move(directory, &end),
+        Request::MoveTenant(request) => tenant_moves::begin(directory, &request, stamp_ms),
+        Request::CancelTenantMove(id) => tenant_moves::cancel(directory, &id),
+        Request::AdvanceTenantMove(step) => tenant_moves::advance(directory, step, stamp_ms),
+        Request::ChangeCluster(change) => growth::change_cluster(directory, &change, stamp_ms),
+        Request::FinishGrowth(shards) => Ok(growth::finish(directory, shards)),
+        Request::SetLoads(loads) => Ok(Plan::single(put(Entity::Loads(loads)))),
         Request::ShardInitialized(shard) => shard_initialized(directory, GroupId(shard)),
     }
 }

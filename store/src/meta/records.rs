@@ -44,6 +44,8 @@ pub(super) fn store(record: &Record, batch: &mut ApplyBatch) {
         Some(Entity::Backup(_)) => keys::meta_record(9, &[]),
         Some(Entity::RevokedCertificate(revoked)) => keys::meta_record(10, &revoked.id),
         Some(Entity::WithdrawnKey(revoked)) => keys::meta_record(11, &revoked.id),
+        Some(Entity::TenantMove(moving)) => keys::meta_record(20, moving.tenant.as_bytes()),
+        Some(Entity::Loads(_)) => keys::meta_record(21, &[]),
         None => return,
     };
     if record.removed {

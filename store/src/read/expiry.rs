@@ -26,8 +26,8 @@ const IDLE_MS: u64 = 10 * 60_000;
 /// The expiring scrolls of one shard; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ShardExpiry {
-    pub(super) store: Arc<StateStore>,
-    pub(super) group: GroupId,
+    pub(crate) store: Arc<StateStore>,
+    pub(crate) group: GroupId,
     pub(super) totals: Arc<ShardTotals>,
 }
 
@@ -71,14 +71,19 @@ impl ShardExpiry {
         Some(DueTenant { shard: self.clone(), tenant, next })
     }
 
+    /// The current time on the clock of a tenant.
+    pub(crate) fn tenant_ms(&self, tenant: &str) -> Result<u64, StateError> {
+        let clock = TenantClock::read(&View::Latest(&self.store), self.group, tenant)?;
+        Ok(clock.time_ms(self.now_ms()))
+    }
+
     /// Sets the time until each scroll of a reply expires.
     pub(super) fn fill_ttls(
         &self,
         tenant: &str,
         reply: &mut read_reply::Kind,
     ) -> Result<(), StateError> {
-        let clock = TenantClock::read(&View::Latest(&self.store), self.group, tenant)?;
-        let now_ms = clock.time_ms(self.now_ms());
+        let now_ms = self.tenant_ms(tenant)?;
         for scroll in expiring_scrolls(reply) {
             scroll.ttl_ms = ttl_ms(scroll.expires_ms, now_ms);
         }

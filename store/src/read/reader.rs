@@ -5,6 +5,7 @@
 //! in keys. So no request can read a row of another tenant.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -14,8 +15,8 @@ use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
     GetVersion, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextsReply,
-    ReadReply, ReadRequest, ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls, Usage,
-    VersionReply, VersionsReply, read_reply, read_request,
+    ReadReply, ReadRequest, ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls,
+    TenantFence, Usage, VersionReply, VersionsReply, read_reply, read_request,
 };
 use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
 use tokio::sync::watch;
@@ -34,7 +35,7 @@ use crate::read::{changes, expired_history, scan, scroll_counts, search, usage_p
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
 use crate::scrolls::tenant_clock::TenantClock;
-use crate::shard::{CallsRow, is_storable_phext};
+use crate::shard::{CallsRow, all_fences, decode_fence, is_storable_phext};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
 const MANY_BYTES_MAX: u64 = 4 << 20;
@@ -406,6 +407,23 @@ impl ShardReader {
         check_names(tenant, None)?;
         let row = self.store.get(&keys::usage(self.group(), tenant))?;
         Ok(row.map_or_else(|| Ok(UsageRow::default()), |row| UsageRow::decode(&row))?.generation)
+    }
+
+    /// Whether any tenant has moved from or to the shard. It lags while a snapshot is installed.
+    pub fn has_fences(&self) -> bool {
+        self.totals.has_fences.load(SeqCst)
+    }
+
+    /// The fence of a tenant; the default if it has never moved from or to the shard.
+    pub fn fence(&self, tenant: &str) -> Result<TenantFence, ReadError> {
+        check_names(tenant, None)?;
+        let row = self.store.get(&keys::fence(self.group(), tenant))?;
+        Ok(row.map(|row| decode_fence(&row)).transpose()?.unwrap_or_default())
+    }
+
+    /// All fences, with the ids of their tenants.
+    pub fn fences(&self) -> Result<Vec<(String, TenantFence)>, ReadError> {
+        Ok(all_fences(&self.store, self.group())?)
     }
 
     /// The phexts of a tenant, by name.

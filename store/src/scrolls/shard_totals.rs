@@ -1,6 +1,6 @@
 //! Totals over all tenants of a shard, kept in memory for status reports and for the leader.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use crate::db::totals_rows::UsageRow;
 use crate::scrolls::expiry_schedule::ExpirySchedule;
@@ -13,6 +13,8 @@ pub(crate) struct ShardTotals {
     history_bytes: AtomicU64,
     last_write_ms: AtomicU64,
     pub(crate) expiry: ExpirySchedule,
+    /// Whether any tenant has moved from or to the shard. Set before its fence is written.
+    pub(crate) has_fences: AtomicBool,
 }
 
 impl ShardTotals {

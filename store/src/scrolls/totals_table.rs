@@ -109,6 +109,11 @@ impl<T: TotalsRow> TotalsTable<T> {
         }
     }
 
+    /// Reads the rows with keys in `bounds` from the database again when they are needed.
+    pub(crate) fn evict_range(&mut self, (low, high): &Bounds) {
+        self.slot_of.retain(|key, _| !(low.as_slice()..high).contains(&&**key));
+    }
+
     /// Adds the changed rows to the batch. `on_change` receives each row before and after.
     pub(crate) fn finish_batch(
         &mut self,

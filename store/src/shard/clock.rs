@@ -75,6 +75,11 @@ impl Clock {
         self.last.map_or(0, |last| last.stamp_ms)
     }
 
+    /// The age of a shard, from the row of its clock.
+    pub(crate) fn age_in(row: &[u8]) -> Result<u64, StateError> {
+        decode(row).map(|state| state.age_ms)
+    }
+
     pub(super) fn has_history_clock(&self) -> bool {
         self.last.is_some_and(|last| last.history.is_some())
     }

@@ -102,6 +102,27 @@ impl IdempotencyKeys {
         self.pending.insert(row_key, row);
     }
 
+    /// Takes over a row from a shard that had the age `source_ms`. The key stays for as long as it
+    /// would have stayed there.
+    pub(super) fn adopt(
+        &mut self,
+        (tenant, generation): (&str, u64),
+        (row_key, row): (&[u8], &[u8]),
+        (source_ms, age_ms): (u64, u64),
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let key = row_key.last_chunk().ok_or(StateError::Row { what: "idempotency key" })?;
+        let mut row = decode(row)?;
+        match row.expires_ms.checked_sub(source_ms) {
+            Some(left_ms) => {
+                row.expires_ms = age_ms.saturating_add(left_ms);
+                self.remember(tenant, generation, *key, row, batch);
+            }
+            None => batch.delete(row_key),
+        }
+        Ok(())
+    }
+
     /// Deletes an expired key before it is remembered again. Otherwise, its old expiry row would
     /// later delete the new one.
     pub(super) fn delete(
@@ -133,11 +154,19 @@ impl Component for IdempotencyKeys {
                 deleted_to = expiry_key.to_vec();
                 return Ok(false);
             }
-            let (_, tenant, key) = keys::read_expiry(expiry_key)
+            let (expires_ms, tenant, key) = keys::read_expiry(expiry_key)
                 .map_err(|source| StateError::Key { what: "expiry", source })?;
             // A purge has deleted the row, and the tenant's successor may use the same key.
-            if generations.is_current(tenant, decode_generation(generation)?)? {
-                batch.delete(keys::idempotent(self.group, tenant, &key));
+            let (current, has_moved) = generations.of(tenant)?;
+            let row_key = keys::idempotent(self.group, tenant, &key);
+            let mut is_due = decode_generation(generation)? >= current;
+            if is_due && has_moved {
+                // A move replaces rows and leaves their expiry rows behind.
+                let row = self.store.get(&row_key)?.map(|row| decode(&row)).transpose()?;
+                is_due = row.is_some_and(|row| row.expires_ms == expires_ms);
+            }
+            if is_due {
+                batch.delete(row_key);
             }
             batch.delete(expiry_key);
             deleted += 1;
@@ -163,20 +192,21 @@ impl Component for IdempotencyKeys {
 struct Generations<'a> {
     store: &'a StateStore,
     group: GroupId,
-    known: HashMap<String, u64>,
+    known: HashMap<String, (u64, bool)>,
 }
 
 impl Generations<'_> {
-    /// Whether this generation of a tenant has not been purged.
-    fn is_current(&mut self, tenant: &str, generation: u64) -> Result<bool, StateError> {
-        if let Some(&current) = self.known.get(tenant) {
-            return Ok(generation >= current);
+    /// The oldest generation of a tenant that has not been purged, and whether it has a fence.
+    fn of(&mut self, tenant: &str) -> Result<(u64, bool), StateError> {
+        if let Some(&known) = self.known.get(tenant) {
+            return Ok(known);
         }
         let row = self.store.get(&keys::usage(self.group, tenant))?;
         let current =
             row.map_or(Ok(0), |row| UsageRow::decode(&row).map(|usage| usage.generation))?;
-        self.known.insert(tenant.to_owned(), current);
-        Ok(generation >= current)
+        let has_moved = self.store.get(&keys::fence(self.group, tenant))?.is_some();
+        self.known.insert(tenant.to_owned(), (current, has_moved));
+        Ok((current, has_moved))
     }
 }
 

@@ -12,6 +12,7 @@
 mod compat;
 mod entry_load;
 mod expiry;
+mod moving;
 mod operations;
 mod recording;
 mod trial;

@@ -74,6 +74,8 @@ pub(super) struct Staging {
     pending: HashMap<Vec<u8>, Bytes>,
     /// The number for the next upload of a text.
     next_number: u64,
+    /// The part of `next_number` that is specific to the current tenant.
+    number_offset: u64,
 }
 
 impl Staging {
@@ -92,12 +94,36 @@ impl Staging {
             uploads,
             pending: HashMap::new(),
             next_number: 0,
+            number_offset: 0,
         })
     }
 
     /// Begins the entry with this index, which has fewer than 2^16 parts.
     pub(super) fn begin_entry(&mut self, index: u64) {
-        self.next_number = index << 16;
+        (self.next_number, self.number_offset) = (first_upload_number(index), 0);
+    }
+
+    /// Begins a command of a tenant whose earlier shards have used the numbers below `offset` plus
+    /// the current one.
+    pub(super) fn begin_command(&mut self, offset: u64) {
+        self.next_number = self.next_number - self.number_offset + offset;
+        self.number_offset = offset;
+    }
+
+    /// Takes over the upload row of a tenant that arrives. Its idle time starts again.
+    pub(super) fn adopt(
+        &mut self,
+        key: &[u8],
+        row: &[u8],
+        age_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let (tenant, id) =
+            keys::read_upload(key).map_err(|source| StateError::Key { what: "upload", source })?;
+        let upload = Upload { age_ms, ..Upload::decode(row)? };
+        batch.put(key, upload.encode());
+        self.uploads.insert((tenant.to_owned(), id), upload);
+        Ok(())
     }
 
     /// Stores a part.
@@ -328,6 +354,11 @@ impl Upload {
         let upload = parts().filter(|upload| upload.parts as usize <= WORDS * 64);
         upload.ok_or(StateError::Row { what: "upload" })
     }
+}
+
+/// The lowest number of an upload that begins in the entry with this index.
+pub(crate) fn first_upload_number(index: u64) -> u64 {
+    index << 16
 }
 
 /// The id of the upload that a valid part belongs to.

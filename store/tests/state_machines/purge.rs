@@ -210,7 +210,8 @@ fn calls_of_a_purged_tenant_do_not_count_for_its_successor() {
     let mut replica = Replica::new();
     let report = |generation, count| {
         let made = vec![MethodCalls { method: CallMethod::Select.into(), count }];
-        let calls = vec![TenantCalls { tenant: TENANT.into(), calls: made, generation }];
+        let calls =
+            vec![TenantCalls { tenant: TENANT.into(), calls: made, generation, arrived: 0 }];
         Command { calls, ..Command::default() }
     };
     let counted = |replica: &Replica| {

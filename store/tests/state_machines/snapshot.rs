@@ -66,7 +66,7 @@ fn source() -> Replica {
         replica.op(write(&format!("1.1.{n}/1.1.1/1.1.1"), &text));
     }
     let calls = vec![MethodCalls { method: CallMethod::Write.into(), count: 300 }];
-    let calls = vec![TenantCalls { tenant: TENANT.into(), calls, generation: 0 }];
+    let calls = vec![TenantCalls { tenant: TENANT.into(), calls, ..TenantCalls::default() }];
     replica.run(5_000, Command { calls, ..Command::default() });
     replica.op(write(PARTED, &"ä".repeat(1_300_000)));
     for part in &in_parts(&upload())[..2] {

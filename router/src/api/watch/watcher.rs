@@ -166,7 +166,10 @@ async fn read_from_leader<S: Shards>(
     caller: &Caller,
     list: ListChanges,
 ) -> Result<Option<ChangesReply>, ForwardError> {
-    let leader = || app.shards.leaders().leader(caller.shard.shard);
+    let leader = || {
+        let shard = app.shards.directory().read().tenants.get(&caller.tenant)?.shard;
+        app.shards.leaders().leader(ranch_proto::GroupId(shard))
+    };
     let first = leader();
     let mut reading = std::pin::pin!(read_changes(app, caller, list));
     loop {

@@ -55,6 +55,9 @@ pub(super) fn begin(
         generation: directory.epoch + 1,
         purging: false,
         from_file: false,
+        arrived: 0,
+        placed_by: 0,
+        moved_ms: 0,
         enabled: false,
         restored,
         ..tenant

@@ -33,6 +33,9 @@ pub(super) fn add(
         generation,
         purging: false,
         restored: None,
+        arrived: 0,
+        placed_by: 0,
+        moved_ms: 0,
         ..tenant
     };
     let keys = new_keys(directory, &tenant.id, request.keys, stamp_ms)?;
@@ -55,6 +58,9 @@ pub(super) fn set(
         generation: known.generation,
         purging: known.purging,
         restored: known.restored.clone(),
+        arrived: known.arrived,
+        placed_by: known.placed_by,
+        moved_ms: known.moved_ms,
         ..tenant
     };
     check_restored(&tenant)?;
@@ -89,11 +95,10 @@ pub(super) fn purge(directory: &Directory, id: &str) -> Result<Plan, Refusal> {
     if known.purging {
         return Ok(Plan::unchanged(Entity::Tenant(known.clone())));
     }
-    Ok(Plan::single(put(Entity::Tenant(TenantRecord {
-        enabled: false,
-        purging: true,
-        ..known.clone()
-    }))))
+    let purging = TenantRecord { enabled: false, purging: true, ..known.clone() };
+    let mut plan = Plan::single(put(Entity::Tenant(purging)));
+    plan.records.extend(directory.tenant_moves.get(id).and_then(super::tenant_moves::cancelled));
+    Ok(plan)
 }
 
 /// Removes a tenant whose shard has deleted its rows: first its keys, then its record. Revoked
@@ -102,6 +107,9 @@ pub(super) fn purged(directory: &Directory, purged: &TenantPurged) -> Result<Pla
     let known = find_tenant(directory, &purged.id)?;
     if !known.purging || known.generation != purged.generation {
         return Err(Refusal::invalid(format!("tenant {} is not being deleted", known.id)));
+    }
+    if directory.tenant_moves.contains_key(&known.id) {
+        return Err(Refusal::exists(format!("the move of tenant {} has not ended", known.id)));
     }
     let mut keys: Vec<&KeyRecord> = directory.all_keys_of(&known.id).collect();
     if directory.allows(Feature::Revocations) {

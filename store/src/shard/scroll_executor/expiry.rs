@@ -142,6 +142,22 @@ impl ScrollExecutor {
         Ok(())
     }
 
+    /// Takes over the clock row of a tenant that arrives. Its offset is that of another shard.
+    pub(in crate::shard) fn adopt_expiry_clock(
+        &mut self,
+        tenant: &str,
+        row: &[u8],
+    ) -> Result<(), StateError> {
+        let (slot, _) = self.clocks.find(tenant)?;
+        self.clocks.rows.set(slot, TenantClock::decode(row)?);
+        Ok(())
+    }
+
+    /// Whether the current entry has advanced the timer.
+    pub(in crate::shard) fn has_time(&self) -> bool {
+        self.clocks.has_time
+    }
+
     /// The deadline of a scroll after an operation; 0 if it has none.
     pub(super) fn deadline(
         &mut self,

@@ -1,0 +1,104 @@
+//! One attempt of a move up to the switch: copy, compare, catch up, hold, and send the last rows.
+
+use std::time::{Duration, Instant};
+
+use prost::Message as _;
+use ranch_proto::GroupId;
+use ranch_proto::schema::{
+    MoveProgress, move_progress::Stage, move_step::Step, reply, request, tenant_move::Phase,
+};
+use ranch_store::{MovePass, MovePiece, TenantSource};
+
+use super::mover::{MoveError, Mover};
+
+/// Maximum time for which an attempt holds the tenant before the switch. Routers wait longer.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
+/// Duration of a pass of catching up after which the tenant is held. The last pass is similar.
+const CAUGHT_UP: Duration = Duration::from_millis(25);
+/// The accepted duration grows by [`CAUGHT_UP`] with each pass, up to this one.
+const CAUGHT_UP_MAX: Duration = Duration::from_millis(750);
+/// Approximate bytes of keys and headers that the rows of a scroll have beyond its counted size.
+const SCROLL_OVERHEAD_BYTES: u64 = 250;
+
+impl Mover {
+    /// Makes the target a complete copy of the tenant. Returns since when the source holds it.
+    pub(super) async fn copy_and_hold(&self) -> Result<Instant, MoveError> {
+        let (from, to) = (GroupId(self.record.from), GroupId(self.record.to));
+        let tenant = &self.record.tenant;
+        let usage = self.source.reader().usage(tenant).unwrap_or_default();
+        self.report(|progress| {
+            progress.attempt = self.record.attempt;
+            progress.total_bytes =
+                usage.storage_bytes + usage.history_bytes + usage.scrolls * SCROLL_OVERHEAD_BYTES;
+        });
+        let mut rows = TenantSource::open(self.source.reader(), tenant);
+        self.step(from, Step::Prepare(true)).await?;
+        self.step(to, Step::Begin(true)).await?;
+        self.send_pass(&mut rows, MovePass::Copy).await?;
+        self.report(|progress| {
+            progress.total_bytes = progress.copied_bytes;
+            progress.set_stage(Stage::Comparing);
+        });
+        self.send_pass(&mut rows, MovePass::Compare).await?;
+        self.report(|progress| progress.set_stage(Stage::CatchingUp));
+        let mut accepted = CAUGHT_UP;
+        while self.send_pass(&mut rows, MovePass::CatchUp).await? > accepted {
+            accepted = CAUGHT_UP_MAX.min(accepted + CAUGHT_UP);
+        }
+        self.report(|progress| progress.set_stage(Stage::Switching));
+        let held = Instant::now();
+        let last = async {
+            self.step(from, Step::Hold(true)).await?;
+            self.send_pass(&mut rows, MovePass::Last).await
+        };
+        tokio::time::timeout(HOLD_TIMEOUT, last).await.map_err(|_| MoveError::HoldTimeout)??;
+        Ok(held)
+    }
+
+    /// Sends a pass to the target, and returns how long that took.
+    async fn send_pass(
+        &self,
+        rows: &mut TenantSource,
+        pass: MovePass,
+    ) -> Result<Duration, MoveError> {
+        let (to, began) = (GroupId(self.record.to), Instant::now());
+        rows.begin(pass)?;
+        while let Some(piece) = rows.next().await? {
+            if self.is_cancelled() {
+                return Err(MoveError::Superseded);
+            }
+            match piece {
+                MovePiece::Changed(moved) => self.step(to, Step::Rows(moved)).await?,
+                MovePiece::Copied(moved) => {
+                    let bytes = moved.encoded_len() as u64;
+                    self.handler.replicas.context.snapshots.throttle(bytes).await;
+                    self.step(to, Step::Rows(moved)).await?;
+                    self.report(|progress| {
+                        progress.copied_bytes += bytes;
+                        progress.total_bytes = progress.total_bytes.max(progress.copied_bytes);
+                    });
+                }
+                MovePiece::Hash(range, expected) => {
+                    let found = self.call(to, request::Body::HashTenantRows(range)).await?;
+                    if !matches!(found, reply::Body::TenantRowsHash(hash) if hash == expected[..]) {
+                        return Err(MoveError::RowsDiffer);
+                    }
+                }
+            }
+        }
+        Ok(began.elapsed())
+    }
+
+    /// Whether this node's directory shows that the attempt will not switch.
+    fn is_cancelled(&self) -> bool {
+        let directory = self.handler.replicas.context.feed.directory().read();
+        let known = directory.tenant_moves.get(&self.record.tenant);
+        let is_running = known
+            .is_some_and(|it| it.attempt == self.record.attempt && it.phase() == Phase::Copying);
+        directory.epoch >= self.record.attempt && !is_running
+    }
+
+    fn report(&self, change: impl FnOnce(&mut MoveProgress)) {
+        self.handler.tenant_moves.update(&self.record.tenant, change);
+    }
+}

@@ -1,0 +1,229 @@
+//! Takes one move through its phases. Each phase is recorded in the meta group before the shards
+//! act on it, and each step can be repeated.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ranch_proto::schema::{
+    AdvanceTenantMove, Command, MetaStatus, MoveStep, OpStatus, Request, TenantGeneration,
+    TenantMove, advance_tenant_move::Step as Advance, meta_command::Action, move_step::Step,
+    record::Entity, reply, request, tenant_move::Phase,
+};
+use ranch_proto::{GroupId, ShardError};
+use ranch_raft::ShardGroup;
+use ranch_store::StateError;
+
+use crate::calls::flush::flush_shard;
+use crate::server::request_handler::RequestHandler;
+
+/// Time for which a step is repeated, so that it survives an election.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time for one request to a leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time between two requests of a step.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// Time before the next attempt, for each earlier failure after the first.
+const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+/// Number of failures after which that time stops growing.
+const FAILURES_COUNTED_MAX: u32 = 60;
+
+/// Why a step or an attempt has failed. `ranch status` shows it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MoveError {
+    #[error("group {group}: {source}")]
+    Group { group: GroupId, source: ShardError },
+    #[error("shard {group} has refused a step of the move")]
+    Refused { group: GroupId },
+    #[error(transparent)]
+    State(#[from] StateError),
+    #[error("the copied rows differ from those of the source")]
+    RowsDiffer,
+    #[error("the last rows did not reach the target in time")]
+    HoldTimeout,
+    #[error("the move was cancelled, or another node has taken it over")]
+    Superseded,
+}
+
+impl MoveError {
+    fn has_moved(&self) -> bool {
+        matches!(self, Self::Group { source: ShardError::Moving { is_final: true }, .. })
+    }
+}
+
+/// Carries out the move of one tenant while this node leads its source.
+pub(super) struct Mover {
+    pub(super) handler: Arc<RequestHandler>,
+    pub(super) source: ShardGroup,
+    /// The record as the meta group last returned it.
+    pub(super) record: TenantMove,
+}
+
+impl Mover {
+    pub(super) fn new(
+        handler: Arc<RequestHandler>,
+        source: ShardGroup,
+        record: TenantMove,
+    ) -> Self {
+        Self { handler, source, record }
+    }
+
+    /// Runs until the move is over or a step fails, and returns the id of the tenant.
+    pub(super) async fn run(mut self) -> String {
+        loop {
+            match self.run_phase().await {
+                Ok(Some(record)) if record.from == self.record.from => self.record = record,
+                Ok(_) => break,
+                Err(error) => {
+                    tracing::debug!(
+                        tenant = self.record.tenant,
+                        "the move continues later: {error}"
+                    );
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    break;
+                }
+            }
+        }
+        self.record.tenant
+    }
+
+    /// Does the work of the current phase, and returns the record of the next one.
+    async fn run_phase(&mut self) -> Result<Option<TenantMove>, MoveError> {
+        let (from, to) = (GroupId(self.record.from), GroupId(self.record.to));
+        match self.record.phase() {
+            Phase::Waiting => self.attempt().await,
+            Phase::Copying => {
+                // Only the mover that claimed an attempt knows which rows have changed since.
+                self.advance(Advance::Fail, format!("shard {from} has changed its leader")).await
+            }
+            Phase::RollingBack => {
+                match self.step(from, Step::Resume(true)).await {
+                    Err(error) if error.has_moved() => {
+                        return self.advance(Advance::Relocate, String::new()).await;
+                    }
+                    resumed => resumed?,
+                }
+                self.step(to, Step::Discard(true)).await?;
+                self.advance(Advance::End, String::new()).await
+            }
+            Phase::Switched => {
+                self.step(from, Step::Release(to.0)).await?;
+                flush_shard(&self.handler.replicas, from, &self.handler.calls).await;
+                self.advance(Advance::End, String::new()).await
+            }
+        }
+    }
+
+    /// Claims an attempt, and takes it to the switch or to its failure.
+    async fn attempt(&mut self) -> Result<Option<TenantMove>, MoveError> {
+        let failures = self.record.failures.min(FAILURES_COUNTED_MAX);
+        tokio::time::sleep(FAILURE_PAUSE * failures.saturating_sub(1)).await;
+        let Some(claimed) = self.advance(Advance::Claim, String::new()).await? else {
+            return Ok(None);
+        };
+        self.record = claimed;
+        let (tenant, from, to) = (&self.record.tenant, self.record.from, self.record.to);
+        let next = match self.copy_and_hold().await {
+            Ok(held) => {
+                let next = self.advance(Advance::Switch, String::new()).await;
+                if matches!(&next, Ok(Some(next)) if next.phase() == Phase::Switched) {
+                    let held_ms = held.elapsed().as_millis() as u64;
+                    tracing::info!(tenant, from, to, held_ms, "the tenant has moved");
+                }
+                next
+            }
+            Err(error) => {
+                tracing::info!(tenant, from, to, "an attempt to move the tenant ends: {error}");
+                // Nobody else switches this attempt, so the tenant need not wait for the meta
+                // group. If this fails, the rollback repeats it.
+                let _ = self.step(GroupId(from), Step::Resume(true)).await;
+                self.advance(Advance::Fail, error.to_string()).await
+            }
+        };
+        self.handler.tenant_moves.remove(tenant);
+        next
+    }
+
+    /// Records a step in the meta group, and returns the move as it is afterwards.
+    pub(super) async fn advance(
+        &self,
+        step: Advance,
+        error: String,
+    ) -> Result<Option<TenantMove>, MoveError> {
+        let TenantMove { tenant, attempt, from, to, .. } = self.record.clone();
+        let request = AdvanceTenantMove { step: step.into(), tenant, attempt, from, to, error };
+        let command = crate::replicas::proposals::meta_command(Action::AdvanceTenantMove(request));
+        match self.call(GroupId::META, request::Body::Meta(command)).await? {
+            reply::Body::Meta(result) if result.status() == MetaStatus::MetaOk => {
+                Ok(match result.record.and_then(|record| record.entity) {
+                    Some(Entity::TenantMove(record)) => Some(record),
+                    _ => None,
+                })
+            }
+            _ => Err(MoveError::Superseded),
+        }
+    }
+
+    /// Has the source or the target apply a step.
+    pub(super) async fn step(&self, group: GroupId, step: Step) -> Result<(), MoveError> {
+        let TenantMove { tenant, generation, attempt, .. } = &self.record;
+        let arrived = {
+            let directory = self.handler.replicas.context.feed.directory().read();
+            let here = directory.tenants.get(tenant).filter(|known| known.shard == group.0);
+            here.map(|known| known.arrived)
+        };
+        let command = Command {
+            tenant: tenant.clone(),
+            generation: Some(TenantGeneration { number: *generation, purge: false }),
+            arrived,
+            move_step: Some(Box::new(MoveStep { attempt: *attempt, step: Some(step) })),
+            ..Command::default()
+        };
+        match self.call(group, request::Body::MoveStep(command)).await? {
+            reply::Body::Command(result)
+                if result.results.first().is_some_and(|it| it.status() == OpStatus::OpOk) =>
+            {
+                Ok(())
+            }
+            _ => Err(MoveError::Refused { group }),
+        }
+    }
+
+    /// Sends a request to the leader of a group, and repeats it for up to [`STEP_TIMEOUT`]. Steps of
+    /// the source stay on this node, whose rows the mover reads.
+    pub(super) async fn call(
+        &self,
+        group: GroupId,
+        body: request::Body,
+    ) -> Result<reply::Body, MoveError> {
+        let context = &self.handler.replicas.context;
+        let (leaders, deadline) = (context.leaders.table(), Instant::now() + STEP_TIMEOUT);
+        let request = Request { group: group.0, body: Some(body), ..Request::default() };
+        loop {
+            if !self.source.core().is_leader() {
+                return Err(MoveError::Superseded);
+            }
+            let leader = (group.0 == self.record.from).then_some(context.node);
+            let any_replica = || fastrand::choice(context.feed.directory().read().nodes_of(group));
+            let node = leader.or_else(|| leaders.leader(group)).or_else(any_replica);
+            let until = deadline.min(Instant::now() + REQUEST_TIMEOUT);
+            let calling = self.handler.call(node.unwrap_or(context.node), request.clone(), until);
+            let source = match Box::pin(calling).await {
+                Ok(body) => return Ok(body),
+                Err(error) => error,
+            };
+            if let ShardError::NotLeader { leader, term } = source {
+                leaders.learn(group, term, leader);
+            }
+            let is_permanent = matches!(
+                source,
+                ShardError::Invalid { .. }
+                    | ShardError::DiskFull { .. }
+                    | ShardError::Moving { is_final: true }
+            );
+            if is_permanent || Instant::now() + RETRY_INTERVAL >= deadline {
+                return Err(MoveError::Group { group, source });
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+}

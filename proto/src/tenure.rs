@@ -1,0 +1,29 @@
+//! The tenure of a tenant: the epoch of the directory at which it began to live on its shard.
+//!
+//! Each request carries the tenure that its router knows. Tenures of one tenant id only grow, also
+//! over purges, so a shard recognizes an outdated request by one comparison. See decision 041.
+
+use crate::ShardError;
+use crate::schema::{TenantFence, TenantRecord, tenant_fence::State};
+
+impl TenantRecord {
+    /// The epoch at which the tenant was added, or at which its last move began.
+    pub fn tenure(&self) -> u64 {
+        self.generation.max(self.arrived)
+    }
+
+    pub fn is_restoring(&self) -> bool {
+        self.restored.as_ref().is_some_and(|backup| !backup.complete)
+    }
+}
+
+impl TenantFence {
+    /// Checks that the shard serves a request with this tenure.
+    pub fn check(&self, tenure: u64) -> Result<(), ShardError> {
+        let is_final = tenure < self.floor;
+        if is_final || self.state() != State::Open {
+            return Err(ShardError::Moving { is_final });
+        }
+        Ok(())
+    }
+}

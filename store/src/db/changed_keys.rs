@@ -1,0 +1,145 @@
+//! Collects the keys that batches change of a tenant that is moving, so that their rows are sent
+//! again. The keys are only in memory: if they are lost, the move starts again.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Transfer};
+
+use crate::error::StateError;
+
+/// Maximum memory of the changed keys of one tenant, in bytes.
+const BYTES_MAX: usize = 32 << 20;
+/// Memory of a key besides its bytes.
+const KEY_OVERHEAD_BYTES: usize = 48;
+
+/// The trackers of a node.
+#[derive(Debug, Default)]
+pub(crate) struct KeyTrackers {
+    has_any: AtomicBool,
+    trackers: Mutex<Vec<Weak<KeyTracker>>>,
+}
+
+impl KeyTrackers {
+    /// Tracks a tenant in all batches that begin from now on, until the result is dropped.
+    pub(crate) fn register(&self, group: GroupId, tenant: &str) -> Arc<KeyTracker> {
+        let changes = Mutex::default();
+        let tracker = Arc::new(KeyTracker { group, tenant: tenant.to_owned(), changes });
+        let mut trackers = self.trackers.lock();
+        trackers.push(Arc::downgrade(&tracker));
+        self.has_any.store(true, SeqCst);
+        tracker
+    }
+
+    fn of(&self, group: GroupId) -> Vec<Arc<KeyTracker>> {
+        if !self.has_any.load(SeqCst) {
+            return Vec::new();
+        }
+        let mut trackers = self.trackers.lock();
+        trackers.retain(|tracker| tracker.strong_count() > 0);
+        self.has_any.store(!trackers.is_empty(), SeqCst);
+        trackers.iter().filter_map(Weak::upgrade).filter(|it| it.group == group).collect()
+    }
+
+    /// Fails the trackers of a group whose rows have changed without a batch.
+    pub(crate) fn invalidate(&self, group: GroupId) {
+        for tracker in self.of(group) {
+            tracker.changes.lock().fail("a snapshot has replaced its rows");
+        }
+    }
+}
+
+/// The changed keys of one tenant.
+#[derive(Debug)]
+pub(crate) struct KeyTracker {
+    pub(crate) group: GroupId,
+    pub(crate) tenant: String,
+    changes: Mutex<Changes>,
+}
+
+#[derive(Debug, Default)]
+struct Changes {
+    keys: BTreeSet<Vec<u8>>,
+    bytes: usize,
+    /// Why `keys` is incomplete.
+    failure: Option<&'static str>,
+}
+
+impl Changes {
+    fn add(&mut self, key: Vec<u8>) {
+        let bytes = key.len() + KEY_OVERHEAD_BYTES;
+        if self.failure.is_none() && self.keys.insert(key) {
+            self.bytes += bytes;
+        }
+        if self.bytes > BYTES_MAX {
+            self.fail("it writes faster than its rows are copied");
+        }
+    }
+
+    fn fail(&mut self, reason: &'static str) {
+        *self = Self { failure: Some(reason), ..Self::default() };
+    }
+}
+
+impl KeyTracker {
+    /// Takes the keys that have changed since the last call. `open_view` sees exactly the batches
+    /// that they come from, and the earlier ones.
+    pub(crate) fn take<V>(
+        &self,
+        open_view: impl FnOnce() -> V,
+    ) -> Result<(BTreeSet<Vec<u8>>, V), StateError> {
+        let mut changes = self.changes.lock();
+        if let Some(reason) = changes.failure {
+            return Err(StateError::ChangesLost { reason });
+        }
+        Ok((std::mem::take(&mut *changes).keys, open_view()))
+    }
+}
+
+/// The keys of tracked tenants in one batch.
+#[derive(Default)]
+pub(super) struct BatchKeys(Vec<(Arc<KeyTracker>, Vec<Vec<u8>>)>);
+
+impl BatchKeys {
+    pub(super) fn begin(&mut self, trackers: &KeyTrackers, group: GroupId) {
+        if self.0.is_empty() {
+            self.0.extend(trackers.of(group).into_iter().map(|tracker| (tracker, Vec::new())));
+        }
+    }
+
+    pub(super) fn note(&mut self, key: &[u8]) {
+        for (tracker, changed) in &mut self.0 {
+            if let Some((kind, tenant)) = keys::tenant_of(key)
+                && tenant == tracker.tenant.as_bytes()
+                && kind.transfer() != Transfer::Last
+            {
+                changed.push(key.to_vec());
+            }
+        }
+    }
+
+    /// Fails the tracker of the tenant that owns a deleted range.
+    pub(super) fn note_range(&self, low: &[u8]) {
+        let owner = keys::tenant_of(low).map(|(_, tenant)| tenant);
+        for (tracker, _) in self.0.iter().filter(|(it, _)| owner == Some(it.tenant.as_bytes())) {
+            tracker.changes.lock().fail("a range of its rows was deleted");
+        }
+    }
+
+    /// Calls `write`, and passes the keys to their trackers in the same step.
+    pub(super) fn publish<T>(mut self, write: impl FnOnce() -> T) -> T {
+        let changed = self.0.iter_mut().filter(|(_, keys)| !keys.is_empty());
+        let locked: Vec<_> =
+            changed.map(|(tracker, keys)| (tracker.changes.lock(), keys)).collect();
+        let written = write();
+        for (mut changes, keys) in locked {
+            for key in std::mem::take(keys) {
+                changes.add(key);
+            }
+        }
+        written
+    }
+}

@@ -1,0 +1,77 @@
+//! Changes of the numbers of shards and replicas.
+
+use std::collections::BTreeSet;
+
+use ranch_proto::directory::Directory;
+use ranch_proto::ids::NodeId;
+use ranch_proto::schema::{
+    ChangeCluster, ClusterRecord, Growth, NewShard, ShardRecord, record::Entity,
+};
+
+use super::{Plan, Refusal, put};
+
+/// Adds shards and changes settings. The leader of the meta group then moves tenants and replicas.
+pub(super) fn change_cluster(
+    directory: &Directory,
+    change: &ChangeCluster,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
+    let mut cluster = directory.cluster.clone().unwrap_or_default();
+    let mut records = Vec::new();
+    let before = directory.shards.len() as u32;
+    let shards = change.shards.unwrap_or(before);
+    if shards < before {
+        return Err(Refusal::exists(format!(
+            "the cluster has {before} shards, and shards cannot be removed: their Raft groups \
+             answer retries and fence the tenants that have left them; idle shards cost little"
+        )));
+    }
+    for id in (before..shards).map(|last| last + 1) {
+        let new = change.new_shards.iter().find(|new| new.id == id);
+        let record = new.and_then(|new| new_shard(directory, new));
+        let changed = || Refusal::exists("the nodes or shards have changed meanwhile; try again");
+        records.push(put(Entity::Shard(record.ok_or_else(changed)?)));
+        cluster.growth.get_or_insert(Growth {
+            from_shards: before,
+            started_ms: stamp_ms,
+            moved: 0,
+        });
+    }
+    if let Some(replicas) = change.replicas.filter(|replicas| *replicas != cluster.replicas) {
+        let nodes = directory.nodes.values().filter(|node| !node.leaving && !node.lost).count();
+        if replicas == 0 || nodes < replicas as usize {
+            return Err(Refusal::exists(format!(
+                "{replicas} replicas need as many nodes, and the cluster has {nodes}; add nodes \
+                 first"
+            )));
+        }
+        cluster.replicas = replicas;
+    }
+    cluster.balance_tenants = change.balance_tenants.unwrap_or(cluster.balance_tenants);
+    let is_changed = Some(&cluster) != directory.cluster.as_ref();
+    let answer = put(Entity::Cluster(cluster));
+    records.extend(is_changed.then(|| answer.clone()));
+    Ok(Plan { records, answer: Some(answer) })
+}
+
+/// The record of an added shard; `None` unless it is on different nodes that stay.
+fn new_shard(directory: &Directory, new: &NewShard) -> Option<ShardRecord> {
+    let replica = |id: &u32| {
+        directory.nodes.get(&NodeId(*id)).filter(|node| !node.leaving)?;
+        directory.replica_on(NodeId(*id)).map(|replica| replica.0)
+    };
+    let replicas: Vec<u64> = new.nodes.iter().map(replica).collect::<Option<_>>()?;
+    let distinct = replicas.iter().collect::<BTreeSet<_>>().len();
+    let is_valid = distinct > 0 && distinct == replicas.len();
+    is_valid.then(|| ShardRecord { id: new.id, replicas, ..ShardRecord::default() })
+}
+
+/// Ends the growth, unless further shards have been added meanwhile.
+pub(super) fn finish(directory: &Directory, shards: u32) -> Plan {
+    match &directory.cluster {
+        Some(cluster) if cluster.growth.is_some() && directory.shards.len() == shards as usize => {
+            Plan::single(put(Entity::Cluster(ClusterRecord { growth: None, ..cluster.clone() })))
+        }
+        _ => Plan::default(),
+    }
+}

@@ -1,0 +1,255 @@
+//! Applies the steps of a tenant's move, and refuses the commands that its fence excludes.
+//!
+//! Request ids stay in the shard that applied them. The source answers a retry from its window even
+//! after the tenant has left, and otherwise says that it will never apply the command. Only then
+//! does the router send the command to the target. See decision 041.
+
+use ranch_proto::ShardError;
+use ranch_proto::ids::is_tenant_id;
+use ranch_proto::keys::{self, Kind, Transfer};
+use ranch_proto::schema::{
+    Command, CommandResult, MoveStep, MovedRow, MovedRows, OpStatus, TenantFence, move_step::Step,
+    op, tenant_fence::State,
+};
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::scroll_executor::generation_of;
+use super::staging::first_upload_number;
+use super::{
+    EntryTime, OK, ShardMachine, dedup_id, postponed, repeated_answer_without_texts, single_status,
+};
+use crate::db::batch::ApplyBatch;
+use crate::db::totals_rows::UsageRow;
+use crate::error::StateError;
+
+impl ShardMachine {
+    /// The result of a command that is a step of a move, or that must not run because of one.
+    pub(super) fn intercept_for_move(
+        &mut self,
+        command: &Command,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<Option<CommandResult>, StateError> {
+        if self.fences.is_changing(&command.tenant) {
+            return Ok(Some(postponed()));
+        }
+        if let Some(step) = &command.move_step {
+            return Ok(Some(single_status(self.apply_step(command, step, time, batch)?)));
+        }
+        let fence = self.fences.get(&command.tenant);
+        self.staging.begin_command(fence.upload_offset);
+        // The leader's own commands name no generation. They apply to the rows that are there.
+        let tenure = command.generation.map_or(u64::MAX, |_| tenure_of(command));
+        let is_final = match fence.check(tenure) {
+            _ if command.generation.is_some_and(|generation| generation.purge) => return Ok(None),
+            _ if command.superseded => true,
+            Ok(()) => return Ok(None),
+            Err(error) => error == ShardError::Moving { is_final: true },
+        };
+        Ok(Some(if is_final {
+            self.answer_after_move(command, time)
+        } else {
+            single_status(OpStatus::OpHeld)
+        }))
+    }
+
+    /// Tells the router whether this shard has applied a command before its tenant left.
+    fn answer_after_move(&self, command: &Command, time: EntryTime) -> CommandResult {
+        if let Some(first) = dedup_id(command).and_then(|id| self.dedup.find(&id)) {
+            let mut repeated = repeated_answer_without_texts(first);
+            for (op, result) in command.ops.iter().zip(&mut repeated.results) {
+                // The text has left with the tenant.
+                if op.kind() == op::Kind::Read && result.status == OK && result.revision != 0 {
+                    result.set_status(OpStatus::OpAborted);
+                }
+            }
+            return repeated;
+        }
+        let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
+        let is_too_old = command.sent_after.is_some_and(forgotten);
+        single_status(if is_too_old { OpStatus::OpTooOld } else { OpStatus::OpMoved })
+    }
+
+    fn apply_step(
+        &mut self,
+        command: &Command,
+        step: &MoveStep,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<OpStatus, StateError> {
+        let (tenant, attempt) = (command.tenant.as_str(), step.attempt);
+        let Some(step) = step.step.as_ref().filter(|_| is_tenant_id(tenant) && attempt > 0) else {
+            return Ok(OpStatus::OpInvalid);
+        };
+        // Both shards must store rows in the same form, and deadlines need the current time.
+        if !self.clock.has_history_clock()
+            || !self.executor.has_time()
+            || !self.changes_state.is_done()
+        {
+            return Ok(OpStatus::OpHeld);
+        }
+        let fence = self.fences.get(tenant);
+        let (state, is_new) = (fence.state(), attempt > fence.attempt);
+        let is_current = attempt == fence.attempt;
+        let fresh = TenantFence { floor: attempt, attempt, ..TenantFence::default() };
+        let next = match step {
+            Step::Prepare(_) | Step::Hold(_) if tenure_of(command) < fence.floor => {
+                return Ok(OpStatus::OpMoved);
+            }
+            Step::Prepare(_) if state != State::Incoming => {
+                // The batch may have begun before the mover registered for changed keys.
+                batch.close();
+                fence
+            }
+            Step::Hold(_) if is_current && state == State::Held => fence,
+            Step::Hold(_) if is_new && state != State::Incoming => {
+                TenantFence { state: State::Held.into(), attempt, ..fence }
+            }
+            Step::Begin(_) if is_current && state == State::Incoming => fence,
+            Step::Begin(_) if is_new => {
+                self.remove_tenant(tenant, true, batch)?;
+                TenantFence { state: State::Incoming.into(), ..fresh }
+            }
+            Step::Rows(rows) if is_current && fence.floor == attempt => {
+                let Some(next) = self.receive_rows(command, fence, rows, time, batch)? else {
+                    return Ok(OpStatus::OpInvalid);
+                };
+                next
+            }
+            Step::Prepare(_) | Step::Hold(_) | Step::Begin(_) | Step::Rows(_) => {
+                return Ok(OpStatus::OpInvalid);
+            }
+            Step::Release(target) if fence.floor < attempt => {
+                self.remove_tenant(tenant, state == State::Held, batch)?;
+                TenantFence { target: *target, attempt: attempt.max(fence.attempt), ..fresh }
+            }
+            Step::Resume(_) if fence.floor == attempt => return Ok(OpStatus::OpMoved),
+            Step::Resume(_) if (is_new || is_current) && state != State::Incoming => {
+                TenantFence { state: State::Open.into(), attempt, ..fence }
+            }
+            Step::Discard(_)
+                if fence.floor == attempt
+                    || (fence.floor < attempt && state == State::Incoming) =>
+            {
+                self.remove_tenant(tenant, true, batch)?;
+                // The next epoch is no tenure of this tenant, but may be that of its successor.
+                TenantFence { floor: attempt + 1, ..fresh }
+            }
+            Step::Discard(_) if is_new => TenantFence { attempt, ..fence },
+            Step::Release(_) | Step::Resume(_) | Step::Discard(_) => fence,
+        };
+        if next != fence {
+            self.fences.set(tenant, next, batch);
+        }
+        Ok(OpStatus::OpOk)
+    }
+
+    /// Stores rows, and returns the fence after them. `None` if they do not follow the last ones.
+    fn receive_rows(
+        &mut self,
+        command: &Command,
+        fence: TenantFence,
+        moved: &MovedRows,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<Option<TenantFence>, StateError> {
+        if moved.sequence <= fence.sequence {
+            return Ok(Some(fence));
+        }
+        let tenant = command.tenant.as_str();
+        let locate = |row: &MovedRow| {
+            let key = keys::moved_key(self.group, &row.key);
+            let (kind, owner) = keys::tenant_of(&key)?;
+            let is_valid = match kind.transfer() {
+                Transfer::Verbatim => true,
+                Transfer::Rebased => !row.continues,
+                Transfer::Last => !row.continues && moved.last.is_some(),
+            };
+            (is_valid && owner == tenant.as_bytes()).then_some(kind).zip(Some(key))
+        };
+        let located: Option<Vec<_>> = moved.rows.iter().map(locate).collect();
+        let is_next = fence.state() == State::Incoming
+            && moved.sequence == fence.sequence + 1
+            && moved.digest == digest_after(fence.digest, &moved.rows);
+        let Some(located) = located.filter(|_| is_next) else { return Ok(None) };
+        for ((kind, key), row) in located.into_iter().zip(&moved.rows) {
+            match (kind, &row.value) {
+                (_, None) => batch.delete(key),
+                (_, Some(value)) if row.continues => batch.append(key, value),
+                (Kind::Usage, Some(value)) => {
+                    self.executor.replace_totals(tenant, UsageRow::decode(value)?)?;
+                }
+                (Kind::Upload, Some(value)) => {
+                    self.staging.adopt(&key, value, time.age_ms, batch)?;
+                }
+                (Kind::ExpiryClock, Some(value)) => {
+                    self.executor.adopt_expiry_clock(tenant, value)?;
+                }
+                (Kind::Idempotent, Some(value)) => {
+                    let (owner, row) = ((tenant, generation_of(command)), (&key[..], &value[..]));
+                    let ages = (moved.source_age_ms, time.age_ms);
+                    self.idempotency_keys.adopt(owner, row, ages, batch)?;
+                }
+                (_, Some(value)) => batch.put(key, value),
+            }
+        }
+        let mut fence = TenantFence { sequence: moved.sequence, digest: moved.digest, ..fence };
+        if let Some(handover) = moved.last {
+            fence.set_state(State::Open);
+            self.executor.set_expiry_clock(tenant, handover.expiry_clock_ms)?;
+            fence.upload_offset =
+                handover.next_upload.saturating_sub(first_upload_number(time.index));
+        }
+        Ok(Some(fence))
+    }
+
+    /// Deletes all rows of a tenant. `is_stored` says that the batch has added none.
+    fn remove_tenant(
+        &mut self,
+        tenant: &str,
+        is_stored: bool,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let usage = self.executor.replace_totals(tenant, UsageRow::default())?;
+        for bounds in keys::tenant_rows(self.group, tenant) {
+            if is_stored {
+                batch.delete_stored(&self.fences.store, bounds)?;
+            } else {
+                batch.delete_range(bounds);
+            }
+        }
+        batch.count_removed_bytes(usage.storage_bytes + usage.history_bytes());
+        for component in self.components() {
+            component.forget_tenant(tenant);
+        }
+        Ok(())
+    }
+}
+
+fn tenure_of(command: &Command) -> u64 {
+    generation_of(command).max(command.arrived.unwrap_or(0))
+}
+
+/// The hash of all rows of an attempt, from that of the rows before these.
+pub(crate) fn digest_after(before: u64, rows: &[MovedRow]) -> u64 {
+    let mut hash = Xxh3Default::new();
+    hash.update(&before.to_be_bytes());
+    for MovedRow { key, value, continues } in rows {
+        hash.update(&[u8::from(value.is_some()), u8::from(*continues)]);
+        for part in [&key[..], value.as_deref().unwrap_or_default()] {
+            hash.update(&(part.len() as u32).to_be_bytes());
+            hash.update(part);
+        }
+    }
+    hash.digest()
+}
+
+/// The error for a result that says that the tenant is moving.
+pub fn moving_error(result: &CommandResult) -> Option<ShardError> {
+    let [only] = &result.results[..] else { return None };
+    match only.status() {
+        OpStatus::OpHeld => Some(ShardError::Moving { is_final: false }),
+        OpStatus::OpMoved => Some(ShardError::Moving { is_final: true }),
+        _ => None,
+    }
+}

@@ -1,0 +1,288 @@
+//! Reads the rows of a tenant for the shard to which it moves, while the tenant writes.
+//!
+//! A pass proceeds in steps. Each takes the keys that have changed together with a database
+//! snapshot, sends their rows, and then copies or hashes the next range in that snapshot. So after
+//! the changed rows of a step, the target has all earlier ranges exactly as that snapshot has them.
+//! No snapshot stays open for long.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Transfer};
+use ranch_proto::schema::{Handover, HashTenantRows, MovedRow, MovedRows};
+use tokio::sync::mpsc;
+
+use crate::background;
+use crate::db::applied::{decode_applied, last_index};
+use crate::db::changed_keys::KeyTracker;
+use crate::db::store::StateStore;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::read::expiry::ShardExpiry;
+use crate::read::reader::ShardReader;
+use crate::shard::{Clock, decode_fence, digest_after, first_upload_number};
+use crate::snapshot::row_hasher::RowHasher;
+
+/// Maximum bytes of rows in one command. A longer value is split.
+const COMMAND_BYTES: usize = 256 << 10;
+/// Bytes that each row counts in addition, which limits the time to apply a command.
+const ROW_COST: usize = 64;
+/// Bytes of rows that one step copies or hashes.
+const STEP_BYTES: usize = 4 << 20;
+
+const LOST: StateError = StateError::ThreadLost { action: "read a moving tenant" };
+
+/// What a pass reads besides the changed rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MovePass {
+    /// All rows.
+    Copy,
+    /// The hashes of all rows.
+    Compare,
+    /// Nothing.
+    CatchUp,
+    /// The rows that complete the tenant. Its fence must hold it.
+    Last,
+}
+
+/// What the target must receive next.
+#[derive(Clone, Debug, PartialEq)]
+pub enum MovePiece {
+    /// Rows that have changed, or that complete the tenant.
+    Changed(MovedRows),
+    /// Rows of [`MovePass::Copy`], which can be throttled.
+    Copied(MovedRows),
+    /// A range, and the hash that the target must have for it.
+    Hash(HashTenantRows, [u8; 16]),
+}
+
+type Item = Result<Option<MovePiece>, StateError>;
+
+/// The rows of one attempt of a move.
+#[derive(Debug)]
+pub struct TenantSource {
+    shard: ShardExpiry,
+    tracker: Arc<KeyTracker>,
+    pieces: Option<mpsc::Receiver<Item>>,
+    sequence: u64,
+    digest: u64,
+}
+
+impl TenantSource {
+    /// Begins to track the changes of a tenant. The shard must apply a `prepare` step before the
+    /// first pass.
+    pub fn open(reader: &ShardReader, tenant: &str) -> Self {
+        let shard = reader.expiry();
+        let tracker = shard.store.key_trackers.register(shard.group, tenant);
+        Self { shard, tracker, pieces: None, sequence: 0, digest: 0 }
+    }
+
+    /// Starts a pass on a thread of its own. The previous pass must have been read to its end.
+    pub fn begin(&mut self, pass: MovePass) -> Result<(), StateError> {
+        let (out, pieces) = mpsc::channel(2);
+        let (store, tracker) = (Arc::clone(&self.shard.store), Arc::clone(&self.tracker));
+        let read = move || {
+            let end = read_pass(&store, &tracker, pass, &out);
+            if let Err(error) = &end {
+                store.record_damage(error);
+            }
+            // The receiver of the last piece may close the store.
+            drop(store);
+            // Fails if the move was given up.
+            let _ = out.blocking_send(end.map(|()| None));
+        };
+        let name = format!("move-{}", self.tracker.group);
+        // Requests wait for the last pass, so it keeps their priority.
+        let spawned = match pass {
+            MovePass::Last => std::thread::Builder::new().name(name).spawn(read),
+            _ => background::spawn(name, read),
+        };
+        spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
+        self.pieces = Some(pieces);
+        Ok(())
+    }
+
+    /// The next piece; `None` at the end of the pass.
+    pub async fn next(&mut self) -> Result<Option<MovePiece>, StateError> {
+        let mut piece = self.pieces.as_mut().ok_or(LOST)?.recv().await.ok_or(LOST)??;
+        if let Some(MovePiece::Changed(moved) | MovePiece::Copied(moved)) = &mut piece {
+            self.sequence += 1;
+            self.digest = digest_after(self.digest, &moved.rows);
+            (moved.sequence, moved.digest) = (self.sequence, self.digest);
+            if let Some(handover) = &mut moved.last {
+                handover.expiry_clock_ms = self.shard.tenant_ms(&self.tracker.tenant)?;
+            }
+        }
+        Ok(piece)
+    }
+}
+
+fn read_pass(
+    store: &StateStore,
+    tracker: &KeyTracker,
+    pass: MovePass,
+    out: &mpsc::Sender<Item>,
+) -> Result<(), StateError> {
+    let group = tracker.group;
+    let mut range = HashTenantRows { tenant: tracker.tenant.clone(), ..HashTenantRows::default() };
+    loop {
+        let (changed, view) = tracker.take(|| View::snapshot(store))?;
+        let age_ms = view.get(&keys::clock(group))?.map_or(Ok(0), |row| Clock::age_in(&row))?;
+        let mut sender =
+            RowSender { out, age_ms, rows: Vec::new(), bytes: 0, piece: MovePiece::Changed };
+        for key in changed {
+            sender.push(&key, view.get(&key)?.as_deref())?;
+        }
+        if pass == MovePass::Last {
+            return send_last_rows(&view, group, &range, sender);
+        }
+        sender.flush()?;
+        let next = match pass {
+            MovePass::Copy => {
+                sender.piece = MovePiece::Copied;
+                let kinds = [Transfer::Verbatim, Transfer::Rebased];
+                let copy = |key: &[u8], value: &[u8]| sender.push(key, Some(value));
+                let next = for_each_row(&view, group, &range, &kinds, STEP_BYTES, copy)?;
+                sender.flush()?;
+                next
+            }
+            MovePass::Compare => {
+                let (hash, next) = hash_range(&view, group, &range, STEP_BYTES)?;
+                let high = next.clone().unwrap_or_default();
+                sender.send(MovePiece::Hash(HashTenantRows { high, ..range.clone() }, hash))?;
+                next
+            }
+            MovePass::CatchUp | MovePass::Last => None,
+        };
+        let Some(next) = next else { return Ok(()) };
+        range.low = next;
+    }
+}
+
+fn send_last_rows(
+    view: &View<'_>,
+    group: GroupId,
+    all: &HashTenantRows,
+    mut sender: RowSender<'_>,
+) -> Result<(), StateError> {
+    if sender.bytes > COMMAND_BYTES / 2 {
+        sender.flush()?;
+    }
+    for_each_row(view, group, all, &[Transfer::Last], usize::MAX, |key, value| {
+        sender.add(key, Some(value), false);
+        Ok(())
+    })?;
+    let fence = view.get(&keys::fence(group, &all.tenant))?;
+    let fence = decode_fence(fence.as_deref().unwrap_or_default())?;
+    let applied = view.get(&keys::applied(group))?;
+    let applied = decode_applied(applied.as_deref().unwrap_or_default())?;
+    let next_upload =
+        fence.upload_offset + first_upload_number(last_index(&applied).unwrap_or(0) + 1);
+    let last = Some(Handover { next_upload, ..Handover::default() });
+    let rows = MovedRows { last, ..sender.take() };
+    sender.send(MovePiece::Changed(rows))
+}
+
+/// Packs rows into commands.
+struct RowSender<'a> {
+    out: &'a mpsc::Sender<Item>,
+    age_ms: u64,
+    rows: Vec<MovedRow>,
+    bytes: usize,
+    piece: fn(MovedRows) -> MovePiece,
+}
+
+impl RowSender<'_> {
+    fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StateError> {
+        let mut parts = value.unwrap_or_default().chunks(COMMAND_BYTES);
+        let first = value.map(|_| parts.next().unwrap_or_default());
+        let rest = parts.map(|part| (Some(part), true));
+        for (part, continues) in std::iter::once((first, false)).chain(rest) {
+            if self.bytes + key.len() + part.map_or(0, <[u8]>::len) > COMMAND_BYTES {
+                self.flush()?;
+            }
+            self.add(key, part, continues);
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, key: &[u8], value: Option<&[u8]>, continues: bool) {
+        self.bytes += ROW_COST + key.len() + value.map_or(0, <[u8]>::len);
+        let key = Bytes::copy_from_slice(keys::without_group(key));
+        self.rows.push(MovedRow { key, value: value.map(Bytes::copy_from_slice), continues });
+    }
+
+    fn take(&mut self) -> MovedRows {
+        self.bytes = 0;
+        let rows = std::mem::take(&mut self.rows);
+        MovedRows { rows, source_age_ms: self.age_ms, ..MovedRows::default() }
+    }
+
+    fn flush(&mut self) -> Result<(), StateError> {
+        if self.rows.is_empty() {
+            return Ok(());
+        }
+        let rows = self.take();
+        self.send((self.piece)(rows))
+    }
+
+    fn send(&self, piece: MovePiece) -> Result<(), StateError> {
+        self.out.blocking_send(Ok(Some(piece))).map_err(|_| LOST)
+    }
+}
+
+/// The hash of a range of the rows that a move copies unchanged. Blocks on the disk.
+pub fn hash_tenant_rows(
+    store: &StateStore,
+    group: GroupId,
+    range: &HashTenantRows,
+) -> Result<[u8; 16], StateError> {
+    // The source asks for at most one step. Further rows make the hashes differ in any case.
+    hash_range(&View::snapshot(store), group, range, 2 * STEP_BYTES).map(|(hash, _)| hash)
+}
+
+fn hash_range(
+    view: &View<'_>,
+    group: GroupId,
+    range: &HashTenantRows,
+    bytes_max: usize,
+) -> Result<([u8; 16], Option<Bytes>), StateError> {
+    let mut hasher = RowHasher::default();
+    let next = for_each_row(view, group, range, &[Transfer::Verbatim], bytes_max, |key, value| {
+        hasher.add(keys::without_group(key), value);
+        Ok(())
+    })?;
+    Ok((hasher.finish(), next))
+}
+
+/// Visits the rows of a range in key order, up to about `bytes_max`. Returns the first key that it
+/// has left out, without the group.
+fn for_each_row(
+    view: &View<'_>,
+    group: GroupId,
+    range: &HashTenantRows,
+    transfers: &[Transfer],
+    bytes_max: usize,
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), StateError>,
+) -> Result<Option<Bytes>, StateError> {
+    let (mut bytes, mut next) = (0, None);
+    for (kind, (low, mut high)) in keys::tenant_ranges(group, &range.tenant) {
+        let low = low.max(keys::moved_key(group, &range.low));
+        if !range.high.is_empty() {
+            high = high.min(keys::moved_key(group, &range.high));
+        }
+        if next.is_some() || low >= high || !transfers.contains(&kind.transfer()) {
+            continue;
+        }
+        view.for_each_uncached((low, high), |key, value| {
+            if bytes >= bytes_max {
+                next = Some(Bytes::copy_from_slice(keys::without_group(key)));
+                return Ok(false);
+            }
+            bytes += ROW_COST + key.len() + value.len();
+            visit(key, value).map(|()| true)
+        })?;
+    }
+    Ok(next)
+}
