@@ -1,8 +1,14 @@
 //! Compiles `schema/*.proto` to Rust. protox replaces protoc, which then need not be installed.
 
+use protox::prost_reflect::prost::Message as _;
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=schema");
     let files = protox::compile(["schema/link.proto"], ["schema"])?;
+    let descriptors = std::path::Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin");
+    let mut bare = files.clone();
+    bare.file.iter_mut().for_each(|file| file.source_code_info = None);
+    std::fs::write(descriptors, bare.encode_to_vec())?;
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
     config.boxed(".ranch.v1.Command.move_step");

@@ -8,6 +8,8 @@ mod build;
 #[cfg(feature = "server")]
 mod certs;
 #[cfg(feature = "server")]
+mod debug;
+#[cfg(feature = "server")]
 mod doctor;
 mod download;
 mod error;
@@ -29,6 +31,7 @@ mod node;
 mod options;
 mod output;
 mod platform;
+mod recover;
 #[cfg(feature = "server")]
 mod router;
 mod scroll;
@@ -109,7 +112,8 @@ enum Command {
     Node(lifecycle::NodeAction),
     /// Commands for the machine of a node or router.
     #[cfg(not(feature = "server"))]
-    #[command(name = "up", aliases = ["router", "upgrade", "certs", "doctor"], hide = true)]
+    #[command(name = "up", hide = true)]
+    #[command(aliases = ["router", "upgrade", "certs", "doctor", "debug"])]
     ServerOnly {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,
@@ -135,6 +139,12 @@ enum Command {
     /// Check this machine: clock, disk, addresses and limits.
     #[cfg(feature = "server")]
     Doctor(doctor::DoctorArgs),
+    /// Continue after the loss of a majority of nodes.
+    Recover(recover::RecoverArgs),
+    /// Print the log entries or rows of a stopped node as JSON.
+    #[cfg(feature = "server")]
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
     /// Manage tenants: keys, limits, state and data.
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
@@ -211,6 +221,7 @@ impl Command {
             | Self::Backup(_)
             | Self::Verify(_)
             | Self::Restore(_)
+            | Self::Recover(_)
             | Self::VerifyState(_) => true,
             _ => false,
         }
@@ -266,6 +277,9 @@ impl Command {
             Self::VerifyState(args) => verify_state::run(args).await,
             #[cfg(feature = "server")]
             Self::Doctor(args) => doctor::run(args).await,
+            Self::Recover(args) => recover::run(args).await,
+            #[cfg(feature = "server")]
+            Self::Debug(command) => debug::run(command),
             Self::Tenant(command) => tenant::run(command).await,
             Self::AdminKey(command) => admin_key::run(command).await,
             Self::Read(args) => scroll::read(args).await,

@@ -8,6 +8,7 @@ mod backup;
 mod cluster;
 mod load;
 mod nodes;
+mod recovery;
 mod verify;
 
 pub use backup::{
@@ -24,4 +25,5 @@ pub use nodes::{
     FinishUpgradeResponse, NodeResponse, RevokedCertificate, RevokedTokens, TokenRequest,
     TokenResponse, TransferResponse,
 };
+pub use recovery::{RecoverRequest, RecoverResponse, RestartedGroup};
 pub use verify::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};

@@ -289,6 +289,7 @@ impl<'a> Restore<'a> {
             keys: keys.collect(),
             salts: self.records.salts.clone(),
             all_keys_or_none: is_single,
+            dead_shards: Vec::new(),
         })
     }
 }

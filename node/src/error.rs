@@ -185,6 +185,22 @@ pub enum NodeError {
         /// The node.
         id: NodeId,
     },
+    /// The ranch was recovered without this node.
+    #[error(
+        "node {id} was declared lost by `ranch recover`, and the ranch continues without it. Its \
+         data in {dir} must not be used: to use the machine again, give it a new id and an empty \
+         data directory"
+    )]
+    Lost { id: NodeId, dir: PathBuf },
+    #[error(
+        "{path} is damaged ({detail}): copy it from another node, or delete it if the last \
+         recovery is complete"
+    )]
+    RecoveryFile { path: PathBuf, detail: String },
+    #[error("{dir} has no data of a ranch: check --name, --config and --data-dir")]
+    NoData { dir: PathBuf },
+    #[error("{name} is running: stop it first")]
+    StillRunning { name: String },
     /// A replica has stopped by itself. The node must not continue without it.
     #[error("the replica of group {group} has stopped: {detail}")]
     ReplicaStopped {
@@ -213,6 +229,8 @@ impl NodeError {
                 | Self::NoAdminKey
                 | Self::Refused { .. }
                 | Self::Removed { .. }
+                | Self::Lost { .. }
+                | Self::RecoveryFile { .. }
         )
     }
 

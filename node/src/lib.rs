@@ -6,6 +6,7 @@
 
 mod backup_reader;
 mod calls;
+mod disaster_recovery;
 mod error;
 mod gossip;
 mod local_shards;
@@ -21,9 +22,11 @@ mod server;
 mod storage;
 mod verify;
 
+pub use disaster_recovery::offline::{OfflineRecovery, RecoveryError};
 pub use error::NodeError;
 pub use local_shards::LocalShards;
 pub use membership::join_client::{Joiner, join};
 pub use membership::joined_config::{JOINED_FILE, JoinedConfig};
 pub use node::Node;
 pub use options::NodeOptions;
+pub use storage::dump::{Dump, DumpFilter};

@@ -20,6 +20,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use crate::calls::flush;
+use crate::disaster_recovery::fence::Fence;
+use crate::disaster_recovery::restart;
 use crate::error::NodeError;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
@@ -33,7 +35,9 @@ use crate::membership::{joined_config, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushOptions, LogKeepOptions};
 use crate::placement::shard_moves::MoveLimits;
-use crate::placement::{Placement, expire_history, expire_scrolls, prepare_changes, tenant_moves};
+use crate::placement::{
+    Placement, addresses, expire_history, expire_scrolls, prepare_changes, tenant_moves,
+};
 use crate::replicas::{NodeContext, Replicas};
 use crate::replication::failure_detector;
 use crate::replication::snapshot::SnapshotSender;
@@ -76,6 +80,7 @@ impl Node {
     }
 
     async fn open(options: NodeOptions) -> Result<Self, NodeError> {
+        removed_node::check_marker(NodeId(options.node.id), &options.node.data_dir)?;
         let addr = options.node.bind_addr();
         let listener = ranch_net::link::listen(addr).await;
         let listener =
@@ -200,7 +205,7 @@ async fn transfer_leaderships(replicas: &Replicas) {
 }
 
 /// Creates the links to the other nodes of `ranch.toml`.
-fn links(options: &NodeOptions) -> Arc<Links> {
+pub(crate) fn links(options: &NodeOptions) -> Arc<Links> {
     let links = Links::new(LinkOptions {
         node: options.node.id,
         version: options.version.clone(),
@@ -258,7 +263,9 @@ fn request_handler(
     let (log, store) = (context.log.clone(), Arc::clone(&context.store));
     let admission = Arc::new(DiskAdmission::new(node, disk, log, store));
     let log_positions = LogPositions::open(data_dir, &data.identity.cluster_id);
-    let replicas = Arc::new(Replicas::new(context, admission, log_positions));
+    let fence = Fence::open(data_dir)?;
+    fence.disconnect(&context.links);
+    let replicas = Arc::new(Replicas::new(context, admission, log_positions, fence));
     let verify_bytes_per_s = mib(config.storage.verify_rate_mb_s);
     Ok(Arc::new(RequestHandler::new(replicas, verify_bytes_per_s, data_dir)))
 }
@@ -339,6 +346,7 @@ impl BackgroundTasks {
         tasks.spawn(expire_scrolls::run(handler()));
         tasks.spawn(periodic_tasks::watch_damage(replicas(), data_dir()));
         tasks.spawn(shortages::run(replicas()));
+        tasks.spawn(restart::run(replicas()));
         tasks.spawn(joined_config::keep_updated(replicas(), data_dir()));
         tasks.spawn(run_gossip(replicas()));
         tasks.spawn(verify::rounds::run(handler(), verify_interval));
@@ -386,6 +394,10 @@ impl BackgroundTasks {
             replicas.withhold_votes(Duration::from_millis(timeout));
         }
         let mut cores = vec![replicas.open_meta(own_replica).await?];
+        if !groups.is_empty() {
+            addresses::update_links(replicas);
+            removed_node::check_not_lost(replicas).await?;
+        }
         for group in groups.iter().filter(|group| **group != GroupId::META) {
             let local = replicas.context.manifest.local_replica(*group);
             let replica = local.map_or(own_replica, |local| local.replica);

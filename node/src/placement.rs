@@ -4,8 +4,9 @@
 //! The loop keeps no state that matters: each turn compares the groups with their records and takes
 //! the next step. So whichever node leads after a failure continues an interrupted change.
 
-mod addresses;
+pub(crate) mod addresses;
 pub(crate) mod admin_key;
+pub(crate) mod dead_shards;
 pub(crate) mod expire_history;
 pub(crate) mod expire_scrolls;
 mod leader_balance;
@@ -31,6 +32,7 @@ use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
 use self::leader_balance::LeaderBalance;
 use self::raise_version::VersionRaiser;
 use self::shard_moves::{Absences, ClusterView, MoveLimits};
+use crate::disaster_recovery::restart::restart_shard;
 use crate::error::NodeError;
 use crate::membership::removed_node::CLEARING_MAX;
 use crate::replicas::Replicas;
@@ -174,6 +176,12 @@ impl Placement {
 
     async fn initialize(&self, group: GroupId, members: &[ReplicaId]) {
         let Some(core) = self.replicas().core(group) else { return };
+        if self.directory(|directory| directory.shards.get(&group)?.restart).is_some() {
+            if restart_shard(self.replicas(), group).await {
+                self.propose(Action::ShardInitialized(group.0)).await;
+            }
+            return;
+        }
         if let Err(error) = core.initialize(members).await {
             tracing::error!(%group, "cannot initialize the group: {error}");
             return;

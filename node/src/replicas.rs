@@ -17,6 +17,7 @@ use ranch_raft::{Admission, GroupCore};
 use ranch_store::{DamageMarker, MetaFeed, StateMachine, StateStore};
 use tokio::sync::{mpsc, watch};
 
+use crate::disaster_recovery::fence::Fence;
 use crate::error::NodeError;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
@@ -64,6 +65,7 @@ pub(crate) struct Replicas {
     /// Which disks are full.
     pub(crate) admission: Arc<DiskAdmission>,
     pub(crate) log_positions: LogPositions,
+    pub(crate) fence: Fence,
     /// The names and addresses that the other nodes use.
     pub(crate) claims: Claims,
     pub(crate) routers: Routers,
@@ -84,11 +86,13 @@ impl Replicas {
         context: NodeContext,
         admission: Arc<DiskAdmission>,
         log_positions: LogPositions,
+        fence: Fence,
     ) -> Self {
         Self {
             context,
             admission,
             log_positions,
+            fence,
             claims: Claims::default(),
             routers: Routers::default(),
             votes_from: OnceLock::new(),

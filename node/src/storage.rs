@@ -2,8 +2,10 @@
 //! free space on its disk.
 
 pub(crate) mod disk;
+pub(crate) mod dump;
 pub(crate) mod erasure;
 pub(crate) mod identity;
 pub(crate) mod open;
 pub(crate) mod recovery;
 pub(crate) mod replica_manifest;
+pub(crate) mod stopped;

@@ -200,6 +200,15 @@ impl Directory {
         self.version() >= feature.since()
     }
 
+    /// The node with this name or id, even if it has been removed.
+    #[must_use]
+    pub fn find_any_node(&self, name_or_id: &str) -> Option<NodeId> {
+        let present = self.nodes.iter().map(|(id, node)| (*id, &node.name));
+        let removed = self.removed_nodes.iter().map(|(id, node)| (*id, &node.name));
+        let mut all = present.chain(removed);
+        all.find(|(id, name)| *name == name_or_id || id.to_string() == name_or_id).map(|(id, _)| id)
+    }
+
     /// Whether a node must not lead groups.
     #[must_use]
     pub fn is_draining(&self, node: NodeId) -> bool {

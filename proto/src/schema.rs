@@ -3,3 +3,6 @@
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
 include!(concat!(env!("OUT_DIR"), "/ranch.v1.rs"));
+
+/// The encoded `FileDescriptorSet` of all messages, for tools that print any of them.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -92,6 +92,8 @@ pub enum Feature {
     RememberedCommandAge,
     /// Routers divide a batch with an idempotency key into commands with keys of their own.
     SplitKeyedBatches,
+    /// Groups restart without their lost replicas, and new tenants avoid dead shards.
+    Recovery,
 }
 
 impl Feature {
@@ -118,6 +120,7 @@ impl Feature {
             | Self::TenantWeights
             | Self::TenantMoves
             | Self::PagedReplies
+            | Self::Recovery
             | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,
         }

@@ -27,9 +27,9 @@ use prost::Message as _;
 use ranch_net::link::clock_us;
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
-    ReadReply, ReadRequest, RecordCall, Reply, Request, TenantCalls, TenantGeneration,
-    TenantRecord, TransferLeadership, TransferLeadershipReply, VerifyResult, VerifyRows,
-    read_request, reply, request,
+    ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
+    TenantGeneration, TenantRecord, TransferLeadership, TransferLeadershipReply, VerifyResult,
+    VerifyRows, read_request, reply, request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
@@ -57,6 +57,8 @@ const ADDED_BYTES_MAX: usize = 64;
 /// Maximum time that a write waits for the applied index of its shard.
 const INDEX_MAX: Duration = Duration::from_millis(250);
 
+/// Time that a node may take to ask all others before a recovery.
+const RECOVERY_TIME: Duration = Duration::from_secs(4);
 /// Maximum time to record a call that needs nothing else of its shard.
 const RECORD_CALL_MAX: Duration = Duration::from_secs(1);
 
@@ -227,6 +229,16 @@ impl<S: Shards> Forward<S> {
         match self.send_with_retries(request, RequestKind::Read, self.deadline).await? {
             reply::Body::Verify(reply) => Ok(reply.verified),
             _ => Err(invalid_reply(group)),
+        }
+    }
+
+    /// Has the leader of the meta group plan a recovery, and begin it unless this is a dry run.
+    pub async fn recover(&self, asked: RecoveryRequest) -> Result<RecoveryPlan, ForwardError> {
+        let request = request(GroupId::META, request::Body::Recover(asked));
+        let limit = self.deadline.max(2 * RECOVERY_TIME);
+        match self.send_with_retries(request, RequestKind::Read, limit).await? {
+            reply::Body::Recover(plan) => Ok(plan),
+            _ => Err(invalid_reply(GroupId::META)),
         }
     }
 
@@ -497,6 +509,9 @@ async fn not_before_expiry(verdict: ForwardError, expires: Instant) -> ForwardEr
 
 /// How long a node may take for a request besides waiting and sending.
 fn work_time(request: &Request) -> Duration {
+    if matches!(request.body, Some(request::Body::Recover(_))) {
+        return RECOVERY_TIME;
+    }
     let Some(request::Body::Read(read)) = &request.body else { return Duration::ZERO };
     match &read.kind {
         Some(read_request::Kind::Search(search)) => {

@@ -56,14 +56,11 @@ pub async fn run(args: NodeArgs) -> Result<(), CliError> {
 /// Runs the node `name` until it is asked to stop or fails.
 pub async fn serve(
     mut local: LocalConfig,
-    mut name: Option<String>,
+    name: Option<String>,
     admin: AdminKeyArg,
     follow_parent: bool,
 ) -> Result<(), CliError> {
-    if let Some((config, joined)) = join::load_joined(&local, name.as_deref())? {
-        (local.config, name) = (config, Some(joined));
-    }
-    let node = find_node(&local.config, name)?.clone();
+    let node = select(&mut local, name)?;
     let _log = logging::start(&local.config.log);
     local.config.warn_of_ineffective();
     let stop = StopSignals::new().map_err(|source| ServerError::Signals { source })?;
@@ -104,6 +101,14 @@ pub async fn serve(
     running.stop().await;
     tracing::info!("the node has stopped");
     Ok(())
+}
+
+/// The node of this machine with this name. If it joined by token, `local` gets its configuration.
+pub fn select(local: &mut LocalConfig, mut name: Option<String>) -> Result<NodeConfig, CliError> {
+    if let Some((config, joined)) = join::load_joined(local, name.as_deref())? {
+        (local.config, name) = (config, Some(joined));
+    }
+    Ok(find_node(&local.config, name)?.clone())
 }
 
 /// Finds a node by name or id, or by the host name.

@@ -46,7 +46,9 @@ impl CommandError for ServerError {
         match self {
             Self::Tenants { .. } | Self::UnknownNode { .. } => NO_RESTART,
             #[cfg(feature = "server")]
-            Self::Node(ranch_node::NodeError::Removed { .. }) => NODE_REMOVED,
+            Self::Node(
+                ranch_node::NodeError::Removed { .. } | ranch_node::NodeError::Lost { .. },
+            ) => NODE_REMOVED,
             #[cfg(feature = "server")]
             Self::Node(error) if error.is_final() => NO_RESTART,
             _ => FAILURE,

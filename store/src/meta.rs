@@ -18,6 +18,7 @@ use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::keys;
 use ranch_proto::placement::ShardRing;
+use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, MetaStatus};
 use ranch_proto::versions::SupportedVersions;
 
@@ -81,13 +82,19 @@ impl MetaMachine {
         if let Some(first) = self.dedup.find(&id) {
             return first.clone();
         }
+        let is_recovery = matches!(command.action, Some(Action::Recover(_)));
         let plan = {
             let directory = self.feed.directory().read();
             let ring = self.ring.get(&directory);
             plan::plan(&directory, ring, command.action, stamp_ms)
         };
         let result = match plan {
-            Ok(plan) => self.execute(plan, batch),
+            Ok(plan) => {
+                if is_recovery {
+                    self.feed.skip_epochs();
+                }
+                self.execute(plan, batch)
+            }
             Err(refusal) => refused(refusal),
         };
         self.dedup.remember(id, result.clone());

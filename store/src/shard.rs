@@ -36,6 +36,7 @@ mod idempotency_keys;
 mod moving;
 mod outcome;
 mod quota;
+mod recovery;
 mod scroll_executor;
 mod staging;
 
@@ -168,6 +169,10 @@ impl ShardMachine {
     ) -> Result<CommandResult, StateError> {
         if !command.calls.is_empty() {
             return self.record_calls(&command.calls, time.stamp_ms).map(first_answer);
+        }
+        if command.skip_revisions {
+            self.skip_revisions(command, time.stamp_ms, batch)?;
+            return Ok(CommandResult::default());
         }
         if let Some(result) = self.intercept_for_move(command, time, batch)? {
             return Ok(result);

@@ -52,9 +52,10 @@ const NOT_DETERMINISTIC: [&str; 4] =
     ["SystemTime::now", "Instant::now", "fastrand::", "getrandom::"];
 
 /// Modules at the top level of `node/src`.
-const NODE_MODULES: [&str; 17] = [
+const NODE_MODULES: &[&str] = &[
     "backup_reader",
     "calls",
+    "disaster_recovery",
     "error",
     "gossip",
     "lib",
@@ -85,6 +86,7 @@ const STORE_LAYERS: &[&str] = &[
     "read",
     "snapshot",
     "state_machine",
+    "inspect",
     "lib",
 ];
 /// Phrases about earlier builds, which belong in `CHANGELOG.md`.

@@ -103,6 +103,14 @@ impl Bootstrapper<'_> {
         let (mut logged, mut met_ranch) = (Instant::now(), Instant::now());
         loop {
             let Probes { expected: probes, unexpected } = self.probe_all().await;
+            if probes.values().any(|probe| probe.lost) {
+                let reason = format!(
+                    "`ranch recover` has declared node {} lost, and ids are not given twice: give \
+                     this machine a new id",
+                    self.node.id
+                );
+                return Err(NodeError::Refused { reason });
+            }
             if probes.values().any(|probe| probe.removed) {
                 return Err(NodeError::Removed { id: NodeId(self.node.id) });
             }

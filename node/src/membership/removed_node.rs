@@ -2,18 +2,22 @@
 //! machines at the addresses it knows belong to another ranch.
 //!
 //! Nobody connects to a node that is not a member, and it may keep believing in its last leader. So
-//! the node probes the others in turn, and all of them while it knows no leader.
+//! the node probes the others in turn, and all of them while it knows no leader. It always probes
+//! those without a connection, because the survivors of a recovery refuse its links.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_net::link::Links;
 use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use ranch_proto::versions::SupportedVersions;
 
 use crate::error::NodeError;
 use crate::replicas::Replicas;
+use crate::storage::identity::replace_file;
 
 /// Time between two rounds of probes.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -24,6 +28,41 @@ pub(crate) const CLEARING_MAX: Duration = Duration::from_secs(10);
 const CLEARING_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum wait for the answer to a probe.
 const PROBE_MAX: Duration = Duration::from_millis(700);
+
+/// Marks the data of a node that a recovery has given up. The node then does not start, even if it
+/// cannot reach any survivor.
+const LOST_MARKER: &str = "lost.txt";
+
+/// Fails if the node with this data directory has learned that a recovery gave it up.
+pub(crate) fn check_marker(node: NodeId, dir: &Path) -> Result<(), NodeError> {
+    if dir.join(LOST_MARKER).exists() { Err(lost_error(node, dir)) } else { Ok(()) }
+}
+
+pub(crate) fn lost_error(id: NodeId, dir: &Path) -> NodeError {
+    NodeError::Lost { id, dir: dir.to_owned() }
+}
+
+/// Asks all peers whether a recovery has given this node up. Call this before replicas run: with
+/// other lost nodes, they could form a majority and serve old data.
+pub(crate) async fn check_not_lost(replicas: &Replicas) -> Result<(), NodeError> {
+    let links = &replicas.context.links;
+    let probes = links.peers().into_iter().map(|(node, _)| probe(links, node, PROBE_MAX));
+    let ours = links.options().cluster_id.read().clone();
+    let mut replies = join_all(probes).await.into_iter().flatten();
+    if replies.any(|reply| reply.lost && reply.cluster_id == ours) {
+        return Err(mark_lost(replicas));
+    }
+    Ok(())
+}
+
+fn mark_lost(replicas: &Replicas) -> NodeError {
+    let dir = &replicas.context.node_config.data_dir;
+    let lost = lost_error(replicas.context.node, dir);
+    if let Err(error) = replace_file(&dir.join(LOST_MARKER), format!("{lost}\n").as_bytes()) {
+        tracing::warn!("{error}");
+    }
+    lost
+}
 
 /// Returns when this node must stop, with the reason.
 pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
@@ -38,11 +77,12 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
         if has_leader && !peers.is_empty() {
             peers.sort();
             turn = turn.wrapping_add(1);
-            peers = vec![peers.swap_remove(turn % peers.len())];
+            let next = peers[turn % peers.len()].0;
+            peers.retain(|(node, _)| *node == next || !replicas.is_connected(*node));
         }
         let probes = peers.into_iter().map(|(node, addr)| {
-            let replicas = &replicas;
-            async move { probe(replicas, node).await.map(|reply| (addr, reply)) }
+            let links = &replicas.context.links;
+            async move { probe(links, node, PROBE_MAX).await.map(|reply| (addr, reply)) }
         });
         let replies: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
         if let Some(reason) = reason_to_stop(&replicas, &replies, has_leader) {
@@ -62,12 +102,13 @@ async fn wait_until_cleared(replicas: &Replicas) {
     }
 }
 
-async fn probe(replicas: &Replicas, node: NodeId) -> Option<ProbeReply> {
+/// `None` if the node does not answer in time.
+pub(crate) async fn probe(links: &Links, node: NodeId, timeout: Duration) -> Option<ProbeReply> {
     let probe = async {
-        let mut client = replicas.context.links.client(node).await.ok()?;
-        client.probe(ProbeRequest { node: replicas.context.node.0 }).await.ok()
+        let mut client = links.client(node).await.ok()?;
+        client.probe(ProbeRequest { node: links.options().node }).await.ok()
     };
-    let reply = tokio::time::timeout(PROBE_MAX, probe).await.ok().flatten();
+    let reply = tokio::time::timeout(timeout, probe).await.ok().flatten();
     reply.map(tonic::Response::into_inner)
 }
 
@@ -81,6 +122,9 @@ fn reason_to_stop(
         !ours.is_empty() && !reply.cluster_id.is_empty() && reply.cluster_id != ours
     };
     let mut known = replies.iter().filter(|(_, reply)| !is_foreign(reply));
+    if known.clone().any(|(_, reply)| reply.lost) {
+        return Some(mark_lost(replicas));
+    }
     if known.any(|(_, reply)| reply.removed) {
         return Some(NodeError::Removed { id: replicas.context.node });
     }

@@ -11,15 +11,22 @@ use ranch_proto::{NodeId, ReplicaId};
 use crate::replicas::Replicas;
 
 /// Adds the addresses of all other nodes, and closes the links to removed nodes.
-pub(super) fn update_links(replicas: &Replicas) {
+pub(crate) fn update_links(replicas: &Replicas) {
     let (own_node, links) = (replicas.context.node, &replicas.context.links);
-    let removed: Vec<NodeId> = {
+    let (removed, lost): (Vec<NodeId>, Vec<u32>) = {
         let directory = replicas.context.feed.directory().read();
-        for (node, record) in directory.nodes.iter().filter(|(node, _)| **node != own_node) {
+        let is_peer = |node: NodeId| node != own_node && !replicas.fence.contains(node);
+        for (node, record) in directory.nodes.iter().filter(|(node, _)| is_peer(**node)) {
             links.add_peer(*node, &record.addr);
         }
-        directory.removed_nodes.keys().copied().collect()
+        let lost = directory.removed_nodes.values().filter(|node| node.lost);
+        (directory.removed_nodes.keys().copied().collect(), lost.map(|node| node.id).collect())
     };
+    // A node that has joined after a recovery learns of the lost nodes here.
+    if let Err(error) = replicas.fence.add(&lost, &[]) {
+        tracing::warn!("{error}");
+    }
+    replicas.fence.disconnect(links);
     // A removed node stays connected while it is a member of the meta group, so that it receives
     // the entry that removes it.
     let meta = replicas.meta().map(|meta| meta.core().status()).unwrap_or_default();

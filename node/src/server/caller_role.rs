@@ -125,6 +125,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
         | Body::MoveStep(_)
         | Body::HashTenantRows(_)
         | Body::DivergentRows(_)
+        | Body::Survey(_)
         | Body::MayDiscardData(_) => true,
         Body::Ping(_)
         | Body::Command(_)
@@ -136,6 +137,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
         // Backups ask the leader of the meta group for the epoch of its directory.
         | Body::Members(_)
         | Body::Verify(_)
+        | Body::Recover(_)
         | Body::Export(_) => false,
     }
 }
@@ -156,6 +158,7 @@ fn is_command_for_nodes(action: &meta_command::Action) -> bool {
         | Action::FinishGrowth(_)
         | Action::SetLoads(_)
         | Action::ForgetNode(_)
+        | Action::Recover(_)
         | Action::MarkNodeLost(_) => true,
         Action::AddTenant(_)
         | Action::SetTenant(_)

@@ -10,6 +10,7 @@ use openraft::raft::{
 };
 use ranch_proto::schema::{self as wire, AppendReply, append_reply};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
+use ranch_raft::GroupCore;
 use ranch_raft::convert::{
     entry_from_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire,
 };
@@ -39,6 +40,7 @@ pub(crate) async fn append(
     append: wire::AppendRequest,
 ) -> Result<AppendReply, ShardError> {
     let core = replicas.find(group, target)?;
+    check_era(&core, append.vote.as_ref())?;
     if !append.entries.is_empty() {
         replicas.admission.admit_entries(append.use_disk_reserve)?;
     }
@@ -73,6 +75,7 @@ pub(crate) async fn vote(
     vote: wire::VoteRequest,
 ) -> Result<wire::VoteReply, ShardError> {
     let core = replicas.find(group, target)?;
+    check_era(&core, vote.vote.as_ref())?;
     // In a leadership transfer the old leader has agreed to the election.
     if !vote.leadership_transfer && !replicas.may_vote() {
         return Err(ShardError::unavailable("this node has just started and does not vote yet"));
@@ -113,6 +116,15 @@ pub(crate) async fn transfer(
     let result = core.raft().handle_transfer_leader(request).await.map_err(ShardError::stopped)?;
     let refused = result.err().map(|error| error.to_string()).unwrap_or_default();
     Ok(wire::TransferReply { refused })
+}
+
+/// Refuses a message from before the recovery of a group. An answer would reveal the new term, with
+/// which the lost replicas could overwrite the new history.
+pub(crate) fn check_era(core: &GroupCore, vote: Option<&wire::Vote>) -> Result<(), ShardError> {
+    if vote.is_some_and(|vote| core.has_restarted_since(vote.term)) {
+        return Err(ShardError::unavailable("the group has been recovered since this term"));
+    }
+    Ok(())
 }
 
 fn append_from_wire(

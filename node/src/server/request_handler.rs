@@ -21,9 +21,11 @@ use ranch_raft::ShardGroup;
 
 use crate::backup_reader::BackupReader;
 use crate::calls::{CallCounters, now_ms};
+use crate::disaster_recovery::{coordinator, survey};
 use crate::gossip::disk_admission::{frees_space, is_admitted_when_full};
 use crate::gossip::exchange;
 use crate::membership::{join_server, upgrade};
+use crate::placement::dead_shards;
 use crate::placement::shard_moves::why_not_remove;
 use crate::placement::tenant_moves::{self, MoveReports};
 use crate::replicas::Replicas;
@@ -243,6 +245,12 @@ impl RequestHandler {
             request::Body::MayDiscardData(node) => Box::pin(self.may_discard_data(NodeId(node)))
                 .await
                 .map(|()| reply::Body::Pong(true)),
+            request::Body::Survey(request) => {
+                Box::pin(survey::answer(replicas, &request)).await.map(reply::Body::Survey)
+            }
+            request::Body::Recover(request) => {
+                Box::pin(coordinator::recover(replicas, &request)).await.map(reply::Body::Recover)
+            }
             request::Body::Export(request) => {
                 let reply = Box::pin(self.backups.handle(replicas, group, request)).await;
                 reply.map(reply::Body::Export)
@@ -284,6 +292,9 @@ impl RequestHandler {
         }
         if command.move_step.is_some() {
             return Err(ShardError::invalid("only the leader of a shard moves its tenants"));
+        }
+        if command.skip_revisions {
+            return Err(ShardError::invalid("only a recovery skips revisions"));
         }
         if command.prepare_changes {
             return Err(ShardError::invalid("only the leader of a shard prepares its change feed"));
@@ -421,7 +432,11 @@ impl RequestHandler {
         Ok(reply::Body::Pong(true))
     }
 
-    async fn meta_command(&self, command: MetaCommand, expires: Option<Instant>) -> HandlerResult {
+    async fn meta_command(
+        &self,
+        mut command: MetaCommand,
+        expires: Option<Instant>,
+    ) -> HandlerResult {
         let replicas = &self.replicas;
         let meta = replicas.meta().ok_or(ShardError::NoReplica)?;
         self.verifier.check(GroupId::META)?;
@@ -440,6 +455,7 @@ impl RequestHandler {
             let status = MetaStatus::MetaExists.into();
             return Ok(reply::Body::Meta(MetaResult { status, reason, ..MetaResult::default() }));
         }
+        dead_shards::add_to(&mut command, replicas);
         let is_admitted = || is_admitted_when_full(command.action.as_ref());
         replicas.admission.admit(GroupId::META, is_admitted)?;
         meta.propose_with_deadline(command, expires).await.map(reply::Body::Meta)

@@ -29,7 +29,7 @@ use crate::replicas::Replicas;
 use crate::replication::snapshot::IncomingSnapshot;
 use crate::server::caller_role::CallerRole;
 use crate::server::request_handler::RequestHandler;
-use crate::server::{link_server, revocation};
+use crate::server::{link_server, raft_requests, revocation};
 use crate::storage::identity::Identity;
 
 /// Maximum time between two events of a watch, so that its follower knows that the stream works.
@@ -103,7 +103,7 @@ impl Service {
     }
 
     /// The answer to the probe of a removed node. It contains no more than the node needs.
-    fn removed_reply(&self) -> ProbeReply {
+    fn removed_reply(&self, lost: bool) -> ProbeReply {
         let identity = self.identity.read();
         ProbeReply {
             node: identity.node,
@@ -111,12 +111,21 @@ impl Service {
             cluster_id: identity.cluster_id.clone(),
             cluster_name: self.cluster_name.clone(),
             removed: true,
+            lost,
             ..ProbeReply::default()
         }
     }
 
     fn was_removed_from_cluster(&self, node: NodeId) -> bool {
         self.replicas().context.feed.directory().read().removed_nodes.contains_key(&node)
+    }
+
+    /// Refuses a node that a recovery has given up, with or without TLS.
+    fn check_not_lost(&self, node: NodeId) -> Result<(), Status> {
+        if self.replicas().fence.contains(node) {
+            return Err(Status::permission_denied(format!("node {node} was declared lost")));
+        }
+        Ok(())
     }
 
     /// Refuses a caller and logs that.
@@ -147,9 +156,18 @@ impl Service {
         let role = self.admit(caller)?;
         let hello = self.receive_hello(&mut inbound).await?;
         role.authorize_id(hello.node).map_err(|why| self.refuse(caller, why))?;
+        self.check_not_lost(NodeId(hello.node))?;
         out.push(self.hello());
         let feed = Arc::clone(&self.replicas().context.feed);
         let served = link_server::serve(Arc::clone(&self.handler), role, inbound, out);
+        let fenced = self.replicas().fence.wait_for(NodeId(hello.node));
+        let served = async move {
+            tokio::select! {
+                biased;
+                () = fenced => {}
+                () = served => {}
+            }
+        };
         tokio::spawn(revocation::limit_link(served, feed, caller.certificate));
         Ok(())
     }
@@ -241,8 +259,11 @@ impl Ranch for Service {
         let authorized = role.authorize_replica(head.from, head.vote.as_ref());
         authorized.map_err(|why| self.refuse(&caller, why))?;
         self.check_cluster(&head.cluster_id)?;
+        self.check_not_lost(ReplicaId(head.from).node())?;
         let core = self.replicas().find(GroupId(head.group), ReplicaId(head.target));
         let core = core.map_err(|_| Status::not_found("this node has no such replica"))?;
+        let is_current = raft_requests::check_era(&core, head.vote.as_ref());
+        is_current.map_err(|error| Status::failed_precondition(error.to_string()))?;
         if self.replicas().admission.disk().is_full() {
             return Err(Status::resource_exhausted("the disk here is full"));
         }
@@ -278,8 +299,9 @@ impl Ranch for Service {
             let version = directory.cluster.is_some().then(|| directory.version());
             (directory.removed_nodes.contains_key(&node), version)
         };
-        if removed && role == CallerRole::Node(node) {
-            return Ok(Response::new(self.removed_reply()));
+        let lost = self.replicas().fence.contains(node);
+        if lost || removed && role == CallerRole::Node(node) {
+            return Ok(Response::new(self.removed_reply(lost)));
         }
         let meta_leader = self.replicas().meta().and_then(|meta| meta.core().leader().1);
         let identity = self.identity.read();
@@ -291,6 +313,7 @@ impl Ranch for Service {
             cluster_name: self.cluster_name.clone(),
             boot_nonce: identity.boot_nonce.clone(),
             removed,
+            lost,
             versions: Some(SupportedVersions::ours().to_wire()),
             cluster_version: cluster_version.unwrap_or(0),
             clock_us: clock_us(),

@@ -14,7 +14,7 @@ use crate::error::NodeError;
 use crate::options::{NodeOptions, mib};
 use crate::storage::disk::Disk;
 use crate::storage::identity::Identity;
-use crate::storage::recovery::DataRecovery;
+use crate::storage::recovery::{DataRecovery, check_marker};
 use crate::storage::replica_manifest::ReplicaManifest;
 
 /// The open data of a node.
@@ -42,7 +42,7 @@ pub(crate) async fn open_data(
         source,
     })?;
     let data = loop {
-        let opened = match recovery.check_marker() {
+        let opened = match check_marker(dir) {
             Ok(()) => open_with_space(options, &recovery).await,
             Err(damaged) => Err(damaged),
         };

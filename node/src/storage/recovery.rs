@@ -16,6 +16,7 @@ use ranch_store::DamageMarker;
 
 use crate::error::NodeError;
 use crate::storage::disk::Disk;
+use crate::storage::identity::file_error;
 
 /// The file that says which damage was found while the node ran.
 const MARKER: &str = "damaged.txt";
@@ -47,14 +48,6 @@ impl DataRecovery<'_> {
     /// The file in which damage is recorded.
     pub(crate) fn marker(&self) -> DamageMarker {
         DamageMarker::new(self.dir.join(MARKER))
-    }
-
-    /// Fails if an earlier run has found damage.
-    pub(crate) fn check_marker(&self) -> Result<(), NodeError> {
-        match self.marker().read().map_err(|source| self.file_error("read", source))? {
-            Some(what) => Err(NodeError::Damaged { dir: self.dir.to_owned(), what }),
-            None => Ok(()),
-        }
     }
 
     /// Sets the data aside that could not be opened, as soon as that is safe.
@@ -204,6 +197,14 @@ impl DataRecovery<'_> {
             return Ok(());
         }
         DATA.iter().try_for_each(|name| remove(&self.dir.join(ASIDE).join(name)))
+    }
+}
+
+/// Fails if an earlier run has found damage in the data directory `dir`.
+pub(crate) fn check_marker(dir: &Path) -> Result<(), NodeError> {
+    match DamageMarker::new(dir.join(MARKER)).read().map_err(file_error("read", dir))? {
+        Some(what) => Err(NodeError::Damaged { dir: dir.to_owned(), what }),
+        None => Ok(()),
     }
 }
 

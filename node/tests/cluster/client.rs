@@ -136,7 +136,7 @@ impl Client {
     }
 
     async fn add(&self, tenant: TenantRecord, limit: Duration) -> Tenant {
-        let put = PutTenant { tenant: Some(tenant), keys: Vec::new() };
+        let put = PutTenant { tenant: Some(tenant), keys: Vec::new(), ..PutTenant::default() };
         let command = MetaCommand {
             request_id: request_id(RequestId::random()),
             action: Some(meta_command::Action::AddTenant(put)),

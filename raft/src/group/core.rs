@@ -2,6 +2,7 @@
 //! barrier, membership changes and status.
 
 mod liveness;
+mod restart;
 mod submit;
 
 use std::collections::BTreeSet;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use openraft::RaftNetworkFactory;
 use prost::Message as _;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, meta_command::Action};
+use ranch_proto::versions::Feature;
 use ranch_proto::{ReplicaId, ShardError};
 use ranch_store::{ApplyResult, MetaFeed, SnapshotHandle, StateMachine};
 
@@ -49,6 +50,7 @@ impl EntryCodec for MetaCodec {
         // that does not support it does not apply the entry.
         let versions = commands.iter().map(|command| match &command.action {
             Some(Action::RaiseVersion(raise)) => raise.to,
+            Some(Action::Recover(_)) => Feature::Recovery.since(),
             _ => version,
         });
         let version = versions.max().unwrap_or(version).max(version);

@@ -22,6 +22,7 @@ use super::crash_point::crash_point;
 use super::engine::{Engine, EngineError, EngineWriter as _, LogEngine};
 use super::options::LogOptions;
 use super::segments::Segments;
+use super::segments::read_only::ReadOnlySegments;
 
 const LOCK: &str = "lock";
 const DATABASE: &str = "db";
@@ -51,10 +52,7 @@ pub(super) struct LogDirectory {
 impl LogDirectory {
     pub(super) fn lock(path: &Path, options: &LogOptions) -> Result<Self, EngineError> {
         let lock = File::create(path.join(LOCK))?;
-        lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => EngineError::Locked { detail: error.to_string() },
-            TryLockError::Error(error) => error.into(),
-        })?;
+        lock.try_lock().map_err(lock_error)?;
         Ok(Self { path: path.to_owned(), options: options.clone(), _lock: lock })
     }
 
@@ -130,6 +128,32 @@ impl LogDirectory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         }
+    }
+}
+
+/// Opens the engine of a stopped node without changing any file. The returned lock keeps the node
+/// from starting. A log of version 0.1.0 has none.
+pub(super) fn open_read_only(
+    path: &Path,
+) -> Result<(Box<dyn LogEngine>, Option<File>), EngineError> {
+    let lock = match File::open(path.join(LOCK)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        opened => Some(opened?),
+    };
+    if let Some(lock) = &lock {
+        lock.try_lock_shared().map_err(lock_error)?;
+    }
+    let segments = path.join(SEGMENTS);
+    if segments.try_exists()? {
+        return Ok((Box::new(ReadOnlySegments::open(&segments)?), lock));
+    }
+    Ok((Box::new(RocksEngine::open_read_only(&path.join(DATABASE))?), lock))
+}
+
+fn lock_error(error: TryLockError) -> EngineError {
+    match error {
+        TryLockError::WouldBlock => EngineError::Locked { detail: error.to_string() },
+        TryLockError::Error(error) => error.into(),
     }
 }
 

@@ -146,7 +146,7 @@ impl Recovery<'_> {
     }
 
     /// Index of the entry with this key.
-    fn index_of(&self, key: &[u8]) -> Result<u64, LogError> {
+    pub(super) fn index_of(&self, key: &[u8]) -> Result<u64, LogError> {
         match keys::read_log(key) {
             Ok((_, LogTag::Entry, index)) => Ok(index),
             _ => Err(self.damaged(DamagedRow::Key, RecordError::UnknownKey)),
@@ -154,7 +154,7 @@ impl Recovery<'_> {
     }
 
     /// Decodes an entry, which must continue the chain.
-    fn entry(
+    pub(super) fn entry(
         &self,
         group: GroupId,
         index: u64,

@@ -17,6 +17,7 @@ mod cleaner;
 mod file;
 mod frame;
 mod index;
+pub(super) mod read_only;
 mod replay;
 
 #[cfg(test)]

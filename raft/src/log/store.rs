@@ -245,6 +245,13 @@ impl LogStore {
         self.shared().durable_sequence.load(Relaxed)
     }
 
+    /// Id of the last entry of a group, even if it is purged; `None` if the log is empty.
+    #[must_use]
+    pub fn last_log_id(&self, group: GroupId) -> Option<LogId> {
+        let state = self.shared().groups.lock().get(&group).cloned()?;
+        state.tail.lock().last_log_id()
+    }
+
     /// Index of the last purged entry of each group that has been purged.
     #[must_use]
     pub fn purged_indexes(&self) -> Vec<(GroupId, u64)> {

@@ -1,6 +1,8 @@
 //! Health checks for load balancers and people. They need no key, so they reveal nothing about
 //! tenants and must be cheap.
 
+use std::collections::HashSet;
+
 use http::StatusCode;
 use ranch_api::admin::{Backlog, Cluster};
 use ranch_proto::Shards;
@@ -21,6 +23,8 @@ pub enum Endpoint {
     Live,
     /// Whether every shard can be written to.
     Ready,
+    /// Whether any tenant can be served.
+    Serving,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -59,6 +63,7 @@ impl Endpoint {
             "/health" => Some(Self::Summary),
             "/health/live" => Some(Self::Live),
             "/health/ready" => Some(Self::Ready),
+            "/health/serving" => Some(Self::Serving),
             _ => None,
         }
     }
@@ -71,6 +76,13 @@ pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
     }
     let cluster = app.recent_cluster().await;
     let is_starting = app.options.startup_file.as_ref().is_some_and(|file| file.exists());
+    if endpoint == Endpoint::Serving {
+        if is_starting || !serves_a_tenant(app, &cluster) {
+            let state = State { status: "not serving" };
+            return response::json(StatusCode::SERVICE_UNAVAILABLE, &state);
+        }
+        return response::json(StatusCode::OK, &State { status: "serving" });
+    }
     let ready = cluster.is_ready() && !is_starting;
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if endpoint == Endpoint::Ready {
@@ -93,6 +105,15 @@ pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
     response::json(status, &summary)
 }
 
+/// Whether this router reaches the leader of some tenant's shard; without tenants, of any shard.
+fn serves_a_tenant<S: Shards>(app: &App<S>, cluster: &Cluster) -> bool {
+    let led = cluster.shards.iter().filter(|shard| shard.leader.is_some());
+    let led: HashSet<u32> = led.map(|shard| shard.id).collect();
+    let directory = app.shards.directory().read();
+    let mut tenants = directory.tenants.values().filter(|tenant| tenant.enabled).peekable();
+    !led.is_empty() && (tenants.peek().is_none() || tenants.any(|it| led.contains(&it.shard)))
+}
+
 fn backlogs(cluster: &Cluster) -> Vec<ReplicaBacklog> {
     let all = cluster.meta.iter().chain(&cluster.shards).flat_map(|shard| {
         shard.backlog.iter().map(|&backlog| ReplicaBacklog { shard: shard.id, backlog })
@@ -101,7 +122,7 @@ fn backlogs(cluster: &Cluster) -> Vec<ReplicaBacklog> {
 }
 
 fn statuses() -> utoipa::openapi::Object {
-    schema::one_of(&["ok", "degraded", "down", "ready", "not ready"])
+    schema::one_of(&["ok", "degraded", "down", "ready", "not ready", "serving", "not serving"])
 }
 
 const SUMMARY: &[Reply] = &[json::<Summary>(200, "Healthy."), json::<Summary>(503, "Not ready.")];
@@ -115,6 +136,13 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "/health/ready",
         "Whether every shard can be written to",
+        &[],
+        &[HEALTHY, NOT_READY],
+    ),
+    operation(
+        HttpMethod::Get,
+        "/health/serving",
+        "Whether this router can serve any tenant",
         &[],
         &[HEALTHY, NOT_READY],
     ),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{
-    FinishUpgradeResponse, NodeResponse, RevokedCertificate, RevokedTokens, TokenRequest,
-    TokenResponse, TransferResponse,
+    FinishUpgradeResponse, NodeResponse, RecoverRequest, RecoverResponse, RevokedCertificate,
+    RevokedTokens, TokenRequest, TokenResponse, TransferResponse,
 };
 use ranch_proto::schema::{
     DrainNode, MetaStatus, NodeRecord, Record, meta_command::Action, record,
@@ -31,6 +31,7 @@ const DRAINED_MAX: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 mod certificate;
+mod recover;
 mod token;
 mod upgrade;
 
@@ -52,6 +53,8 @@ pub enum Endpoint<'a> {
     /// Revokes all join tokens.
     RevokeTokens,
     RevokeCertificate(&'a str),
+    /// Restarts the shards that have lost their majority.
+    Recover,
 }
 
 impl<'a> Endpoint<'a> {
@@ -60,6 +63,7 @@ impl<'a> Endpoint<'a> {
         match path {
             "upgrade/finish" => return Some(Self::FinishUpgrade),
             "tokens" => return Some(Self::Token),
+            "recover" => return Some(Self::Recover),
             "tokens/revoke" => return Some(Self::RevokeTokens),
             _ => {}
         }
@@ -106,6 +110,7 @@ pub async fn respond<S: Shards>(
         Endpoint::Remove(id) => remove(call, id).await,
         Endpoint::Transfer(id) => transfer(call, id, body).await,
         Endpoint::FinishUpgrade => upgrade::finish(call).await,
+        Endpoint::Recover => recover::respond(call, body).await,
         Endpoint::Token => token::make(call, body).await,
         Endpoint::RevokeTokens => token::revoke_all(call).await,
         Endpoint::RevokeCertificate(id) => certificate::revoke(call, id).await,
@@ -282,6 +287,14 @@ pub static OPERATIONS: &[Operation] = &[
         TOKEN_CREATED,
     )
     .with_json::<TokenRequest>(),
+    operation(
+        HttpMethod::Post,
+        "admin/cluster/recover",
+        "Remove lost nodes, and restart the shards without a majority; may lose writes",
+        &[],
+        &[json::<RecoverResponse>(200, "The plan, and the shards that are restarting.")],
+    )
+    .with_json::<RecoverRequest>(),
     operation(
         HttpMethod::Post,
         "admin/cluster/tokens/revoke",

@@ -233,6 +233,7 @@ fn moves_are_reported_and_are_no_problem() {
         adding: four,
         removing: replica(2),
         move_ms: 9,
+        ..ShardRecord::default()
     };
     directory.apply(Record { entity: Some(Entity::Shard(shard)), removed: false });
     let sending = vec![SnapshotTransfer { to: four, sent: 300, elapsed_ms: 1_000 }];

@@ -177,7 +177,7 @@ fn add(entry: &FileTenant, keys: Vec<Action>) -> PutTenant {
         from_file: true,
         ..TenantRecord::default()
     };
-    PutTenant { tenant: Some(tenant), keys: keys.collect() }
+    PutTenant { tenant: Some(tenant), keys: keys.collect(), ..PutTenant::default() }
 }
 
 /// The change of the settings that were edited and differ from the tenant's record.

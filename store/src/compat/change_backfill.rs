@@ -138,7 +138,9 @@ impl ChangesState {
                 scroll.tenant.clone_into(&mut tenant);
                 let usage = self.store.get(&keys::usage(self.group, &tenant))?;
                 let usage = usage.map_or(Ok(UsageRow::default()), |row| UsageRow::decode(&row))?;
-                unrecorded_until = usage.changes.map_or(u64::MAX, |changes| changes.since);
+                // A recovery moves `since` beyond changes that the journal has.
+                let recorded = usage.changes.map(|totals| totals.since.min(totals.history_start));
+                unrecorded_until = recorded.unwrap_or(u64::MAX);
             }
             let (header, _) = ScrollHeader::decode(row)
                 .map_err(|source| StateError::Value { what: "header", source })?;

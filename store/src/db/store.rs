@@ -94,12 +94,28 @@ impl StateStore {
         let database = root.join(DATABASE_DIR);
         check_version(root, &database)?;
         let db = rocks::open(&options.database(), &database).map_err(|e| classify(root, e))?;
-        let staging = root.join(STAGING_DIR);
-        clear_staging(&staging)?;
-        Ok(Arc::new(Self {
+        clear_staging(&root.join(STAGING_DIR))?;
+        Ok(Self::with_database(db, root, options, clocks))
+    }
+
+    /// Opens the state of a stopped node without changing any file. Writes fail. Blocks on the
+    /// disk.
+    pub fn open_read_only(root: &Path) -> Result<Arc<Self>, StateError> {
+        let database = root.join(DATABASE_DIR);
+        // Without a database, the check of the version would create its file.
+        fs::metadata(&database).map_err(StateError::io("read", &database))?;
+        check_version(root, &database)?;
+        let options = StateOptions::default();
+        let db = DB::open_for_read_only(&options.database(), &database, false);
+        let db = db.map_err(|error| classify(root, error))?;
+        Ok(Self::with_database(db, root, options, BootClocks::of_this_machine()))
+    }
+
+    fn with_database(db: DB, root: &Path, options: StateOptions, clocks: BootClocks) -> Arc<Self> {
+        Arc::new(Self {
             db,
-            staging,
             clocks,
+            staging: root.join(STAGING_DIR),
             writer: Writer::new(),
             write_buffer_bytes: options.write_buffer_bytes as u64,
             plain: ReadOptions::default(),
@@ -114,7 +130,7 @@ impl StateStore {
             has_small_base_level: AtomicBool::new(false),
             compactions: Mutex::default(),
             removed: Mutex::default(),
-        }))
+        })
     }
 
     /// The clocks by which readers and leaders judge deadlines. State machines never read them.

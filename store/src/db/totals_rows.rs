@@ -107,9 +107,14 @@ impl ChangeTotals {
         Self { since: revision, history_start: revision, ..Self::default() }
     }
 
-    /// The journal has all changes after this revision. For the successor of a purged tenant, that
-    /// is later than the start of its history.
+    /// The journal has all changes after this revision. Their revisions have a gap after a purge of
+    /// the tenant's predecessor, and after a recovery.
     pub(crate) fn journal_start(&self) -> u64 {
+        self.history_start
+    }
+
+    /// The first revision from which a client may follow the journal: after its last gap.
+    pub(crate) fn feed_start(&self) -> u64 {
         self.history_start.max(self.since)
     }
 }

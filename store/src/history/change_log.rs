@@ -5,6 +5,7 @@
 //! In data that was written without a journal, the changes in the history have such rows too.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
@@ -74,9 +75,15 @@ impl<'a> ChangeLog<'a> {
         if !continues || after >= last {
             return Ok(continues);
         }
-        for page in page_of(after + 1)..=page_of(last) {
-            let page = self.view.get(&keys::journal(self.group, self.tenant, page))?;
-            let (_, mut records) = split_after(page.as_deref().unwrap_or_default(), after)?;
+        let mut number = page_of(after + 1);
+        while number <= page_of(last) {
+            let Some(page) = self.view.get(&keys::journal(self.group, self.tenant, number))? else {
+                let Some(next) = self.first_page(number..page_of(last) + 1)? else { break };
+                number = next;
+                continue;
+            };
+            number += 1;
+            let (_, mut records) = split_after(&page, after)?;
             while let Some(record) = Record::take(&mut records)? {
                 if !visit(record, Stored::InJournal)? {
                     return Ok(false);
@@ -84,6 +91,18 @@ impl<'a> ChangeLog<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// The first of these pages of the journal that is stored.
+    fn first_page(&self, pages: Range<u64>) -> Result<Option<u64>, StateError> {
+        let key = |page| keys::journal(self.group, self.tenant, page);
+        let mut first = None;
+        self.view.for_each((key(pages.start), key(pages.end)), |key, _| {
+            let number = keys::last_number(key);
+            first = Some(number.map_err(|source| StateError::Key { what: "journal", source })?);
+            Ok(false)
+        })?;
+        Ok(first)
     }
 
     /// Kind and time of a change, if it is still stored.

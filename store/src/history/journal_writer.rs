@@ -13,6 +13,9 @@ use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::history::journal_rows::{Record, begins_page, page_end, page_of, split_after};
 
+/// Maximum pages that are deleted without reading them. A longer range may span a gap of revisions.
+const DENSE_PAGES_MAX: u64 = 4_096;
+
 /// Writes the journals of a shard.
 pub(crate) struct JournalWriter {
     group: GroupId,
@@ -51,9 +54,18 @@ impl JournalWriter {
         if last <= start {
             return Ok(());
         }
-        for page in page_of(start + 1)..page_of(last) {
-            keys::journal_into(&mut self.key, self.group, tenant, page);
-            batch.delete(&self.key);
+        let pages = page_of(start + 1)..page_of(last);
+        if pages.end - pages.start > DENSE_PAGES_MAX {
+            let key = |page| keys::journal(self.group, tenant, page);
+            store.for_each((key(pages.start), key(pages.end)), |key, _| {
+                batch.delete(key);
+                Ok(true)
+            })?;
+        } else {
+            for page in pages {
+                keys::journal_into(&mut self.key, self.group, tenant, page);
+                batch.delete(&self.key);
+            }
         }
         keys::journal_into(&mut self.key, self.group, tenant, page_of(last));
         let page = store.get(&self.key)?;

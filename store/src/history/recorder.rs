@@ -6,8 +6,8 @@
 //! of its own, which stays as long as the version that it made. So the latest change of a scroll is
 //! always stored, and clients that read the changes in order miss no scroll.
 //!
-//! The history drops the versions that were replaced first. Revisions of a tenant have no gaps, so
-//! the next version to drop is that of the change after [`ChangeTotals::history_start`]. A text
+//! The history drops the versions that were replaced first. The next version to drop is that of
+//! the first change after [`ChangeTotals::history_start`], which may follow a gap. A text
 //! with rows of its own stays there and is never copied: the next text gets new rows. If it is too
 //! large for the budget, it is dropped at once and alone, and a marker takes its place.
 //!

@@ -11,6 +11,8 @@ use tokio::sync::watch;
 
 /// Maximum changes to keep. A follower that is further behind gets the whole directory.
 const RECENT_MAX: usize = 1_024;
+/// Epochs that a recovery skips: more than lost entries can have used.
+const EPOCHS_SKIPPED: u64 = 1_000_000_000;
 
 /// The directory and its changes. The meta group's state machine on this node writes it. Without
 /// one it is empty.
@@ -67,6 +69,14 @@ impl MetaFeed {
         self.recent.lock().clear();
         self.version.learn(directory.version());
         *self.directory.write() = directory;
+    }
+
+    /// Continues beyond all epochs that lost entries may have used. Every follower then gets the
+    /// whole directory, because its own may include such entries.
+    pub(super) fn skip_epochs(&self) {
+        let mut recent = self.recent.lock();
+        recent.clear();
+        self.directory.write().epoch += EPOCHS_SKIPPED - 1;
     }
 
     /// Applies records as one change, and returns its epoch. Subscribers are notified by

@@ -9,6 +9,7 @@ mod keys;
 mod leaving;
 mod moves;
 mod nodes;
+mod recovery;
 mod restore;
 mod tenant_moves;
 mod tenants;
@@ -109,6 +110,7 @@ pub(super) fn plan(
         Request::ChangeCluster(change) => growth::change_cluster(directory, &change, stamp_ms),
         Request::FinishGrowth(shards) => Ok(growth::finish(directory, shards)),
         Request::SetLoads(loads) => Ok(Plan::single(put(Entity::Loads(loads)))),
+        Request::Recover(recover) => recovery::recover(directory, recover, stamp_ms),
         Request::ShardInitialized(shard) => shard_initialized(directory, GroupId(shard)),
     }
 }
@@ -119,7 +121,7 @@ fn shard_initialized(directory: &Directory, shard: GroupId) -> Result<Plan, Refu
     if known.initialized {
         return Ok(Plan::unchanged(Entity::Shard(known.clone())));
     }
-    let shard = ShardRecord { initialized: true, ..known.clone() };
+    let shard = ShardRecord { initialized: true, restart: None, ..known.clone() };
     Ok(Plan::single(put(Entity::Shard(shard))))
 }
 

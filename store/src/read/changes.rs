@@ -104,7 +104,7 @@ pub(crate) fn page(
     let usage = usage_row(view, group, tenant)?;
     let totals = usage.change_totals();
     let deletions = Deletions { view, group, tenant, totals };
-    let in_history = totals.journal_start().max(list.after.saturating_add(1))..=usage.revision;
+    let in_history = totals.feed_start().max(list.after.saturating_add(1))..=usage.revision;
     let reply = ChangesReply {
         complete_to: list.after,
         revision: usage.revision,
@@ -143,7 +143,7 @@ pub(crate) fn page(
         list,
         pattern: (pattern != Pattern::ALL).then_some(pattern),
         usage,
-        history_start: totals.history_start,
+        history_start: totals.feed_start(),
         deletions_after,
         last_deletions: deletions.iter().map(|next| (&next.scroll[..], next.revision)).collect(),
         earlier_revisions: HashMap::new(),
@@ -170,14 +170,14 @@ impl Deletions<'_> {
     /// The first revision after which all deletions are recorded, and take at most half the rows.
     fn resumable_from(&self) -> Result<u64, StateError> {
         match self.totals.deletions.checked_sub(DELETIONS_KEPT / 2 + 1) {
-            Some(number) => self.revision(number),
+            Some(number) => Ok(self.revision(number)?.max(self.totals.since)),
             None => Ok(self.totals.since),
         }
     }
 
     /// Whether the history or these rows have all deletions after a revision.
     fn are_known_after(&self, revision: u64) -> Result<bool, StateError> {
-        if revision >= self.totals.journal_start() {
+        if revision >= self.totals.feed_start() {
             return Ok(true);
         }
         if revision < self.totals.since {

@@ -15,6 +15,7 @@ mod expiry;
 mod moving;
 mod operations;
 mod recording;
+mod recovery;
 mod trial;
 
 use std::sync::Arc;

@@ -128,7 +128,7 @@ fn setting_a_tenant_does_not_change_its_shard() {
         ..tenant("will")
     };
     let keys = vec![key(2, "will", "first"), key(3, "will", "second")];
-    let put = PutTenant { tenant: Some(requested.clone()), keys };
+    let put = PutTenant { tenant: Some(requested.clone()), keys, ..PutTenant::default() };
     assert_eq!(meta.run(Action::SetTenant(put.clone())).status(), MetaStatus::MetaOk);
     let TenantRecord { shard, created_ms, generation, .. } = before;
     let expected = TenantRecord { shard, created_ms, generation, ..requested };
@@ -137,7 +137,8 @@ fn setting_a_tenant_does_not_change_its_shard() {
     let epoch = meta.directory().epoch;
     assert_eq!(meta.run(Action::SetTenant(put)).status(), MetaStatus::MetaOk);
     assert_eq!(meta.directory().epoch, epoch, "the directory is unchanged");
-    let unknown = PutTenant { tenant: Some(tenant("nobody")), keys: Vec::new() };
+    let unknown =
+        PutTenant { tenant: Some(tenant("nobody")), keys: Vec::new(), ..PutTenant::default() };
     assert_eq!(meta.refused(Action::SetTenant(unknown)).0, MetaStatus::MetaNotFound);
 }
 

@@ -149,7 +149,7 @@ pub fn tenant(id: &str) -> TenantRecord {
 }
 
 pub fn add(id: &str, keys: Vec<KeyRecord>) -> Action {
-    Action::AddTenant(PutTenant { tenant: Some(tenant(id)), keys })
+    Action::AddTenant(PutTenant { tenant: Some(tenant(id)), keys, ..PutTenant::default() })
 }
 
 pub fn join(node: NodeRecord) -> Action {

@@ -382,7 +382,12 @@ fn records_match_the_golden_bytes() {
     let bytes = [0x08, 9, 0x40, 1, 0x48, 1, 0x50, 1, 0x58, 4, 0x60, 1, 0x68, 2];
     assert_eq!(node.encode_to_vec(), bytes);
     let gone = Record {
-        entity: Some(Is::RemovedNode(RemovedNode { id: 4, name: "n".into(), removed_ms: 3 })),
+        entity: Some(Is::RemovedNode(RemovedNode {
+            id: 4,
+            name: "n".into(),
+            removed_ms: 3,
+            lost: false,
+        })),
         removed: false,
     };
     assert_eq!(gone.encode_to_vec(), [0x32, 7, 0x08, 4, 0x12, 1, b'n', 0x18, 3]);

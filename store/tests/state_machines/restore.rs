@@ -260,6 +260,7 @@ fn from_backup(id: &str) -> RestoreTenant {
         ],
         salts: vec![vec![9; 32].into(), vec![8; 32].into()],
         all_keys_or_none: false,
+        dead_shards: Vec::new(),
     }
 }
 
@@ -289,7 +290,7 @@ fn a_tenant_is_disabled_until_it_is_completely_restored() {
     };
     let (status, reason) = meta.refused(Action::PatchTenant(enable.clone()));
     assert!(status == MetaStatus::MetaExists && reason.contains("being restored"), "{reason}");
-    let set = PutTenant { tenant: Some(tenant("will")), keys: Vec::new() };
+    let set = PutTenant { tenant: Some(tenant("will")), keys: Vec::new(), ..PutTenant::default() };
     assert_eq!(meta.refused(Action::SetTenant(set)).0, MetaStatus::MetaExists);
 
     meta.reopen();

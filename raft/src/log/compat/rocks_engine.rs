@@ -82,6 +82,18 @@ impl RocksEngine {
         Ok((Self { db, blob_gc, has_deleted, last_compaction: Mutex::default() }, writer))
     }
 
+    /// Opens the database in `path` without changing any file.
+    pub(in crate::log) fn open_read_only(path: &Path) -> Result<Self, EngineError> {
+        let options = LogOptions::default();
+        let db = DB::open_for_read_only(&database_options(&options), path, false);
+        Ok(Self {
+            db: Arc::new(db.map_err(classify)?),
+            blob_gc: BlobGc::new(options.blobs()),
+            has_deleted: Arc::default(),
+            last_compaction: Mutex::default(),
+        })
+    }
+
     /// Compacts the database to reclaim the space of deleted rows, which otherwise happens only
     /// after further writes. This writes little, since large entries in blob files are not
     /// rewritten.

@@ -58,7 +58,7 @@ pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Response
         return Err(ApiError::TenantTaken { tenant: id });
     }
     let key = keys::new_key(call, &id, &secret, Role::ReadWrite)?;
-    let put = PutTenant { tenant: Some(tenant), keys: vec![key] };
+    let put = PutTenant { tenant: Some(tenant), keys: vec![key], ..PutTenant::default() };
     let tenant = propose_for_tenant(call, Action::AddTenant(put), "add tenant", &id).await?;
     let (data_dir, status) = (data_dir(&tenant), status(&tenant));
     let added = AddResponse { tenant_id: &id, api_key: secret.expose(), data_dir, status };

@@ -11,7 +11,7 @@ use ranch_proto::schema::{
 use ranch_proto::versions::Feature;
 
 use super::keys::check_key;
-use super::tenants::{check_tenant, find_usable};
+use super::tenants::{check_tenant, choose_shard, find_usable};
 use super::{Plan, Refusal, put};
 
 /// Length of the digest that identifies a backup.
@@ -48,7 +48,7 @@ pub(super) fn begin(
         }
         keys => keys?,
     };
-    let GroupId(shard) = ring.shard_for_new_tenant(&tenant.id);
+    let GroupId(shard) = choose_shard(directory, ring, &tenant.id, &request.dead_shards);
     let restored = Some(RestoredFrom { complete: false, ..from });
     let tenant = TenantRecord {
         shard,

@@ -24,7 +24,7 @@ pub(super) fn add(
     if directory.tenants.contains_key(&tenant.id) {
         return Err(Refusal::exists(format!("there is a tenant {} already", tenant.id)));
     }
-    let GroupId(shard) = ring.shard_for_new_tenant(&tenant.id);
+    let GroupId(shard) = choose_shard(directory, ring, &tenant.id, &request.dead_shards);
     // Every change has its own epoch, so no two tenants have the same generation.
     let generation = directory.epoch + 1;
     let tenant = TenantRecord {
@@ -40,6 +40,21 @@ pub(super) fn add(
     };
     let keys = new_keys(directory, &tenant.id, request.keys, stamp_ms)?;
     Ok(with_keys(tenant, keys))
+}
+
+/// The shard that the ring assigns to a new tenant, or the next one on the ring that is not dead.
+pub(super) fn choose_shard(
+    directory: &Directory,
+    ring: &ShardRing,
+    tenant: &str,
+    dead_shards: &[u32],
+) -> GroupId {
+    let first = ring.shard_for_new_tenant(tenant);
+    let living = directory.shards.keys().copied().filter(|shard| !dead_shards.contains(&shard.0));
+    if !dead_shards.contains(&first.0) || living.clone().next().is_none() {
+        return first;
+    }
+    ShardRing::new(living).shard_for_new_tenant(tenant)
 }
 
 /// Replaces the settings of a tenant, but not its shard and creation time. Adds those keys that the

@@ -1,0 +1,116 @@
+//! The nodes that a recovery has given up. This node neither calls them nor accepts their calls.
+//!
+//! The list is in a file, because it must be in force before the node has a current directory.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use parking_lot::Mutex;
+use ranch_net::link::Links;
+use ranch_proto::NodeId;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use crate::error::NodeError;
+use crate::storage::identity::{file_error, replace_file};
+
+pub(super) const FILE: &str = "recovery.toml";
+const VERSION: u32 = 1;
+
+/// The contents of the file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct FenceState {
+    version: u32,
+    pub(super) lost: BTreeSet<u32>,
+    /// The nodes that restart the meta group together. Empty once the directory has the result.
+    pub(super) survivors: BTreeSet<u32>,
+}
+
+pub(crate) struct Fence {
+    path: PathBuf,
+    state: watch::Sender<FenceState>,
+    /// Held while the file is written.
+    writing: Mutex<()>,
+}
+
+impl Fence {
+    /// Reads the file in the data directory `dir`. Without a file, no node is lost.
+    pub(crate) fn open(dir: &Path) -> Result<Self, NodeError> {
+        let path = dir.join(FILE);
+        let state = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                FenceState { version: VERSION, lost: BTreeSet::new(), survivors: BTreeSet::new() }
+            }
+            read => {
+                let bytes = read.map_err(file_error("read", &path))?;
+                toml::from_slice(&bytes).map_err(|error| NodeError::RecoveryFile {
+                    path: path.clone(),
+                    detail: error.message().to_owned(),
+                })?
+            }
+        };
+        if state.version != VERSION {
+            return Err(NodeError::IdentityVersion { path, found: state.version, known: VERSION });
+        }
+        Ok(Self { path, state: watch::Sender::new(state), writing: Mutex::default() })
+    }
+
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
+        self.state.borrow().lost.contains(&node.0)
+    }
+
+    /// Returns when a node is fenced.
+    pub(crate) fn wait_for(&self, node: NodeId) -> impl Future<Output = ()> + use<> {
+        let mut states = self.state.subscribe();
+        async move {
+            // Fails only if this node has stopped.
+            let _ = states.wait_for(|state| state.lost.contains(&node.0)).await;
+        }
+    }
+
+    /// Closes the links to all fenced nodes.
+    pub(crate) fn disconnect(&self, links: &Links) {
+        for node in self.state().lost {
+            links.remove_peer(NodeId(node));
+        }
+    }
+
+    /// Fences further nodes, durably. With `survivors`, the meta group must restart on one of them.
+    pub(crate) fn add(&self, lost: &[u32], survivors: &[u32]) -> Result<(), NodeError> {
+        self.change(|state| {
+            state.lost.extend(lost);
+            state.survivors.extend(survivors);
+            state.survivors.retain(|node| !state.lost.contains(node));
+        })
+    }
+
+    /// Records that the meta group works again.
+    pub(super) fn finish(&self) -> Result<(), NodeError> {
+        self.change(|state| state.survivors.clear())
+    }
+
+    pub(super) fn state(&self) -> FenceState {
+        self.state.borrow().clone()
+    }
+
+    /// Waits until the meta group must restart.
+    pub(super) async fn pending(&self) -> FenceState {
+        // Cannot fail, because `self` has the sender.
+        let _ = self.state.subscribe().wait_for(|state| !state.survivors.is_empty()).await;
+        self.state()
+    }
+
+    fn change(&self, change: impl FnOnce(&mut FenceState)) -> Result<(), NodeError> {
+        let _writing = self.writing.lock();
+        let mut state = self.state();
+        change(&mut state);
+        if state != *self.state.borrow() {
+            // A struct of numbers always has a TOML form.
+            replace_file(&self.path, toml::to_string(&state).unwrap_or_default().as_bytes())?;
+            self.state.send_replace(state);
+        }
+        Ok(())
+    }
+}

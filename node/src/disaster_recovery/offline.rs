@@ -1,0 +1,238 @@
+//! `ranch recover` on a stopped node, for a meta group without a majority.
+//!
+//! The command only copies the node's data and fences the lost nodes. The node does the rest when
+//! it starts, together with the other survivors, whose logs may be more advanced than its own.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ranch_net::link::{Lane, Links};
+use ranch_proto::atomic_file::sync_dir;
+use ranch_proto::directory::Directory;
+use ranch_proto::schema::{LogId, RecoveryPlan, ReplicaLog, ReplicaSet, Survey, SurveyRequest};
+use ranch_proto::{GroupId, NodeId};
+
+use super::fence::{self, Fence};
+use super::{plan, survey};
+use crate::error::NodeError;
+use crate::membership::removed_node::{self, probe};
+use crate::options::NodeOptions;
+use crate::storage::identity::file_error;
+use crate::storage::stopped::StoppedNode;
+
+/// The files and folders of a data directory that a recovery changes, or that must match these.
+const KEPT: [&str; 5] = ["log", "state", "identity.toml", "replicas.toml", "recovery.toml"];
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a recovery is not possible on this node.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error("no node is named {name}: the ranch has {known}")]
+    UnknownNode { name: String, known: String },
+    #[error("{reason}")]
+    Refused { reason: String },
+    #[error(
+        "the meta group keeps its majority with {nodes}, so nothing was changed: start these \
+         nodes, then recover shards without a majority with `ranch recover --lost NODE,NODE`"
+    )]
+    HasMajority { nodes: String },
+}
+
+/// A planned recovery. The node cannot start while this exists.
+pub struct OfflineRecovery {
+    node: StoppedNode,
+    fence: Fence,
+    /// The directory with everything in the node's log.
+    pub directory: Directory,
+    pub plan: RecoveryPlan,
+    /// The survivors that do not run. The plan does not know how advanced their replicas are.
+    pub stopped_survivors: Vec<u32>,
+}
+
+impl OfflineRecovery {
+    /// Plans a recovery without changing anything. `lost` has names or ids; if it is empty, all
+    /// nodes that do not answer are lost. Blocks on the disk.
+    pub async fn plan(options: &NodeOptions, lost: &[String]) -> Result<Self, RecoveryError> {
+        let own = NodeId(options.node.id);
+        let node = StoppedNode::open(&options.node)?;
+        node.check_usable()?;
+        let (fence, directory) = (Fence::open(&node.dir)?, node.directory()?);
+        let links = crate::node::links(options);
+        links.options().cluster_id.write().clone_from(&node.identity.cluster_id);
+        for (id, record) in directory.nodes.iter().filter(|(id, _)| **id != own) {
+            links.add_peer(*id, &record.addr);
+        }
+        fence.disconnect(&links);
+
+        let named = lost.iter().map(|name| find(&directory, name));
+        let named = named.collect::<Result<Vec<u32>, _>>()?;
+        let running = running_nodes(&links, &directory, &node).await?;
+        let answering: Vec<u32> =
+            named.iter().copied().filter(|id| *id == own.0 || running.contains(id)).collect();
+        if !answering.is_empty() {
+            let reason = survey::not_lost(&directory, &answering);
+            return Err(RecoveryError::Refused { reason });
+        }
+        // A repeated command keeps the survivors of the first one.
+        let earlier = fence.state().survivors;
+        let is_silent = |id: &u32| *id != own.0 && !running.contains(id) && !earlier.contains(id);
+        let is_lost = |id: &u32| {
+            fence.contains(NodeId(*id)) || named.contains(id) || named.is_empty() && is_silent(id)
+        };
+        let (lost, survivors): (Vec<u32>, Vec<u32>) =
+            directory.nodes.keys().map(|id| id.0).partition(is_lost);
+
+        let (mut surveys, mut stopped_survivors) = (vec![node.survey()?], Vec::new());
+        surveys[0].fenced = fence.state().lost.into_iter().collect();
+        for &id in survivors.iter().filter(|id| **id != own.0) {
+            if running.contains(&id) {
+                surveys.push(fetch_survey(&links, &directory, id, &lost).await?);
+            } else {
+                surveys.push(assumed_survey(&directory, NodeId(id), &surveys[0]));
+                stopped_survivors.push(id);
+            }
+        }
+        let mut plan = plan::plan(&directory, &lost, &surveys);
+        if lost.is_empty() && survivors.len() == 1 {
+            plan = RecoveryPlan::default();
+        } else if plan.meta.is_none() && earlier.is_empty() {
+            let nodes = survey::names(&directory, &survivors);
+            return Err(RecoveryError::HasMajority { nodes });
+        }
+        Ok(Self { node, fence, directory, plan, stopped_survivors })
+    }
+
+    /// Makes the node recover when it starts. Returns the folder with a copy of its data as it is
+    /// now; `None` if an earlier command has made that, or if there is nothing to do.
+    pub fn carry_out(&self) -> Result<Option<PathBuf>, RecoveryError> {
+        let Some(recover) = &self.plan.recover else { return Ok(None) };
+        let is_repeated = !self.fence.state().survivors.is_empty();
+        let copy = if is_repeated { None } else { Some(keep_copy(&self.node.dir)?) };
+        let nodes: Vec<u32> = self.directory.nodes.keys().map(|id| id.0).collect();
+        self.fence.add(&recover.lost, &nodes)?;
+        // Root may have a umask that hides the file from the node. Other users cannot give it away.
+        if let Ok(dir) = fs::metadata(&self.node.dir) {
+            let _ = chown(self.node.dir.join(fence::FILE), Some(dir.uid()), Some(dir.gid()));
+        }
+        Ok(copy)
+    }
+}
+
+fn find(directory: &Directory, name: &str) -> Result<u32, RecoveryError> {
+    directory.find_any_node(name).map(|id| id.0).ok_or_else(|| {
+        let all: Vec<u32> = directory.nodes.keys().map(|id| id.0).collect();
+        RecoveryError::UnknownNode { name: name.to_owned(), known: survey::names(directory, &all) }
+    })
+}
+
+/// The other nodes that run with data of this ranch. Fails if they continue without this node.
+async fn running_nodes(
+    links: &Links,
+    directory: &Directory,
+    node: &StoppedNode,
+) -> Result<Vec<u32>, RecoveryError> {
+    let own = NodeId(node.identity.node);
+    let others = directory.nodes.keys().filter(|id| **id != own);
+    let probes = others.map(|&id| async move {
+        let reply = probe(links, id, survey::PROBE_TIMEOUT).await?;
+        (reply.node == id.0 && reply.cluster_id == node.identity.cluster_id).then_some(reply)
+    });
+    let replies: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+    if replies.iter().any(|reply| reply.lost) {
+        return Err(removed_node::lost_error(own, &node.dir).into());
+    }
+    if replies.iter().any(|reply| reply.removed) || !directory.nodes.contains_key(&own) {
+        return Err(NodeError::Removed { id: own }.into());
+    }
+    Ok(replies.into_iter().map(|reply| reply.node).collect())
+}
+
+async fn fetch_survey(
+    links: &Links,
+    directory: &Directory,
+    node: u32,
+    lost: &[u32],
+) -> Result<Survey, RecoveryError> {
+    if let Some(link) = links.get(NodeId(node), Lane::Data) {
+        // Without a connection, the survey reports the error.
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, link.connected()).await;
+    }
+    let request = SurveyRequest { lost: lost.to_vec(), ..SurveyRequest::default() };
+    let reason = match survey::fetch(links, NodeId(node), &request).await {
+        Ok(survey) if survey.answering.is_empty() => return Ok(survey),
+        Ok(survey) => survey::not_lost(directory, &survey.answering),
+        Err(error) => survey::failure(directory, node, &error),
+    };
+    Err(RecoveryError::Refused { reason })
+}
+
+/// The replicas that the directory assigns to a stopped survivor, with the shortest possible logs.
+fn assumed_survey(directory: &Directory, node: NodeId, own: &Survey) -> Survey {
+    let log = |group: GroupId, replica: u64, voters| ReplicaLog {
+        group: group.0,
+        replica,
+        last: Some(LogId::default()),
+        voters,
+        ..ReplicaLog::default()
+    };
+    let own_meta = own.replicas.iter().find(|log| log.group == GroupId::META.0);
+    let meta = directory.replica_on(node).zip(own_meta);
+    let meta = meta.map(|(replica, own)| log(GroupId::META, replica.0, own.voters.clone()));
+    let shards = directory.shards.iter().filter_map(|(group, shard)| {
+        let replica = directory.replica_of(*group, node).filter(|id| id.0 != shard.adding)?;
+        Some(log(*group, replica.0, vec![ReplicaSet { replicas: shard.replicas.clone() }]))
+    });
+    Survey { node: node.0, replicas: meta.into_iter().chain(shards).collect(), ..Survey::default() }
+}
+
+/// Copies the data of a node to a new folder in its data directory, and returns that folder.
+fn keep_copy(dir: &Path) -> Result<PathBuf, NodeError> {
+    let unfinished = dir.join("before-recovery.new");
+    let mut number = 1;
+    while dir.join(format!("before-recovery-{number}")).exists() {
+        number += 1;
+    }
+    let target = dir.join(format!("before-recovery-{number}"));
+    let copy = || {
+        if unfinished.exists() {
+            fs::remove_dir_all(&unfinished)?;
+        }
+        fs::create_dir(&unfinished)?;
+        for name in KEPT.iter().filter(|name| dir.join(name).exists()) {
+            copy_durably(&dir.join(name), &unfinished.join(name))?;
+        }
+        sync_dir(&unfinished)?;
+        fs::rename(&unfinished, &target)?;
+        sync_dir(dir)
+    };
+    if let Err(error) = copy() {
+        // The incomplete copy may have filled the disk. The first error matters more.
+        let _ = fs::remove_dir_all(&unfinished);
+        return Err(file_error("copy this node's data to", &target)(error));
+    }
+    Ok(target)
+}
+
+fn copy_durably(from: &Path, to: &Path) -> io::Result<()> {
+    if from.is_dir() {
+        fs::create_dir(to)?;
+        for entry in fs::read_dir(from)? {
+            let name = entry?.file_name();
+            copy_durably(&from.join(&name), &to.join(&name))?;
+        }
+        return sync_dir(to);
+    }
+    // RocksDB never changes these files, which hold nearly all rows.
+    let is_immutable = from.extension().is_some_and(|end| end == "sst" || end == "blob");
+    if is_immutable && fs::hard_link(from, to).is_ok() {
+        return Ok(());
+    }
+    fs::copy(from, to)?;
+    File::open(to)?.sync_all()
+}

@@ -1,0 +1,158 @@
+//! Restarts the groups whose most advanced replica is on this node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use ranch_proto::directory::Directory;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::schema::{
+    Command, RecoveryRequest, ShardEntry, ShardRestart, SurveyRequest, TenantGeneration,
+};
+use ranch_proto::versions::Feature;
+use ranch_proto::{GroupId, NodeId};
+use ranch_raft::{GroupCore, ShardGroup};
+use ranch_store::ReadError;
+
+use super::fence::FenceState;
+use super::{coordinator, plan, survey};
+use crate::calls::now_ms;
+use crate::error::NodeError;
+use crate::replicas::Replicas;
+
+/// Time between two steps of the recovery of the meta group.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum tenants in one entry.
+const ENTRY_TENANTS_MAX: usize = 1_000;
+
+/// Completes the recoveries that `ranch recover` has requested on a stopped node. Never returns.
+pub(crate) async fn run(replicas: Arc<Replicas>) {
+    let mut logged = String::new();
+    loop {
+        let pending = replicas.fence.pending().await;
+        if let Err(why) = next_step(&replicas, pending).await
+            && why != logged
+        {
+            tracing::warn!("the recovery waits: {why}");
+            logged = why;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn next_step(replicas: &Replicas, pending: FenceState) -> Result<(), String> {
+    let directory = replicas.context.feed.directory();
+    let is_removed = |node: &u32| directory.read().removed_nodes.contains_key(&NodeId(*node));
+    if pending.lost.iter().all(is_removed) {
+        return replicas.fence.finish().map_err(|error| error.to_string());
+    }
+    let Some(meta) = replicas.core(GroupId::META).filter(|_| !replicas.is_starting()) else {
+        return Ok(());
+    };
+    let lost: Vec<u32> = pending.lost.into_iter().collect();
+    if meta.is_leader() && !meta.status().lost_majority {
+        let plan = coordinator::recover(replicas, &RecoveryRequest { lost, dry_run: false }).await;
+        let refused = plan.map_err(|error| error.to_string())?.refused;
+        return if refused.is_empty() { Ok(()) } else { Err(refused) };
+    }
+    let request =
+        SurveyRequest { lost, fence: true, survivors: pending.survivors.into_iter().collect() };
+    let surveys = survey::collect(replicas, &request.survivors, &request).await?;
+    let plan = plan::plan(&Directory::default(), &request.lost, &surveys);
+    let is_chosen = plan.meta.is_some_and(|chosen| chosen.replicas == [meta.replica().0]);
+    if let Some(recover) = plan.recover.filter(|_| is_chosen) {
+        let restarted = restart(replicas, &meta, recover.term, Vec::new()).await;
+        restarted.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Restarts a shard if its record asks this node's replica to. Returns whether that is done.
+pub(crate) async fn restart_shard(replicas: &Replicas, group: GroupId) -> bool {
+    let Some(shard) = replicas.shard(group) else { return false };
+    let requested = {
+        let directory = replicas.context.feed.directory().read();
+        let is_first = |replicas: &[u64]| replicas.first() == Some(&shard.core().replica().0);
+        let record = directory.shards.get(&group).filter(|record| is_first(&record.replicas));
+        record.and_then(|record| record.restart)
+    };
+    let Some(requested) = requested else { return false };
+    let last = replicas.context.log.last_log_id(group);
+    if last.is_some_and(|last| last.leader_id.term >= requested.term) {
+        return true;
+    }
+    let restarted = match generations(replicas, &shard, requested) {
+        Ok(tenants) => {
+            let restarted = restart(replicas, shard.core(), requested.term, entries(tenants)).await;
+            restarted.map_err(|error| error.to_string())
+        }
+        Err(error) => Err(error.to_string()),
+    };
+    restarted.inspect_err(|error| tracing::error!(%group, "cannot restart: {error}")).is_ok()
+}
+
+async fn restart(
+    replicas: &Replicas,
+    core: &GroupCore,
+    term: u64,
+    entries: Vec<Bytes>,
+) -> Result<(), NodeError> {
+    let group = core.group();
+    let last = replicas.context.log.last_log_id(group);
+    core.restart_alone(last, term, entries).await?;
+    let last = last.map(|last| last.index);
+    tracing::warn!(%group, ?last, "the group has lost its majority and continues from this log");
+    Ok(())
+}
+
+/// The tenants that lost entries may have changed, each with its generation.
+fn generations(
+    replicas: &Replicas,
+    shard: &ShardGroup,
+    restart: ShardRestart,
+) -> Result<BTreeMap<String, u64>, ReadError> {
+    let group = shard.core().group();
+    let mut stored = Vec::new();
+    replicas.context.store.visit_rows(keys::kind_bounds(group, Kind::Usage), |key, _| {
+        stored.extend(keys::read_usage(key).ok().map(str::to_owned));
+        true
+    })?;
+    let mut tenants = BTreeMap::new();
+    for id in stored {
+        if shard.reader().usage(&id)?.revision > 0 {
+            let generation = shard.reader().generation(&id)?;
+            tenants.insert(id, generation);
+        }
+    }
+    let directory = replicas.context.feed.directory().read();
+    for (id, generation) in &mut tenants {
+        // The directory had this tenant and has purged it, but the shard has lost the purge. The
+        // rows of a later generation stay: the directory has lost the creation of that tenant.
+        if !directory.tenants.contains_key(id) && *generation <= restart.epoch {
+            *generation += 1;
+        }
+    }
+    let listed = directory.tenants.values().filter(|tenant| tenant.shard == group.0);
+    tenants.extend(listed.map(|tenant| (tenant.id.clone(), tenant.generation)));
+    Ok(tenants)
+}
+
+/// The entries that make tenants skip the revisions of lost entries.
+fn entries(tenants: BTreeMap<String, u64>) -> Vec<Bytes> {
+    let command = |(tenant, number)| Command {
+        tenant,
+        generation: Some(TenantGeneration { number, purge: false }),
+        skip_revisions: true,
+        ..Command::default()
+    };
+    let commands: Vec<Command> = tenants.into_iter().map(command).collect();
+    let mut entry = ShardEntry::default();
+    (entry.version, entry.stamp_ms) = (Feature::Recovery.since(), now_ms());
+    let encode = |commands: &[Command]| {
+        entry.commands = commands.to_vec();
+        Bytes::from(entry.encode_to_vec())
+    };
+    commands.chunks(ENTRY_TENANTS_MAX).map(encode).collect()
+}

@@ -1,0 +1,131 @@
+//! `ranch recover` lets a ranch continue after the loss of a majority.
+
+#[cfg(feature = "server")]
+mod offline;
+mod plan_text;
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use http::{Method, StatusCode};
+use ranch_api::admin::{RecoverRequest, RecoverResponse};
+
+use super::error::{CliError, CommandError};
+use super::http::{Call, ClientError, Http};
+use super::options::AdminArgs;
+use super::output;
+
+/// Maximum wait until all shards have restarted.
+const RESTART_TIMEOUT: Duration = Duration::from_mins(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const NOTHING_TO_RECOVER: &str = "Nothing to recover: no shard has lost its majority.";
+const NOT_CONFIRMED: &str = "Nothing was changed. Repeat the command with --yes to recover.";
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch recover --name node1 --config /etc/ranch/ranch.toml
+  ranch recover --lost node4,node5 --yes
+
+If most nodes are lost, stop one survivor and use --name on its machine. If `ranch status` shows a
+leader of the meta group, use only --lost; the other shards keep serving. Acknowledged writes may be
+lost, so read the plan before you add --yes. See docs/recovery.md.")]
+pub struct RecoverArgs {
+    /// Name or id of the stopped survivor on this machine, if the meta group has no majority.
+    #[arg(long, value_name = "NODE")]
+    name: Option<String>,
+    /// Names or ids of the lost nodes [default with --name: all nodes that do not answer].
+    #[arg(long, value_name = "NODE,NODE", value_delimiter = ',')]
+    lost: Vec<String>,
+    /// Carry out the plan.
+    #[arg(long)]
+    yes: bool,
+    /// Print the plan as JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum RecoverError {
+    #[error(
+        "the meta group does not answer. If it has lost its majority, stop a surviving node and \
+         run `ranch recover --name NODE` on its machine"
+    )]
+    NoMetaGroup,
+    #[error(
+        "the shards {shards:?} have not restarted yet: see `ranch status` and the logs of their \
+         nodes, then repeat the command"
+    )]
+    StillRestarting { shards: Vec<u32> },
+}
+
+impl CommandError for RecoverError {}
+
+pub async fn run(mut args: RecoverArgs) -> Result<(), CliError> {
+    args.lost = args.lost.iter().map(|name| name.trim().to_owned()).collect();
+    match &args.name {
+        None => online(&args).await,
+        #[cfg(feature = "server")]
+        Some(name) => offline::run(&args, name).await,
+        #[cfg(not(feature = "server"))]
+        Some(_) => Err(CliError::ServerOnly),
+    }
+}
+
+async fn online(args: &RecoverArgs) -> Result<(), CliError> {
+    let (http, _) = args.admin.http()?;
+    let mut plan = request(&http, args, true).await?;
+    print_plan(args, &plan)?;
+    if !plan.needed && plan.restarting.is_empty() {
+        return report(args, NOTHING_TO_RECOVER);
+    }
+    if !args.yes {
+        return report(args, NOT_CONFIRMED);
+    }
+    plan = request(&http, args, false).await?;
+    let deadline = Instant::now() + RESTART_TIMEOUT;
+    while !plan.restarting.is_empty() {
+        if Instant::now() >= deadline {
+            return Err(RecoverError::StillRestarting { shards: plan.restarting }.into());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        plan = request(&http, args, true).await?;
+    }
+    report(args, "Recovered. `ranch status` shows how the shards get their replicas back.")
+}
+
+async fn request(
+    http: &Http,
+    args: &RecoverArgs,
+    dry_run: bool,
+) -> Result<RecoverResponse, CliError> {
+    let path = "/api/v2/admin/cluster/recover".to_owned();
+    let mut call = Call::new(Method::POST, path, "recovering".to_owned());
+    call.headers.push(("accept", "application/json".to_owned()));
+    call.headers.push(("content-type", "application/json".to_owned()));
+    let body = RecoverRequest { lost: args.lost.clone(), dry_run };
+    call.body = serde_json::json!(body).to_string().into();
+    match http.ask_json(&call).await {
+        Err(ClientError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => {
+            Err(RecoverError::NoMetaGroup.into())
+        }
+        response => Ok(response?),
+    }
+}
+
+fn print_plan(args: &RecoverArgs, plan: &RecoverResponse) -> Result<(), CliError> {
+    if args.json {
+        return output::json(plan);
+    }
+    if plan.needed { output::line(&plan_text::render(plan)) } else { Ok(()) }
+}
+
+/// Prints a sentence, which must not mix with JSON.
+fn report(args: &RecoverArgs, text: &str) -> Result<(), CliError> {
+    if args.json {
+        output::notice(text);
+        return Ok(());
+    }
+    output::line(text)
+}

@@ -1,0 +1,68 @@
+//! Access to rows outside of a running node: for `ranch debug` and `ranch recover`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ranch_proto::directory::{Directory, SharedDirectory};
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Bounds};
+use ranch_proto::schema::{SnapshotMeta, Usage};
+use rocksdb::WriteBatch;
+
+use crate::db::applied::{decode_applied, nothing_applied};
+use crate::db::options::StateOptions;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
+use crate::error::StateError;
+use crate::meta::MetaFeed;
+use crate::shard::Clock;
+use crate::state_machine::{Entry, StateMachine};
+
+impl StateStore {
+    /// The last entry that is applied to the stored rows of a group, and the membership then.
+    pub fn applied_meta(&self, group: GroupId) -> Result<SnapshotMeta, StateError> {
+        let row = self.get(&keys::applied(group))?;
+        row.map_or_else(|| Ok(nothing_applied()), |row| decode_applied(&row))
+    }
+
+    /// The stamp of the last command that a shard has applied; 0 if there is none.
+    pub fn last_stamp_ms(&self, group: GroupId) -> Result<u64, StateError> {
+        Ok(Clock::load(self, group)?.stamp_ms())
+    }
+
+    /// Calls `visit` with the key and value of each row in `bounds`, until it returns false.
+    pub fn visit_rows(
+        &self,
+        bounds: Bounds,
+        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StateError> {
+        self.for_each(bounds, |key, value| Ok(visit(key, value)))
+    }
+
+    /// The directory after further entries of the meta group. They are applied to a copy of its
+    /// rows in the empty folder `scratch`. Blocks on the disk.
+    pub fn directory_after(
+        &self,
+        entries: Vec<Entry>,
+        scratch: &Path,
+    ) -> Result<Directory, StateError> {
+        let copy = Self::open(scratch, StateOptions::default())?;
+        let mut batch = WriteBatch::default();
+        self.visit_rows(keys::shard_bounds(GroupId::META), |key, value| {
+            batch.put(key, value);
+            true
+        })?;
+        copy.write(batch)?;
+        let directory = SharedDirectory::default();
+        StateMachine::meta(&copy, MetaFeed::new(Arc::clone(&directory)))?.replay(entries)?;
+        Ok(std::mem::take(&mut *directory.write()))
+    }
+}
+
+/// Decodes the row with the totals of a tenant.
+pub fn decode_usage(row: &[u8]) -> Result<Usage, StateError> {
+    let row = UsageRow::decode(row)?;
+    let mut usage = Usage { history_bytes: row.history_bytes(), ..Usage::default() };
+    row.fill(&mut usage);
+    Ok(usage)
+}

@@ -1,0 +1,32 @@
+//! Continues a tenant after its shard has lost the end of its log.
+
+use ranch_proto::ids::is_tenant_id;
+use ranch_proto::schema::{Command, TenantGeneration, tenant_fence::State};
+
+use super::ShardMachine;
+use super::scroll_executor::generation_of;
+use crate::db::batch::ApplyBatch;
+use crate::error::StateError;
+
+impl ShardMachine {
+    /// Skips the revisions that the lost entries may have used. If these entries purged an earlier
+    /// tenant with the same id, repeats that first.
+    pub(super) fn skip_revisions(
+        &mut self,
+        command: &Command,
+        stamp_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        // A tenant that is held for a move may resume here, so only one without totals is omitted.
+        let fence = self.fences.get(&command.tenant);
+        let has_left = fence.target != 0 && generation_of(command) < fence.floor;
+        if !is_tenant_id(&command.tenant) || has_left || fence.state() == State::Incoming {
+            return Ok(());
+        }
+        if let Some(number) = self.executor.earlier_generation(command)? {
+            let generation = Some(TenantGeneration { number, purge: true });
+            self.purge(&Command { generation, ..command.clone() }, batch)?;
+        }
+        self.executor.skip_revisions(&command.tenant, generation_of(command), stamp_ms)
+    }
+}
