@@ -2,6 +2,7 @@
 
 import { ChangedError, RanchError } from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
+import { Lease, type Lock, type LockOptions } from './lock.js';
 import { encode } from './paths.js';
 import type {
   Batch,
@@ -16,6 +17,7 @@ import type {
   At,
   Change,
   Entry,
+  Expiry,
   Hit,
   Op,
   Options,
@@ -96,27 +98,51 @@ export class Ranch {
       throw error;
     }
     const modified = answer.headers.get('last-modified');
-    const scroll = { path, text: answer.text, revision: revision(answer) };
+    const ttlS = Number(answer.headers.get('x-ranch-ttl'));
+    const scroll = { path, text: answer.text, revision: revision(answer), ...(ttlS && { ttlS }) };
     return modified ? { ...scroll, modified: new Date(modified) } : scroll;
   }
 
   /**
    * Replaces a scroll and returns its revision. An empty text deletes it. Throws a `ChangedError` if
-   * the scroll does not have the revision `ifRevision`.
+   * the scroll does not have the revision `ifRevision`. With `keepTtl`, it keeps its expiry.
    */
-  async write(path: string, text: string, options: Options & Condition = {}): Promise<number> {
+  async write(path: string, text: string, options: Options & Condition & Expiry & { keepTtl?: boolean } = {}): Promise<number> {
     // A request without a body would delete the scroll.
     if (text === undefined || text === null) throw new TypeError(`the text is ${text}`);
-    const request = this.#request('PUT', `write/${encode(path)}`, options);
+    const expiry = { ttl_s: options.ttlS, keep_ttl: options.keepTtl || undefined };
+    const request = this.#request('PUT', `write/${encode(path)}`, options, expiry);
     const headers = { ...condition(options), 'Content-Type': 'text/plain; charset=utf-8' };
     return revision(await this.#once({ ...request, headers, body: text }, options));
   }
 
   /** Appends to a scroll and returns its revision. Creates the scroll if there is none. */
-  async append(path: string, text: string, options: Options = {}): Promise<number> {
+  async append(path: string, text: string, options: Options & Expiry = {}): Promise<number> {
     // `insert` replaces the scroll for tenants with the profile `memory`.
-    const [result] = await this.batch([{ op: 'append', path, text }], options);
+    const [result] = await this.batch([{ op: 'append', path, text, ttlS: options.ttlS }], options);
     return result?.revision ?? 0;
+  }
+
+  /** Lets a scroll expire in `ttlS` seconds, or never with 0. Returns whether there is one. */
+  async touch(path: string, ttlS: number, options: Options & Condition = {}): Promise<boolean> {
+    const request = this.#request('POST', `touch/${encode(path)}`, options, { ttl_s: ttlS });
+    const headers = condition(options);
+    const answer = await this.#transport.exchange({ ...request, headers }, options.signal);
+    if (answer.status < 400) return true;
+    const error = refused(answer);
+    if (error.status === 404 && error.kind === 'no-scroll') return false;
+    throw error;
+  }
+
+  /**
+   * Calls `work` while holding a lock, and returns its result. The lock is the scroll at `path`,
+   * which is renewed meanwhile. Throws a `LockTimeoutError` if it is not free within `waitS`, and a
+   * `LockLostError` after work that has lost it.
+   */
+  async lock<T>(path: string, work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
+    const lease = new Lease(this, path, options);
+    await lease.acquire(options);
+    return lease.hold(work);
   }
 
   /**
@@ -139,7 +165,7 @@ export class Ranch {
       }
       if (after === text) return revision;
       try {
-        return await this.write(path, after, { ...options, ifRevision: revision });
+        return await this.write(path, after, { ...options, ifRevision: revision, keepTtl: Boolean(scroll?.ttlS) });
       } catch (error) {
         if (!(error instanceof ChangedError) || performance.now() > deadline) throw error;
       }
@@ -168,6 +194,7 @@ export class Ranch {
       size: item.size,
       revision: item.revision,
       modified: new Date(item.modified),
+      ...(item.ttl_s && { ttlS: item.ttl_s }),
     });
     const request = this.#request('GET', path, options, { after: options.after });
     return this.#pages(request, LIST_PAGE, options, convert);
@@ -186,6 +213,7 @@ export class Ranch {
       c: op.path,
       text: 'text' in op ? op.text : undefined,
       if_rev: checked(op.ifRevision),
+      ttl_s: 'ttlS' in op ? checked(op.ttlS, 'ttlS must be a number of seconds') : undefined,
     }));
     const request = {
       method: 'POST',
@@ -198,7 +226,7 @@ export class Ranch {
       ? await this.#transport.success(request, signal)
       : await this.#once(request, options);
     const { results }: Batch = JSON.parse(answer.text);
-    return results;
+    return results.map(({ ttl_s: ttlS, ...result }) => (ttlS ? { ...result, ttlS } : result));
   }
 
   /**
@@ -297,6 +325,7 @@ export class Ranch {
       op: item.op,
       size: item.bytes,
       modified: new Date(item.modified),
+      ...(item.cause && { cause: item.cause }),
     });
     return this.#pages(request, SEARCH_PAGE, options, convert);
   }
@@ -372,12 +401,10 @@ function condition({ ifRevision }: Condition): Record<string, string> {
   return checked(ifRevision) ? { 'If-Match': `"${ifRevision}"` } : { 'If-None-Match': '*' };
 }
 
-/** JSON turns NaN and Infinity into null, which would remove the condition from a write. */
-function checked(ifRevision: number | undefined): number | undefined {
-  if (typeof ifRevision === 'number' && !Number.isFinite(ifRevision)) {
-    throw new TypeError(`ifRevision must be a revision, not ${ifRevision}`);
-  }
-  return ifRevision;
+/** JSON turns NaN and Infinity into null, which would remove the condition or expiry of a write. */
+function checked(value: number | undefined, rule = 'ifRevision must be a revision'): number | undefined {
+  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${rule}, not ${value}`);
+  return value;
 }
 
 function revision({ headers }: Answer): number {
@@ -404,5 +431,6 @@ function toChange({ p, coordinate, bytes, modified, text, ...change }: WatchChan
     modified: new Date(modified),
     ...(text !== undefined && { text }),
     ...(change.cursor !== undefined && { cursor: change.cursor }),
+    ...(change.cause && { cause: change.cause }),
   };
 }

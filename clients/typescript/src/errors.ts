@@ -54,6 +54,16 @@ export class UnavailableError extends RanchError {
   outcomeUnknown = false;
 }
 
+/** Somebody else has held a lock for all of `waitS`. */
+export class LockTimeoutError extends RanchError {
+  override name = 'LockTimeoutError';
+}
+
+/** A lock has ended before its work did, so somebody else may have acquired it. */
+export class LockLostError extends RanchError {
+  override name = 'LockLostError';
+}
+
 /** Makes an error of an answer that is not a success. */
 export function refusal(status: number, contentType: string, text: string): RanchError {
   let problem: Problem = {};

@@ -3,12 +3,23 @@
 /** A revision, or a time. */
 export type At = number | Date;
 
+/** Why a scroll was changed, unless a client wrote or deleted it. */
+export type Cause = 'expiry' | 'move' | 'copy' | 'restore';
+
+/** The expiry of a scroll that is written. */
+export interface Expiry {
+  /** Seconds until it expires; 0 for never. By default, only an append keeps an earlier expiry. */
+  ttlS?: number;
+}
+
 /** A text and its revision. */
 export interface Scroll {
   path: string;
   text: string;
   revision: number;
   modified?: Date;
+  /** Seconds until the scroll expires, if it does. */
+  ttlS?: number;
 }
 
 /** A scroll in a list. */
@@ -17,6 +28,8 @@ export interface Entry {
   size: number;
   revision: number;
   modified: Date;
+  /** Seconds until the scroll expires, if it does. */
+  ttlS?: number;
 }
 
 /** A phext, which is a named set of scrolls. */
@@ -46,6 +59,7 @@ export interface Version {
   op: 'write' | 'append' | 'delete';
   size: number;
   modified: Date;
+  cause?: Cause;
 }
 
 /** A change of a scroll. */
@@ -60,6 +74,7 @@ export interface Change {
   text?: string;
   /** A new watch continues after this change with `since: change.cursor ?? change.revision`. */
   cursor?: string;
+  cause?: Cause;
 }
 
 interface Target {
@@ -71,7 +86,7 @@ interface Target {
 
 /** An operation of a batch. Writing an empty text deletes the scroll. */
 export type Op =
-  ({ op: 'read' | 'delete' } & Target) | ({ op: 'write' | 'append'; text: string } & Target);
+  ({ op: 'read' | 'delete' } & Target) | ({ op: 'write' | 'append'; text: string } & Target & Expiry) | ({ op: 'touch'; ttlS: number } & Target);
 
 /** The result of one operation of a batch. */
 export interface Result {
@@ -82,6 +97,8 @@ export interface Result {
   text?: string;
   /** Why the operation failed. */
   error?: string;
+  /** Seconds until the scroll expires, if it does. */
+  ttlS?: number;
 }
 
 /** Options of every method. */

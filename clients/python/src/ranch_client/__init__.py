@@ -5,7 +5,15 @@
 """
 
 from ._async import AsyncRanch
-from ._errors import ChangedError, GoneError, RanchError, UnavailableError
+from ._errors import (
+    ChangedError,
+    GoneError,
+    LockLostError,
+    LockTimeoutError,
+    RanchError,
+    UnavailableError,
+)
+from ._lock import Lock
 from ._paths import canonical
 from ._sync import Ranch
 from ._types import (
@@ -19,6 +27,7 @@ from ._types import (
     Read,
     Result,
     Scroll,
+    Touch,
     Version,
     Write,
 )
@@ -32,6 +41,9 @@ __all__ = [
     "Entry",
     "GoneError",
     "Hit",
+    "Lock",
+    "LockLostError",
+    "LockTimeoutError",
     "Op",
     "Phext",
     "Ranch",
@@ -39,6 +51,7 @@ __all__ = [
     "Read",
     "Result",
     "Scroll",
+    "Touch",
     "UnavailableError",
     "Version",
     "Write",

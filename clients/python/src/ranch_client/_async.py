@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import anyio
@@ -10,6 +11,7 @@ import httpx
 
 from . import _operations
 from ._events import SILENCE_MAX_S, Follower
+from ._lock import Lease
 from ._operations import Operations, Pages
 from ._steps import Pause, Reply, Request, Steps
 
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
+    from ._lock import Lock
     from ._operations import At, Order
     from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
 
@@ -75,13 +78,50 @@ class AsyncRanch:
         *,
         phext: str | None = None,
         if_revision: int | None = None,
+        ttl_s: int | None = None,
     ) -> int:
         """See `Ranch.write`."""
-        return await self._run(self._operations.write(path, text, phext, if_revision))
+        return await self._run(self._operations.write(path, text, phext, if_revision, ttl_s))
 
-    async def append(self, path: str, text: str, *, phext: str | None = None) -> int:
+    async def append(
+        self, path: str, text: str, *, phext: str | None = None, ttl_s: int | None = None
+    ) -> int:
         """See `Ranch.append`."""
-        return await self._run(self._operations.append(path, text, phext))
+        return await self._run(self._operations.append(path, text, phext, ttl_s))
+
+    async def touch(
+        self, path: str, ttl_s: int, *, phext: str | None = None, if_revision: int | None = None
+    ) -> bool:
+        """See `Ranch.touch`."""
+        return await self._run(self._operations.touch(path, ttl_s, phext, if_revision))
+
+    @asynccontextmanager
+    async def lock(
+        self, path: str, *, ttl_s: int = 15, wait_s: float | None = None, phext: str | None = None
+    ) -> AsyncIterator[Lock]:
+        """See `Ranch.lock`. A task renews the lock, so the block must not stall the event loop."""
+        lease = Lease(self._operations, path, ttl_s, phext)
+        lock = await self._run(lease.acquire(wait_s))
+        failure: Exception | None = None
+
+        async def keep() -> None:
+            while pause := lease.pause():
+                await anyio.sleep(pause)
+                await self._run(lease.renew())
+
+        try:
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(keep)
+                try:
+                    yield lock
+                except Exception as error:  # noqa: BLE001 (the task group would wrap it)
+                    failure = error
+                tasks.cancel_scope.cancel()
+        finally:
+            with anyio.CancelScope(shield=True):
+                lost = await self._run(lease.release())
+        if failure := failure or lost:
+            raise failure
 
     async def edit(
         self,

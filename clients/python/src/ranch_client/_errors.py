@@ -48,6 +48,14 @@ class UnavailableError(RanchError):
     outcome_unknown = False
 
 
+class LockTimeoutError(RanchError):
+    """Somebody else has held a lock for all of `wait_s`."""
+
+
+class LockLostError(RanchError):
+    """A lock has ended before its block did, so somebody else may have acquired it."""
+
+
 def refusal(response: httpx.Response) -> RanchError:
     """Make an error of an answer that is not a success."""
     problem: dict[str, Any] = {}

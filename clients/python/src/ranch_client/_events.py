@@ -101,4 +101,5 @@ class Follower:
             modified=parse_time(change["modified"]),
             text=change.get("text"),
             cursor=change.get("cursor"),
+            cause=change.get("cause"),
         )

@@ -24,6 +24,7 @@ from ._types import (
     Read,
     Result,
     Scroll,
+    Touch,
     Version,
     Write,
 )
@@ -48,7 +49,7 @@ _SEARCH_PAGE = 100
 _EMPTY_PAGES_MAX = 10
 # With longer pauses, an edit hardly succeeds while others change the scroll all the time.
 _EDIT_PAUSE_MAX_S = 0.1
-_NAMES = {Read: "read", Write: "write", Append: "append", Delete: "delete"}
+_NAMES = {Read: "read", Write: "write", Append: "append", Touch: "touch", Delete: "delete"}
 
 
 class Pages(Generic[T]):
@@ -123,6 +124,7 @@ class Operations:
                 text=response.content.decode(),
                 revision=_revision(response),
                 modified=parsedate_to_datetime(modified) if modified else None,
+                ttl_s=int(ttl) if (ttl := response.headers.get("x-ranch-ttl")) else None,
             )
         error = refusal(response)
         if error.status == _NOT_FOUND and error.kind == "no-scroll":
@@ -130,23 +132,46 @@ class Operations:
         raise error
 
     def write(
-        self, path: str, text: str, phext: str | None, if_revision: int | None = None
+        self,
+        path: str,
+        text: str,
+        phext: str | None,
+        if_revision: int | None = None,
+        ttl_s: int | None = None,
+        *,
+        keep_ttl: bool = False,
     ) -> Steps[int]:
         """Replace a scroll."""
         headers = _condition(if_revision)
-        request = Request(
-            "PUT", f"write/{encode(path)}", self.params(phext), headers, text.encode()
-        )
+        ttl = None if ttl_s is None else str(ttl_s)
+        params = self.params(phext, ttl_s=ttl, keep_ttl="true" if keep_ttl else None)
+        request = Request("PUT", f"write/{encode(path)}", params, headers, text.encode())
         response = yield from success(request.once(), self.patience)
         return _revision(response)
 
-    def append(self, path: str, text: str, phext: str | None) -> Steps[int]:
+    def append(
+        self, path: str, text: str, phext: str | None, ttl_s: int | None = None
+    ) -> Steps[int]:
         """Append to a scroll.
 
         Uses a batch because `insert` replaces the scroll for tenants with the profile `memory`.
         """
-        results = yield from self.batch([Append(path, text, phext)], atomic=True)
+        results = yield from self.batch([Append(path, text, phext, ttl_s=ttl_s)], atomic=True)
         return results[0].revision
+
+    def touch(
+        self, path: str, ttl_s: int, phext: str | None, if_revision: int | None
+    ) -> Steps[bool]:
+        """Set the expiry of a scroll. Doing this twice does no harm."""
+        params = self.params(phext, ttl_s=str(ttl_s))
+        request = Request("POST", f"touch/{encode(path)}", params, _condition(if_revision))
+        response = yield from exchange(request, self.patience)
+        if response.is_success:
+            return True
+        error = refusal(response)
+        if error.status == _NOT_FOUND and error.kind == "no-scroll":
+            return False
+        raise error
 
     def delete(self, path: str, phext: str | None, if_revision: int | None) -> Steps[bool]:
         """Delete a scroll."""
@@ -168,7 +193,8 @@ class Operations:
             if after == before:
                 return revision
             try:
-                return (yield from self.write(path, after, phext, revision))
+                expires = bool(scroll and scroll.ttl_s)
+                return (yield from self.write(path, after, phext, revision, keep_ttl=expires))
             except ChangedError:
                 if time.monotonic() > deadline:
                     raise
@@ -186,7 +212,13 @@ class Operations:
         response = yield from success(request, self.patience)
         answer: schema.Batch = response.json()
         return [
-            Result(item["status"], item["revision"], item.get("text"), item.get("error"))
+            Result(
+                item["status"],
+                item["revision"],
+                item.get("text"),
+                item.get("error"),
+                item.get("ttl_s"),
+            )
             for item in answer["results"]
         ]
 
@@ -197,6 +229,7 @@ class Operations:
             "c": op.path,
             "text": getattr(op, "text", None),
             "if_rev": op.if_revision,
+            "ttl_s": getattr(op, "ttl_s", None),
         }
         return {name: value for name, value in given.items() if value is not None}
 
@@ -215,7 +248,9 @@ class Operations:
 
         def entry(item: schema.ListResult) -> Entry:
             modified = parse_time(item["modified"])
-            return Entry(item["coordinate"], item["size"], item["revision"], modified)
+            return Entry(
+                item["coordinate"], item["size"], item["revision"], modified, item.get("ttl_s")
+            )
 
         request = Request("GET", path, self.params(phext, after=after))
         return self._pages(request, entry, limit=limit)
@@ -253,7 +288,7 @@ class Operations:
 
         def version(item: schema.HistoryResult) -> Version:
             modified = parse_time(item["modified"])
-            return Version(item["revision"], item["op"], item["bytes"], modified)
+            return Version(item["revision"], item["op"], item["bytes"], modified, item.get("cause"))
 
         request = Request("GET", f"history/{encode(path)}", self.params(phext))
         return self._pages(request, version, page=_SEARCH_PAGE, limit=limit)

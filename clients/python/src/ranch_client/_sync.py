@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import threading
 import time
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import httpx
 
 from . import _operations
 from ._events import SILENCE_MAX_S, Follower
+from ._lock import Lease
 from ._operations import Operations, Pages
 from ._steps import Pause, Reply, Request, Steps
 
@@ -19,6 +22,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
+    from ._lock import Lock
     from ._operations import At, Order
     from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
 
@@ -85,17 +89,58 @@ class Ranch:
         *,
         phext: str | None = None,
         if_revision: int | None = None,
+        ttl_s: int | None = None,
     ) -> int:
         """Replace a scroll and return its revision. An empty text deletes it.
 
         With `if_revision`, raises `ChangedError` unless the scroll has this revision; 0 requires
-        that there is no scroll.
+        that there is no scroll. With `ttl_s`, the scroll expires after so many seconds.
         """
-        return self._run(self._operations.write(path, text, phext, if_revision))
+        return self._run(self._operations.write(path, text, phext, if_revision, ttl_s))
 
-    def append(self, path: str, text: str, *, phext: str | None = None) -> int:
-        """Append to a scroll and return its revision. Creates the scroll if there is none."""
-        return self._run(self._operations.append(path, text, phext))
+    def append(
+        self, path: str, text: str, *, phext: str | None = None, ttl_s: int | None = None
+    ) -> int:
+        """Append to a scroll and return its revision. Creates the scroll if there is none.
+
+        Without `ttl_s`, the scroll keeps its expiry.
+        """
+        return self._run(self._operations.append(path, text, phext, ttl_s))
+
+    def touch(
+        self, path: str, ttl_s: int, *, phext: str | None = None, if_revision: int | None = None
+    ) -> bool:
+        """Let a scroll expire in `ttl_s` seconds, or never with 0. Return whether there is one."""
+        return self._run(self._operations.touch(path, ttl_s, phext, if_revision))
+
+    @contextmanager
+    def lock(
+        self, path: str, *, ttl_s: int = 15, wait_s: float | None = None, phext: str | None = None
+    ) -> Iterator[Lock]:
+        """Hold a lock for a `with` block. It is the scroll at `path`, which a thread renews.
+
+        If this process ends or cannot renew the lock, the lock is free after `ttl_s` seconds.
+        Raises `LockTimeoutError` if it is not free within `wait_s` seconds, and `LockLostError` at
+        the end of a block that has lost it.
+        """
+        lease = Lease(self._operations, path, ttl_s, phext)
+        lock = self._run(lease.acquire(wait_s))
+        ended = threading.Event()
+
+        def keep() -> None:
+            while (pause := lease.pause()) and not ended.wait(pause):
+                self._run(lease.renew())
+
+        renewals = threading.Thread(target=keep, name=f"lock {path}", daemon=True)
+        try:
+            renewals.start()
+            yield lock
+        finally:
+            ended.set()
+            lost = self._run(lease.release())
+            renewals.join()
+        if lost:
+            raise lost
 
     def edit(self, path: str, change: Callable[[str], str], *, phext: str | None = None) -> int:
         """Change a scroll without losing the changes of others, and return its revision.

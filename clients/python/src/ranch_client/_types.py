@@ -8,15 +8,19 @@ from typing import TYPE_CHECKING, Literal
 if TYPE_CHECKING:
     from datetime import datetime
 
+# Why a scroll was changed, unless a client wrote or deleted it.
+Cause = Literal["expiry", "move", "copy", "restore"]
+
 
 @dataclass(frozen=True, slots=True)
 class Scroll:
-    """A text and its revision."""
+    """A text and its revision. `ttl_s` is the time until it expires, if it does."""
 
     path: str
     text: str
     revision: int
     modified: datetime | None = None
+    ttl_s: int | None = None
 
     def __str__(self) -> str:
         return self.text
@@ -30,6 +34,7 @@ class Entry:
     size: int
     revision: int
     modified: datetime
+    ttl_s: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,7 @@ class Version:
     op: Literal["write", "append", "delete"]
     size: int
     modified: datetime
+    cause: Cause | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +94,7 @@ class Change:
     modified: datetime
     text: str | None = None
     cursor: str | None = None
+    cause: Cause | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +114,7 @@ class Write:
     text: str
     phext: str | None = None
     if_revision: int | None = None
+    ttl_s: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +123,17 @@ class Append:
 
     path: str
     text: str
+    phext: str | None = None
+    if_revision: int | None = None
+    ttl_s: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Touch:
+    """Sets the expiry of a scroll in a batch."""
+
+    path: str
+    ttl_s: int
     phext: str | None = None
     if_revision: int | None = None
 
@@ -128,7 +147,7 @@ class Delete:
     if_revision: int | None = None
 
 
-Op = Read | Write | Append | Delete
+Op = Read | Write | Append | Touch | Delete
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +162,7 @@ class Result:
     revision: int
     text: str | None = None
     error: str | None = None
+    ttl_s: int | None = None
 
     @property
     def ok(self) -> bool:

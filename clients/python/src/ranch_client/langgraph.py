@@ -1,24 +1,23 @@
-"""A long-term memory for LangGraph: `pip install ranch-client[langgraph]`.
+"""A long-term memory and a checkpointer for LangGraph: `pip install ranch-client[langgraph]`.
 
-Each item is a scroll at the path `FOLDER/NAMESPACE…/KEY`, so people can read, search and edit what
-agents remember. It contains JSON in which line breaks and tabs within strings are not escaped:
-otherwise, a search would miss the words that follow them. A label or key that is too long for a
-path is shortened with its hash, and the JSON has it in full.
+Each item of the memory is a scroll at the path `FOLDER/NAMESPACE…/KEY`, so people can read, search
+and edit what agents remember. It contains JSON in which line breaks and tabs within strings are not
+escaped: otherwise, a search would miss the words that follow them. A label or key that is too long
+for a path is shortened with its hash, and the JSON has it in full.
 """
 
 from __future__ import annotations
 
 import asyncio
 import dataclasses
-import hashlib
 import json
+import math
 import re
-import unicodedata
+from concurrent.futures import Future
 from datetime import date, datetime, time, timezone
 from enum import Enum
 from operator import eq, ge, gt, le, lt, ne
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, unquote
 from uuid import UUID
 
 from langgraph.store.base import (
@@ -32,30 +31,32 @@ from langgraph.store.base import (
     Result,
     SearchItem,
     SearchOp,
+    TTLConfig,
     validate_op_namespace,
 )
 
-from ._many import folder_prefix, read_many
-from ._paths import PATH_BYTES_MAX, WORD_BYTES_MAX
-from ._types import Delete, Write
+from ._checkpoints import RanchSaver
+from ._errors import RanchError
+from ._many import OPS_MAX, folder_prefix, read_scrolls
+from ._paths import PATH_BYTES_MAX
+from ._types import Delete, Touch, Write
+from ._words import HASH_MARK, from_word, hashed, to_word
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from ._sync import Ranch
+    from ._types import Scroll
+
+__all__ = ["RanchSaver", "RanchStore"]
 
 Namespace = tuple[str, ...]
 
-# Words of a path cannot contain these, or would be patterns.
-_SPECIAL = "%/*"
-# Precedes the hash in a shortened word. In other words, hexadecimal digits follow each `%`.
-_HASH_MARK = "%~"
-# Characters that a shortened word keeps, for people who read paths.
-_KEPT_CHARACTERS = 32
 # The greatest character. As a word, it sorts behind the other words of a folder.
 _LAST = "\U0010ffff"
 _SEARCH_PAGE = 100
 _NAMESPACE_PAGE = 200
+_FORBIDDEN = 403
 _ESCAPE = re.compile(r"\\.")
 _UNESCAPED = {r"\n": "\n", r"\t": "\t"}
 _OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
@@ -68,16 +69,42 @@ _OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
 }
 
 
+class _Item(Item):
+    """An item with the operation that renews it, if it expires."""
+
+    renewal: Touch | None = None
+
+
+class _SearchItem(SearchItem):
+    renewal: Touch | None = None
+
+
+class _CaughtUpError(Exception):
+    """Ends a watch at the revision in its argument."""
+
+
 class RanchStore(BaseStore):
     """A `BaseStore` in a ranch. Threads, processes and machines may share it.
 
     `search` with a `query` is a full-text search: an item matches if it has all words. There is no
-    search by meaning, so the `index` of `put` has no effect, and items do not expire.
+    search by meaning, so the `index` of `put` has no effect.
+
+    `ttl` has the defaults for items that expire. The ranch deletes them, so no sweeper is needed.
     """
 
+    supports_ttl = True
+
     def __init__(
-        self, ranch: Ranch, *, folder: str = "langgraph", phext: str | None = None
+        self,
+        ranch: Ranch,
+        *,
+        folder: str = "langgraph",
+        phext: str | None = None,
+        ttl: TTLConfig | None = None,
     ) -> None:
+        self.ttl_config = ttl
+        # The revision after which `sweep_ttl` counts.
+        self._swept: int | None = None
         self._ranch = ranch
         self._prefix = folder_prefix(folder)
         self._phext = phext
@@ -103,35 +130,82 @@ class RanchStore(BaseStore):
                 results.append(self._list_namespaces(op))
             else:
                 results.append(None)
+        self._renew(ops, results)
         if puts:
-            self._ranch.batch(
+            written = self._ranch.batch(
                 self._write(namespace, key, op, items.get((namespace, key)))
                 for (namespace, key), op in puts.items()
             )
+            self._swept = self._swept or written[0].revision
         return results
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         """Carry out operations in a thread."""
         return await asyncio.to_thread(self.batch, list(ops))
 
+    def sweep_ttl(self) -> int:
+        """Return how many items have expired since the last call, or since the first `put`."""
+
+        def stop(revision: int) -> None:
+            raise _CaughtUpError(revision)
+
+        changes = self._ranch.watch(
+            self._prefix, phext=self._phext, since=self._swept, every=True, on_ready=stop
+        )
+        expired = 0
+        try:
+            for change in changes:
+                expired += change.cause == "expiry"
+        except _CaughtUpError as end:
+            self._swept = end.args[0] or None
+        return expired
+
+    def start_ttl_sweeper(self, sweep_interval_minutes: int | None = None) -> Future[None]:  # noqa: ARG002
+        """Do nothing. Programs for LangGraph's other stores call this."""
+        done: Future[None] = Future()
+        done.set_result(None)
+        return done
+
+    def stop_ttl_sweeper(self, timeout: float | None = None) -> bool:  # noqa: ARG002
+        """Do nothing. Programs for LangGraph's other stores call this."""
+        return True
+
+    def _renew(self, ops: list[Op], results: list[Result]) -> None:
+        """Restart the time of the items that were read, unless they have been replaced since."""
+        renewals = [
+            item.renewal
+            for op, result in zip(ops, results, strict=True)
+            if isinstance(op, (GetOp, SearchOp)) and op.refresh_ttl
+            for item in (result if isinstance(result, list) else [result])
+            if isinstance(item, (_Item, _SearchItem)) and item.renewal
+        ]
+        try:
+            for start in range(0, len(renewals), OPS_MAX):
+                self._ranch.batch(renewals[start : start + OPS_MAX], atomic=False)
+        except RanchError as error:
+            # A key that may only read does not keep items alive.
+            if error.status != _FORBIDDEN:
+                raise
+
     def _folder(self, namespace: Namespace) -> str:
-        return self._prefix + "".join(f"{_to_word(label)}/" for label in namespace)
+        return self._prefix + "".join(f"{to_word(label)}/" for label in namespace)
 
     def _path(self, namespace: Namespace, key: str) -> str:
         folder = self._folder(namespace)
-        path = folder + _to_word(key)
-        return path if len(path.encode()) <= PATH_BYTES_MAX else folder + _hash(key)
+        path = folder + to_word(key)
+        return path if len(path.encode()) <= PATH_BYTES_MAX else folder + hashed(key)
 
     def _address(self, path: str) -> tuple[Namespace, str]:
-        *namespace, key = map(_from_word, path.removeprefix(self._prefix).split("/"))
+        *namespace, key = map(from_word, path.removeprefix(self._prefix).split("/"))
         return tuple(namespace), key
 
-    def _read(self, paths: list[str]) -> list[Item | None]:
-        pairs = zip(paths, read_many(self._ranch, paths, self._phext), strict=True)
-        return [None if text is None else self._item(path, text) for path, text in pairs]
+    def _read(self, paths: list[str]) -> list[_Item | None]:
+        scrolls = read_scrolls(self._ranch, paths, self._phext)
+        return [self._item(scroll) if scroll else None for scroll in scrolls]
 
-    def _item(self, path: str, text: str) -> Item:
+    def _item(self, scroll: Scroll) -> _Item:
         """Parse a scroll. One that somebody else wrote is an item with its text."""
+        path, text, ttl_s = scroll.path, scroll.text, None
         namespace, key = self._address(path)
         try:
             content = json.loads(text, strict=False)
@@ -139,14 +213,18 @@ class RanchStore(BaseStore):
             created, updated = (
                 datetime.fromisoformat(content[name]) for name in ("created_at", "updated_at")
             )
-            if _HASH_MARK in path and "key" in content:
+            if HASH_MARK in path and "key" in content:
                 namespace, key = tuple(content["namespace"]), content["key"]
+            ttl_s = content.get("ttl_s")
         except (KeyError, TypeError, ValueError):
             value = {"text": text}
             created = updated = datetime.fromtimestamp(0, timezone.utc)
-        return Item(
+        item = _Item(
             value=value, key=key, namespace=namespace, created_at=created, updated_at=updated
         )
+        if scroll.ttl_s and isinstance(ttl_s, int):
+            item.renewal = Touch(path, ttl_s, self._phext, scroll.revision)
+        return item
 
     def _write(
         self, namespace: Namespace, key: str, op: PutOp, before: Item | None
@@ -160,11 +238,15 @@ class RanchStore(BaseStore):
             "created_at": before.created_at if before else now,
             "updated_at": now,
         }
-        if _HASH_MARK in path:
+        # LangGraph counts in minutes, and 5 / 60 * 60 is slightly more than 5.
+        ttl_s = None if op.ttl is None else max(1, math.ceil(round(op.ttl * 60, 3)))
+        if ttl_s:
+            content["ttl_s"] = ttl_s
+        if HASH_MARK in path:
             content |= {"namespace": namespace, "key": key}
         text = json.dumps(content, ensure_ascii=False, indent=1, default=_to_json)
         readable = _ESCAPE.sub(lambda escape: _UNESCAPED.get(escape[0], escape[0]), text)
-        return Write(path, readable, self._phext)
+        return Write(path, readable, self._phext, ttl_s=ttl_s)
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         matches: list[SearchItem] = []
@@ -200,7 +282,7 @@ class RanchStore(BaseStore):
         items = self._read(list(scores))
         for item, score in zip(items, scores.values(), strict=True):
             if item:
-                yield SearchItem(
+                found = _SearchItem(
                     item.namespace,
                     item.key,
                     item.value,
@@ -208,12 +290,14 @@ class RanchStore(BaseStore):
                     item.updated_at,
                     score,
                 )
+                found.renewal = item.renewal
+                yield found
 
     def _list_namespaces(self, op: ListNamespacesOp) -> list[Namespace]:
         conditions = op.match_conditions or ()
         prefixes = [one.path for one in conditions if one.match_type == "prefix"]
         prefix = max(prefixes, key=len, default=())
-        words = ("*" if label == "*" else _to_word(label) for label in prefix)
+        words = ("*" if label == "*" else to_word(label) for label in prefix)
         pattern = self._prefix + "".join(f"{word}/" for word in words)
         # Labels below this depth affect neither the conditions nor the result.
         depth = None
@@ -224,10 +308,8 @@ class RanchStore(BaseStore):
             for path in self._sample(pattern, None, depth)
             if path.startswith(self._prefix)
         }
-        found = [
-            self._address(path)[0] for name, path in examples.items() if _HASH_MARK not in name
-        ]
-        shortened = [path for name, path in examples.items() if _HASH_MARK in name]
+        found = [self._address(path)[0] for name, path in examples.items() if HASH_MARK not in name]
+        shortened = [path for name, path in examples.items() if HASH_MARK in name]
         found += [item.namespace for item in self._read(shortened) if item]
         namespaces = {
             namespace[: op.max_depth]
@@ -259,35 +341,6 @@ class RanchStore(BaseStore):
             elif paths[0].startswith(folder):
                 yield from self._sample(f"{folder}*/*", after, depth)
                 after = end
-
-
-def _hash(text: str) -> str:
-    return _HASH_MARK + hashlib.sha256(text.encode()).hexdigest()
-
-
-def _to_word(text: str) -> str:
-    """Encode a label or key, so that each one has a path of its own."""
-    word = _escape(text)
-    return word if len(word.encode()) <= WORD_BYTES_MAX else word[:_KEPT_CHARACTERS] + _hash(text)
-
-
-def _escape(text: str) -> str:
-    if text in ("", ".", ".."):
-        return "%" + (text.replace(".", "%2E") or "00").removeprefix("%")
-    # The server stores paths in NFC.
-    is_normal = unicodedata.is_normalized("NFC", text)
-    return "".join(
-        quote(character, safe="")
-        if character in _SPECIAL
-        or unicodedata.category(character) == "Cc"
-        or (not is_normal and not character.isascii())
-        else character
-        for character in text
-    )
-
-
-def _from_word(word: str) -> str:
-    return "" if word == "%00" else unquote(word)
 
 
 def _to_json(value: object) -> object:

@@ -1,0 +1,114 @@
+"""Locks: scrolls that expire unless their holder renews them."""
+
+from __future__ import annotations
+
+import os
+import random
+import socket
+import time
+from typing import TYPE_CHECKING
+
+from ._errors import ChangedError, LockLostError, LockTimeoutError, RanchError, UnavailableError
+from ._operations import Operations
+from ._steps import Pause, Steps
+
+if TYPE_CHECKING:
+    from ._types import Scroll
+
+_POLL_S = 0.2
+_RETRY_S = 0.1
+# A lock is renewed this often within its time to live.
+_RENEWALS = 3
+
+
+class Lock:
+    """A lock that this process has acquired.
+
+    `token` is its fencing token, the revision of its scroll. Each holder gets a higher one.
+    """
+
+    def __init__(self, path: str, token: int, ttl_s: int, renewed: float) -> None:
+        self.path = path
+        self.token = token
+        self._ttl_s = ttl_s
+        # The server counts from a moment after the request was sent.
+        self._renewed = renewed
+        self._has_ended = False
+
+    @property
+    def held(self) -> bool:
+        """Whether the lock cannot have expired, and was not found to be lost."""
+        return not self._has_ended and time.monotonic() < self._renewed + self._ttl_s
+
+
+class Lease:
+    """The steps that acquire, renew and release one lock."""
+
+    # ruff: noqa: SLF001 (`Lock` is the public part of this class)
+
+    def __init__(self, operations: Operations, path: str, ttl_s: int, phext: str | None) -> None:
+        if ttl_s < 1:
+            raise ValueError("ttl_s of a lock must be at least 1")
+        self._operations = operations
+        self._phext = phext
+        self.lock = Lock(path, 0, ttl_s, float("-inf"))
+
+    def acquire(self, wait_s: float | None) -> Steps[Lock]:
+        """Create the scroll as soon as there is none."""
+        lock, began = self.lock, time.monotonic()
+        while True:
+            holder: Scroll | None = yield from self._operations.read(lock.path, self._phext)
+            if holder is None:
+                if (yield from self._claim()):
+                    return lock
+            elif wait_s is not None and time.monotonic() - began >= wait_s:
+                raise LockTimeoutError(f"{lock.path} is locked by {holder.text[:100]!r}")
+            else:
+                yield Pause(_POLL_S * random.uniform(0.5, 1.5))  # noqa: S311 (only jitter)
+
+    def _claim(self) -> Steps[bool]:
+        lock, operations = self.lock, self._operations
+        text = f"process {os.getpid()} on {socket.gethostname()}"
+        try:
+            lock._renewed = time.monotonic()
+            lock.token = yield from operations.write(lock.path, text, self._phext, 0, lock._ttl_s)
+            # A slow response may have used up much of the time.
+            if time.monotonic() - lock._renewed > lock._ttl_s / _RENEWALS:
+                yield from self._touch(operations)
+        except ChangedError:
+            return False
+        return True
+
+    def _touch(self, operations: Operations) -> Steps[None]:
+        lock, sent = self.lock, time.monotonic()
+        yield from operations.touch(lock.path, lock._ttl_s, self._phext, lock.token)
+        lock._renewed = sent
+
+    def pause(self) -> float | None:
+        """Return the seconds until the next renewal; `None` if the lock is lost."""
+        lock = self.lock
+        due = lock._renewed + lock._ttl_s / _RENEWALS
+        return None if lock._has_ended else max(due - time.monotonic(), _RETRY_S)
+
+    def renew(self) -> Steps[None]:
+        """Try once to renew the lock."""
+        try:
+            yield from self._touch(Operations(self._operations.phext, 0))
+        except UnavailableError:
+            pass
+        except RanchError:
+            self.lock._has_ended = True
+
+    def release(self) -> Steps[LockLostError | None]:
+        """Delete the scroll. Return an error if somebody else may have held the lock meanwhile."""
+        lock = self.lock
+        was_held, lock._has_ended = lock.held, True
+        try:
+            yield from self._operations.delete(lock.path, self._phext, lock.token)
+        except ChangedError:
+            return LockLostError(f"the lock {lock.path} has expired, or was changed or deleted")
+        except RanchError as error:
+            # The scroll expires by itself.
+            if not was_held:
+                return LockLostError(f"the lock {lock.path} could not be renewed: {error}")
+        return None
