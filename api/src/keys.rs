@@ -1,7 +1,7 @@
 //! The JSON of keys: those of tenants below `admin/tenants/ID/keys`, and admin keys below
 //! `admin/keys`.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 /// What a key of a tenant allows.
@@ -35,12 +35,50 @@ pub enum Revoked {
     Revoked,
 }
 
+/// What a rule of a scope allows.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RuleRole {
+    Rw,
+    Ro,
+}
+
+/// Allows access to some scrolls. A key may do what any rule of its scope allows.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ScopeRule {
+    /// The phext; all phexts if absent.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub p: Option<String>,
+    /// A pattern such as `notes/`; all scrolls if absent.
+    #[serde(rename = "in")]
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub pattern: Option<String>,
+    /// The role of the key if absent.
+    #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub role: Option<RuleRole>,
+}
+
+/// Rejects null for a member whose absence allows more. A missing value in a script must not do so.
+fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    json: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(json).map(Some)
+}
+
 /// The request for a key of a tenant.
 #[derive(Clone, Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewKey {
     #[serde(default)]
     pub role: KeyRole,
+    /// The scrolls to which the key is limited; all of the tenant if absent.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false, min_items = 1, max_items = 64)]
+    pub scope: Option<Vec<ScopeRule>>,
     #[schema(max_length = 100)]
     pub label: Option<String>,
     #[schema(format = DateTime)]
@@ -71,6 +109,10 @@ pub struct NewAdminKey {
 pub struct Key {
     pub key_id: String,
     pub role: KeyRole,
+    /// Absent if the key has no scope.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub scope: Option<Vec<ScopeRule>>,
     #[schema(required)]
     pub label: Option<String>,
     pub status: KeyStatus,

@@ -26,6 +26,7 @@ pub mod placement;
 pub mod process;
 pub mod refusal;
 pub mod schema;
+pub mod scope;
 pub mod scroll_counts;
 pub mod shards;
 pub mod shares;

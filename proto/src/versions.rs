@@ -82,6 +82,8 @@ pub enum Feature {
     Questions,
     /// Patterns have wildcards within the words of paths.
     Wildcards,
+    /// Keys can be limited to a scope.
+    Scopes,
     /// Tenants have weights.
     TenantWeights,
     /// Tenants move between shards, and the numbers of shards and replicas can be changed.
@@ -117,6 +119,7 @@ impl Feature {
             | Self::Expiry
             | Self::Questions
             | Self::Wildcards
+            | Self::Scopes
             | Self::TenantWeights
             | Self::TenantMoves
             | Self::PagedReplies

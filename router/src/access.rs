@@ -122,6 +122,9 @@ impl<S: Shards> Access<'_, S> {
         }
         if let Some(before) = self.caller {
             let now = match identity {
+                Identity::Tenant(now) if now.shard.scoped_key() != before.shard.scoped_key() => {
+                    return Err(ApiError::Unauthorized);
+                }
                 Identity::Tenant(now) => now,
                 _ => auth::on_behalf_of(&directory, &before.tenant)?,
             };

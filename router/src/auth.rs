@@ -8,7 +8,7 @@ use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
 use ranch_proto::shares::Owner;
 
 use crate::error::ApiError;
-use crate::forward::{ForwardError, TenantLocation};
+use crate::forward::{ForwardError, RequestKey, TenantLocation};
 use crate::http::date;
 
 const SQ_KEY: HeaderName = HeaderName::from_static("x-sq-api-key");
@@ -19,7 +19,7 @@ const PUBLIC: HeaderName = HeaderName::from_static("x-ranch-public");
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub tenant: String,
-    /// Where its scrolls are stored.
+    /// Where its scrolls are stored, and the key whose scope limits the access to them.
     pub shard: TenantLocation,
     /// Behaviour of `insert` and `select`.
     pub profile: Profile,
@@ -65,11 +65,13 @@ pub fn identify(directory: &Directory, headers: &HeaderMap) -> Result<Identity, 
         Role::Admin if headers.contains_key(PUBLIC) => return Err(ApiError::AdminKeyInPublic),
         Role::Admin => return Ok(Identity::Admin),
         Role::ReadWrite => true,
-        Role::ReadOnly | Role::Metrics => false,
+        Role::ScopedReadWrite => record.write_rules().next().is_some(),
+        Role::ReadOnly | Role::ScopedReadOnly | Role::Metrics => false,
         Role::Unspecified => return Err(ApiError::Unauthorized),
     };
     let tenant = directory.tenants.get(&record.tenant).ok_or(ApiError::Unauthorized)?;
-    let own = caller(tenant, may_write)?;
+    let mut own = caller(tenant, may_write)?;
+    own.shard.key = Some(RequestKey::of(record).ok_or(ApiError::Unauthorized)?);
     if record.role() == Role::Metrics {
         return Ok(Identity::Metrics);
     }

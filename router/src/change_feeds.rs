@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use ranch_proto::api_key::KeyHash;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinHandle;
 
@@ -42,6 +43,8 @@ pub struct FeedKey {
     pub tenant: String,
     pub generation: u64,
     pub texts: bool,
+    /// A key with a scope has a feed of its own, which contains only that scope.
+    pub scoped_key: Option<KeyHash>,
 }
 
 /// Recent changes of one tenant. The reader stops when the last watcher leaves.
@@ -165,7 +168,8 @@ mod tests {
     #[tokio::test]
     async fn watchers_share_a_reader_until_it_stops() {
         let feeds = ChangeFeeds::default();
-        let key = || FeedKey { tenant: "will".to_owned(), generation: 1, texts: false };
+        let key =
+            || FeedKey { tenant: "will".to_owned(), generation: 1, texts: false, scoped_key: None };
         let (go_on, stop) = tokio::sync::oneshot::channel::<()>();
         let first = feeds.join(key(), 3, |publisher| async move {
             publisher.publish(Recent { changes: Vec::new(), complete_to: 4, as_of: 4 });

@@ -24,7 +24,7 @@ use crate::audit;
 use crate::auth::{self, Caller, Identity};
 use crate::call_accounting;
 use crate::error::ApiError;
-use crate::forward::ForwardError;
+use crate::forward::{ForwardError, RequestKey};
 use crate::http::body::Incoming;
 use crate::http::connection_limit::Slot;
 use crate::http::params::Query;
@@ -134,6 +134,12 @@ async fn route<S: Shards>(
     if identity == Identity::Metrics && *target != Route::Admin(admin::Endpoint::Metrics) {
         return Err(ApiError::MetricsKey);
     }
+    // The endpoints for tenants reach scrolls only through `Forward`, which enforces the scope.
+    let is_scoped =
+        matches!(&identity, Identity::Tenant(caller) if caller.shard.scoped_key().is_some());
+    if is_scoped && target.audience() == Audience::Local {
+        return Err(ForwardError::OutOfScope.into());
+    }
     let query = Query::parse(parts.uri.query());
     let kind = std::mem::discriminant(&identity);
     *seen = match target.audience() {
@@ -150,7 +156,7 @@ async fn route<S: Shards>(
             check_parameters(target, parts, &query?)?;
             return Box::pin(api::reload::respond(app, &identity, peer.is_local)).await;
         }
-        Audience::Tenants => Some(tenant(app, identity, query.as_ref().ok())?),
+        Audience::Tenants => Some(tenant(app, identity, &parts.headers, query.as_ref().ok())?),
     };
     // Pinned here, so that the futures around it hold a reference and not a copy each.
     let served = std::pin::pin!(serve(app, peer, parts, body, target, seen.as_ref(), query));
@@ -301,13 +307,19 @@ fn check_content(headers: &HeaderMap) -> Result<(), ApiError> {
 fn tenant<S: Shards>(
     app: &App<S>,
     identity: Identity,
+    headers: &HeaderMap,
     query: Option<&Query<'_>>,
 ) -> Result<Caller, ApiError> {
     let named = query.and_then(|query| query.get("tenant"));
     match (identity, named) {
         (Identity::Metrics, _) => Err(ApiError::MetricsKey),
         (Identity::Admin, None) => Err(ApiError::TenantNeeded),
-        (Identity::Admin, Some(id)) => auth::on_behalf_of(&app.shards.directory().read(), id),
+        (Identity::Admin, Some(id)) => {
+            let directory = app.shards.directory().read();
+            let mut caller = auth::on_behalf_of(&directory, id)?;
+            caller.shard.key = auth::find_key(&directory, headers).and_then(RequestKey::of);
+            Ok(caller)
+        }
         (Identity::Tenant(caller), Some(id)) if id != caller.tenant => Err(ApiError::OtherTenant),
         (Identity::Tenant(caller), _) => Ok(caller),
     }

@@ -88,6 +88,9 @@ pub enum ApiError {
         /// What is wrong with it, and where.
         reason: String,
     },
+    /// A new key has an empty or malformed scope.
+    #[error("{reason}")]
+    BadScope { reason: String },
     /// An invalid query, in SQ's words.
     #[error("Bad Request: {reason}")]
     BadQuery {

@@ -15,9 +15,11 @@ mod error;
 mod export;
 mod relocate;
 mod retry_policy;
+mod scope;
 mod staged;
 
 pub use error::ForwardError;
+pub use scope::{Permissions, RequestKey};
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -81,11 +83,20 @@ pub struct TenantLocation {
     pub shard: GroupId,
     /// The generation in its record.
     pub generation: u64,
+    /// The key whose scope applies; `None` for the router's own requests.
+    pub key: Option<RequestKey>,
+}
+
+impl TenantLocation {
+    /// For a request to a group that concerns no tenant.
+    pub fn of_group(shard: GroupId) -> Self {
+        Self { shard, generation: 0, key: None }
+    }
 }
 
 impl From<&TenantRecord> for TenantLocation {
     fn from(tenant: &TenantRecord) -> Self {
-        Self { shard: GroupId(tenant.shard), generation: tenant.generation }
+        Self { shard: GroupId(tenant.shard), generation: tenant.generation, key: None }
     }
 }
 
@@ -117,6 +128,7 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         mut command: Command,
     ) -> Result<CommandResult, ForwardError> {
+        self.authorize(location, &mut command)?;
         crate::access::note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
         if command.encoded_len() + ADDED_BYTES_MAX > COMMAND_BYTES_MAX {
@@ -160,6 +172,18 @@ impl<S: Shards> Forward<S> {
         read: ReadRequest,
     ) -> Result<ReadReply, ForwardError> {
         let kind = if read.stale { RequestKind::StaleRead } else { RequestKind::Read };
+        if location.scoped_key().is_some() {
+            return Box::pin(self.read_in_scope(location, read, kind)).await;
+        }
+        self.send_read(location, read, kind).await
+    }
+
+    async fn send_read(
+        &self,
+        location: TenantLocation,
+        read: ReadRequest,
+        kind: RequestKind,
+    ) -> Result<ReadReply, ForwardError> {
         if read.stale {
             Box::pin(self.check_limits(location.shard, &read.tenant)).await?;
         }
@@ -191,7 +215,7 @@ impl<S: Shards> Forward<S> {
     pub async fn meta(&self, command: MetaCommand) -> Result<MetaResult, ForwardError> {
         crate::access::note_write();
         let body = request::Body::Meta(command);
-        let meta = TenantLocation { shard: GroupId::META, generation: 0 };
+        let meta = TenantLocation::of_group(GroupId::META);
         match self.send(meta, body, RequestKind::Write, self.deadline).await? {
             reply::Body::Meta(result) => Ok(result),
             _ => Err(invalid_reply(GroupId::META)),
@@ -289,7 +313,7 @@ impl<S: Shards> Forward<S> {
 
     async fn send(
         &self,
-        TenantLocation { shard: group, generation }: TenantLocation,
+        TenantLocation { shard: group, generation, .. }: TenantLocation,
         body: request::Body,
         kind: RequestKind,
         limit: Duration,

@@ -47,7 +47,7 @@ impl Drop for StalledFollowers {
 /// The number of writes of a tenant that have taken effect.
 async fn applied_writes(client: &Client, tenant: &Tenant) -> usize {
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let read = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
+    let read = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
     let answer = client.call(tenant.group, request::Body::Read(read), SOON).await;
     let Ok(reply::Body::Read(read)) = answer else { panic!("unexpected reply: {answer:?}") };
     let Some(read_reply::Kind::Usage(usage)) = read.kind else { panic!("no usage: {read:?}") };

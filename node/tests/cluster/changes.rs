@@ -20,7 +20,7 @@ async fn changes(
     list: ListChanges,
 ) -> ChangesReply {
     let kind = Some(read_request::Kind::Changes(list));
-    let read = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
+    let read = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
     let limit = Duration::from_millis(u64::from(WAIT_MS)) + SOON;
     let answer = client.ask(leader, tenant.group, request::Body::Read(read), limit).await;
     let Ok(reply::Body::Read(read)) = answer else { panic!("unexpected reply: {answer:?}") };

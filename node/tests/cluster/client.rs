@@ -252,7 +252,12 @@ fn read(tenant: &Tenant, stale: bool) -> request::Body {
     let coordinate = Coordinate::ORIGIN.to_key().into();
     let get = GetScroll { phext: PHEXT.to_owned(), coordinate };
     let kind = Some(read_request::Kind::Get(get));
-    request::Body::Read(ReadRequest { tenant: tenant.id.clone(), stale, kind })
+    request::Body::Read(ReadRequest {
+        tenant: tenant.id.clone(),
+        stale,
+        kind,
+        ..ReadRequest::default()
+    })
 }
 
 fn applied(answer: reply::Body) {

@@ -44,7 +44,7 @@ async fn exhaust(ranch: &Ranch, among: &[NodeId], tenant: &Tenant) -> u64 {
 
 async fn usage(client: &Client, tenant: &Tenant) -> Usage {
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let read = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
+    let read = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
     let answer = client.call(tenant.group, request::Body::Read(read), SOON).await;
     let Ok(reply::Body::Read(read)) = answer else { panic!("unexpected reply: {answer:?}") };
     let Some(read_reply::Kind::Usage(usage)) = read.kind else {
@@ -93,7 +93,8 @@ async fn daily_limits_hold_after_a_change_of_leaders() {
 async fn wait_until_stored(ranch: &Ranch, node: NodeId, tenant: &Tenant, calls: u64) {
     let is_stored = async || {
         let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-        let read = ReadRequest { tenant: tenant.id.clone(), stale: true, kind };
+        let read =
+            ReadRequest { tenant: tenant.id.clone(), stale: true, kind, ..ReadRequest::default() };
         let client = ranch.client(node);
         let limit = Duration::from_secs(1);
         let answer = client.ask(node, tenant.group, request::Body::Read(read), limit).await;

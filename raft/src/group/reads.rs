@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use prost::Message as _;
 use ranch_proto::ShardError;
 use ranch_proto::schema::read_request::Kind;
-use ranch_proto::schema::{ReadReply, ReadRequest, SearchScrolls, read_reply};
+use ranch_proto::schema::{ReadReply, ReadRequest, ScopeRule, SearchScrolls, read_reply};
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_store::background;
 use ranch_store::{ReadError, ShardReader};
@@ -63,7 +63,8 @@ impl Reads {
         let flow = Flow::new(&request.tenant, weight);
         // The futures of pages and searches are boxed, so that those of lookups stay small.
         if let Some(Kind::Search(search)) = &request.kind {
-            return Box::pin(self.search(flow, request.tenant.clone(), search.clone())).await;
+            let (tenant, scope) = (request.tenant.clone(), request.scope.clone());
+            return Box::pin(self.search(flow, tenant, scope, search.clone())).await;
         }
         if !self.is_lookup(request) {
             return Box::pin(self.read_page(flow, request.clone())).await;
@@ -107,6 +108,7 @@ impl Reads {
         &self,
         flow: Flow,
         tenant: String,
+        scope: Vec<ScopeRule>,
         request: SearchScrolls,
     ) -> Result<ReadReply, ShardError> {
         let admitted = admit(&self.0.admission.searches, flow, work::SEARCH).await?;
@@ -122,7 +124,8 @@ impl Reads {
                 let helpers = reads.0.admission.search_helpers();
                 let threads = helpers.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
                 let applied = reader.applied();
-                let found = reader.search(&tenant, &request, threads, &may_continue)?;
+                let found =
+                    reader.within(&scope)?.search(&tenant, &request, threads, &may_continue)?;
                 Ok(ReadReply { applied, kind: Some(read_reply::Kind::Search(found)) })
             });
             // The caller may have gone away.

@@ -19,6 +19,7 @@ use crate::api::{Call, Methods, expiry};
 use crate::auth::Caller;
 use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
+use crate::forward::{ForwardError, Permissions};
 use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::response::Response;
 
@@ -60,6 +61,7 @@ pub async fn respond<S: Shards>(
         exact_paths: scrolls::has_exact_paths(call),
         expiry: expiry::check_version(call),
         may_write: caller.may_write,
+        permissions: call.app.forward.permissions(caller.shard)?,
         has_key: scrolls::has_idempotency_key(call),
     };
     let body = body::read(call, Some(caller), body, LIMIT).await?;
@@ -93,6 +95,8 @@ struct Checker {
     /// Whether the cluster supports expiry.
     expiry: Result<(), ApiError>,
     may_write: bool,
+    /// Lets single operations fail. `Forward` would refuse the whole batch.
+    permissions: Option<Permissions>,
     has_key: bool,
 }
 
@@ -103,7 +107,7 @@ impl Checker {
         if ops.iter().any(|op| op.kind != Kind::Read) && !self.may_write {
             return Err(ApiError::ReadOnlyKey);
         }
-        let ops = ops.into_iter().map(|op| self.op(op)).collect();
+        let ops = ops.into_iter().map(|op| self.op(op).and_then(|op| self.in_scope(op))).collect();
         let mut batch = Batch { ops, atomic, content: Bytes::new() };
         batch.refuse_if_atomic()?;
         if self.has_key {
@@ -111,6 +115,14 @@ impl Checker {
             batch.content = hash([b"batch", &[u8::from(atomic)], &each.concat()]);
         }
         Ok(batch)
+    }
+
+    fn in_scope(&self, op: Op) -> Result<Op, ApiError> {
+        let scope = self.permissions.as_ref().map(|permissions| permissions.scope(op.kind()));
+        if scope.is_some_and(|scope| !scope.contains(&op.phext, &op.coordinate)) {
+            return Err(ForwardError::OutOfScope.into());
+        }
+        Ok(op)
     }
 
     fn op(&self, given: RequestedOp) -> Result<Op, ApiError> {

@@ -166,25 +166,22 @@ impl<S: Shards> Source<S> {
 }
 
 /// The properties of a phext. Shards record its last change from cluster version 3 on. For older
-/// ones, it is that of the newest scroll.
+/// ones, it is that of the newest scroll. A phext that is partly in a scope is counted.
 pub async fn described<S: Shards>(
     source: &Source<S>,
     info: PhextInfo,
 ) -> Result<Phext, ForwardError> {
-    let PhextInfo { name, scrolls, storage_bytes, mut revision, mut modified_ms } = info;
+    let PhextInfo { name, mut scrolls, storage_bytes, mut revision, mut modified_ms } = info;
+    let mut bytes = storage_bytes.saturating_sub(scrolls * SCROLL_COST);
     if revision == 0 {
         let request = CountScrolls { phext: name.clone(), ..CountScrolls::default() };
-        let counts = scroll_counts::count(source, request, 1).await?.list;
-        (revision, modified_ms) =
-            counts.first().map_or((0, 0), |count| (count.revision, count.modified_ms));
+        let count = scroll_counts::count(source, request, 1).await?.list.pop().unwrap_or_default();
+        (revision, modified_ms) = (count.revision, count.modified_ms);
+        if source.is_scoped() {
+            (scrolls, bytes) = (count.scrolls, count.bytes);
+        }
     }
-    Ok(Phext {
-        p: name,
-        scrolls,
-        bytes: storage_bytes.saturating_sub(scrolls * SCROLL_COST),
-        revision,
-        modified: date::rfc3339(modified_ms),
-    })
+    Ok(Phext { p: name, scrolls, bytes, revision, modified: date::rfc3339(modified_ms) })
 }
 
 const LISTED: &[Reply] = &[text("One name a line, or JSON if requested.").or_json::<PhextList>()];

@@ -144,7 +144,8 @@ pub async fn read<S: Shards>(
     let coordinate = stored(address.coordinate, has_exact_paths(call))?.to_key().into();
     let get = GetScroll { phext: address.phext, coordinate };
     let kind = Some(read_request::Kind::Get(get));
-    let request = ReadRequest { tenant: caller.tenant.clone(), stale, kind };
+    let request =
+        ReadRequest { tenant: caller.tenant.clone(), stale, kind, ..ReadRequest::default() };
     let reply = call.app.forward.read(caller.shard, request).await?;
     let applied = stale.then_some(reply.applied);
     match reply.kind {

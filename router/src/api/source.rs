@@ -68,6 +68,11 @@ impl<S: Shards> Source<S> {
         Owner::tenant(&self.tenant)
     }
 
+    /// Whether the key of the request has a scope.
+    pub fn is_scoped(&self) -> bool {
+        self.shard.scoped_key().is_some()
+    }
+
     /// Whether the cluster version includes a feature.
     pub fn allows(&self, feature: Feature) -> bool {
         self.app.shards.directory().read().allows(feature)
@@ -79,7 +84,7 @@ impl<S: Shards> Source<S> {
         kind: read_request::Kind,
     ) -> Result<(Option<read_reply::Kind>, Option<u64>), ForwardError> {
         let (tenant, stale) = (self.tenant.clone(), self.stale);
-        let request = ReadRequest { tenant, stale, kind: Some(kind) };
+        let request = ReadRequest { tenant, stale, kind: Some(kind), ..ReadRequest::default() };
         let reply = self.app.forward.read(self.shard, request).await?;
         Ok((reply.kind, stale.then_some(reply.applied)))
     }
@@ -192,7 +197,7 @@ impl<S: Shards> Source<S> {
         let get = GetPart { phext, coordinate, revision: scroll.revision, part };
         let kind = Some(read_request::Kind::Part(get));
         // Always from the leader: another replica may not have this revision yet.
-        let request = ReadRequest { tenant: self.tenant.clone(), stale: false, kind };
+        let request = ReadRequest { tenant: self.tenant.clone(), kind, ..ReadRequest::default() };
         match self.app.forward.read(self.shard, request).await?.kind {
             Some(read_reply::Kind::Part(reply)) => Ok(reply.text),
             _ => Err(ForwardError::InvalidReply),

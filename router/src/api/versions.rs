@@ -42,6 +42,14 @@ pub struct Version {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     cause: Option<ChangeCause>,
+    /// The id of the key that made the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    key_id: Option<String>,
+    /// The label of that key, if it belongs to the tenant and has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    key_label: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -52,8 +60,14 @@ enum VersionOp {
     Delete,
 }
 
-impl From<&Change> for Version {
-    fn from(change: &Change) -> Self {
+impl Version {
+    pub fn new<S: Shards>(call: &Call<'_, S>, caller: &Caller, change: &Change) -> Self {
+        let key_id = change.key_id();
+        let key_label = key_id.and_then(|id| {
+            let directory = call.app.shards.directory().read();
+            let key = directory.all_keys_of(&caller.tenant).find(|key| key.key_id == id)?;
+            (!key.label.is_empty()).then(|| key.label.clone())
+        });
         let op = match change.kind() {
             ChangeKind::ChangeAppend => VersionOp::Append,
             ChangeKind::ChangeDelete => VersionOp::Delete,
@@ -66,6 +80,8 @@ impl From<&Change> for Version {
             bytes: change.length,
             modified,
             cause: ChangeCause::of(change),
+            key_id: key_id.map(str::to_owned),
+            key_label,
         }
     }
 }
@@ -99,7 +115,7 @@ pub async fn history<S: Shards>(
     let page = list(call, caller, &address, before, limit as u32).await?;
     let next = page.versions.last().filter(|_| page.more);
     let next = next.map(|last| last.revision.to_string());
-    let results = page.versions.iter().map(Version::from).collect();
+    let results = page.versions.iter().map(|change| Version::new(call, caller, change)).collect();
     Ok(response::json(StatusCode::OK, &History { results, next }))
 }
 
@@ -217,7 +233,8 @@ async fn ask<S: Shards>(
     caller: &Caller,
     kind: read_request::Kind,
 ) -> Result<Option<read_reply::Kind>, ForwardError> {
-    let request = ReadRequest { tenant: caller.tenant.clone(), stale: false, kind: Some(kind) };
+    let request =
+        ReadRequest { tenant: caller.tenant.clone(), kind: Some(kind), ..ReadRequest::default() };
     Ok(call.app.forward.read(caller.shard, request).await?.kind)
 }
 

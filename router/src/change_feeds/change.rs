@@ -43,6 +43,10 @@ pub(crate) struct ChangeJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     cause: Option<ChangeCause>,
+    /// The id of the key that made the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    key_id: Option<&'a str>,
     /// Only if the revision is not enough to continue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
@@ -79,6 +83,7 @@ impl SharedChange {
             bytes: change.length,
             modified: date::rfc3339(change.modified_ms),
             cause,
+            key_id: change.key_id(),
             cursor: cursor.listed().map(|_| cursor),
             text: text.map_err(|_| ForwardError::InvalidReply)?,
         };

@@ -40,6 +40,7 @@ impl ApiError {
                 (S::UNSUPPORTED_MEDIA_TYPE, "content-encoding", Some("Content-Encoding"))
             }
             Self::BadSearch { field, .. } => (S::BAD_REQUEST, "search", Some(field)),
+            Self::BadScope { .. } => (S::BAD_REQUEST, "scope", Some("scope")),
             Self::BadQuery { .. } => (S::BAD_REQUEST, "query", None),
             Self::BadJson { .. } => (S::BAD_REQUEST, "json", Some("body")),
             Self::NotUtf8 { .. } => (S::BAD_REQUEST, "not-utf8", Some("s")),
@@ -106,6 +107,7 @@ fn forward_row(error: ForwardError) -> Row {
         ForwardError::Overloaded => (S::SERVICE_UNAVAILABLE, "overloaded", None),
         ForwardError::OutcomeUnknown => (S::SERVICE_UNAVAILABLE, "outcome-unknown", None),
         ForwardError::Invalid => (S::BAD_REQUEST, "invalid", None),
+        ForwardError::OutOfScope => (S::FORBIDDEN, "out-of-scope", None),
         ForwardError::DiskFull { .. } => (S::INSUFFICIENT_STORAGE, "disk-full", None),
         ForwardError::InvalidReply => (S::INTERNAL_SERVER_ERROR, "garbled", None),
         ForwardError::RateLimited { .. } => (S::TOO_MANY_REQUESTS, "rate-limited", None),

@@ -24,6 +24,10 @@ pub enum ForwardError {
     /// The shard refused the request as invalid; nothing was done.
     #[error("the shard refused this request as invalid; nothing was done")]
     Invalid,
+    /// The scope of the key does not allow the request; nothing was done. The message must not
+    /// depend on the scrolls outside the scope.
+    #[error("Forbidden: the scope of this key does not allow this request; nothing was done")]
+    OutOfScope,
     /// The disk of a required node is full; nothing was done.
     #[error(
         "the disk of {} is full; nothing was stored, try again when there is room",

@@ -24,7 +24,7 @@ impl<S: Shards> Forward<S> {
     pub async fn open_export(&self, shard: GroupId) -> Result<(NodeId, ExportReply), ForwardError> {
         let kind = Some(read_request::Kind::Usages(ListUsages { limit: 1, ..Default::default() }));
         let read = ReadRequest { kind, ..ReadRequest::default() };
-        let at_least = self.read(TenantLocation { shard, generation: 0 }, read).await?.applied;
+        let at_least = self.read(TenantLocation::of_group(shard), read).await?.applied;
         let leader = self.shards.leaders().leader(shard);
         let mut nodes = self.shards.directory().read().nodes_of(shard);
         fastrand::shuffle(&mut nodes);

@@ -43,6 +43,7 @@ impl<S: Shards> Forward<S> {
         if has_text_rows && let Some(refusal) = self.try_out(location, &command).await? {
             return Ok(refusal);
         }
+        let key_id = command.key_id.clone();
         // Encoding and hashing take milliseconds.
         let split = if has_text_rows { CommandParts::with_text_upload } else { CommandParts::new };
         let cut = tokio::task::spawn_blocking(move || split(command)).await;
@@ -54,7 +55,7 @@ impl<S: Shards> Forward<S> {
         let until = Instant::now() + self.deadline + TIME_PER_MIB * mib;
         for _ in 0..ROUNDS {
             self.stage(location, &cut, until).await?;
-            let mut commit = cut.commit();
+            let mut commit = Command { key_id: key_id.clone(), ..cut.commit() };
             // Read after staging, because that takes long. Earlier rounds were refused.
             commit.sent_after = self.sent_after(location.shard).await;
             let result = self.command_by(location, commit, RequestKind::Write, until).await?;

@@ -254,6 +254,8 @@ fn keys(
                 "the key given for {} was revoked and remains invalid; use another one",
                 owner_name()
             )),
+            Some(current) if current.is_scoped() => warnings
+                .push(format!("the key given for {} has a scope, and keeps it", owner_name())),
             Some(_) => {}
         }
     }

@@ -207,8 +207,10 @@ impl<'a> Render<'a> {
 
     /// Hashes of a tenant's valid keys: first those that may write, then the oldest.
     fn valid_keys(&self, id: &str) -> Vec<KeyHash> {
-        // A key in the file can read and write, so one for metrics must not get there.
-        let keys = self.directory.keys_of(id).filter(|key| key.role() != Role::Metrics);
+        // A key in the file can read and write, so one for metrics or with a scope must not get
+        // there.
+        let keys = self.directory.keys_of(id);
+        let keys = keys.filter(|key| key.role() != Role::Metrics && !key.is_scoped());
         let mut keys: Vec<_> = keys.collect();
         keys.sort_unstable_by_key(|key| {
             (key.role() != Role::ReadWrite, key.expires_ms.is_some(), key.created_ms, &key.key_id)

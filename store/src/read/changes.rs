@@ -16,6 +16,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{self, Change, ChangeDetails, ChangesReply, ListChanges};
+use ranch_proto::scope::Scope;
 use ranch_proto::value::{ScrollHeader, WHOLE_MAX};
 
 use crate::compat::change_backfill;
@@ -76,6 +77,7 @@ struct Page<'a> {
     changes: &'a ChangeLog<'a>,
     appended: AppendedTexts,
     list: &'a ListChanges,
+    scope: &'a Scope,
     pattern: Option<Pattern>,
     usage: UsageRow,
     /// The history has all versions that were replaced after this revision.
@@ -99,6 +101,7 @@ pub(crate) fn page(
     tenant: &str,
     list: &ListChanges,
     stale: bool,
+    scope: &Scope,
 ) -> Result<ChangesReply, ReadError> {
     let pattern = Pattern::parse(&list.pattern)?;
     let usage = usage_row(view, group, tenant)?;
@@ -141,6 +144,7 @@ pub(crate) fn page(
         changes: &ChangeLog::new(view, group, tenant),
         appended: AppendedTexts::default(),
         list,
+        scope,
         pattern: (pattern != Pattern::ALL).then_some(pattern),
         usage,
         history_start: totals.feed_start(),
@@ -371,7 +375,8 @@ impl Page<'_> {
     fn matching(&self, scroll: &[u8], revision: u64) -> Result<Option<Change>, StateError> {
         let malformed = |source| StateError::Key { what: "scroll", source };
         let (phext, coordinate) = keys::split_scroll_part(scroll).map_err(malformed)?;
-        if !self.list.phext.is_empty() && self.list.phext != phext {
+        let is_other_phext = !self.list.phext.is_empty() && self.list.phext != phext;
+        if is_other_phext || !self.scope.contains(phext, coordinate) {
             return Ok(None);
         }
         if let Some(pattern) = &self.pattern {

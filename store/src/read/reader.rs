@@ -14,10 +14,11 @@ use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
-    GetVersion, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextsReply,
-    ReadReply, ReadRequest, ScanReply, ScanScrolls, Scroll, SearchReply, SearchScrolls,
-    TenantFence, Usage, VersionReply, VersionsReply, read_reply, read_request,
+    GetVersion, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextInfo,
+    PhextsReply, ReadReply, ReadRequest, ScanReply, ScanScrolls, ScopeRule, Scroll, SearchReply,
+    SearchScrolls, TenantFence, Usage, VersionReply, VersionsReply, read_reply, read_request,
 };
+use ranch_proto::scope::Scope;
 use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
 use tokio::sync::watch;
 
@@ -57,6 +58,8 @@ pub struct ShardReader {
     progress: Arc<Progress>,
     totals: Arc<ShardTotals>,
     waiters: Arc<Waiters>,
+    /// Pages, counts and searches treat scrolls outside it as absent.
+    scope: Scope,
 }
 
 impl ShardReader {
@@ -73,7 +76,12 @@ impl ShardReader {
         totals: Arc<ShardTotals>,
         waiters: Arc<Waiters>,
     ) -> Self {
-        Self { store, progress, totals, waiters }
+        Self { store, progress, totals, waiters, scope: Scope::ALL }
+    }
+
+    /// A reader for a request with these rules of a scope.
+    pub fn within(&self, rules: &[ScopeRule]) -> Result<Self, ReadError> {
+        Ok(Self { scope: Scope::of_request(rules)?, ..self.clone() })
     }
 
     /// Index of the last entry whose effects are visible; 0 before the first.
@@ -116,6 +124,13 @@ impl ShardReader {
     /// # Errors
     /// When the request is malformed or the database fails.
     pub fn read(&self, request: &ReadRequest) -> Result<ReadReply, ReadError> {
+        if request.scope.is_empty() {
+            return self.reply(request);
+        }
+        self.within(&request.scope)?.reply(request)
+    }
+
+    fn reply(&self, request: &ReadRequest) -> Result<ReadReply, ReadError> {
         let applied = self.applied();
         let tenant = request.tenant.as_str();
         let mut kind = match &request.kind {
@@ -245,7 +260,7 @@ impl ShardReader {
         check_names(tenant, Some(phext))?;
         let parsed = Coordinate::from_key(coordinate)?;
         let own = keys::body(self.group(), tenant, phext, coordinate);
-        let Some(old) = Coordinate::legacy_key(coordinate) else { return Ok(own) };
+        let Some(old) = self.shared_key(phext, coordinate) else { return Ok(own) };
         if view.get(&own)?.is_some() {
             return Ok(own);
         }
@@ -256,13 +271,18 @@ impl ShardReader {
         Ok(if is_shared || parsed.is_alias() { shared } else { own })
     }
 
+    /// The coordinate that a path may share with others, unless it is outside the scope.
+    fn shared_key(&self, phext: &str, coordinate: &[u8]) -> Option<Vec<u8>> {
+        Coordinate::legacy_key(coordinate).filter(|shared| self.scope.contains(phext, shared))
+    }
+
     /// A page of the scrolls of a phext, in key order.
     ///
     /// # Errors
     /// As [`ShardReader::read`].
     pub fn scan(&self, tenant: &str, scan: &ScanScrolls) -> Result<ScanReply, ReadError> {
         check_names(tenant, Some(&scan.phext))?;
-        scan::page(&self.store, self.group(), tenant, scan)
+        scan::page(&self.store, self.group(), tenant, scan, &self.scope)
     }
 
     /// Changes after a revision, in order.
@@ -276,7 +296,7 @@ impl ShardReader {
         stale: bool,
     ) -> Result<ChangesReply, ReadError> {
         check_names(tenant, (!list.phext.is_empty()).then_some(&list.phext))?;
-        changes::page(&View::snapshot(&self.store), self.group(), tenant, list, stale)
+        changes::page(&View::snapshot(&self.store), self.group(), tenant, list, stale, &self.scope)
     }
 
     /// Whether all scrolls have change rows.
@@ -334,7 +354,7 @@ impl ShardReader {
         coordinate: &[u8],
     ) -> Result<Vec<u8>, ReadError> {
         let visible = self.body_key(view, tenant, phext, coordinate)?;
-        let Some(old) = Coordinate::legacy_key(coordinate) else { return Ok(visible) };
+        let Some(old) = self.shared_key(phext, coordinate) else { return Ok(visible) };
         let changes = ChangeLog::new(view, self.group(), tenant);
         let newest = |scroll: &[u8]| EarlierVersions::new(&changes, scroll).last_before(u64::MAX);
         if view.get(&visible)?.is_some() || newest(&visible)?.is_some() {
@@ -359,7 +379,15 @@ impl ShardReader {
         may_continue: &(dyn Fn() -> bool + Sync),
     ) -> Result<SearchReply, ReadError> {
         check_names(tenant, (!request.phext.is_empty()).then_some(&request.phext))?;
-        search::search(&self.store, self.group(), tenant, request, helpers, may_continue)
+        search::search(
+            &self.store,
+            self.group(),
+            tenant,
+            request,
+            &self.scope,
+            helpers,
+            may_continue,
+        )
     }
 
     /// Builds or updates the search index of a tenant, if it is large enough for one. This can take
@@ -376,7 +404,7 @@ impl ShardReader {
     /// As [`ShardReader::read`].
     pub fn counts(&self, tenant: &str, request: &CountScrolls) -> Result<CountsReply, ReadError> {
         check_names(tenant, Some(&request.phext))?;
-        scroll_counts::page(&self.store, self.group(), tenant, request)
+        scroll_counts::page(&self.store, self.group(), tenant, request, &self.scope)
     }
 
     /// The totals of a tenant; all 0 if it never wrote.
@@ -449,11 +477,17 @@ impl ShardReader {
         };
         let (mut page, mut bytes) = (PhextsReply::default(), 0);
         self.store.for_each(bounds, |key, value| {
+            let (_, name) = keys::read_phext(key)
+                .map_err(|source| StateError::Key { what: "phext", source })?;
+            let info = if self.scope.contains_phext(name) {
+                PhextRow::decode(value)?.info(name)
+            } else if scan::has_scrolls(&self.store, self.group(), tenant, name, &self.scope)? {
+                PhextInfo { name: name.to_owned(), ..PhextInfo::default() }
+            } else {
+                return Ok(true);
+            };
             page.more = page.phexts.len() == limit || bytes >= bytes_max;
             if !page.more {
-                let (_, name) = keys::read_phext(key)
-                    .map_err(|source| StateError::Key { what: "phext", source })?;
-                let info = PhextRow::decode(value)?.info(name);
                 // A key and a length precede each entry.
                 bytes += 3 + info.encoded_len();
                 page.phexts.push(info);

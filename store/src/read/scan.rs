@@ -6,6 +6,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::{KeyRange, Pattern};
 use ranch_proto::schema::{ScanReply, ScanScrolls, Scroll};
+use ranch_proto::scope::Scope;
 use ranch_proto::value::{self, BodyRow, FIRST_LINE_MAX, HeaderRow, ScrollHeader, parts_of};
 
 use crate::db::store::StateStore;
@@ -32,6 +33,7 @@ struct Page<'a> {
     /// With the tenant's totals, which tell scrolls that several paths share from others.
     pattern: Option<(Pattern, UsageRow)>,
     scan: &'a ScanScrolls,
+    scope: &'a Scope,
     bytes_max: usize,
     bytes: usize,
     rows: usize,
@@ -48,12 +50,13 @@ pub(crate) fn page(
     group: GroupId,
     tenant: &str,
     scan: &ScanScrolls,
+    scope: &Scope,
 ) -> Result<ScanReply, ReadError> {
     // Texts, whole lines and hashes are read from further rows, which must match the first.
     let view = View::snapshot(store);
     let kind = if scan.texts { Kind::Body } else { Kind::Header };
     let pattern = Pattern::parse(&scan.pattern)?;
-    let bounds = bounds(group, kind, tenant, &pattern, scan);
+    let bounds = bounds(group, kind, tenant, &pattern, scan, scope);
     let all = pattern == Pattern::ALL;
     let pattern = if all { None } else { Some((pattern, usage_row(&view, group, tenant)?)) };
     let requested = scan.max_bytes as usize;
@@ -61,6 +64,7 @@ pub(crate) fn page(
         view: &view,
         pattern,
         scan,
+        scope,
         bytes_max: if requested == 0 { PAGE_BYTES } else { requested.min(PAGE_BYTES) },
         bytes: 0,
         rows: 0,
@@ -77,6 +81,29 @@ pub(crate) fn page(
     Ok(page.reply)
 }
 
+/// Whether a phext has a scroll in a scope.
+pub(crate) fn has_scrolls(
+    store: &StateStore,
+    group: GroupId,
+    tenant: &str,
+    phext: &str,
+    scope: &Scope,
+) -> Result<bool, StateError> {
+    let scan = ScanScrolls { phext: phext.to_owned(), ..ScanScrolls::default() };
+    let coordinate_at = keys::phext_bounds(Kind::Header, group, tenant, phext).0.len();
+    let mut found = false;
+    for bounds in bounds(group, Kind::Header, tenant, &Pattern::ALL, &scan, scope) {
+        store.for_each(bounds, |key, _| {
+            found = scope.contains(phext, &key[coordinate_at..]);
+            Ok(!found)
+        })?;
+        if found {
+            break;
+        }
+    }
+    Ok(found)
+}
+
 /// The ranges of rows of one kind to read, in order, from the start of the page.
 pub(crate) fn bounds(
     group: GroupId,
@@ -84,12 +111,14 @@ pub(crate) fn bounds(
     tenant: &str,
     pattern: &Pattern,
     scan: &ScanScrolls,
+    scope: &Scope,
 ) -> Vec<Bounds> {
     let (phext, end) = keys::phext_bounds(kind, group, tenant, &scan.phext);
-    let ranges = ranges(pattern, scan).into_iter().map(|(first, past)| {
-        let past = past.map_or_else(|| end.clone(), |past| [phext.as_slice(), &past].concat());
-        ([phext.as_slice(), &first].concat(), past)
-    });
+    let ranges =
+        scope.narrow(&scan.phext, ranges(pattern, scan)).into_iter().map(|(first, past)| {
+            let past = past.map_or_else(|| end.clone(), |past| [phext.as_slice(), &past].concat());
+            ([phext.as_slice(), &first].concat(), past)
+        });
     ranges.filter(|(low, high)| low < high).collect()
 }
 
@@ -116,10 +145,12 @@ impl Page<'_> {
         let coordinate = &key[self.coordinate_at..];
         let limit = self.scan.limit as usize;
         let has_read_enough = self.rows == PAGE_ROWS || self.loaded_bytes >= LOADED_BYTES_MAX;
-        if has_read_enough || (limit > 0 && self.reply.scrolls.len() == limit) {
+        // A full page must not reveal that scrolls outside the scope follow.
+        let is_in_scope = self.scope.contains(&self.scan.phext, coordinate);
+        if has_read_enough || (is_in_scope && limit > 0 && self.reply.scrolls.len() == limit) {
             return Ok(self.end());
         }
-        if self.matches(coordinate, row)? {
+        if is_in_scope && self.matches(coordinate, row)? {
             let coordinate = Bytes::copy_from_slice(coordinate);
             let mut scroll = if self.scan.texts {
                 self.scroll_with_text(coordinate, key, row)?

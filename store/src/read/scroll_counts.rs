@@ -5,6 +5,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{CountScrolls, CountsReply, ScanScrolls};
+use ranch_proto::scope::Scope;
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
 use ranch_proto::value::ScrollHeader;
 
@@ -27,6 +28,7 @@ pub(crate) fn page(
     group: GroupId,
     tenant: &str,
     request: &CountScrolls,
+    scope: &Scope,
 ) -> Result<CountsReply, ReadError> {
     let view = View::Latest(store);
     let pattern = Pattern::parse(&request.pattern)?;
@@ -43,7 +45,7 @@ pub(crate) fn page(
     let all = pattern == Pattern::ALL;
     let (mut rows, mut counts, mut bytes, mut more) = (0, 0, 0, false);
     let mut next_after = Vec::new();
-    for bounds in scan::bounds(group, Kind::Header, tenant, &pattern, &scan) {
+    for bounds in scan::bounds(group, Kind::Header, tenant, &pattern, &scan, scope) {
         // Counting a large phext must not evict the blocks that other reads need.
         view.for_each_uncached(bounds, |key, row| {
             if rows == PAGE_ROWS || counts == limit || bytes > PAGE_BYTES {
@@ -54,6 +56,9 @@ pub(crate) fn page(
             let coordinate = &key[coordinate_at..];
             next_after.clear();
             next_after.extend_from_slice(coordinate);
+            if !scope.contains(&scan.phext, coordinate) {
+                return Ok(true);
+            }
             let (header, _) = ScrollHeader::decode(row)
                 .map_err(|source| StateError::Value { what: "header", source })?;
             let malformed = |source| StateError::Key { what: "scroll", source };

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind, ScrollKey};
 use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls, search_scrolls};
+use ranch_proto::scope::Scope;
 use ranch_proto::value::{BodyRow, WHOLE_MAX};
 use ranch_search::{Case, Hit, Order, Query, Scan, Search};
 
@@ -42,6 +43,7 @@ pub(crate) fn search(
     group: GroupId,
     tenant: &str,
     request: &SearchScrolls,
+    scope: &Scope,
     helpers: usize,
     may_continue: &(dyn Fn() -> bool + Sync),
 ) -> Result<SearchReply, ReadError> {
@@ -55,14 +57,15 @@ pub(crate) fn search(
     let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, group, tenant) };
     let with_index = index.and_then(|index| {
         let indexer = Indexer { cache, key, texts: &texts, usage };
-        let scan = indexed::scan(&indexer, index, request, &search, helpers, may_continue);
+        let scan = indexed::scan(&indexer, index, request, scope, &search, helpers, may_continue);
         // If the database is at fault, the scan of all texts fails too.
         scan.inspect_err(|error| cache.fail(key, error)).ok()?
     });
     let scan = if let Some(scan) = with_index {
         scan
     } else {
-        let candidates = Candidates::new(&view, group, tenant, usage, request, search.start())?;
+        let candidates =
+            Candidates::new(&view, group, tenant, usage, request, scope, search.start())?;
         texts.scan(&search, candidates, helpers, may_continue)?
     };
     let page = scan.finish(|key, range| texts.read(key, range))?;

@@ -43,8 +43,11 @@ fn phexts_are_listed_in_pages_of_limited_size() {
     let ops = names.iter().map(|name| Op { phext: name.clone(), ..write(COORDINATES[0], "x") });
     replica.run(2, Command { tenant: "a-a".into(), ..command(ops.collect()) });
     let page = |list| {
-        let request =
-            ReadRequest { tenant: "a-a".into(), stale: false, kind: Some(Kind::Phexts(list)) };
+        let request = ReadRequest {
+            tenant: "a-a".into(),
+            kind: Some(Kind::Phexts(list)),
+            ..ReadRequest::default()
+        };
         let Some(read_reply::Kind::Phexts(page)) = replica.reader().read(&request).unwrap().kind
         else {
             panic!("not phexts")

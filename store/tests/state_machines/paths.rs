@@ -82,7 +82,8 @@ fn scrolls_of_earlier_versions_are_found_by_the_path_that_stored_them() {
     }
     let get = |path: &str| GetScroll { phext: PHEXT.into(), coordinate: key(path).into() };
     let ask = |kind| {
-        let request = ReadRequest { tenant: TENANT.into(), stale: false, kind: Some(kind) };
+        let request =
+            ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..ReadRequest::default() };
         replica.reader().read(&request).unwrap().kind.unwrap()
     };
     let read_reply::Kind::Get(got) = ask(read_request::Kind::Get(get("log/2026/01/02"))) else {

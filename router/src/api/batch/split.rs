@@ -187,7 +187,7 @@ async fn fits_quota<S: Shards>(app: &App<S>, caller: &Caller, ops: &[Op]) -> boo
         .and_then(|tenant| tenant.quota_bytes);
     let Some(quota) = quota else { return true };
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: caller.tenant.clone(), stale: false, kind };
+    let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
     let reply = app.forward.read(caller.shard, request).await;
     let Ok(Some(read_reply::Kind::Usage(usage))) = reply.map(|reply| reply.kind) else {
         return false;

@@ -141,8 +141,8 @@ pub async fn usages<S: Shards>(
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
         let kind = Some(read_request::Kind::Usages(ListUsages { after, limit: 0 }));
-        let read = ReadRequest { tenant: String::new(), stale: false, kind };
-        let reply = app.forward.read(TenantLocation { shard, generation: 0 }, read).await?;
+        let read = ReadRequest { tenant: String::new(), kind, ..ReadRequest::default() };
+        let reply = app.forward.read(TenantLocation::of_group(shard), read).await?;
         let Some(read_reply::Kind::Usages(page)) = reply.kind else {
             return Err(ForwardError::InvalidReply);
         };

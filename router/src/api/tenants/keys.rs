@@ -11,8 +11,8 @@ use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::schema::{KeyRecord, RemoveKey, Role, meta_command::Action, record};
 use ranch_proto::versions::Feature;
 
-use super::{find_tenant, input, propose};
-use crate::api::Call;
+use super::{find_tenant, input, propose, scope};
+use crate::api::{Call, scrolls};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 use crate::http::date;
@@ -28,9 +28,11 @@ pub async fn add<S: Shards>(
     tenant: &str,
     body: &Bytes,
 ) -> Result<Response, ApiError> {
-    let new: NewKey = input::json(body)?;
+    let new: NewKey = input::json(body).map_err(|error| scope::explain(body).unwrap_or(error))?;
     find_tenant(call, tenant)?;
     let role = match new.role {
+        KeyRole::Rw if new.scope.is_some() => Role::ScopedReadWrite,
+        KeyRole::Ro if new.scope.is_some() => Role::ScopedReadOnly,
         KeyRole::Rw => Role::ReadWrite,
         KeyRole::Ro => Role::ReadOnly,
         KeyRole::Metrics => Role::Metrics,
@@ -52,7 +54,12 @@ pub(crate) async fn create<S: Shards>(
     new: NewKey,
 ) -> Result<(Key, String), ApiError> {
     let secret = secret(new.key.as_deref())?;
+    let scope = new.scope.map(|rules| scope::parse(&rules, new.role)).transpose()?;
+    if scope.is_some() {
+        scrolls::require(call, Feature::Scopes, "a key with a scope")?;
+    }
     let key = KeyRecord {
+        scope: scope.unwrap_or_default(),
         label: new.label.map(label).transpose()?.unwrap_or_default(),
         expires_ms: new.expires_at.as_deref().map(expiry).transpose()?,
         ..new_key(call, tenant, &secret, role)?
@@ -115,10 +122,13 @@ fn key_info(key: &KeyRecord) -> Key {
     Key {
         key_id: key.key_id.clone(),
         role: match key.role() {
-            Role::ReadOnly => KeyRole::Ro,
+            Role::ReadOnly | Role::ScopedReadOnly => KeyRole::Ro,
             Role::Metrics => KeyRole::Metrics,
-            Role::ReadWrite | Role::Admin | Role::Unspecified => KeyRole::Rw,
+            Role::ReadWrite | Role::ScopedReadWrite | Role::Admin | Role::Unspecified => {
+                KeyRole::Rw
+            }
         },
+        scope: key.is_scoped().then(|| key.scope.iter().map(scope::show).collect()),
         label: (!key.label.is_empty()).then(|| key.label.clone()),
         status: if expired { KeyStatus::Expired } else { KeyStatus::Active },
         expires_at: key.expires_ms.map(date::rfc3339),

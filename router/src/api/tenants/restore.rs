@@ -14,9 +14,9 @@ use ranch_api::admin::{
 };
 use ranch_proto::backup::{self, CHUNK_BYTES_MAX};
 use ranch_proto::schema::{
-    BackupScroll, Command, FinishRestore, Op, OpStatus, ReadRequest, RestoreTenant, Restored,
-    RestoredTotals, Role, TenantRecord, TenantUsage, Usage, meta_command::Action, op, read_reply,
-    read_request,
+    BackupScroll, Command, FinishRestore, KeyRecord, Op, OpStatus, ReadRequest, RestoreTenant,
+    Restored, RestoredTotals, Role, TenantRecord, TenantUsage, Usage, meta_command::Action, op,
+    read_reply, read_request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
@@ -134,6 +134,9 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, A
     check_version(call)?;
     check_weight(call, tenant)?;
     check_language(call, tenant)?;
+    if request.keys.iter().any(KeyRecord::is_scoped) {
+        require(call, Feature::Scopes, "a key with a scope")?;
+    }
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
     let response = BeginRestoreResponse {
@@ -315,7 +318,7 @@ fn compare(id: &str, found: &Usage, expected: &ExpectedTotals) -> Result<(), Api
 
 async fn usage<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<Usage, ApiError> {
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
+    let request = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
     match call.app.forward.read(TenantLocation::from(tenant), request).await?.kind {
         Some(read_reply::Kind::Usage(usage)) => Ok(usage),
         _ => Err(ApiError::InvalidReply),

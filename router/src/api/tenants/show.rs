@@ -100,7 +100,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
 pub async fn stats<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let tenant = find_tenant(call, id)?;
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), stale: false, kind };
+    let request = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
     let reply = call.app.forward.read(TenantLocation::from(&tenant), request).await?;
     let Some(read_reply::Kind::Usage(usage)) = reply.kind else {
         return Err(ApiError::InvalidReply);

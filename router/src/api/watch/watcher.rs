@@ -124,7 +124,8 @@ impl<S: Shards> Watcher<S> {
         let (tenant, generation) = (self.caller.tenant.clone(), self.caller.shard.generation);
         let (app, caller) = (Arc::clone(&self.app), self.caller.clone());
         let start = |publisher| follow(app, caller, texts, publisher);
-        self.app.feeds.join(FeedKey { tenant, generation, texts }, self.revision(), start)
+        let key = FeedKey { tenant, generation, texts, scoped_key: self.caller.shard.scoped_key() };
+        self.app.feeds.join(key, self.revision(), start)
     }
 }
 
@@ -200,7 +201,7 @@ pub async fn read_changes<S: Shards>(
     list: ListChanges,
 ) -> Result<ChangesReply, ForwardError> {
     let kind = Some(read_request::Kind::Changes(list));
-    let request = ReadRequest { tenant: caller.tenant.clone(), stale: false, kind };
+    let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
     match app.forward.read(caller.shard, request).await?.kind {
         Some(read_reply::Kind::Changes(reply)) => Ok(reply),
         _ => Err(ForwardError::InvalidReply),

@@ -39,8 +39,9 @@ pub(super) async fn count_all<S: Shards>(
     source: &Source<S>,
     phext: &str,
 ) -> Result<u64, ForwardError> {
-    if !source.allows(Feature::PagedReplies) {
-        // Older nodes would list all phexts, or fail if there are very many.
+    if source.is_scoped() || !source.allows(Feature::PagedReplies) {
+        // Shards keep no totals of scopes. Older nodes would list all phexts, or fail if there are
+        // very many.
         let request = CountScrolls { phext: phext.to_owned(), ..CountScrolls::default() };
         let counts = scroll_counts::count(source, request, 1).await?;
         return Ok(counts.list.first().map_or(0, |count| count.scrolls));

@@ -168,10 +168,12 @@ pub fn begin_session(response: &mut Response) {
     }
 }
 
-/// The session of a request. The tenant is part of it, so that nobody can use that of another one.
+/// The session of a request. The tenant and a key with a scope are part of it, so that nobody can
+/// use the session of another.
 fn session<S>(call: &Call<'_, S>, caller: &Caller) -> Option<String> {
     let id = call.headers.get(SESSION)?.to_str().ok()?;
-    Some(format!("{} {id}", caller.tenant))
+    let key = caller.shard.scoped_key().map(|hash| ranch_proto::hex::encode(&hash.0));
+    Some(format!("{} {} {id}", caller.tenant, key.unwrap_or_default()))
 }
 
 /// Opens the stream of a session.

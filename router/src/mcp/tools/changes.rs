@@ -82,7 +82,7 @@ pub async fn scroll_history<S: Shards>(
     let page = versions::list(call, caller, &address, after.unwrap_or(0), 0).await?;
     let mut items = Items::default();
     for version in &page.versions {
-        if !items.add(version.revision, &Version::from(version)) {
+        if !items.add(version.revision, &Version::new(call, caller, version)) {
             return Ok(items.finish(true));
         }
     }

@@ -130,13 +130,24 @@ pub(super) fn check_key(key: &KeyRecord, owner: &str) -> Result<KeyHash, Refusal
     }
     let role = match key.role() {
         Role::Admin => owner.is_empty(),
-        Role::ReadWrite | Role::ReadOnly | Role::Metrics => !owner.is_empty(),
+        Role::ReadWrite
+        | Role::ReadOnly
+        | Role::Metrics
+        | Role::ScopedReadWrite
+        | Role::ScopedReadOnly => !owner.is_empty(),
         Role::Unspecified => false,
     };
     if !role {
         return Err(Refusal::invalid(
             "tenants have keys to read or write, administrators admin keys",
         ));
+    }
+    // A backup that an older version has processed lacks the rules.
+    if key.is_scoped() == key.scope.is_empty() {
+        return Err(Refusal::invalid(format!(
+            "the scope of key {} does not fit its role",
+            key.key_id
+        )));
     }
     Ok(hash)
 }

@@ -5,6 +5,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::{KeyRange, Pattern};
 use ranch_proto::schema::SearchScrolls;
+use ranch_proto::scope::Scope;
 use ranch_proto::value;
 use rocksdb::{DB, DBRawIteratorWithThreadMode};
 
@@ -35,6 +36,7 @@ pub(super) struct Candidates<'a> {
     end: Vec<u8>,
     /// With the tenant's totals, which tell scrolls that several paths share from others.
     pattern: Option<(Pattern, UsageRow)>,
+    scope: Scope,
     /// Length of the keys up to the phext.
     phext_at: usize,
 }
@@ -68,27 +70,29 @@ impl<'a> Candidates<'a> {
         tenant: &str,
         usage: UsageRow,
         request: &SearchScrolls,
+        scope: &Scope,
         start: &[u8],
     ) -> Result<Self, ReadError> {
         let pattern = Some(Pattern::parse(&request.pattern)?).filter(|all| *all != Pattern::ALL);
         let all = keys::tenant_bounds(Kind::Header, group, tenant);
         let phext_at = all.0.len();
         let start = [all.0.as_slice(), start].concat();
-        let phext_bounds = {
-            let tenant = tenant.to_owned();
-            move |phext: &str| keys::phext_bounds(Kind::Header, group, &tenant, phext)
+        let within = pattern.as_ref().map_or_else(|| vec![(Vec::new(), None)], Pattern::key_ranges);
+        let of_phext = {
+            let (tenant, scope) = (tenant.to_owned(), scope.clone());
+            move |phext: String| {
+                let bounds = keys::phext_bounds(Kind::Header, group, &tenant, &phext);
+                narrow(&bounds, &scope.narrow(&phext, within.clone()))
+            }
         };
-        let scopes: Box<dyn Iterator<Item = Bounds> + Send> = if !request.phext.is_empty() {
-            Box::new([phext_bounds(&request.phext)].into_iter())
-        } else if pattern.is_none() {
+        let ranges: Box<dyn Iterator<Item = Bounds> + Send> = if !request.phext.is_empty() {
+            Box::new(of_phext(request.phext.clone()).into_iter())
+        } else if pattern.is_none() && scope.is_all() {
             Box::new([all.clone()].into_iter())
         } else {
             // Ranges of a pattern are within a phext.
-            let names = phexts(view, group, tenant)?;
-            Box::new(names.into_iter().map(move |name| phext_bounds(&name)))
+            Box::new(phexts(view, group, tenant)?.into_iter().flat_map(of_phext))
         };
-        let within = pattern.as_ref().map_or_else(|| vec![(Vec::new(), None)], Pattern::key_ranges);
-        let ranges = scopes.flat_map(move |scope| narrow(&scope, &within));
         let ranges = ranges.filter_map(move |(low, high)| {
             let low = low.max(start.clone());
             (low < high).then_some((low, high))
@@ -98,6 +102,7 @@ impl<'a> Candidates<'a> {
             ranges: Box::new(ranges),
             end: Vec::new(),
             pattern: pattern.map(|pattern| (pattern, usage)),
+            scope: scope.clone(),
             phext_at,
         })
     }
@@ -123,6 +128,12 @@ impl Batches for Candidates<'_> {
                 .map_err(|source| StateError::Value { what: "header", source })?;
             let revision = row.header.revision;
             bytes += ROW_COST;
+            // The last scroll that is passed over can become part of the cursor.
+            if !is_in_scope(&self.scope, &key[self.phext_at..]) {
+                is_next = false;
+                self.headers.next();
+                continue;
+            }
             let matches = match &self.pattern {
                 Some((pattern, usage)) => matches(pattern, usage, key, revision)?,
                 None => true,
@@ -168,6 +179,11 @@ fn narrow((low, high): &Bounds, ranges: &[KeyRange]) -> Vec<Bounds> {
         (within(first), past.as_ref().map_or_else(|| high.clone(), |past| within(past)))
     });
     narrowed.collect()
+}
+
+fn is_in_scope(scope: &Scope, scroll: &[u8]) -> bool {
+    scope.is_all()
+        || keys::split_scroll_part(scroll).is_ok_and(|(phext, at)| scope.contains(phext, at))
 }
 
 fn matches(

@@ -6,6 +6,7 @@ use ranch_proto::coordinate::Coordinate;
 use ranch_proto::keys;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::SearchScrolls;
+use ranch_proto::scope;
 use ranch_proto::value::BodyRow;
 use ranch_search::{Scan, Scope, Search, SelectedText, Selection};
 
@@ -21,6 +22,7 @@ pub(super) fn scan<'s>(
     indexer: &Indexer<'_>,
     known: Arc<TenantIndex>,
     request: &SearchScrolls,
+    key_scope: &scope::Scope,
     search: &'s Search,
     helpers: usize,
     may_continue: &'s (dyn Fn() -> bool + Sync),
@@ -34,9 +36,10 @@ pub(super) fn scan<'s>(
         keys::split_scroll_part(key).is_ok_and(|(phext, coordinate)| {
             (any_phext || phext == request.phext)
                 && (any_coordinate || Coordinate::from_key(coordinate).is_ok_and(matches))
+                && key_scope.contains(phext, coordinate)
         })
     };
-    let scope = (!any_phext || !any_coordinate).then_some(scope);
+    let scope = (!any_phext || !any_coordinate || !key_scope.is_all()).then_some(scope);
     let selection = current.index.select(search, scope)?;
     let Some(selection) = selection.filter(|selection| !selection.is_most()) else {
         return Ok(None);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{ChangeKind, ListChanges};
+use ranch_proto::scope::Scope;
 use ranch_proto::value::BodyRow;
 use ranch_search::{Index, SegmentBuilder};
 
@@ -123,7 +124,8 @@ impl Indexer<'_> {
         let mut bytes = (self.usage.revision - list.after).saturating_mul(CHANGE_COST);
         let (mut index, mut written) = (known.index.clone(), Vec::new());
         while list.after < self.usage.revision && bytes <= bytes_max {
-            let page = changes::page(self.texts.view, self.key.0, &self.key.1, &list, false)?;
+            let page =
+                changes::page(self.texts.view, self.key.0, &self.key.1, &list, false, &Scope::ALL)?;
             if page.too_old {
                 return Ok(None);
             }

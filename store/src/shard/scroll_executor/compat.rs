@@ -66,7 +66,7 @@ impl ScrollExecutor {
         op: &Op,
         with_text: bool,
     ) -> Result<Option<usize>, StateError> {
-        if !Coordinate::is_path_key(&op.coordinate) {
+        if op.own_scroll_only || !Coordinate::is_path_key(&op.coordinate) {
             return Ok(None);
         }
         let usage = self.tenant(tenant)?;

@@ -1,0 +1,179 @@
+//! Scopes: the scrolls of a tenant that a key may read and write.
+//!
+//! A rule selects what a list with its phext and pattern shows. Unlike a list, it never selects a
+//! scroll because versions before `Feature::ExactPaths` stored a matching path there.
+
+use std::sync::Arc;
+
+use crate::coordinate::Coordinate;
+use crate::pattern::{KeyRange, Pattern, PatternError};
+use crate::schema::scope_rule::Access;
+use crate::schema::{Change, KeyRecord, Role, ScopeRule};
+
+/// Maximum rules of a scope. They are parsed for every request.
+pub const RULES_MAX: usize = 64;
+
+/// A set of scrolls; cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    /// `None` for all scrolls.
+    rules: Option<Arc<[Rule]>>,
+}
+
+#[derive(Debug)]
+struct Rule {
+    /// Empty for all phexts.
+    phext: String,
+    pattern: Pattern,
+}
+
+impl KeyRecord {
+    /// Whether the key is limited to a scope. The role says so, because routers that do not know
+    /// scopes ignore the rules, but refuse a key with an unknown role.
+    pub fn is_scoped(&self) -> bool {
+        matches!(self.role(), Role::ScopedReadWrite | Role::ScopedReadOnly)
+    }
+
+    /// The rules of the scope that allow writes.
+    pub fn write_rules(&self) -> impl Iterator<Item = &ScopeRule> {
+        let may_write = self.role() == Role::ScopedReadWrite;
+        let allows = |rule: &ScopeRule| {
+            matches!(Access::try_from(rule.access), Ok(Access::Unspecified | Access::Write))
+        };
+        self.scope.iter().filter(move |rule| may_write && allows(rule))
+    }
+}
+
+impl Change {
+    /// The id of the key that made the change, if the shard has recorded one.
+    pub fn key_id(&self) -> Option<&str> {
+        self.details.as_ref().map(|details| details.key_id.as_str()).filter(|id| !id.is_empty())
+    }
+}
+
+impl Scope {
+    pub const ALL: Self = Self { rules: None };
+
+    /// The scrolls that any of the rules selects; none without rules.
+    pub fn new<'a>(rules: impl IntoIterator<Item = &'a ScopeRule>) -> Result<Self, PatternError> {
+        let rules = rules.into_iter().map(|rule| {
+            Ok(Rule { phext: rule.phext.clone(), pattern: Pattern::parse(&rule.pattern)? })
+        });
+        Ok(Self { rules: Some(rules.collect::<Result<_, PatternError>>()?) })
+    }
+
+    /// The scope of a request to a shard, which has no rules if its key has no scope.
+    pub fn of_request(rules: &[ScopeRule]) -> Result<Self, PatternError> {
+        if rules.is_empty() { Ok(Self::ALL) } else { Self::new(rules) }
+    }
+
+    pub fn is_all(&self) -> bool {
+        self.rules.is_none()
+    }
+
+    /// Whether a scroll is in the scope. `coordinate` is encoded.
+    pub fn contains(&self, phext: &str, coordinate: &[u8]) -> bool {
+        if self.contains_phext(phext) {
+            return true;
+        }
+        let Ok(coordinate) = Coordinate::from_key(coordinate) else { return false };
+        self.patterns(phext).any(|pattern| pattern.matches(&coordinate))
+    }
+
+    /// Whether all scrolls of a phext are in the scope.
+    pub fn contains_phext(&self, phext: &str) -> bool {
+        self.is_all() || self.patterns(phext).any(|pattern| *pattern == Pattern::ALL)
+    }
+
+    /// The parts of `ranges` that may contain scrolls of the scope. Both lists are in key order and
+    /// without overlap.
+    pub fn narrow(&self, phext: &str, ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+        if self.contains_phext(phext) {
+            return ranges;
+        }
+        let mut own: Vec<_> = self.patterns(phext).flat_map(Pattern::key_ranges).collect();
+        // Each range has all keys with a prefix, so two ranges are either nested or disjoint.
+        own.sort_unstable();
+        own.dedup_by(|later, first| later.0.starts_with(&first.0));
+        let common =
+            ranges.iter().flat_map(|range| own.iter().map(move |own| intersect(range, own)));
+        common.flatten().collect()
+    }
+
+    fn patterns(&self, phext: &str) -> impl Iterator<Item = &Pattern> {
+        let rules = self.rules.as_deref().unwrap_or_default().iter();
+        let rules = rules.filter(move |rule| rule.phext.is_empty() || rule.phext == phext);
+        rules.map(|rule| &rule.pattern)
+    }
+}
+
+fn intersect(one: &KeyRange, other: &KeyRange) -> Option<KeyRange> {
+    let first = (&one.0).max(&other.0);
+    let past = one.1.iter().chain(&other.1).min();
+    past.is_none_or(|past| first < past).then(|| (first.clone(), past.cloned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scope(rules: &[(&str, &str)]) -> Scope {
+        let rule = |&(phext, pattern): &(&str, &str)| ScopeRule {
+            phext: phext.to_owned(),
+            pattern: pattern.to_owned(),
+            access: 0,
+        };
+        Scope::new(&rules.iter().map(rule).collect::<Vec<_>>()).unwrap()
+    }
+
+    fn key(text: &str) -> Vec<u8> {
+        Coordinate::parse(text).unwrap().to_key()
+    }
+
+    #[test]
+    fn a_scope_contains_what_any_rule_selects() {
+        let rules = [("index", "agents/anna/"), ("", "shared"), ("index", "2.1"), ("own", "")];
+        let scope = scope(&rules);
+        for (phext, coordinate, expected) in [
+            ("index", "agents/anna/todo", true),
+            ("index", "agents/anna/2026/07 Notes.md", true),
+            ("index", "agents/anna", false),
+            ("index", "agents/annabel/todo", false),
+            ("index", "agents/Anna/todo", false),
+            ("other", "agents/anna/todo", false),
+            ("other", "shared", true),
+            ("other", "shared/plan", true),
+            ("other", "shared.md", false),
+            ("index", "2.1.5/1.1.1/1.1.1", true),
+            ("index", "2.10.1/1.1.1/1.1.1", false),
+            ("own", "anything", true),
+        ] {
+            assert_eq!(scope.contains(phext, &key(coordinate)), expected, "{phext} {coordinate}");
+        }
+        assert!(scope.contains_phext("own") && !scope.contains_phext("index"));
+        assert!(!scope.contains("index", b"\xff"));
+    }
+
+    #[test]
+    fn a_key_without_rules_has_no_scrolls() {
+        assert!(!scope(&[]).contains("index", &key("a")));
+        assert!(Scope::of_request(&[]).unwrap().contains("index", &key("a")));
+    }
+
+    #[test]
+    fn narrowed_ranges_are_ordered_and_have_the_scope() {
+        let scope = scope(&[("", "b/"), ("", "a/x/"), ("", "a/"), ("", "3"), ("other", "c/")]);
+        let ranges = scope.narrow("index", vec![(Vec::new(), None)]);
+        assert!(ranges.windows(2).all(|two| two[0].1.as_ref().unwrap() <= &two[1].0));
+        let is_read = |ranges: &[KeyRange], text| {
+            let key = key(text);
+            ranges.iter().any(|(first, past)| *first <= key && Some(&key) < past.as_ref())
+        };
+        for text in ["a/x/y", "a/y.md", "b/1", "3.1.1/1.1.1/1.1.1"] {
+            assert!(is_read(&ranges, text), "{text}");
+        }
+        assert!(!is_read(&ranges, "c/d") && !is_read(&ranges, "4.1.1/1.1.1/1.1.1"));
+        let within = scope.narrow("index", Pattern::parse("b/").unwrap().key_ranges());
+        assert!(is_read(&within, "b/1") && !is_read(&within, "a/y.md"));
+    }
+}

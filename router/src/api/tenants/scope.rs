@@ -1,0 +1,88 @@
+//! Converts the scope of a key between JSON and its record.
+
+use ranch_api::keys::{KeyRole, RuleRole, ScopeRule};
+use ranch_proto::Pattern;
+use ranch_proto::phext::PhextName;
+use ranch_proto::schema::{self, scope_rule::Access};
+use ranch_proto::scope::RULES_MAX;
+use serde::Deserialize as _;
+
+use crate::error::ApiError;
+
+/// Validates the scope of a new key.
+pub(super) fn parse(
+    rules: &[ScopeRule],
+    role: KeyRole,
+) -> Result<Vec<schema::ScopeRule>, ApiError> {
+    let invalid = |reason: String| Err(ApiError::BadScope { reason });
+    if role == KeyRole::Metrics {
+        return invalid("a key for metrics reads no scrolls, so it cannot have a scope".to_owned());
+    }
+    if rules.is_empty() {
+        let reason = r#"scope is empty: give a rule like {"in":"notes/"}, or omit scope"#;
+        return invalid(reason.to_owned());
+    }
+    if rules.len() > RULES_MAX {
+        return invalid(format!("scope has {} rules; the limit is {RULES_MAX}", rules.len()));
+    }
+    let rules = rules.iter().enumerate().map(|(index, rule)| {
+        parse_rule(rule, role)
+            .map_err(|fault| ApiError::BadScope { reason: format!("scope[{index}]{fault}") })
+    });
+    rules.collect()
+}
+
+/// The error for a body whose scope is not a list of rules.
+pub(super) fn explain(body: &[u8]) -> Option<ApiError> {
+    let body: serde_json::Value = serde_json::from_slice(body).ok()?;
+    let rule = r#"{"p":"index","in":"notes/","role":"ro"}"#;
+    let reason = match body.get("scope")?.as_array() {
+        None => format!("scope must be a list of rules like {rule}"),
+        Some(rules) => {
+            let index = rules.iter().position(|rule| ScopeRule::deserialize(rule).is_err())?;
+            format!(
+                "scope[{index}] must be an object like {rule}, without null or other members; \
+                 the role is rw or ro"
+            )
+        }
+    };
+    Some(ApiError::BadScope { reason })
+}
+
+/// The error continues the name of the rule.
+fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, String> {
+    if *rule == ScopeRule::default() {
+        return Err(" is empty: give `p`, `in` or both".to_owned());
+    }
+    let phext = rule.p.as_deref().map(PhextName::parse).transpose();
+    let phext = phext.map_err(|error| format!(".p: {error}"))?;
+    if let Some(text) = &rule.pattern {
+        let pattern = Pattern::parse(text).map_err(|error| format!(".in: {error}"))?;
+        // An unset variable in a script must not open all scrolls.
+        if pattern == Pattern::ALL && text != "*" {
+            return Err(".in is empty: name a folder like notes/, or * for all scrolls".to_owned());
+        }
+    }
+    let access = match rule.role {
+        None => Access::Unspecified,
+        Some(RuleRole::Ro) => Access::Read,
+        Some(RuleRole::Rw) if key_role == KeyRole::Rw => Access::Write,
+        Some(RuleRole::Rw) => return Err(".role is rw, but the role of the key is ro".to_owned()),
+    };
+    Ok(schema::ScopeRule {
+        phext: phext.map(PhextName::into_string).unwrap_or_default(),
+        pattern: rule.pattern.clone().unwrap_or_default(),
+        access: access.into(),
+    })
+}
+
+/// A rule as it was given.
+pub(super) fn show(stored: &schema::ScopeRule) -> ScopeRule {
+    let given = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let role = match stored.access() {
+        Access::Unspecified => None,
+        Access::Read => Some(RuleRole::Ro),
+        Access::Write => Some(RuleRole::Rw),
+    };
+    ScopeRule { p: given(&stored.phext), pattern: given(&stored.pattern), role }
+}
