@@ -36,7 +36,8 @@ use crate::options::{NodeOptions, mib};
 use crate::periodic_tasks::{self, FlushOptions, LogKeepOptions};
 use crate::placement::shard_moves::MoveLimits;
 use crate::placement::{
-    Placement, addresses, expire_history, expire_scrolls, prepare_changes, tenant_moves,
+    Placement, addresses, expire_history, expire_scrolls, growth, load_balance, prepare_changes,
+    tenant_moves,
 };
 use crate::replicas::{NodeContext, Replicas};
 use crate::replication::failure_detector;
@@ -342,6 +343,8 @@ impl BackgroundTasks {
         tasks.spawn(periodic_tasks::close_idle_exports(handler()));
         tasks.spawn(prepare_changes::run(replicas()));
         tasks.spawn(tenant_moves::run(handler()));
+        tasks.spawn(growth::run(replicas()));
+        tasks.spawn(load_balance::run(handler()));
         tasks.spawn(expire_history::run(replicas()));
         tasks.spawn(expire_scrolls::run(handler()));
         tasks.spawn(periodic_tasks::watch_damage(replicas(), data_dir()));

@@ -27,6 +27,7 @@ pub use sections::{
     ClusterConfig, LimitsConfig, LogConfig, LogFormat, LogLevel, NodeConfig, PlacementConfig,
     ReadMode, RouterConfig, StorageConfig, TlsConfig,
 };
+pub use validate::{REPLICAS_MAX, SHARDS_MAX};
 
 /// The whole of `ranch.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,18 @@
-//! Placement of tenants on shards and of replicas on nodes. The functions are pure and have the
-//! same results in every version. The meta group stores their results, which then apply.
+//! Placement of tenants on shards and of replicas on nodes. The plans are pure functions, and the
+//! meta group stores their results. Only [`Survey`] asks the nodes, for the inputs of a plan.
 
+mod goals;
+mod loads;
 mod replan;
 mod replicas;
 mod ring;
+mod separate;
+mod survey;
 
+pub use goals::{available_nodes, goals, tenants_to_grow};
+pub use loads::{SIZE_UNIT_BYTES, WORK_UNIT_US, settle};
 pub use replan::{ShardPlacement, replan};
 pub use replicas::place_replicas;
 pub use ring::{SHARD_VNODES, ShardRing};
+pub use separate::{Separation, TenantSize, overloaded_shards, separate_tenants};
+pub use survey::{Survey, tenant_loads_of};

@@ -42,6 +42,12 @@ impl LoadCounters {
         self.recent_wait_ns = self.recent_wait_ns.saturating_add(other.recent_wait_ns);
     }
 
+    /// The steady work that results in this recent work, in microseconds per second.
+    pub fn recent_work_us_per_s(&self) -> u64 {
+        // The mean lifetime is the half-life divided by ln 2.
+        self.recent_work_ns / (HALF_LIFE.as_secs() * 1_443)
+    }
+
     /// Sort key that is larger for a tenant that has been louder recently.
     #[must_use]
     pub fn loudness(&self) -> (u64, u64) {

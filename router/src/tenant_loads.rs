@@ -2,17 +2,15 @@
 //! all nodes and from this router.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_proto::schema::{Request, TenantLoads, reply, request};
+use ranch_proto::placement::tenant_loads_of;
+use ranch_proto::schema::TenantLoads;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{NodeId, Shards};
 
 use crate::app::App;
-
-/// Maximum wait for the counters of a node.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     /// The counters of this router, and the tenant of the current request.
@@ -46,24 +44,12 @@ pub async fn sample<S: Shards>(app: &App<S>) -> LoadSample {
     let shards = &*app.shards;
     let mut router = app.metrics.tenants.snapshot();
     let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
-    let replies = nodes.into_iter().map(|node| async move { (node, ask(shards, node).await) });
+    let replies =
+        nodes.into_iter().map(|node| async move { (node, tenant_loads_of(shards, node).await) });
     let mut nodes: BTreeMap<_, _> = join_all(replies).await.into_iter().collect();
     let directory = shards.directory().read();
     for loads in nodes.values_mut().flatten().chain([&mut router]) {
         loads.tenants.retain(|id, _| directory.tenants.contains_key(id));
     }
     LoadSample { nodes, router }
-}
-
-async fn ask<S: Shards>(shards: &S, node: NodeId) -> Option<TenantLoads> {
-    let request = Request {
-        body: Some(request::Body::TenantLoads(true)),
-        deadline_ms: RESPONSE_TIMEOUT.as_millis() as u32,
-        ..Request::default()
-    };
-    let reply = shards.call(node, request, Instant::now() + RESPONSE_TIMEOUT).await.ok()?;
-    match reply.body? {
-        reply::Body::TenantLoads(loads) => Some(loads),
-        _ => None,
-    }
 }

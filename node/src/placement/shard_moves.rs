@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use ranch_proto::directory::Directory;
-use ranch_proto::placement::{ShardPlacement, replan};
+use ranch_proto::placement::{ShardPlacement, available_nodes, goals, replan};
 use ranch_proto::schema::{
     EndMove, MarkNodeLost, NodeRecord, PlanShards, ShardGoal, ShardRecord, StartMove,
     meta_command::Action,
@@ -67,7 +67,9 @@ impl Absences {
 
 /// The commands to propose now, in order.
 pub(super) fn next_commands(directory: &Directory, view: &ClusterView<'_>) -> Vec<Action> {
-    if directory.shards.values().any(|shard| !shard.initialized) {
+    // Added shards that cannot start must not delay the repair of the others.
+    let is_growing = directory.cluster.as_ref().is_some_and(|cluster| cluster.growth.is_some());
+    if !is_growing && directory.shards.values().any(|shard| !shard.initialized) {
         return Vec::new();
     }
     let goals = plan(directory, view.limits.replicas);
@@ -112,11 +114,9 @@ pub(crate) fn why_not_remove(directory: &Directory, id: u32) -> Option<String> {
 
 /// The shards whose goals change.
 fn plan(directory: &Directory, replicas: usize) -> Vec<ShardGoal> {
-    let nodes = directory.nodes.values().filter(|node| can_have_replicas(node));
-    let nodes: Vec<_> = nodes.map(|node| (NodeId(node.id), node.zone.as_str())).collect();
-    let shards: Vec<ShardPlacement> =
-        directory.shards.iter().map(|(id, shard)| (*id, goal(shard))).collect();
-    let planned = replan(&nodes, &shards, replicas.max(1)).into_iter().zip(&shards);
+    let (shards, loads) = (goals(directory), directory.loads.clone().unwrap_or_default());
+    let planned = replan(&available_nodes(directory), &shards, replicas.max(1), &loads);
+    let planned = planned.into_iter().zip(&shards);
     let changed = planned.filter(|(nodes, (_, before))| nodes != before && !nodes.is_empty());
     let goal = |(nodes, (id, _)): (Vec<NodeId>, &ShardPlacement)| {
         let nodes = nodes.into_iter().map(|node| node.0).collect();
@@ -125,23 +125,10 @@ fn plan(directory: &Directory, replicas: usize) -> Vec<ShardGoal> {
     changed.map(goal).collect()
 }
 
-/// The nodes that a shard should be on, or is on if it has no goal yet.
-fn goal(shard: &ShardRecord) -> Vec<NodeId> {
-    if shard.goal.is_empty() {
-        current_nodes(shard)
-    } else {
-        shard.goal.iter().map(|id| NodeId(*id)).collect()
-    }
-}
-
-fn current_nodes(shard: &ShardRecord) -> Vec<NodeId> {
-    shard.replicas.iter().map(|id| ReplicaId(*id).node()).collect()
-}
-
 /// Ends moves to nodes that are no longer in the goal of their shard.
 fn obsolete_moves(directory: &Directory) -> Vec<Action> {
     let off_goal = |shard: &&ShardRecord| {
-        shard.adding != 0 && !goal(shard).contains(&ReplicaId(shard.adding).node())
+        shard.adding != 0 && !shard.goal_nodes().contains(&ReplicaId(shard.adding).node())
     };
     let aborted = |shard: &ShardRecord| EndMove {
         shard: shard.id,
@@ -170,10 +157,10 @@ fn next_moves(directory: &Directory, view: &ClusterView<'_>) -> Vec<Action> {
 
 /// The next move of a shard towards its goal, if it can start one.
 fn next_move(id: GroupId, shard: &ShardRecord, view: &ClusterView<'_>) -> Option<StartMove> {
-    if shard.goal.is_empty() || shard.move_ms != 0 {
+    if shard.goal.is_empty() || shard.move_ms != 0 || !shard.initialized {
         return None;
     }
-    let here = current_nodes(shard);
+    let here = shard.nodes();
     let missing: Vec<_> =
         shard.goal.iter().map(|id| NodeId(*id)).filter(|node| !here.contains(node)).collect();
     let surplus = shard
@@ -186,7 +173,10 @@ fn next_move(id: GroupId, shard: &ShardRecord, view: &ClusterView<'_>) -> Option
     match missing.iter().find(|node| view.connected.contains(node)) {
         Some(node) => Some(StartMove { shard: id.0, add: node.0, remove }),
         None if missing.is_empty() && remove != 0 => {
-            Some(StartMove { shard: id.0, add: 0, remove })
+            // The remaining replicas must be able to commit the change.
+            let remaining = here.iter().filter(|node| **node != ReplicaId(remove).node());
+            let connected = remaining.filter(|node| view.connected.contains(node)).count();
+            (2 * connected >= here.len()).then_some(StartMove { shard: id.0, add: 0, remove })
         }
         None => None,
     }
@@ -199,9 +189,7 @@ fn empty_nodes(directory: &Directory) -> impl Iterator<Item = u32> + '_ {
         let node = NodeId(*id);
         !directory.shards.values().any(|shard| {
             let moving = [shard.adding, shard.removing].map(|id| ReplicaId(id).node());
-            current_nodes(shard).contains(&node)
-                || moving.contains(&node)
-                || shard.goal.contains(id)
+            shard.nodes().contains(&node) || moving.contains(&node) || shard.goal.contains(id)
         })
     })
 }

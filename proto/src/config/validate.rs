@@ -13,9 +13,9 @@ use crate::memory::MEMORY_MB_MIN;
 use crate::value::SCROLL_MAX;
 
 /// Maximum shards of a ranch. Each costs memory and heartbeats on every node.
-const SHARDS_MAX: u32 = 1_024;
+pub const SHARDS_MAX: u32 = 1_024;
 /// Maximum replicas of a shard. More would only make writes slower.
-const REPLICAS_MAX: u32 = 7;
+pub const REPLICAS_MAX: u32 = 7;
 
 impl Config {
     /// Checks all rules, without accessing files or the network.

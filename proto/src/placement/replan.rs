@@ -1,18 +1,38 @@
-//! Rebalancing replicas when nodes are added or removed, with as few moves as possible.
+//! Rebalancing replicas and leaders when nodes or loads change, with few moves.
+//!
+//! A replica weighs 1, plus 1 for each [`SIZE_UNIT_BYTES`] of its shard.
 //!
 //! 1. Replicas stay on their nodes if these are still available.
-//! 2. A missing replica goes to a zone that the shard is not in yet, and there to the node with the
-//!    least load.
-//! 3. While two nodes differ by two or more replicas, one moves from the fuller to the emptier
-//!    node. So a new node gets its fair share, and nothing else moves.
+//! 2. A missing replica goes to a node with space in a zone that the shard is not in yet, and of
+//!    these to the one with the least weight.
+//! 3. Replicas leave nodes whose disks are nearly full.
+//! 4. A replica moves to a lighter node if the two differ by clearly more than it weighs. So a new
+//!    node gets its fair share, and nothing else moves. Large shards are spread first, regardless
+//!    of the small ones, which then fill the gaps.
+//! 5. Busy shards spread their leaders by work, and the other shards by number.
+//!
+//! Each move of steps 4 and 5 lowers a sum of squared weights, so the plan ends and never returns
+//! to an earlier placement.
 //!
 //! Ties are broken by a hash of shard and node, as in a consistent-hash ring. So the shards of a
 //! removed node spread over many others. Bounding the load of a ring in this way is from Mirrokni,
 //! Thorup and Zadimoghaddam, "Consistent hashing with bounded loads", 2018. A plain ring would
 //! support neither zones nor even loads.
 
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+
+use super::loads::{SIZE_UNIT_BYTES, WORK_UNIT_US};
 use super::replicas::{balance_leaders, distinct, tie_breaker};
 use crate::ids::{GroupId, NodeId};
+use crate::schema::{Loads, ShardLoad};
+
+/// Percentage of its capacity up to which a node gets replicas.
+const FILL_PERCENT: u64 = 80;
+/// Percentage of its capacity above which replicas leave a node.
+const FULL_PERCENT: u64 = 90;
+/// A shard is large if this many of its replicas weigh more than a mean node.
+const LARGE_PER_NODE: u64 = 4;
 
 /// A shard and its nodes, including those to which replicas are already moving. The preferred
 /// leader is first.
@@ -28,48 +48,82 @@ pub fn replan(
     nodes: &[(NodeId, &str)],
     shards: &[ShardPlacement],
     replicas: usize,
+    loads: &Loads,
 ) -> Vec<Vec<NodeId>> {
-    let mut plan = Replan::new(nodes, shards);
+    let mut plan = Replan::new(nodes, shards, loads);
     for (at, (_, current)) in shards.iter().enumerate() {
         plan.keep(at, current, replicas);
     }
     (0..shards.len()).for_each(|at| plan.fill(at, replicas));
-    (0..shards.len()).for_each(|at| plan.spread_over_zones(at));
-    while plan.balance_one() {}
+    // A later step can free the disk space that an earlier one lacked.
+    while std::mem::take(&mut plan.is_changed) {
+        (0..shards.len()).for_each(|at| plan.spread_over_zones(at));
+        (0..nodes.len()).for_each(|node| plan.free_space(node));
+        plan.balance(true);
+        plan.balance(false);
+    }
     plan.balance_leaders();
     plan.result(shards, replicas)
 }
 
-/// The plan in progress. Nodes are indexes into `ids`.
+/// The plan in progress. Nodes are indexes into `ids`, and shards into `shards`.
 struct Replan {
     ids: Vec<NodeId>,
+    index_of: HashMap<NodeId, usize>,
     zone_of: Vec<usize>,
-    shards: Vec<GroupId>,
+    capacity: Vec<Option<u64>>,
+    shards: Vec<ShardLoad>,
     placed: Vec<Vec<usize>>,
+    /// The shards, their weight and their bytes on each node.
+    hosted: Vec<Vec<usize>>,
     load: Vec<u64>,
+    bytes: Vec<u64>,
+    is_changed: bool,
 }
 
 impl Replan {
-    fn new(nodes: &[(NodeId, &str)], shards: &[ShardPlacement]) -> Self {
+    fn new(nodes: &[(NodeId, &str)], shards: &[ShardPlacement], loads: &Loads) -> Self {
         let (_, zone_of) = distinct(nodes.iter().map(|&(_, zone)| zone));
+        let ids: Vec<NodeId> = nodes.iter().map(|&(id, _)| id).collect();
         Self {
-            ids: nodes.iter().map(|&(id, _)| id).collect(),
+            index_of: ids.iter().copied().zip(0..).collect(),
+            capacity: ids.iter().map(|id| loads.capacity(*id)).collect(),
+            ids,
             zone_of,
-            shards: shards.iter().map(|(id, _)| *id).collect(),
+            shards: shards.iter().map(|(id, _)| loads.of_shard(*id)).collect(),
             placed: vec![Vec::new(); shards.len()],
+            hosted: vec![Vec::new(); nodes.len()],
             load: vec![0; nodes.len()],
+            bytes: vec![0; nodes.len()],
+            is_changed: true,
         }
     }
 
-    /// Keeps a shard on its current nodes, as far as they are available.
+    fn weight(&self, at: usize) -> u64 {
+        1 + self.shards[at].bytes / SIZE_UNIT_BYTES
+    }
+
+    /// Whether a node with `bytes` more would use at most this percentage of its capacity.
+    fn is_within(&self, node: usize, bytes: u64, percent: u64) -> bool {
+        self.capacity[node].is_none_or(|all| self.bytes[node] + bytes <= all / 100 * percent)
+    }
+
+    fn has_space(&self, at: usize, node: usize) -> bool {
+        self.is_within(node, self.shards[at].bytes, FILL_PERCENT)
+    }
+
+    /// Keeps a shard on its current nodes, as far as they are available. Of too many, it keeps
+    /// those in different zones.
     fn keep(&mut self, at: usize, current: &[NodeId], replicas: usize) {
-        for id in current {
-            let Some(node) = self.ids.iter().position(|other| other == id) else { continue };
-            if self.placed[at].len() < replicas && !self.placed[at].contains(&node) {
-                self.placed[at].push(node);
-                self.load[node] += 1;
-            }
+        let current: Vec<usize> =
+            current.iter().filter_map(|id| self.index_of.get(id).copied()).collect();
+        while self.placed[at].len() < replicas {
+            let left = current.iter().copied().filter(|node| !self.placed[at].contains(node));
+            let rank = |&node: &usize| (self.shares_zone(at, node, None), self.load[node]);
+            let Some(node) = left.min_by_key(rank) else { break };
+            self.add(at, node);
         }
+        self.placed[at].sort_by_key(|node| current.iter().position(|other| other == node));
     }
 
     /// Places the missing replicas of a shard.
@@ -77,11 +131,11 @@ impl Replan {
         while self.placed[at].len() < replicas.min(self.ids.len()) {
             let free = (0..self.ids.len()).filter(|node| !self.placed[at].contains(node));
             let rank = |&node: &usize| {
-                (self.shares_zone(at, node, None), self.load[node], self.tie_breaker(at, node))
+                let fit = (!self.has_space(at, node), self.shares_zone(at, node, None));
+                (fit, self.load[node], self.tie_breaker(at, node))
             };
             let Some(node) = free.min_by_key(rank) else { return };
-            self.placed[at].push(node);
-            self.load[node] += 1;
+            self.add(at, node);
         }
     }
 
@@ -91,40 +145,80 @@ impl Replan {
             let mine = &self.placed[at];
             let doubled = mine.iter().filter(|&&node| self.shares_zone(at, node, Some(node)));
             let Some(&from) = doubled.max_by_key(|&&node| (self.load[node], node)) else { return };
-            let free = (0..self.ids.len()).filter(|node| !mine.contains(node));
-            let alone = free.filter(|&node| !self.shares_zone(at, node, None));
+            let alone = (0..self.ids.len())
+                .filter(|&node| !self.shares_zone(at, node, None) && self.has_space(at, node));
             let rank = |&node: &usize| (self.load[node], self.tie_breaker(at, node));
             let Some(to) = alone.min_by_key(rank) else { return };
             self.replace(at, from, to);
         }
     }
 
-    /// Moves one replica from a fuller to an emptier node. Returns `false` if there is none to
-    /// move.
-    fn balance_one(&mut self) -> bool {
-        let mut order: Vec<usize> = (0..self.ids.len()).collect();
-        order.sort_by_key(|&node| (self.load[node], self.ids[node]));
-        for &from in order.iter().rev() {
-            for &to in order.iter().take_while(|&&to| self.load[to] + 2 <= self.load[from]) {
-                if let Some(at) = self.movable(from, to) {
-                    self.replace(at, from, to);
-                    return true;
-                }
+    /// Moves the largest replicas that fit elsewhere off a node whose disk is nearly full.
+    fn free_space(&mut self, from: usize) {
+        if self.is_within(from, 0, FULL_PERCENT) {
+            return;
+        }
+        let mut shards = self.hosted[from].clone();
+        shards.retain(|&at| self.weight(at) > 1);
+        shards.sort_by_key(|&at| (Reverse(self.weight(at)), at));
+        for at in shards {
+            let targets = (0..self.ids.len()).filter(|&to| self.can_move(at, from, to));
+            if !self.is_within(from, 0, FILL_PERCENT)
+                && let Some(to) = targets.min_by_key(|&to| (self.load[to], to))
+            {
+                self.replace(at, from, to);
             }
         }
-        false
     }
 
-    /// The shard whose replica should move from one node to the other. The move must not put two
-    /// replicas into one zone that were in different ones.
-    fn movable(&self, from: usize, to: usize) -> Option<usize> {
-        let can_move = |&at: &usize| {
-            let mine = &self.placed[at];
-            mine.contains(&from)
-                && !mine.contains(&to)
-                && (self.shares_zone(at, from, Some(from)) || !self.shares_zone(at, to, Some(from)))
-        };
-        (0..self.placed.len()).filter(can_move).min_by_key(|&at| self.tie_breaker(at, to))
+    /// Moves the replicas of large shards, or those of the others, from heavier to lighter nodes.
+    fn balance(&mut self, large: bool) {
+        let (total, nodes) = (self.load.iter().sum::<u64>(), self.ids.len() as u64);
+        let is_large = |weight: u64| weight > 1 && weight * LARGE_PER_NODE * nodes > total;
+        let weights: Vec<u64> = (0..self.shards.len()).map(|at| self.weight(at)).collect();
+        let counted = |weight: &u64| !large || is_large(*weight);
+        let weigh =
+            |hosted: &Vec<usize>| hosted.iter().map(|&at| weights[at]).filter(counted).sum::<u64>();
+        let mut load: Vec<u64> = self.hosted.iter().map(weigh).collect();
+        // The difference between two nodes from which a replica moves.
+        let gap = |&weight: &u64| (is_large(weight) == large).then_some(weight + 1 + weight / 4);
+        let gaps: Vec<Option<u64>> = weights.iter().map(gap).collect();
+        let mut order: BTreeSet<_> = (0..load.len()).map(|n| (load[n], self.ids[n], n)).collect();
+        while let Some((at, from, to)) = self.next_move(&order, &gaps) {
+            self.replace(at, from, to);
+            for (node, new) in [(from, load[from] - weights[at]), (to, load[to] + weights[at])] {
+                order.remove(&(load[node], self.ids[node], node));
+                order.insert((new, self.ids[node], node));
+                load[node] = new;
+            }
+        }
+    }
+
+    /// A shard, and the nodes between which its replica should move: from the heaviest node that
+    /// can give one to the lightest that can take it. `order` has the nodes by their weights.
+    fn next_move(
+        &self,
+        order: &BTreeSet<(u64, NodeId, usize)>,
+        gaps: &[Option<u64>],
+    ) -> Option<(usize, usize, usize)> {
+        order.iter().rev().find_map(|&(heavy, _, from)| {
+            let hosted = || self.hosted[from].iter().copied();
+            let least = hosted().filter_map(|at| gaps[at]).min()?;
+            let mut targets = order.iter().take_while(|(light, ..)| light + least <= heavy);
+            targets.find_map(|&(light, _, to)| {
+                let is_due = |at: usize| gaps[at].is_some_and(|gap| light + gap <= heavy);
+                let movable = hosted().filter(|&at| is_due(at) && self.can_move(at, from, to));
+                let at = movable.min_by_key(|&at| (Reverse(gaps[at]), self.tie_breaker(at, to)))?;
+                Some((at, from, to))
+            })
+        })
+    }
+
+    /// Whether a replica may move. It must not join another one in its zone unless it had one.
+    fn can_move(&self, at: usize, from: usize, to: usize) -> bool {
+        !self.placed[at].contains(&to)
+            && (self.shares_zone(at, from, Some(from)) || !self.shares_zone(at, to, Some(from)))
+            && self.has_space(at, to)
     }
 
     /// Whether the shard has a replica in the zone of `node`, not counting the one on `except`.
@@ -133,24 +227,57 @@ impl Replan {
         others.into_iter().any(|&other| self.zone_of[other] == self.zone_of[node])
     }
 
+    fn add(&mut self, at: usize, node: usize) {
+        self.placed[at].push(node);
+        self.hosted[node].push(at);
+        self.load[node] += self.weight(at);
+        self.bytes[node] += self.shards[at].bytes;
+    }
+
     fn replace(&mut self, at: usize, from: usize, to: usize) {
         self.placed[at].retain(|&node| node != from);
-        self.placed[at].push(to);
-        self.load[from] -= 1;
-        self.load[to] += 1;
+        self.hosted[from].retain(|&other| other != at);
+        self.load[from] -= self.weight(at);
+        self.bytes[from] -= self.shards[at].bytes;
+        self.add(at, to);
+        self.is_changed = true;
     }
 
     fn tie_breaker(&self, at: usize, node: usize) -> u64 {
-        tie_breaker(self.shards[at].0, self.ids[node])
+        tie_breaker(self.shards[at].shard, self.ids[node])
     }
 
     /// Distributes preferred leaders evenly, with as few changes as possible.
     fn balance_leaders(&mut self) {
+        let works = self.shards.iter().map(|load| (load.work_us / WORK_UNIT_US) as usize);
+        let placed = works.zip(&mut self.placed).filter(|(_, nodes)| !nodes.is_empty());
+        let (mut busy, idle): (Vec<_>, Vec<_>) = placed.partition(|(work, _)| *work > 0);
         let mut leaders = vec![0; self.ids.len()];
-        for leader in self.placed.iter().filter_map(|shard| shard.first()) {
-            leaders[*leader] += 1;
+        for (work, nodes) in &busy {
+            leaders[nodes[0]] += 1 + work;
         }
-        balance_leaders(&mut self.placed, &mut leaders);
+        let mut is_changed = true;
+        while std::mem::take(&mut is_changed) {
+            for (work, nodes) in &mut busy {
+                let weight = 1 + *work;
+                let best = (0..nodes.len()).min_by_key(|&at| leaders[nodes[at]]).unwrap_or(0);
+                if leaders[nodes[best]] + weight + weight / 4 < leaders[nodes[0]] {
+                    leaders[nodes[0]] -= weight;
+                    leaders[nodes[best]] += weight;
+                    nodes.swap(0, best);
+                    is_changed = true;
+                }
+            }
+        }
+        let mut balanced: Vec<Vec<usize>> =
+            idle.iter().map(|(_, nodes)| Vec::clone(nodes)).collect();
+        for nodes in &balanced {
+            leaders[nodes[0]] += 1;
+        }
+        balance_leaders(&mut balanced, &mut leaders);
+        for ((_, nodes), new) in idle.into_iter().zip(balanced) {
+            *nodes = new;
+        }
     }
 
     fn result(self, shards: &[ShardPlacement], replicas: usize) -> Vec<Vec<NodeId>> {

@@ -127,6 +127,9 @@ pub(super) fn balance_leaders(placed: &mut [Vec<usize>], leaders: &mut [usize]) 
 
 /// Passes one leadership from node `from` to a node with at least two fewer, and returns that node.
 fn pass_leadership(placed: &mut [Vec<usize>], leaders: &[usize], from: usize) -> Option<usize> {
+    if leaders.iter().all(|other| other + 2 > leaders[from]) {
+        return None;
+    }
     // For each node that the search has reached: the shard through which, and the node's index
     // there.
     let mut via = vec![None; leaders.len()];

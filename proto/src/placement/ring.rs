@@ -29,7 +29,7 @@ impl ShardRing {
         Self { ring }
     }
 
-    /// The shard for a new tenant. The directory stores it, and it does not change with the ring. A
+    /// The shard for a new tenant. The directory stores it, and only a move changes it. A
     /// ring without shards returns [`GroupId::META`], which stores no tenants.
     #[must_use]
     pub fn shard_for_new_tenant(&self, tenant: &str) -> GroupId {

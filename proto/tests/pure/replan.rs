@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use ranch_proto::placement::{ShardPlacement, place_replicas, replan};
+use ranch_proto::schema::Loads;
 use ranch_proto::{GroupId, NodeId};
 
 type Nodes = Vec<(NodeId, &'static str)>;
@@ -19,7 +20,7 @@ fn initial_placement(nodes: &Nodes, shards: u32, replica_count: usize) -> Vec<Sh
 
 fn again(nodes: &Nodes, before: &[ShardPlacement], replica_count: usize) -> Vec<ShardPlacement> {
     let ids = before.iter().map(|(id, _)| *id);
-    ids.zip(replan(nodes, before, replica_count)).collect()
+    ids.zip(replan(nodes, before, replica_count, &Loads::default())).collect()
 }
 
 /// Replicas that are new on their nodes.

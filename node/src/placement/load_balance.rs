@@ -1,0 +1,92 @@
+//! Measures the loads of shards while this node leads the meta group, and records them for the
+//! placement of replicas and leaders. If the cluster allows it, also moves tenants off overloaded
+//! shards.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ranch_proto::placement::{Separation, Survey, settle};
+use ranch_proto::schema::{Loads, MoveReason, MoveTenant, meta_command::Action};
+use ranch_proto::versions::Feature;
+use ranch_proto::{GroupId, Shards as _, ticker};
+
+use crate::calls::now_ms;
+use crate::local_shards::LocalShards;
+use crate::server::request_handler::RequestHandler;
+
+/// Time between two measurements.
+const INTERVAL: Duration = Duration::from_secs(15);
+/// A measurement of work has the weight of one in this many, so that a burst moves no leader.
+const SMOOTHING: u64 = 16;
+
+/// Runs until it is dropped.
+pub(crate) async fn run(handler: Arc<RequestHandler>) {
+    let (replicas, shards) = (&handler.replicas, LocalShards::new(Arc::clone(&handler)));
+    let (mut tick, mut state) = (ticker(INTERVAL), Balancer::default());
+    loop {
+        tick.tick().await;
+        let is_leader = replicas.meta().is_some_and(|meta| meta.core().is_leader());
+        if !is_leader || !replicas.context.feed.version().allows(Feature::TenantMoves) {
+            state = Balancer::default();
+            continue;
+        }
+        let survey = Box::pin(Survey::take(&shards)).await;
+        let commands =
+            [state.record_loads(&shards, &survey), state.move_tenant(&shards, &survey).await];
+        for command in commands.into_iter().flatten() {
+            if let Err(error) = replicas.propose_meta(command).await {
+                tracing::debug!("cannot balance the load now: {error}");
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+struct Balancer {
+    smoothed: Option<Loads>,
+    /// The tenant that the last measurement would have moved.
+    proposed: Option<String>,
+}
+
+impl Balancer {
+    fn record_loads(&mut self, shards: &LocalShards, survey: &Survey) -> Option<Action> {
+        let directory = shards.directory().read();
+        let recorded = directory.loads.clone().unwrap_or_default();
+        let mut measured = survey.loads(&directory);
+        let before = self.smoothed.as_ref().unwrap_or(&recorded);
+        for load in &mut measured.shards {
+            let before = before.of_shard(GroupId(load.shard)).work_us;
+            load.work_us = (before * (SMOOTHING - 1) + load.work_us) / SMOOTHING;
+        }
+        let settled = settle(&recorded, &measured);
+        self.smoothed = Some(measured);
+        let matters = directory.loads.is_some() || settled.is_significant();
+        (matters && settled != recorded).then_some(Action::SetLoads(settled))
+    }
+
+    /// Moves one tenant at a time, and only one that two measurements in a row have chosen.
+    async fn move_tenant(&mut self, shards: &LocalShards, survey: &Survey) -> Option<Action> {
+        let before = self.proposed.take();
+        let is_allowed = {
+            let directory = shards.directory().read();
+            let cluster = directory.cluster.as_ref()?;
+            cluster.balance_tenants && cluster.growth.is_none() && directory.tenant_moves.is_empty()
+        };
+        if !is_allowed {
+            return None;
+        }
+        let separations = Box::pin(survey.separations(shards, now_ms())).await;
+        let Separation { tenant, to, overload } = separations.into_iter().next()?;
+        if before.as_ref() != Some(&tenant.id) {
+            self.proposed = Some(tenant.id);
+            return None;
+        }
+        tracing::info!(
+            tenant = tenant.id,
+            "moving the tenant to shard {to}: shard {} has {overload:.1} times the mean load",
+            tenant.shard
+        );
+        let reason = MoveReason::Balance.into();
+        Some(Action::MoveTenant(MoveTenant { tenant: tenant.id, to: to.0, reason }))
+    }
+}
