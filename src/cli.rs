@@ -7,6 +7,7 @@ mod bench;
 mod build;
 #[cfg(feature = "server")]
 mod certs;
+mod cluster;
 #[cfg(feature = "server")]
 mod debug;
 #[cfg(feature = "server")]
@@ -130,6 +131,9 @@ enum Command {
     Versions,
     /// Show nodes, shards and problems.
     Status(status::StatusArgs),
+    /// Add shards, change the number of replicas, and show what would move.
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Create, renew, revoke and show the certificates of nodes and routers.
     #[cfg(feature = "server")]
     #[command(subcommand)]
@@ -272,6 +276,7 @@ impl Command {
             #[cfg(feature = "server")]
             Self::Versions => upgrade::print_versions(),
             Self::Status(args) => status::run(args).await,
+            Self::Cluster(command) => cluster::run(command).await,
             #[cfg(feature = "server")]
             Self::Certs(command) => certs::run(&command).await,
             Self::VerifyState(args) => verify_state::run(args).await,

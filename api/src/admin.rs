@@ -6,6 +6,7 @@
 
 mod backup;
 mod cluster;
+mod growth;
 mod load;
 mod nodes;
 mod recovery;
@@ -19,6 +20,10 @@ pub use backup::{
 pub use cluster::{
     Backlog, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, TenantShard,
     Versions, build_name, split_build_name,
+};
+pub use growth::{
+    ClusterChanges, ClusterPlan, ClusterSettings, Growth, MovePhase, MoveReason, PlanStep,
+    PlannedNode, StepKind, TenantMove, TenantMoveResponse,
 };
 pub use load::{LoadResponse, TenantRates};
 pub use nodes::{

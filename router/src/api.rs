@@ -8,6 +8,7 @@ pub(crate) mod coordinate_for_text;
 pub(crate) mod describe;
 pub(crate) mod expiry;
 pub(crate) mod explorer;
+pub(crate) mod growth;
 pub(crate) mod health;
 pub(crate) mod lifecycle;
 pub(crate) mod list;

@@ -78,10 +78,14 @@ fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
     let meta = shard(directory, replies, GroupId::META, &mut cluster);
     cluster.meta = directory.cluster.is_some().then_some(meta);
     for group in directory.shards.keys() {
+        if tenant_moves::is_starting(directory, *group, date::now_ms(), &mut cluster) {
+            continue;
+        }
         let shard = shard(directory, replies, *group, &mut cluster);
         cluster.shards.push(shard);
     }
     cluster.moves = moves::summarize(directory, replies);
+    tenant_moves::describe(directory, replies, date::now_ms(), &mut cluster);
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster
@@ -213,6 +217,7 @@ mod backlog;
 pub mod backup;
 mod moves;
 mod settings;
+pub mod tenant_moves;
 mod verified;
 mod versions;
 

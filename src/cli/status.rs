@@ -80,6 +80,7 @@ fn text(response: &ClusterResponse) -> String {
         prefixed("PROBLEM", &cluster.problems)
     };
     let moves = cluster.moves.as_ref().map(moves_text).unwrap_or_default();
+    let moves = moves + &super::cluster::progress_text(cluster);
     let messages = [prefixed("NOTE", &cluster.notes), problems].concat();
     let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
     [nodes, shards, moves + &tenants + &backup, messages].join("\n")

@@ -3,6 +3,7 @@
 mod archive;
 mod change;
 mod keys;
+mod move_to_shard;
 mod top;
 
 use bytes::Bytes;
@@ -41,6 +42,8 @@ pub enum TenantCommand {
     /// Create, list and revoke keys of a tenant.
     #[command(subcommand)]
     Key(keys::KeyCommand),
+    /// Move a tenant to another shard while it is in use, or cancel its move.
+    Move(move_to_shard::MoveArgs),
     /// Show storage and usage of a tenant.
     Stats(TenantArgs),
     /// Show which tenants load the cluster at the moment, loudest first.
@@ -146,6 +149,7 @@ pub async fn run(command: TenantCommand) -> Result<(), CliError> {
         TenantCommand::Stats(args) => {
             execute_simple(args, Method::GET, "/stats", "measuring").await
         }
+        TenantCommand::Move(args) => move_to_shard::run(args).await,
         TenantCommand::Top(args) => top::run(args).await,
         TenantCommand::Archive(args) => archive::run(args).await,
     }

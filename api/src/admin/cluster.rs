@@ -8,6 +8,8 @@ use ranch_proto::versions::VersionRange;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::{Growth, TenantMove};
+
 /// The response: the status of the cluster and the tenants on it.
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub struct ClusterResponse {
@@ -55,6 +57,17 @@ pub struct Cluster {
     pub next_version: Option<u32>,
     /// Progress of the moves of replicas; absent if all are in place.
     pub moves: Option<Moves>,
+    /// The tenants that are moving to other shards.
+    #[serde(default)]
+    pub tenant_moves: Vec<TenantMove>,
+    /// Progress of the moves to added shards; absent if all tenants are in place.
+    pub growth: Option<Growth>,
+    /// Number of replicas that each shard should have.
+    #[serde(default)]
+    pub replicas: u32,
+    /// Whether the cluster moves tenants off overloaded shards.
+    #[serde(default)]
+    pub balance_tenants: bool,
     /// Result of the last backup; absent until the cluster version allows it to be stored.
     pub backup: Option<LastBackup>,
     /// What is wrong, in words.

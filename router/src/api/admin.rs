@@ -7,7 +7,7 @@ use ranch_proto::Shards;
 
 use crate::api::describe::{self, HttpMethod, Operation, Reply, json, operation, reply};
 use crate::api::tenants::restore;
-use crate::api::{Call, Methods, admin_keys, backup, lifecycle, metrics, tenants, verify};
+use crate::api::{Call, Methods, admin_keys, backup, growth, lifecycle, metrics, tenants, verify};
 use crate::error::ApiError;
 use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::response::{self, Response};
@@ -20,6 +20,10 @@ const BODY_MAX: u64 = 64 * 1024;
 pub enum Endpoint<'a> {
     /// Status of nodes, shards and leaders.
     Cluster,
+    /// What the cluster would change now.
+    Plan,
+    /// Starts, shows or cancels the move of a tenant.
+    MoveTenant(&'a str),
     /// Compares the replicas of all shards.
     Verify,
     /// Nodes, leadership and upgrades.
@@ -58,6 +62,9 @@ impl<'a> Endpoint<'a> {
     /// The endpoint at a path below `admin/`.
     pub fn find(path: &'a str) -> Option<Self> {
         if let Some(below) = path.strip_prefix("cluster/") {
+            if below == "plan" {
+                return Some(Self::Plan);
+            }
             if below == "verify" {
                 return Some(Self::Verify);
             }
@@ -86,6 +93,7 @@ impl<'a> Endpoint<'a> {
             Some(tenant) => match tenant.split_once('/') {
                 None => Some(Self::Tenant(tenant)),
                 Some((id, "restore")) => Some(Self::RestoreTenant(id)),
+                Some((id, "move")) => Some(Self::MoveTenant(id)),
                 Some((id, "stats")) => Some(Self::TenantStats(id)),
                 Some((id, "keys")) => Some(Self::Keys(id)),
                 Some((id, "archive")) => Some(Self::Archive(id)),
@@ -99,7 +107,9 @@ impl<'a> Endpoint<'a> {
 
     pub fn methods(self) -> Methods {
         match self {
-            Self::Cluster
+            Self::Cluster => growth::CLUSTER_METHODS,
+            Self::MoveTenant(_) => growth::MOVE_METHODS,
+            Self::Plan
             | Self::Metrics
             | Self::Tenants
             | Self::Load
@@ -124,6 +134,12 @@ pub async fn respond<S: Shards>(
     body: Incoming,
 ) -> Result<Response, ApiError> {
     match *endpoint {
+        Endpoint::Cluster if call.method == Method::PATCH => {
+            let body = read(call, body).await?;
+            Box::pin(growth::settings::change(call, &body)).await
+        }
+        Endpoint::Plan => Ok(Box::pin(growth::plan::respond(call)).await),
+        Endpoint::MoveTenant(id) => Box::pin(growth::tenant_move::respond(call, id)).await,
         Endpoint::Cluster => Ok(cluster(call).await),
         Endpoint::Verify => verify::respond(call).await,
         Endpoint::Lifecycle(endpoint) => {

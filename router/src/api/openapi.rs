@@ -54,6 +54,7 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         .chain([backup::OPERATIONS, tenants::restore::OPERATIONS, phexts::OPERATIONS])
         .chain([search::OPERATIONS, watch::OPERATIONS, admin_keys::OPERATIONS])
         .chain([super::markdown::OPERATIONS, super::overview::OPERATIONS])
+        .chain([super::growth::OPERATIONS])
         .chain([tenants::usage::OPERATIONS])
         .flatten()
 }

@@ -65,6 +65,8 @@ pub(super) fn summarize(directory: &Directory, replies: &StatusReplies) -> Optio
                 rate += sent as f64 * 1_000.0 / ms as f64;
             }
         }
+        let is_removing = shard.move_ms != 0 && shard.adding == 0;
+        moves.waiting += here.len().saturating_sub(goal + usize::from(is_removing)) as u64;
         moves.waiting += waiting as u64;
         moves.bytes_left += bytes * waiting as u64;
     }

@@ -23,9 +23,13 @@ pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {
     for (setting, in_effect) in fixed(directory) {
         let others = values(nodes, setting).into_iter().filter(|(value, _)| *value != in_effect);
         found.extend(others.map(|(value, names)| {
+            let remedy = match setting.trim_start_matches("[cluster] ") {
+                "name" => "to change it, restore a backup into a new ranch".to_owned(),
+                key => format!("correct the file, or run `ranch cluster set --{key} {value}`"),
+            };
             format!(
-                "{setting} = {value} on {names} has no effect: the ranch keeps {in_effect} from \
-                 its first start; to change it, restore a backup into a new ranch"
+                "{setting} = {value} on {names} has no effect: the ranch keeps {in_effect}, \
+                 because the file only applies to its first start; {remedy}"
             )
         }));
     }
@@ -44,7 +48,8 @@ pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {
     found
 }
 
-/// The settings that are fixed at the first start, with their values as in `ranch.toml`.
+/// The settings that nodes only read at the first start, with their current values as in
+/// `ranch.toml`.
 fn fixed(directory: &Directory) -> Vec<(&'static str, String)> {
     let Some(cluster) = &directory.cluster else { return Vec::new() };
     let mut fixed = vec![

@@ -1,0 +1,153 @@
+//! Moves of tenants, changes of the numbers of shards and replicas, and the plan of the cluster.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Where a tenant is, and where it is going.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct TenantMoveResponse {
+    pub tenant: String,
+    /// The shard that serves the tenant now.
+    pub shard: u32,
+    /// Null if the tenant is not moving.
+    #[serde(rename = "move")]
+    #[schema(required)]
+    pub moving: Option<TenantMove>,
+}
+
+/// The move of a tenant from one shard to another.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct TenantMove {
+    pub tenant: String,
+    pub from: u32,
+    pub to: u32,
+    pub reason: MoveReason,
+    pub phase: MovePhase,
+    /// Bytes of rows that the current attempt has copied.
+    pub copied_bytes: u64,
+    /// Estimated bytes of all rows; 0 while no attempt is running.
+    pub total_bytes: u64,
+    /// Seconds since the move was requested.
+    pub elapsed_s: u64,
+    /// Estimated seconds until the end; null while the rate is unknown.
+    #[schema(required)]
+    pub remaining_s: Option<u64>,
+    /// Why the last attempt has failed; null if none has. The move starts again.
+    #[schema(required)]
+    pub error: Option<String>,
+}
+
+/// Who has started a move: an administrator, added shards, or the balancing of load.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MoveReason {
+    Manual,
+    Growth,
+    Balance,
+}
+
+/// The requests of a tenant wait only while it is `switching`.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MovePhase {
+    Waiting,
+    Copying,
+    Comparing,
+    CatchingUp,
+    Switching,
+    CleaningUp,
+    RollingBack,
+}
+
+impl fmt::Display for MovePhase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// Progress of the moves of tenants to added shards.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Growth {
+    pub from_shards: u32,
+    pub to_shards: u32,
+    pub tenants_left: u64,
+    pub tenants_moved: u64,
+    /// Estimated seconds until the end; null while the rate is unknown.
+    #[schema(required)]
+    pub remaining_s: Option<u64>,
+}
+
+/// The settings to change. The others stay as they are.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterChanges {
+    /// Number of shards, up to 1,024. It can only grow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shards: Option<u32>,
+    /// Number of replicas of each shard: 1, 3, 5 or 7.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u32>,
+    /// Whether the cluster moves tenants off overloaded shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub balance_tenants: Option<bool>,
+}
+
+/// The settings after a change. Tenants and replicas move in the background.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ClusterSettings {
+    pub shards: u32,
+    pub replicas: u32,
+    pub balance_tenants: bool,
+    /// Tenants that have yet to move to added shards.
+    pub tenants_to_move: u64,
+}
+
+/// What the cluster would change now.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ClusterPlan {
+    /// If this is false, tenants move for balance only when an administrator moves them.
+    pub balance_tenants: bool,
+    pub steps: Vec<PlanStep>,
+    pub nodes: Vec<PlannedNode>,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct PlanStep {
+    pub kind: StepKind,
+    pub shard: u32,
+    #[schema(required)]
+    pub tenant: Option<String>,
+    /// A node, or for a tenant a shard. Null if a replica is added.
+    #[schema(required)]
+    pub from: Option<u32>,
+    /// A node, or for a tenant a shard. Null if a replica is removed.
+    #[schema(required)]
+    pub to: Option<u32>,
+    /// Bytes to copy, if they are known.
+    pub bytes: u64,
+    pub reason: String,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StepKind {
+    AddReplica,
+    RemoveReplica,
+    MoveReplica,
+    MoveLeader,
+    MoveTenant,
+}
+
+/// The bytes of a node's replicas, before and after the steps that concern replicas.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct PlannedNode {
+    pub id: u32,
+    pub name: String,
+    pub bytes: u64,
+    pub planned_bytes: u64,
+    /// Free disk space above the reserve; null if the node does not respond.
+    #[schema(required)]
+    pub free_bytes: Option<u64>,
+}

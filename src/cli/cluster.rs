@@ -1,0 +1,207 @@
+//! `ranch cluster set` and `plan`: changes the numbers of shards and replicas, and shows what the
+//! cluster would move.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::builder::BoolishValueParser;
+use clap::{ArgGroup, Args, Subcommand};
+use http::Method;
+use ranch_api::admin::{
+    Cluster, ClusterChanges, ClusterPlan, ClusterResponse, ClusterSettings, PlanStep, StepKind,
+    TenantMove,
+};
+use serde::de::DeserializeOwned;
+
+use super::error::CliError;
+use super::http::{Call, Http};
+use super::options::AdminArgs;
+use super::output;
+
+/// Time between two requests for the progress.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Number of requests for the progress that may fail in a row.
+const POLL_FAILURES_MAX: u32 = 240;
+const CLUSTER_PATH: &str = "/api/v2/admin/cluster";
+
+/// Subcommands of `ranch cluster`.
+#[derive(Debug, Subcommand)]
+pub enum ClusterCommand {
+    /// Add shards, change the number of replicas, or let tenants move for balance.
+    Set(SetArgs),
+    /// Show which replicas, leaders and tenants would move, and why.
+    Plan(PlanArgs),
+}
+
+/// Arguments of `ranch cluster set`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("changes").required(true).multiple(true), after_help = "Examples:
+  ranch cluster set --shards 48 --wait
+  ranch cluster set --replicas 5
+  ranch cluster set --balance-tenants on
+
+The cluster serves meanwhile. `ranch status` shows the progress.")]
+pub struct SetArgs {
+    /// Number of shards. It can only grow; the tenants of the added shards move there.
+    #[arg(long, value_name = "N", group = "changes")]
+    shards: Option<u32>,
+    /// Number of replicas of each shard: 1, 3, 5 or 7.
+    #[arg(long, value_name = "N", group = "changes")]
+    replicas: Option<u32>,
+    /// Move tenants off overloaded shards automatically: on or off.
+    #[arg(long, value_name = "on|off", group = "changes", value_parser = BoolishValueParser::new(),
+          hide_possible_values = true)]
+    balance_tenants: Option<bool>,
+    /// Wait until all tenants and replicas are in place.
+    #[arg(long)]
+    wait: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Arguments of `ranch cluster plan`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch cluster plan
+  ranch cluster plan --json | jq '.steps[] | select(.kind == \"move_tenant\")'")]
+pub struct PlanArgs {
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub async fn run(command: ClusterCommand) -> Result<(), CliError> {
+    match command {
+        ClusterCommand::Set(args) => set(args).await,
+        ClusterCommand::Plan(args) => {
+            let (http, _) = args.admin.http()?;
+            let call = Call::get(format!("{CLUSTER_PATH}/plan"), "planning");
+            let plan: ClusterPlan = http.ask_json(&call).await?;
+            if args.json { output::json(&plan) } else { output::line(&plan_text(&plan)) }
+        }
+    }
+}
+
+async fn set(args: SetArgs) -> Result<(), CliError> {
+    let (http, _) = args.admin.http()?;
+    let SetArgs { shards, replicas, balance_tenants, .. } = args;
+    let changes = ClusterChanges { shards, replicas, balance_tenants };
+    let what = "changing the cluster".to_owned();
+    let mut call = Call::new(Method::PATCH, CLUSTER_PATH.to_owned(), what);
+    call.headers.push(("content-type", "application/json".to_owned()));
+    call.body = Bytes::from(serde_json::json!(changes).to_string());
+    let mut settings: ClusterSettings = http.ask_json(&call).await?;
+    if args.wait {
+        wait_until_in_place(&http).await?;
+        settings.tenants_to_move = 0;
+    }
+    if args.json {
+        return output::json(&settings);
+    }
+    let ClusterSettings { shards, replicas, tenants_to_move, .. } = settings;
+    let balancing = if settings.balance_tenants { "on" } else { "off" };
+    output::line(&format!("shards: {shards}, replicas: {replicas}, balance tenants: {balancing}"))?;
+    if tenants_to_move > 0 {
+        output::line(&format!("tenants to move: {tenants_to_move}; see `ranch status`"))?;
+    }
+    Ok(())
+}
+
+async fn wait_until_in_place(http: &Http) -> Result<(), CliError> {
+    let question = Call::get(CLUSTER_PATH, "reading the progress of moves");
+    let (bar, mut most) = (output::progress(0, "moves"), 0);
+    loop {
+        let ClusterResponse { cluster, .. } = poll(http, &question).await?;
+        let replicas = cluster.nodes.len().min(cluster.replicas as usize);
+        let is_placed = cluster.shards.iter().all(|shard| shard.voters.len() == replicas);
+        if is_placed && cluster.growth.is_none() && cluster.moves.is_none() {
+            bar.finish_and_clear();
+            return Ok(());
+        }
+        let left = cluster.growth.map_or(0, |growth| growth.tenants_left)
+            + cluster.moves.map_or(0, |moves| moves.running + moves.waiting);
+        most = left.max(most);
+        bar.set_length(most);
+        bar.set_position(most - left);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Asks for progress. The router may be unavailable for a while; the moves continue without it.
+pub async fn poll<T: DeserializeOwned>(http: &Http, question: &Call) -> Result<T, CliError> {
+    for _ in 0..POLL_FAILURES_MAX {
+        match http.ask_json(question).await {
+            Err(error) if error.is_transient() => {}
+            answer => return Ok(answer?),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(http.ask_json(question).await?)
+}
+
+/// The lines of `ranch status` about added shards and moving tenants.
+pub fn progress_text(cluster: &Cluster) -> String {
+    let time_left = |s: Option<u64>| s.map_or_else(String::new, |s| format!(", about {s} s left"));
+    let growth = cluster.growth.iter().map(|it| {
+        format!(
+            "growing from {} to {} shards: {} tenants moved, {} to go{}\n",
+            it.from_shards,
+            it.to_shards,
+            it.tenants_moved,
+            it.tenants_left,
+            time_left(it.remaining_s)
+        )
+    });
+    let moves = cluster.tenant_moves.iter().map(|it| {
+        let TenantMove { tenant, from, to, .. } = it;
+        let phase = it.phase.to_string().replace('_', " ");
+        let [copied, total] = [it.copied_bytes, it.total_bytes].map(output::human_bytes);
+        let bytes =
+            if it.total_bytes > 0 { format!(", {copied} of {total}") } else { String::new() };
+        let error = it.error.as_ref().map(|error| format!("; the last attempt ended: {error}"));
+        let rest = time_left(it.remaining_s) + &error.unwrap_or_default();
+        format!("moving tenant {tenant} from shard {from} to {to}: {phase}{bytes}{rest}\n")
+    });
+    growth.chain(moves).collect()
+}
+
+fn plan_text(plan: &ClusterPlan) -> String {
+    let name = |id: Option<u32>| {
+        let node = plan.nodes.iter().find(|node| Some(node.id) == id);
+        node.map_or("-", |node| node.name.as_str())
+    };
+    let action = |PlanStep { kind, shard, tenant, from, to, .. }: &PlanStep| {
+        let (source, target) = (name(*from), name(*to));
+        match kind {
+            StepKind::AddReplica => format!("add a replica of shard {shard} on {target}"),
+            StepKind::RemoveReplica => format!("remove the replica of shard {shard} on {source}"),
+            StepKind::MoveReplica => format!("move shard {shard} from {source} to {target}"),
+            StepKind::MoveLeader => format!("let {target} lead shard {shard} instead of {source}"),
+            StepKind::MoveTenant => {
+                let (tenant, to) = (tenant.as_deref().unwrap_or_default(), to.unwrap_or(0));
+                format!("move tenant {tenant} from shard {shard} to shard {to}")
+            }
+        }
+    };
+    let mut nodes = vec![["NODE", "BYTES", "PLANNED", "FREE"].map(str::to_owned).to_vec()];
+    nodes.extend(plan.nodes.iter().map(|node| {
+        let free = node.free_bytes.map_or_else(|| "-".to_owned(), output::human_bytes);
+        let [now, then] = [node.bytes, node.planned_bytes].map(output::human_bytes);
+        vec![node.name.clone(), now, then, free]
+    }));
+    let nodes = output::table(&nodes);
+    if plan.steps.is_empty() {
+        return format!("{nodes}\nnothing to move");
+    }
+    let mut steps = vec![vec!["STEP".to_owned(), "REASON".to_owned()]];
+    steps.extend(plan.steps.iter().map(|step| vec![action(step), step.reason.clone()]));
+    let is_proposal = !plan.balance_tenants && plan.steps.iter().any(|step| step.tenant.is_some());
+    let note = "\nTenants leave overloaded shards only by `ranch tenant move`, or after `ranch \
+                cluster set --balance-tenants on`.";
+    format!("{nodes}\n{}{}", output::table(&steps), if is_proposal { note } else { "" })
+}

@@ -1,0 +1,95 @@
+//! `ranch tenant move`: starts or cancels the move of a tenant, and waits for its end.
+
+use clap::Args;
+use http::Method;
+use ranch_api::admin::TenantMoveResponse;
+
+use super::super::cluster::{POLL_INTERVAL, poll};
+use super::super::error::{CliError, CommandError};
+use super::super::http::{Call, Http};
+use super::super::options::AdminArgs;
+use super::super::output;
+use super::parse_tenant_id;
+
+/// Arguments of `ranch tenant move`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch tenant move will --shard 7 --wait
+  ranch tenant move will --cancel
+
+The tenant's requests wait briefly at the end of the move. It then stays on that shard, also when
+shards are added. `ranch status` shows the progress.")]
+pub struct MoveArgs {
+    /// Id of the tenant.
+    #[arg(value_parser = parse_tenant_id)]
+    id: String,
+    /// Shard to move to.
+    #[arg(long, value_name = "N", required_unless_present = "cancel")]
+    shard: Option<u32>,
+    /// Cancel the tenant's move; it stays on its shard.
+    #[arg(long, conflicts_with = "shard")]
+    cancel: bool,
+    /// Wait until the move has ended.
+    #[arg(long)]
+    wait: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the move of tenant {tenant} was cancelled; the tenant is on shard {shard}")]
+struct Cancelled {
+    tenant: String,
+    shard: u32,
+}
+
+impl CommandError for Cancelled {}
+
+pub async fn run(args: MoveArgs) -> Result<(), CliError> {
+    let ((http, _), id) = (args.admin.http()?, &args.id);
+    let path = format!("/api/v2/admin/tenants/{id}/move");
+    let call = match args.shard {
+        Some(to) => Call::new(Method::POST, format!("{path}?shard={to}"), format!("moving {id}")),
+        None => Call::new(Method::DELETE, path.clone(), format!("cancelling the move of {id}")),
+    };
+    let mut state: TenantMoveResponse = http.ask_json(&call).await?;
+    if args.wait {
+        state = wait(&http, &Call::get(path, "reading the progress of the move"), state).await?;
+        if args.shard.is_some_and(|to| to != state.shard) {
+            return Err(Cancelled { tenant: state.tenant, shard: state.shard }.into());
+        }
+    }
+    if args.json {
+        return output::json(&state);
+    }
+    output::line(&match state.moving.filter(|_| !args.cancel) {
+        Some(moving) => format!(
+            "tenant {id} is moving from shard {} to shard {}; `ranch status` shows the progress",
+            moving.from, moving.to
+        ),
+        None => format!("tenant {id} is on shard {}", state.shard),
+    })
+}
+
+async fn wait(
+    http: &Http,
+    question: &Call,
+    mut state: TenantMoveResponse,
+) -> Result<TenantMoveResponse, CliError> {
+    let (bar, mut reported) = (output::progress_bytes(0, "moving"), None);
+    while let Some(moving) = &state.moving {
+        bar.set_length(moving.total_bytes);
+        bar.set_position(moving.copied_bytes);
+        if let Some(error) = moving.error.as_ref().filter(|_| moving.error != reported) {
+            output::notice(&format!("the move starts again: {error}"));
+            reported = Some(error.clone());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        state = poll(http, question).await?;
+    }
+    bar.finish_and_clear();
+    Ok(state)
+}
