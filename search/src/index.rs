@@ -12,7 +12,6 @@ mod filter;
 mod member;
 mod segment;
 mod selection;
-mod tokens;
 
 use std::io;
 

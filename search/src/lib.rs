@@ -48,6 +48,7 @@ mod search;
 mod snippet;
 mod term;
 mod text_state;
+mod tokens;
 mod window;
 mod words;
 

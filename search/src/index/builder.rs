@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use super::segment::{self, Block, Segment, Storage, TextInfo};
-use super::tokens;
 use crate::chars::Case;
+use crate::tokens;
 use crate::window::{Piece, Windows};
 
 /// The ways in which queries fold texts. The number of words differs between them.

@@ -2,9 +2,9 @@
 
 use regex_syntax::hir::{Class, Hir, HirKind};
 
-use super::tokens::{CUT_WORD, TOKEN_BYTES_MAX, spaceless_pair};
 use crate::chars::Case;
 use crate::term::{Term, Word};
+use crate::tokens::{CUT_WORD, TOKEN_BYTES_MAX, spaceless_pair};
 
 /// Minimum length of a string that is looked up within words, in bytes. Most texts have the
 /// shorter ones.

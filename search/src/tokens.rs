@@ -8,12 +8,12 @@ use crate::window::Window;
 use crate::words::is_word_byte;
 
 /// Maximum length of a token in bytes. Longer words are cut.
-pub(super) const TOKEN_BYTES_MAX: usize = 80;
+pub(crate) const TOKEN_BYTES_MAX: usize = 80;
 /// The token of texts with a word that was cut.
-pub(super) const CUT_WORD: &[u8] = b"+";
+pub(crate) const CUT_WORD: &[u8] = b"+";
 
 /// Calls `visit` for each token that begins in a window that ignores case.
-pub(super) fn for_each(window: &Window<'_>, mut visit: impl FnMut(&[u8])) {
+pub(crate) fn for_each(window: &Window<'_>, mut visit: impl FnMut(&[u8])) {
     let (text, core) = window.words();
     let mut buffer = [0; TOKEN_BYTES_MAX];
     let mut emit = |token: &[u8]| {
@@ -56,7 +56,7 @@ fn spaceless_letter(word: &[u8]) -> Option<&[u8]> {
 }
 
 /// The first two letters of a word, if the first is of a script without spaces.
-pub(super) fn spaceless_pair(word: &[u8]) -> Option<&[u8]> {
+pub(crate) fn spaceless_pair(word: &[u8]) -> Option<&[u8]> {
     let first = spaceless_letter(word)?.len();
     Some(&word[..first + first_char(&word[first..])?.len()])
 }
