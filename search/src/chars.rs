@@ -5,6 +5,8 @@
 //! belong to their word, as Indic scripts need. Accents are ignored in every script, not only in
 //! Latin. Characters of scripts that are written without spaces are a class of their own, since
 //! their words have no visible ends.
+//!
+//! Without case, letters and digits that keyboards write in several forms are also folded to one.
 
 use std::sync::OnceLock;
 
@@ -28,6 +30,10 @@ pub(crate) enum Class {
     Ignored,
     Separator,
     Word,
+    /// A Korean letter. Particles follow a word without a space, also a word in another script.
+    Hangul,
+    /// A zero-width space or non-joiner. It separates words only in some scripts.
+    ZeroWidth,
     /// A letter of a script without spaces between words.
     Spaceless,
     /// Belongs to the character before it: vowel signs, voicing marks, the parts of Hangul
@@ -35,6 +41,13 @@ pub(crate) enum Class {
     Joining,
 }
 
+pub(crate) const ZERO_WIDTH_SPACE: char = '\u{200b}';
+/// The zeros of the decimal digits of Arabic, Persian, the Indic scripts, Thai, Lao, Tibetan,
+/// Burmese and Khmer.
+const ZEROS: [u32; 16] = [
+    0x660, 0x6f0, 0x966, 0x9e6, 0xa66, 0xae6, 0xb66, 0xbe6, 0xc66, 0xce6, 0xd66, 0xe50, 0xed0,
+    0xf20, 0x1040, 0x17e0,
+];
 /// Longest folded form in bytes. Characters with a longer one stay as they are.
 const FOLD_BYTES_MAX: usize = 14;
 
@@ -90,6 +103,9 @@ pub(crate) fn fold(c: char, case: Case) -> CharFold {
 }
 
 fn compute(c: char, case: Case) -> CharFold {
+    if matches!(c, ZERO_WIDTH_SPACE | '\u{200c}') {
+        return CharFold::without_text(Class::ZeroWidth);
+    }
     if is_invisible(c) || (case == Case::Ignore && is_accent(c)) {
         return CharFold::without_text(Class::Ignored);
     }
@@ -106,6 +122,7 @@ fn compute(c: char, case: Case) -> CharFold {
     let class = match text.chars().next() {
         Some(first) if joins(first) => Class::Joining,
         Some(first) if is_spaceless(first) => Class::Spaceless,
+        Some(first) if is_hangul(first) => Class::Hangul,
         _ => Class::Word,
     };
     let fold = CharFold::new(class, text).or_else(|| CharFold::new(class, &unchanged));
@@ -118,16 +135,20 @@ fn without_case_and_accents(c: char) -> String {
     let upper = without_accents.flat_map(char::to_lowercase).flat_map(char::to_uppercase);
     let plain = upper.flat_map(char::to_lowercase).nfkd().filter(|&c| !is_accent(c)).nfc();
     plain.fold(String::new(), |mut text, c| {
-        match without_stroke(c) {
+        match plain_letters(c) {
             Some(letters) => text.push_str(letters),
-            None => text.push(c),
+            None => text.push(ascii_digit(c).unwrap_or(c)),
         }
         text
     })
 }
 
-/// Letters that Unicode does not decompose though readers see a Latin letter with an accent.
-fn without_stroke(c: char) -> Option<&'static str> {
+fn ascii_digit(c: char) -> Option<char> {
+    ZEROS.iter().find_map(|&zero| char::from_digit(u32::from(c).checked_sub(zero)?, 10))
+}
+
+/// Letters that Unicode does not decompose, though readers see a form of another letter.
+fn plain_letters(c: char) -> Option<&'static str> {
     Some(match c {
         'ø' => "o",
         'đ' => "d",
@@ -136,6 +157,11 @@ fn without_stroke(c: char) -> Option<&'static str> {
         'ŧ' => "t",
         'æ' => "ae",
         'œ' => "oe",
+        // Arabic, Persian and Urdu keyboards have different forms of alef, kaf, heh and yeh.
+        '\u{671}' => "\u{627}",
+        '\u{6a9}' | '\u{6aa}' => "\u{643}",
+        '\u{629}' | '\u{6be}' | '\u{6c1}' | '\u{6c3}' | '\u{6d5}' => "\u{647}",
+        '\u{649}' | '\u{6cc}' => "\u{64a}",
         _ => return None,
     })
 }
@@ -166,6 +192,10 @@ pub(crate) fn is_invisible(c: char) -> bool {
 /// Whether a character forms one unit with the character before it.
 pub(crate) fn joins(c: char) -> bool {
     is_combining_mark(c) || matches!(c, '\u{e33}' | '\u{eb3}' | '\u{1160}'..='\u{11ff}')
+}
+
+pub(crate) fn is_hangul(c: char) -> bool {
+    matches!(c, '\u{1100}'..='\u{11ff}' | '\u{3131}'..='\u{318e}' | '\u{ac00}'..='\u{d7a3}')
 }
 
 /// Letters and signs of scripts that are written without spaces between words.
@@ -211,6 +241,9 @@ mod tests {
             ('가', "가"),
             ('が', "が"),
             ('أ', "ا"),
+            ('\u{6a9}', "\u{643}"),
+            ('۴', "4"),
+            ('९', "9"),
             ('ﷲ', "الله"),
         ];
         for (c, text) in expected {

@@ -1,5 +1,5 @@
 //! A text as words are compared: without accents, every separator outside of ASCII a space, and a
-//! space between words of scripts with and without spaces.
+//! space between words of scripts with and without spaces, and around Korean words.
 //!
 //! The case of ASCII letters stays, since [`crate::needle`] ignores it. So runs of ASCII, most of
 //! most texts, are copied.
@@ -39,6 +39,7 @@ pub(crate) struct FoldedText {
 enum Before {
     Separator,
     Word,
+    Hangul,
     Spaceless,
 }
 
@@ -123,7 +124,7 @@ impl FoldedText {
 
     fn push_ascii(&mut self, text: &[u8], position: usize) {
         let (Some(&first), Some(&last)) = (text.first(), text.last()) else { return };
-        if self.before == Before::Spaceless && is_word_byte(first) {
+        if matches!(self.before, Before::Hangul | Before::Spaceless) && is_word_byte(first) {
             self.push(b" ", position);
         }
         self.bytes.extend_from_slice(text);
@@ -136,8 +137,9 @@ impl FoldedText {
     fn push_char(&mut self, c: char, position: usize) {
         let fold = chars::fold(c, self.case);
         match fold.class {
+            Class::ZeroWidth if !self.is_separated_by(c) => {}
             Class::Ignored => {}
-            Class::Separator => {
+            Class::Separator | Class::ZeroWidth => {
                 self.push(b" ", position);
                 self.before = Before::Separator;
             }
@@ -149,23 +151,32 @@ impl FoldedText {
                     self.before = Before::Word;
                 }
             }
-            Class::Word => {
-                if self.before == Before::Spaceless {
-                    self.push(b" ", position);
-                }
-                self.push(fold.bytes(), position);
-                self.before = Before::Word;
-            }
+            Class::Word => self.push_letter(fold.bytes(), position, Before::Word),
+            Class::Hangul => self.push_letter(fold.bytes(), position, Before::Hangul),
             Class::Spaceless => {
-                match self.before {
-                    Before::Word => self.push(b" ", position),
-                    Before::Spaceless => self.inner_letters += 1,
-                    Before::Separator => {}
-                }
-                self.push(fold.bytes(), position);
-                self.before = Before::Spaceless;
+                self.inner_letters += u64::from(self.before == Before::Spaceless);
+                self.push_letter(fold.bytes(), position, Before::Spaceless);
             }
         }
+    }
+
+    fn push_letter(&mut self, bytes: &[u8], position: usize, script: Before) {
+        if self.before != script && self.before != Before::Separator {
+            self.push(b" ", position);
+        }
+        self.push(bytes, position);
+        self.before = script;
+    }
+
+    /// Whether a character without width ends the last word. Thai texts may or may not have
+    /// zero-width spaces. A non-joiner precedes a suffix in Persian, and elsewhere only changes the
+    /// look of letters.
+    fn is_separated_by(&self, c: char) -> bool {
+        if c == chars::ZERO_WIDTH_SPACE {
+            return self.before != Before::Spaceless;
+        }
+        // The first bytes of U+0600 to U+06FF.
+        matches!(self.bytes[..], [.., 0xd8..=0xdb, _])
     }
 
     fn push(&mut self, bytes: &[u8], position: usize) {
@@ -246,6 +257,10 @@ mod tests {
             ("iPhone手机2", "iPhone 手机 2", "iPhone 手机 2"),
             ("हिन्दी", "हिन्दी", "हिन्दी"),
             ("co\u{ad}op", "coop", "coop"),
+            ("Redis를", "Redis 를", "Redis 를"),
+            ("a\u{200b}b\u{200c}c", "a bc", "a bc"),
+            ("ไป\u{200b}มา", "ไปมา", "ไปมา"),
+            ("در\u{200c}ها", "در ها", "در ها"),
             ("Ranch™", "Ranch ", "Ranch "),
             ("ﾊﾞｽ", "バス", "ﾊﾞｽ"),
         ];

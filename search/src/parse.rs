@@ -37,6 +37,8 @@ impl<'a> Item<'a> {
     fn take(rest: &mut &'a str, position: usize) -> Result<Self, QueryError> {
         let excluded = rest.strip_prefix('-').filter(|item| !item.trim_start().is_empty());
         let excluded = excluded.filter(|item| !item.starts_with(char::is_whitespace));
+        // `--force` is a word.
+        let excluded = excluded.filter(|item| !item.starts_with('-'));
         let (start, is_excluded) = (excluded.unwrap_or(rest), excluded.is_some());
         let (text, is_prefix) = if let Some(phrase) = start.strip_prefix(is_quote) {
             let Some((text, after)) = phrase.split_once(is_quote) else {
@@ -76,7 +78,10 @@ fn term(item: &Item<'_>, case: Case) -> Option<Term> {
         return (!symbols.is_empty())
             .then(|| Term::Symbols(Box::new(Finder::new(symbols).into_owned())));
     }
-    Some(Term::Phrase(Phrase { words, is_prefix: item.is_prefix }))
+    // A particle may follow a Korean word.
+    let last = words.last().and_then(|word| str::from_utf8(word.needle.bytes()).ok());
+    let is_prefix = item.is_prefix || last.is_some_and(|word| word.starts_with(chars::is_hangul));
+    Some(Term::Phrase(Phrase { words, is_prefix }))
 }
 
 fn word(bytes: &[u8], case: Case) -> Word {

@@ -93,7 +93,8 @@ impl Query {
     ///
     /// Punctuation only separates words, so `log-level` is the same as `"log level"`. An item
     /// without letters and digits, such as `=>` or an emoji, is searched for as it is. In scripts
-    /// without spaces, such as Chinese and Thai, a word matches anywhere.
+    /// without spaces, such as Chinese and Thai, a word matches anywhere. A Korean word may be
+    /// followed by a particle.
     ///
     /// # Errors
     /// If the query is malformed, too long, or asks for nothing.
@@ -121,6 +122,7 @@ impl Query {
         let parsed = ParserBuilder::new()
             .case_insensitive(case == Case::Ignore)
             .multi_line(true)
+            .crlf(true)
             .nest_limit(REGEX_DEPTH_MAX)
             .build()
             .parse(expression)
@@ -236,6 +238,7 @@ mod tests {
         };
         assert_eq!(count("a -b \"c d\"* -\"e f\" g*"), (3, 2));
         assert_eq!(count("a\"b -"), (2, 0));
+        assert_eq!(count("push --force"), (2, 0));
         assert_eq!(count("“a b” 5\" -🎉"), (2, 1));
     }
 }

@@ -14,6 +14,10 @@ fn is_spaceless(c: char) -> bool {
     matches!(c, '\u{e00}'..='\u{e7f}' | '\u{3040}'..='\u{9fff}')
 }
 
+fn is_korean(word: &str) -> bool {
+    word.starts_with(|c| matches!(c, '\u{ac00}'..='\u{d7a3}'))
+}
+
 /// The words of a text, for the scripts that the tests use.
 pub fn tokens(text: &str, ignore_case: bool) -> Vec<Token> {
     let normal: String = if ignore_case {
@@ -30,11 +34,13 @@ pub fn tokens(text: &str, ignore_case: bool) -> Vec<Token> {
             is_inside = false;
             continue;
         }
+        let is_same_script = |token: &Token| {
+            token.is_spaceless == is_spaceless(c)
+                && is_korean(&token.text) == is_korean(&c.to_string())
+        };
         match tokens.last_mut() {
             // Marks belong to the letter before them.
-            Some(token)
-                if is_inside && (is_combining_mark(c) || token.is_spaceless == is_spaceless(c)) =>
-            {
+            Some(token) if is_inside && (is_combining_mark(c) || is_same_script(token)) => {
                 token.text.push(c);
             }
             _ => tokens.push(Token { text: c.into(), is_spaceless: is_spaceless(c) }),
@@ -61,6 +67,7 @@ pub fn count(text: &[Token], phrase: &[Token], is_prefix: bool) -> usize {
     let is_match = |found: &&[Token]| {
         let (last, first) = found.split_last().expect("phrases have a word");
         let (last_wanted, first_wanted) = phrase.split_last().expect("phrases have a word");
+        let is_prefix = is_prefix || is_korean(&last_wanted.text);
         first == first_wanted
             && last.is_spaceless == last_wanted.is_spaceless
             && (last == last_wanted || (is_prefix && last.text.starts_with(&last_wanted.text)))
