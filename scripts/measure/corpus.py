@@ -1,11 +1,14 @@
 """Generated ASCII texts of 4 to 12 KiB, as files and in an FTS5 table."""
 
 import random
+import re
 import sqlite3
 from contextlib import closing
 from pathlib import Path
 
 TEXT_BYTES = 8 << 10
+_STOP_WORDS_FILE = Path(__file__).parents[2] / "search/src/language/english.txt"
+_STOP_WORDS = set(_STOP_WORDS_FILE.read_text().split())
 
 
 def _vocabulary() -> list[str]:
@@ -20,6 +23,13 @@ def _vocabulary() -> list[str]:
 
 # By falling frequency, which follows Zipf's law as in natural language.
 WORDS = _vocabulary()
+
+
+def any_word(question: str) -> str:
+    """Make a query of FTS5 for any word of a question that is not a stop word."""
+    words = list(dict.fromkeys(re.findall(r"[^\W_]+", question.lower())))
+    kept = [word for word in words if word not in _STOP_WORDS]
+    return " OR ".join(f'"{word}"' for word in kept or words)
 
 
 def generate(directory: Path, mib: int) -> None:

@@ -13,7 +13,7 @@ use crate::query::Query;
 use crate::rank::Statistics;
 use crate::text_state::TextState;
 
-/// Longest cursor that is decoded, in bytes. It has up to three keys.
+/// Longest cursor that is decoded, in bytes. It has up to four keys.
 const CURSOR_BYTES_MAX: usize = 16 << 10;
 
 /// Why a cursor cannot be used.
@@ -65,15 +65,11 @@ pub(crate) struct Cursor {
 
 impl Cursor {
     pub(crate) fn to_text(&self) -> String {
-        URL_SAFE_NO_PAD.encode(self.encode_to_vec())
+        encode(self)
     }
 
     pub(crate) fn from_text(text: &str, query: &Query) -> Result<Self, CursorError> {
-        if text.len() > CURSOR_BYTES_MAX {
-            return Err(CursorError::Malformed);
-        }
-        let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| CursorError::Malformed)?;
-        let cursor = Self::decode(&*bytes).map_err(|_| CursorError::Malformed)?;
+        let cursor: Self = decode(text)?;
         if cursor.query != query.hash {
             return Err(CursorError::OtherQuery);
         }
@@ -87,4 +83,16 @@ impl Cursor {
         let mut texts = positions.filter_map(|position| position.text.as_ref());
         (known == terms || known == 0) && texts.all(|text| text.frequencies.len() == terms)
     }
+}
+
+pub(crate) fn encode(cursor: &impl Message) -> String {
+    URL_SAFE_NO_PAD.encode(cursor.encode_to_vec())
+}
+
+pub(crate) fn decode<C: Message + Default>(text: &str) -> Result<C, CursorError> {
+    if text.len() > CURSOR_BYTES_MAX {
+        return Err(CursorError::Malformed);
+    }
+    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| CursorError::Malformed)?;
+    C::decode(&*bytes).map_err(|_| CursorError::Malformed)
 }

@@ -1,7 +1,8 @@
 //! An inverted index that tells a search which texts it need not read.
 //!
 //! The index never makes a result. It selects texts for a [`crate::Scan`], and supplies the ranking
-//! statistics of all others, so the page is that of a scan of all texts.
+//! statistics of all others, so the page is that of a scan of all texts. For a question,
+//! it supplies the same frequencies as a scan.
 //!
 //! An index is a list of immutable segments. A changed text is marked as removed in its segment and
 //! added to a new one. Segments are merged by indexing their texts again. The format has no
@@ -10,6 +11,7 @@
 mod builder;
 mod filter;
 mod member;
+mod question;
 mod segment;
 mod selection;
 

@@ -1,6 +1,18 @@
-//! The languages of searches.
+//! What a language adds to a search: stems, and stop words.
+//!
+//! All words here are folded, so they lack case and accents. The index has no stems, because the
+//! language is a parameter of a search. A search finds the forms of a word by their beginnings
+//! ([`Language::roots`]), and then compares their stems.
 
-use rust_stemmers::Algorithm;
+mod irregular;
+mod korean;
+mod stop_words;
+
+use std::borrow::Cow;
+
+use rust_stemmers::{Algorithm, Stemmer};
+
+use crate::chars::is_hangul;
 
 /// A language, which is English by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +66,12 @@ const LANGUAGES: &[Language] = &[
     unstemmed("none", "none"),
 ];
 
+/// Articles, conjunctions and prepositions that Arabic writes as the beginning of a word.
+const ARABIC_PREFIXES: [&str; 11] =
+    ["", "ال", "وال", "بال", "كال", "فال", "لل", "و", "ب", "ل", "ف"];
+/// Minimum length of a root in characters. A shorter one would cover much of the dictionary.
+const ROOT_CHARS_MIN: usize = 2;
+
 /// A text that names no language.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown language: use one of {}, or its two-letter code", names())]
@@ -85,4 +103,69 @@ impl Language {
     pub fn name(self) -> &'static str {
         self.name
     }
+
+    pub(crate) fn stop_words(self) -> impl Iterator<Item = &'static str> {
+        stop_words::of(self.stemmer).split_whitespace()
+    }
+
+    /// What the forms of a word have in common. Korean is recognized by its script.
+    pub(crate) fn stem(self, word: &str) -> Cow<'_, str> {
+        match self.stemmer {
+            _ if word.starts_with(is_hangul) => korean::without_ending(word).into(),
+            None => word.into(),
+            Some(Algorithm::English) => {
+                Stemmer::create(Algorithm::English).stem(irregular::base(word))
+            }
+            Some(algorithm) => {
+                Stemmer::create(algorithm).stem(&with_accents(algorithm, word)).into_owned().into()
+            }
+        }
+    }
+
+    /// The beginnings of the forms of a word with this stem.
+    pub(crate) fn roots(self, word: &str, stem: &str) -> Vec<String> {
+        // Stemmers may replace the last letter: "pony" has the stem "poni".
+        let is_last_kept = match self.stemmer {
+            _ if word.starts_with(is_hangul) => return vec![stem.to_owned()],
+            None => return Vec::new(),
+            Some(Algorithm::English) => !stem.ends_with(['e', 'i', 'l']),
+            Some(_) => false,
+        };
+        let length = stem.chars().count().saturating_sub(usize::from(!is_last_kept));
+        let root = |word: &str| word.chars().take(length.max(ROOT_CHARS_MIN)).collect::<String>();
+        match self.stemmer {
+            Some(Algorithm::English) => irregular::forms(stem)
+                .map(str::to_owned)
+                .chain([root(irregular::base(word))])
+                .collect(),
+            Some(Algorithm::Arabic) => {
+                ARABIC_PREFIXES.iter().map(|prefix| format!("{prefix}{}", root(stem))).collect()
+            }
+            _ => vec![root(word)],
+        }
+    }
+}
+
+/// Restores the accents that a stemmer needs to recognize an ending.
+fn with_accents(algorithm: Algorithm, word: &str) -> String {
+    let endings: &[(&str, &str)] = match algorithm {
+        Algorithm::French => &[
+            ("ee", "ée"),
+            ("ees", "ées"),
+            ("erent", "èrent"),
+            ("iere", "ière"),
+            ("ieres", "ières"),
+            ("ite", "ité"),
+            ("ites", "ités"),
+        ],
+        Algorithm::Portuguese => &[("cao", "ção"), ("coes", "ções")],
+        Algorithm::Russian => &[("еи", "ей"), ("ии", "ий"), ("ои", "ой"), ("ыи", "ый")],
+        Algorithm::Spanish => &[("cion", "ción"), ("ia", "ía"), ("ian", "ían"), ("ias", "ías")],
+        // An ending must agree with the vowels before it, which front vowels always do.
+        Algorithm::Turkish => return word.replace('a', "e").replace(['o', 'u'], "i"),
+        _ => &[],
+    };
+    let restore =
+        |(plain, ending): &(&str, &str)| Some([word.strip_suffix(plain)?, ending].concat());
+    endings.iter().find_map(restore).unwrap_or_else(|| word.to_owned())
 }

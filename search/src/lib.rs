@@ -4,7 +4,7 @@
 //! the texts that match a [`Query`], and at the end returns the best ones as a [`Page`]:
 //!
 //! ```
-//! use ranch_search::{Case, Order, Query, Search};
+//! use ranch_search::{Case, Order, Query, Scanner, Search};
 //!
 //! let texts = [("a", "The leader sends a snapshot."), ("b", "Followers elect a leader.")];
 //! let search = Search::new(Query::words("leader -elect*", Case::Ignore)?, Order::Rank, 20);
@@ -22,25 +22,31 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Several threads can each scan a part of the keys; [`Scan::merge`] joins their results. A scan
+//! Several threads can each scan a part of the keys; [`Scanner::merge`] joins their results. A scan
 //! that runs out of time stops, within a large text too, and [`Page::next`] continues it. An
 //! [`Index`] tells which texts the scan can do without.
+//!
+//! An [`AnySearch`] ranks the texts that have any word of a question. A [`Plan`] combines both
+//! kinds of search.
 //!
 //! What must hold:
 //! - A word matches the same text whether the text is ASCII and searched as it is (`window.rs`), or
 //!   is folded first (`fold.rs`).
 //! - Memory does not depend on the number of matches (`collector.rs`).
 //! - Pages of one search neither repeat nor omit a text that did not change (`search.rs`).
-//! - A page is the same with and without an index (`index/selection.rs`).
+//! - A page is the same with and without an index (`index/selection.rs`, `index/question.rs`).
 
+mod any;
 mod chars;
 mod collector;
 mod cursor;
 mod fold;
 mod index;
+mod json;
 mod language;
 mod needle;
 mod parse;
+mod plan;
 mod query;
 mod rank;
 mod scan;
@@ -52,13 +58,18 @@ mod tokens;
 mod window;
 mod words;
 
+pub use any::{AnyScan, AnySearch, Names, Shortlist};
 pub use chars::Case;
 pub use collector::Order;
 pub use cursor::CursorError;
 pub use index::{
     Index, IndexError, Scope, Segment, SegmentBuilder, SelectedText, Selection, Storage,
 };
+pub use json::json_member;
 pub use language::{Language, UnknownLanguage};
-pub use query::{QUERY_BYTES_MAX, Query, QueryError, TERMS_MAX};
-pub use scan::Scan;
+pub use parse::with_prefix;
+pub use plan::{Mode, Plan, Request};
+pub use query::{QUERY_BYTES_MAX, QUESTION_BYTES_MAX, Query, QueryError, TERMS_MAX};
+pub use scan::{Scan, Scanner};
 pub use search::{Hit, LIMIT_MAX, Page, Search};
+pub use window::cut;

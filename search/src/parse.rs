@@ -26,6 +26,19 @@ pub(crate) fn terms(query: &str, case: Case) -> Result<(Vec<Term>, Vec<Term>), Q
     Ok((terms, excluded))
 }
 
+/// The query with a last word that may be incomplete, unless that word is excluded.
+pub fn with_prefix(query: &str) -> String {
+    let last = query.rsplit(char::is_whitespace).next().unwrap_or_default();
+    let is_excluded = last.starts_with('-') && !last.starts_with("--");
+    let is_incomplete = last.ends_with(chars::is_word_char) && !is_excluded;
+    [query, if is_incomplete { "*" } else { "" }].concat()
+}
+
+/// Whether a valid query has a phrase in quotation marks.
+pub(crate) fn has_phrase(query: &str) -> bool {
+    query.split_whitespace().any(|item| item.starts_with(is_quote))
+}
+
 struct Item<'a> {
     text: &'a str,
     is_excluded: bool,

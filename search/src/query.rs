@@ -12,6 +12,8 @@ use crate::term::{Pattern, Term};
 
 /// Maximum length of a query in bytes.
 pub const QUERY_BYTES_MAX: usize = 1_024;
+/// Maximum length of a question in plain text, in bytes.
+pub const QUESTION_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of words, phrases and exclusions in a query.
 pub const TERMS_MAX: usize = 32;
 
@@ -37,6 +39,9 @@ pub enum QueryError {
         /// Length of the query.
         bytes: usize,
     },
+    /// The plain text is longer than [`QUESTION_BYTES_MAX`].
+    #[error("the query has {bytes} bytes, more than {QUESTION_BYTES_MAX}: shorten it")]
+    QuestionTooLong { bytes: usize },
     /// The query has more than [`TERMS_MAX`] words, phrases and exclusions.
     #[error(
         "the query has more than {TERMS_MAX} words: leave out those from character {position} on"

@@ -13,6 +13,35 @@ use crate::window::{Piece, REACH_BYTES, WINDOW_BYTES, Windows, char_start};
 /// What a text costs besides its bytes, in bytes that could be searched in that time.
 pub(crate) const TEXT_COST: usize = 256;
 
+/// Searches texts in the order of their keys.
+pub trait Scanner: Send {
+    /// Searches a text. Keys must increase from call to call. After a break, no further text is
+    /// needed: time ran out, or the results are complete.
+    fn text(&mut self, key: &[u8], revision: u64, text: &[u8]) -> ControlFlow<()>;
+
+    /// As [`Scanner::text`], for a text that is too large to be in memory. `read` returns the given
+    /// range of it, or what there is of it.
+    ///
+    /// # Errors
+    /// If `read` fails.
+    fn large_text<T: AsRef<[u8]>, E>(
+        &mut self,
+        key: &[u8],
+        revision: u64,
+        read: impl FnMut(Range<u64>) -> Result<T, E>,
+    ) -> Result<ControlFlow<()>, E>;
+
+    /// Passes over a number of texts up to a key that need not be searched. Their time counts.
+    fn skip(&mut self, key: &[u8], texts: usize) -> ControlFlow<()>;
+
+    /// Whether a text can be among the results, as far as its revision tells. If not, it need not
+    /// be read.
+    fn needs(&self, revision: u64) -> bool;
+
+    /// Adds the results of a scan of other keys.
+    fn merge(&mut self, other: Self);
+}
+
 /// Searches texts for a page. With several threads, each has a scan of its own.
 pub struct Scan<'a> {
     search: &'a Search,
@@ -45,70 +74,6 @@ impl<'a> Scan<'a> {
             stopped: None,
             unasked: 0,
         }
-    }
-
-    /// Searches a text. Keys must increase from call to call. After a break, no further text is
-    /// needed: time ran out, or the results are complete.
-    pub fn text(&mut self, key: &[u8], revision: u64, text: &[u8]) -> ControlFlow<()> {
-        if self.begin_text(key, revision)? {
-            self.search_piece(key, &Piece::whole(text))?;
-            self.add_text(key);
-        }
-        self.end_texts(key, 1)
-    }
-
-    /// As [`Scan::text`], for a text that is too large to be in memory. `read` returns the given
-    /// range of it, or what there is of it.
-    ///
-    /// # Errors
-    /// If `read` fails.
-    pub fn large_text<T: AsRef<[u8]>, E>(
-        &mut self,
-        key: &[u8],
-        revision: u64,
-        mut read: impl FnMut(Range<u64>) -> Result<T, E>,
-    ) -> Result<ControlFlow<()>, E> {
-        match self.begin_text(key, revision) {
-            ControlFlow::Break(()) => return Ok(ControlFlow::Break(())),
-            ControlFlow::Continue(false) => return Ok(self.end_texts(key, 1)),
-            ControlFlow::Continue(true) => {}
-        }
-        loop {
-            let range = Piece::range_for(self.text.position);
-            let text = read(range.clone())?;
-            match self.search_piece(key, &Piece::new(text.as_ref(), &range)) {
-                ControlFlow::Break(()) => return Ok(ControlFlow::Break(())),
-                ControlFlow::Continue(true) => break,
-                ControlFlow::Continue(false) => {}
-            }
-        }
-        self.add_text(key);
-        Ok(self.end_texts(key, 1))
-    }
-
-    /// Passes over a number of texts up to a key that need not be searched. Their time counts.
-    pub fn skip(&mut self, key: &[u8], texts: usize) -> ControlFlow<()> {
-        if self.is_finished(key) {
-            return ControlFlow::Break(());
-        }
-        self.end_texts(key, texts)
-    }
-
-    /// Whether a text can be among the results, as far as its revision tells. If not, it need not
-    /// be read.
-    pub fn needs(&self, revision: u64) -> bool {
-        let last = self.search.cursor.last.as_ref();
-        let is_after_last =
-            self.search.order != Order::Newest || last.is_none_or(|last| revision < last.revision);
-        is_after_last && self.collector.accepts(revision)
-    }
-
-    /// Adds the results of a scan of other keys.
-    pub fn merge(&mut self, other: Self) {
-        self.collector.merge(other.collector);
-        self.statistics.add(&other.statistics);
-        let stopped = [self.stopped.take(), other.stopped].into_iter().flatten();
-        self.stopped = stopped.min_by(|one, other| one.key.cmp(&other.key));
     }
 
     /// The page. `read` is called for each result, and for texts over 128 KiB perhaps twice. It
@@ -254,6 +219,61 @@ impl<'a> Scan<'a> {
     }
 }
 
+impl Scanner for Scan<'_> {
+    fn text(&mut self, key: &[u8], revision: u64, text: &[u8]) -> ControlFlow<()> {
+        if self.begin_text(key, revision)? {
+            self.search_piece(key, &Piece::whole(text))?;
+            self.add_text(key);
+        }
+        self.end_texts(key, 1)
+    }
+
+    fn large_text<T: AsRef<[u8]>, E>(
+        &mut self,
+        key: &[u8],
+        revision: u64,
+        mut read: impl FnMut(Range<u64>) -> Result<T, E>,
+    ) -> Result<ControlFlow<()>, E> {
+        match self.begin_text(key, revision) {
+            ControlFlow::Break(()) => return Ok(ControlFlow::Break(())),
+            ControlFlow::Continue(false) => return Ok(self.end_texts(key, 1)),
+            ControlFlow::Continue(true) => {}
+        }
+        loop {
+            let range = Piece::range_for(self.text.position);
+            let text = read(range.clone())?;
+            match self.search_piece(key, &Piece::new(text.as_ref(), &range)) {
+                ControlFlow::Break(()) => return Ok(ControlFlow::Break(())),
+                ControlFlow::Continue(true) => break,
+                ControlFlow::Continue(false) => {}
+            }
+        }
+        self.add_text(key);
+        Ok(self.end_texts(key, 1))
+    }
+
+    fn skip(&mut self, key: &[u8], texts: usize) -> ControlFlow<()> {
+        if self.is_finished(key) {
+            return ControlFlow::Break(());
+        }
+        self.end_texts(key, texts)
+    }
+
+    fn needs(&self, revision: u64) -> bool {
+        let last = self.search.cursor.last.as_ref();
+        let is_after_last =
+            self.search.order != Order::Newest || last.is_none_or(|last| revision < last.revision);
+        is_after_last && self.collector.accepts(revision)
+    }
+
+    fn merge(&mut self, other: Self) {
+        self.collector.merge(other.collector);
+        self.statistics.add(&other.statistics);
+        let stopped = [self.stopped.take(), other.stopped].into_iter().flatten();
+        self.stopped = stopped.min_by(|one, other| one.key.cmp(&other.key));
+    }
+}
+
 /// Reads results again to show where they match.
 struct Excerpts<'a, R> {
     search: &'a Search,
@@ -275,7 +295,7 @@ impl<'a, T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Excerpt
             (offset, _) = self.excerpt(found, found.first)?;
         }
         let Place { score, revision, key } = found.place.clone();
-        Ok(Hit { key, revision, score, offset, parts })
+        Ok(Hit { key, revision, score, offset, parts, matches_all: true })
     }
 
     /// The first match of a regular expression and a snippet with it, without searching again.

@@ -37,7 +37,7 @@ pub struct Page {
 /// A text that matches.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Hit {
-    /// The key that [`Scan::text`] was given.
+    /// The key that [`crate::Scanner::text`] was given.
     pub key: Vec<u8>,
     /// Its revision.
     pub revision: u64,
@@ -48,6 +48,8 @@ pub struct Hit {
     /// A part of the text with the matches in it. Every second element is a match; all of them in a
     /// row are the text as it is.
     pub parts: Vec<String>,
+    /// Whether it is the result of a [`Search`], not of an [`crate::AnySearch`].
+    pub matches_all: bool,
 }
 
 impl Search {

@@ -124,7 +124,7 @@ impl TextState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Case, Order, Search};
+    use crate::{Case, Order, Scanner, Search};
 
     #[test]
     fn a_forged_cursor_may_point_beyond_the_text() {

@@ -1,7 +1,9 @@
-//! The tokens under which an index lists a text.
+//! The tokens of a text, by which an index lists it and a question finds it.
 //!
 //! They come from the same folded windows in which a scan looks for words, so both count alike.
 //! Words of scripts without spaces match anywhere; their tokens are single letters and pairs.
+
+use std::ops::Range;
 
 use crate::chars::is_spaceless;
 use crate::window::Window;
@@ -12,39 +14,103 @@ pub(crate) const TOKEN_BYTES_MAX: usize = 80;
 /// The token of texts with a word that was cut.
 pub(crate) const CUT_WORD: &[u8] = b"+";
 
-/// Calls `visit` for each token that begins in a window that ignores case.
-pub(crate) fn for_each(window: &Window<'_>, mut visit: impl FnMut(&[u8])) {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Word,
+    /// A letter of a script without spaces.
+    Letter,
+    /// Such a letter and the next one.
+    Pair,
+    /// A word with punctuation that belongs to it: `c++`, `--force`, `#todo`. Also two words that
+    /// punctuation joins: `snake_case`, or `v1.2` and `2.3` in `v1.2.3`.
+    Compound,
+    /// [`CUT_WORD`].
+    Cut,
+}
+
+/// Calls `visit` for each token that begins in a window that ignores case. The range is one of
+/// [`Window::words`].
+pub(crate) fn for_each(window: &Window<'_>, mut visit: impl FnMut(&[u8], Kind, Range<usize>)) {
     let (text, core) = window.words();
     let mut buffer = [0; TOKEN_BYTES_MAX];
-    let mut emit = |token: &[u8]| {
+    let mut emit = |kind: Kind, range: Range<usize>| {
+        let token = if kind == Kind::Cut { CUT_WORD } else { &text[range.clone()] };
         let lowercase = &mut buffer[..token.len().min(TOKEN_BYTES_MAX)];
         for (target, byte) in lowercase.iter_mut().zip(token) {
             *target = byte.to_ascii_lowercase();
         }
-        visit(lowercase);
+        visit(lowercase, kind, range);
     };
     let mut start = core.start;
     while start < core.end {
-        let length = text[start..].iter().take_while(|&&byte| is_word_byte(byte)).count();
-        let (word, end) = (&text[start..start + length], start + length);
-        if length > 0 && (start == 0 || !is_word_byte(text[start - 1])) {
+        let end = word_end(text, start);
+        let word = &text[start..end];
+        if end > start && (start == 0 || !is_word_byte(text[start - 1])) {
             let is_listed = spaceless_letter(word).is_none();
             if is_listed {
-                emit(word);
+                emit(Kind::Word, start..end);
+                let compounds = [sign_start(text, start)..end, start..compound_end(text, end)];
+                for compound in compounds {
+                    if (word.len() + 1..=TOKEN_BYTES_MAX).contains(&compound.len()) {
+                        emit(Kind::Compound, compound);
+                    }
+                }
             }
             let unlisted = word.get(if is_listed { TOKEN_BYTES_MAX } else { 0 }..);
             // Only ASCII is looked up within words.
             let hides_ascii = unlisted.is_some_and(|rest| rest.iter().any(u8::is_ascii));
             if hides_ascii || (end == text.len() && !window.is_last()) {
-                emit(CUT_WORD);
+                emit(Kind::Cut, start..end);
             }
         }
         if !word.is_ascii() {
-            for rest in (start..end.min(core.end)).map(|at| &text[at..end]) {
-                spaceless_letter(rest).into_iter().chain(spaceless_pair(rest)).for_each(&mut emit);
+            for at in start..end.min(core.end) {
+                if let Some(letter) = spaceless_letter(&text[at..end]) {
+                    emit(Kind::Letter, at..at + letter.len());
+                }
+                if let Some(pair) = spaceless_pair(&text[at..end]) {
+                    emit(Kind::Pair, at..at + pair.len());
+                }
             }
         }
         start = end + 1;
+    }
+}
+
+/// Whether a token has neither punctuation nor any other mark.
+pub(crate) fn is_plain(token: &[u8]) -> bool {
+    token.iter().all(|&byte| is_word_byte(byte))
+}
+
+fn word_end(text: &[u8], start: usize) -> usize {
+    start + text[start..].iter().take_while(|&&byte| is_word_byte(byte)).count()
+}
+
+/// The start of a word, including a sign before it.
+fn sign_start(text: &[u8], start: usize) -> usize {
+    match &text[..start] {
+        [before @ .., b'-', b'-'] | [before @ .., b'#' | b'@' | b'$' | b'.']
+            if before.last().is_none_or(|&byte| !is_word_byte(byte) && byte != b'.') =>
+        {
+            before.len()
+        }
+        _ => start,
+    }
+}
+
+/// The end of a word, including a sign or a joined word after it.
+fn compound_end(text: &[u8], end: usize) -> usize {
+    match text[end - 1..] {
+        [_, b'+', b'+', ..] => end + 2,
+        [_, b'#', ..] => end + 1,
+        [_, b'.' | b'_', next, ..] if is_word_byte(next) => word_end(text, end + 1),
+        // Between letters, a hyphen is only one of several spellings.
+        [last, b'-', next, ..]
+            if next.is_ascii_digit() || (last.is_ascii_digit() && is_word_byte(next)) =>
+        {
+            word_end(text, end + 1)
+        }
+        _ => end,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Texts are searched in windows, so that a search can stop within a large text and continue there.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use crate::chars::Case;
 use crate::fold::{Cuts, FoldedText, is_continuation};
@@ -87,6 +87,29 @@ impl Windows {
         Self { bytes, ..Self::new(query.folding(), with_origins) }
     }
 
+    /// Visits the windows of a text until `visit` breaks. It also gets the position at which
+    /// [`Window::text`] begins. `read` returns the given range of the text, or what there is of it.
+    pub(crate) fn walk<T: AsRef<[u8]>, E>(
+        &mut self,
+        mut read: impl FnMut(Range<u64>) -> Result<T, E>,
+        mut visit: impl FnMut(&Window<'_>, u64) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, E> {
+        let mut position = 0;
+        loop {
+            let range = Piece::range_for(position);
+            let text = read(range.clone())?;
+            let piece = Piece::new(text.as_ref(), &range);
+            while let Some(start) = piece.window_at(position) {
+                let window = self.open(piece.text, start);
+                let flow = visit(&window, range.start);
+                if flow.is_break() || window.is_last() {
+                    return Ok(flow);
+                }
+                position += window.core.len() as u64;
+            }
+        }
+    }
+
     /// The window that begins at a position.
     pub(crate) fn open<'a>(&'a mut self, text: &'a [u8], position: usize) -> Window<'a> {
         let start = char_start(text, position);
@@ -107,7 +130,12 @@ impl Windows {
     }
 }
 
-impl Window<'_> {
+impl<'a> Window<'a> {
+    /// A window for a whole text that needs no folding.
+    pub(crate) fn unfolded(text: &'a [u8]) -> Self {
+        Self { text, core: 0..text.len(), end: text.len(), folded: None }
+    }
+
     pub(crate) fn is_last(&self) -> bool {
         self.core.end == self.text.len()
     }
@@ -132,6 +160,12 @@ impl Window<'_> {
     pub(crate) fn origin(&self, range: Range<usize>) -> Range<usize> {
         self.folded.map_or(range.clone(), |folded| folded.origin(range))
     }
+}
+
+/// A range of a text, or what there is of it.
+pub fn cut<'a>(text: &'a [u8], range: &Range<u64>) -> &'a [u8] {
+    let at = |position: u64| text.len().min(position as usize);
+    &text[at(range.start)..at(range.end)]
 }
 
 /// The start of the character at a position, or the end of the text.

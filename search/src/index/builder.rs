@@ -10,6 +10,8 @@ use crate::window::{Piece, Windows};
 
 /// The ways in which queries fold texts. The number of words differs between them.
 pub(super) const FOLDINGS: [Option<Case>; 3] = [Some(Case::Ignore), Some(Case::Match), None];
+/// Follows the tokens of names.
+pub(super) const NAME_MARK: u8 = 0;
 /// Maximum texts in a segment. A search has a counter for each text and term.
 const TEXTS_MAX: usize = 1 << 16;
 /// Memory of a token besides its bytes and postings, in bytes.
@@ -66,17 +68,22 @@ impl SegmentBuilder {
             || self.dictionary.memory_bytes + self.keys.len() >= self.full_bytes
     }
 
-    /// Adds a text of less than 4 GiB. Keys must increase from call to call. `read` returns the
-    /// given range of the text, or what there is of it.
+    /// Adds a text of less than 4 GiB, with its [name](crate::Names). Keys must increase from call
+    /// to call. `read` returns the given range of the text, or what there is of it.
     ///
     /// # Errors
     /// If `read` fails. The builder must then be dropped.
     pub fn add<T: AsRef<[u8]>, E>(
         &mut self,
         key: &[u8],
+        name: &str,
         revision: u64,
         mut read: impl FnMut(Range<u64>) -> Result<T, E>,
     ) -> Result<(), E> {
+        let number = self.texts.len() as u32;
+        tokens::for_each(&self.windows[0].open(name.as_bytes(), 0), |token, _, _| {
+            self.dictionary.add(&[token, &[NAME_MARK]].concat(), number);
+        });
         let start = self.keys.len() as u32;
         self.keys.extend_from_slice(key);
         let key = start..self.keys.len() as u32;
@@ -98,7 +105,7 @@ impl SegmentBuilder {
         while let Some(position) = piece.window_at(info.bytes.into()) {
             let window = ignoring_case.open(piece.text, position);
             if self.dictionary.memory_bytes < 2 * self.full_bytes {
-                tokens::for_each(&window, |token| self.dictionary.add(token, number as u32));
+                tokens::for_each(&window, |token, _, _| self.dictionary.add(token, number as u32));
             } else if self.incomplete.last() != Some(&number) {
                 self.incomplete.push(number);
             }

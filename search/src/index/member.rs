@@ -1,7 +1,9 @@
 //! A segment as a member of an index: which of its texts are still current.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::Scope;
 use super::segment::{Segment, TextInfo};
 use crate::scan::TEXT_COST;
 
@@ -43,6 +45,28 @@ impl Member {
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         let texts = self.segment.texts.iter().zip(&*self.is_live);
         texts.filter(|(_, is_live)| **is_live).map(|(text, _)| self.segment.key(text))
+    }
+
+    /// Whether a search is about each text, and the totals of those texts.
+    pub(super) fn in_scope(
+        &self,
+        scope: Option<Scope<'_>>,
+        start: &[u8],
+        end: Option<&[u8]>,
+    ) -> (Cow<'_, [bool]>, Totals) {
+        let segment = &self.segment;
+        if scope.is_none() && start.is_empty() && end.is_none() {
+            return (Cow::Borrowed(&self.is_live), self.totals);
+        }
+        let in_scope = segment.texts.iter().zip(&*self.is_live).map(|(text, &is_live)| {
+            let key = segment.key(text);
+            let is_within = (start.is_empty() || key >= start) && end.is_none_or(|end| key < end);
+            is_live && is_within && scope.is_none_or(|scope| scope(key, text.revision))
+        });
+        let in_scope: Vec<_> = in_scope.collect();
+        let texts = segment.texts.iter().zip(&in_scope).filter(|(_, is_in)| **is_in);
+        let totals = Totals::of(texts.map(|(text, _)| text));
+        (in_scope.into(), totals)
     }
 
     pub(super) fn is_mostly_removed(&self) -> bool {

@@ -18,6 +18,7 @@ use memchr::memmem::Finder;
 
 use super::IndexError;
 use super::filter::Tokens;
+use crate::tokens::is_plain;
 
 /// Size from which a block of the dictionary is complete, in bytes.
 const BLOCK_BYTES: usize = 4 << 10;
@@ -71,6 +72,14 @@ pub(super) struct Block {
     checksum: usize,
 }
 
+/// Where the postings of a token are stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PostingList {
+    start: usize,
+    length: usize,
+    checksum: usize,
+}
+
 impl Segment {
     pub(super) fn key(&self, text: &TextInfo) -> &[u8] {
         &self.keys[text.key.start as usize..text.key.end as usize]
@@ -103,34 +112,87 @@ impl Segment {
             if *budget == 0 {
                 return Ok(None);
             }
-            let entries = self.read(block.range.clone(), block.checksum, budget)?;
+            *budget = budget.saturating_sub(block.range.len() + READ_COST);
+            let entries = self.read(block.range.clone(), block.checksum)?;
             if finder.find(&entries).is_none() {
                 continue;
             }
-            let (mut entries, mut at) = (entries.as_slice(), block.postings_at);
-            while !entries.is_empty() {
-                let length = take_number(&mut entries)?;
-                let token = entries.split_off(..length).ok_or(IndexError::Damaged)?;
-                let (length, checksum) = (take_number(&mut entries)?, take_number(&mut entries)?);
-                if is_wanted(token) {
-                    add_postings(&self.read(at..at + length, checksum, budget)?, &mut counts)?;
+            let mut lists = Vec::new();
+            // Queries do not search names, and the words of compounds are tokens, too.
+            decode_block(block, &entries, |token, list| {
+                if is_wanted(token) && (is_plain(token) || token == wanted) {
+                    lists.push(list);
                 }
-                at += length;
+            })?;
+            for list in lists {
+                *budget = budget.saturating_sub(list.length + READ_COST);
+                self.for_each_posting(&list, |text, count| counts[text] += count)?;
             }
         }
         Ok(Some(counts))
     }
 
-    fn read(
+    /// The blocks that may have tokens in these sorted ranges.
+    pub(super) fn blocks_of(&self, ranges: &[Range<Vec<u8>>]) -> Vec<&Block> {
+        let (mut blocks, mut done) = (Vec::new(), 0);
+        for Range { start, end } in ranges {
+            let next = self.blocks.partition_point(|block| *block.first_token <= **start);
+            let past = self.blocks.partition_point(|block| *block.first_token < **end);
+            blocks.extend(&self.blocks[next.saturating_sub(1).max(done)..past]);
+            done = past;
+        }
+        blocks
+    }
+
+    pub(super) fn for_each_token(
         &self,
-        range: Range<usize>,
-        expected_checksum: usize,
-        budget: &mut usize,
-    ) -> Result<Vec<u8>, IndexError> {
-        *budget = budget.saturating_sub(range.len() + READ_COST);
+        block: &Block,
+        visit: impl FnMut(&[u8], PostingList),
+    ) -> Result<(), IndexError> {
+        decode_block(block, &self.read(block.range.clone(), block.checksum)?, visit)
+    }
+
+    /// Calls `visit` with the number of each text that has a token, and with the count.
+    #[inline]
+    pub(super) fn for_each_posting(
+        &self,
+        list: &PostingList,
+        mut visit: impl FnMut(usize, u32),
+    ) -> Result<(), IndexError> {
+        let postings = self.read(list.start..list.start + list.length, list.checksum)?;
+        let (mut postings, mut text) = (postings.as_slice(), 0);
+        while !postings.is_empty() {
+            let head = take_number(&mut postings)?;
+            text += head / 2;
+            let count = if head % 2 == 1 { take_number(&mut postings)? } else { 1 };
+            if text >= self.texts.len() {
+                return Err(IndexError::Damaged);
+            }
+            visit(text, count as u32);
+        }
+        Ok(())
+    }
+
+    fn read(&self, range: Range<usize>, expected_checksum: usize) -> Result<Vec<u8>, IndexError> {
         let bytes = self.storage.read(range)?;
         if checksum(&bytes) == expected_checksum { Ok(bytes) } else { Err(IndexError::Damaged) }
     }
+}
+
+fn decode_block(
+    block: &Block,
+    mut entries: &[u8],
+    mut visit: impl FnMut(&[u8], PostingList),
+) -> Result<(), IndexError> {
+    let mut start = block.postings_at;
+    while !entries.is_empty() {
+        let length = take_number(&mut entries)?;
+        let token = entries.split_off(..length).ok_or(IndexError::Damaged)?;
+        let (length, checksum) = (take_number(&mut entries)?, take_number(&mut entries)?);
+        visit(token, PostingList { start, length, checksum });
+        start += length;
+    }
+    Ok(())
 }
 
 /// The stored bytes and the blocks for sorted tokens with their postings.
@@ -158,17 +220,6 @@ pub(super) fn put_posting(postings: &mut Vec<u8>, gap: u32, count: u32) {
     if count > 1 {
         put_number(postings, count as usize);
     }
-}
-
-fn add_postings(mut postings: &[u8], counts: &mut [u32]) -> Result<(), IndexError> {
-    let mut text = 0;
-    while !postings.is_empty() {
-        let head = take_number(&mut postings)?;
-        text += head / 2;
-        let count = if head % 2 == 1 { take_number(&mut postings)? } else { 1 };
-        *counts.get_mut(text).ok_or(IndexError::Damaged)? += count as u32;
-    }
-    Ok(())
 }
 
 fn checksum(bytes: &[u8]) -> usize {

@@ -4,10 +4,8 @@
 //! the texts of the page are selected. For other terms the index only knows which texts cannot
 //! match, and all others are selected.
 
-use std::borrow::Cow;
-
 use super::builder::FOLDINGS;
-use super::member::{Member, Totals};
+use super::member::Member;
 use super::segment::{Segment, TextInfo};
 use super::{Filter, Index, IndexError};
 use crate::collector::UNRANKED_MAX;
@@ -173,7 +171,7 @@ impl<'a> Selection<'a> {
 
     /// Adds the texts of a segment, given the matches of each term and then of each exclusion.
     fn add(&mut self, member: &'a Member, counts: &[Vec<u32>], end: Option<&[u8]>) {
-        let (in_scope, totals) = self.in_scope(member, end);
+        let (in_scope, totals) = member.in_scope(self.scope, self.search.start(), end);
         self.statistics.texts += totals.texts;
         self.statistics.words += totals.words[self.folding];
         let (terms, excluded) = counts.split_at(self.search.query.terms.len());
@@ -206,23 +204,6 @@ impl<'a> Selection<'a> {
             self.frequencies.extend(terms.iter().map(|counts| counts[number]));
             self.is_page &= counts.iter().all(|counts| counts[number] != UNKNOWN);
         }
-    }
-
-    /// Whether the search is about each text of a segment, and the totals of those texts.
-    fn in_scope(&self, member: &'a Member, end: Option<&[u8]>) -> (Cow<'a, [bool]>, Totals) {
-        let (segment, start) = (&member.segment, self.search.start());
-        if self.scope.is_none() && start.is_empty() && end.is_none() {
-            return (Cow::Borrowed(&member.is_live), member.totals);
-        }
-        let in_scope = segment.texts.iter().zip(&*member.is_live).map(|(text, &is_live)| {
-            let key = segment.key(text);
-            let is_within = (start.is_empty() || key >= start) && end.is_none_or(|end| key < end);
-            is_live && is_within && self.scope.is_none_or(|scope| scope(key, text.revision))
-        });
-        let in_scope: Vec<_> = in_scope.collect();
-        let texts = segment.texts.iter().zip(&in_scope).filter(|(_, is_in)| **is_in);
-        let totals = Totals::of(texts.map(|(text, _)| text));
-        (in_scope.into(), totals)
     }
 
     /// Keeps only the candidates of the page, unless they are too large. Returns whether it did.

@@ -24,7 +24,7 @@ const EXPRESSIONS: &[&str] = &[
     "x*",
 ];
 
-fn odd_text(random: &mut Rng, pieces: usize) -> String {
+pub fn odd_text(random: &mut Rng, pieces: usize) -> String {
     let piece = |_| match random.u8(..40) {
         0 => "long".repeat(random.usize(19..22)),
         1..6 => (*random.choice(ODD).unwrap()).to_owned(),
@@ -34,18 +34,18 @@ fn odd_text(random: &mut Rng, pieces: usize) -> String {
     (0..pieces).map(piece).collect()
 }
 
-fn add(index: &mut Index, texts: &Texts, keys: &[&[u8]], full_bytes: usize) {
+pub fn add(index: &mut Index, texts: &Texts, keys: &[&[u8]], full_bytes: usize) {
     let mut keys = keys.iter().peekable();
     while keys.peek().is_some() {
         let mut builder = SegmentBuilder::new(full_bytes);
         while let Some(&key) = keys.next_if(|_| !builder.is_full()) {
-            builder.add(key, texts[key].0, |range| excerpt(texts, key, range)).unwrap();
+            builder.add(key, &name(key), texts[key].0, |range| excerpt(texts, key, range)).unwrap();
         }
         index.add(builder.finish::<()>(|bytes, _| Ok(Box::new(bytes))).unwrap());
     }
 }
 
-fn index_of(texts: &Texts, full_bytes: usize) -> Index {
+pub fn index_of(texts: &Texts, full_bytes: usize) -> Index {
     let mut index = Index::default();
     add(&mut index, texts, &texts.keys().map(Vec::as_slice).collect::<Vec<_>>(), full_bytes);
     index
@@ -176,7 +176,7 @@ fn damage_is_noticed() {
     let search = Search::new(Query::words("raft", Case::Ignore).unwrap(), Order::Rank, 9);
     for at in 0..10 {
         let mut builder = SegmentBuilder::new(1 << 20);
-        builder.add(b"a", 1, |_| Ok::<_, ()>("raft raft")).unwrap();
+        builder.add(b"a", "", 1, |_| Ok::<_, ()>("raft raft")).unwrap();
         let segment = builder.finish::<()>(|mut bytes, _| {
             bytes[at] ^= 1;
             Ok(Box::new(bytes))

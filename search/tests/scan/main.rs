@@ -4,13 +4,15 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod index;
+mod languages;
+mod questions;
 mod reference;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use fastrand::Rng;
-use ranch_search::{Case, Hit, Order, Page, Query, Search};
+use ranch_search::{Case, Hit, Order, Page, Query, Scanner, Search};
 use reference::Token;
 
 /// Texts by key, with their revisions.
@@ -144,6 +146,10 @@ fn pages(
         assert!(pages.len() < 10_000, "the search does not end");
     }
     pages
+}
+
+fn name(key: &[u8]) -> String {
+    String::from_utf8_lossy(key).into_owned()
 }
 
 fn keys(hits: &[Hit]) -> Vec<&[u8]> {

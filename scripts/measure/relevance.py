@@ -1,0 +1,151 @@
+#!/usr/bin/env python3
+"""Compare the relevance of `match=any` with that of SQLite's FTS5 on public collections.
+
+usage: scripts/measure/relevance.py [--cranfield DIRECTORY] [--locomo FILE] [--wikiqa FILE...]
+
+docs/search.md says where to get the files. FTS5 searches for any word of a question, with the
+Porter stemmer and without the stop words of Ranch.
+"""
+
+import argparse
+import json
+import re
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from math import log2
+from pathlib import Path
+from statistics import mean
+from urllib.parse import urlencode
+
+from cluster import Client, row, start_ranch
+from corpus import any_word
+
+RESULTS = 10
+
+
+@dataclass
+class Collection:
+    """Texts, and questions with the numbers of their relevant texts."""
+
+    texts: list[str]
+    questions: list[tuple[str, set[int]]]
+
+
+def cranfield(directory: Path) -> Iterator[Collection]:
+    """Read abstracts, which begin with their titles. The grades 1 to 4 count as relevant."""
+
+    def read(name: str) -> list[str]:
+        records = re.split(r"(?m)^\.I \d+\s*$", (directory / name).read_text())[1:]
+        return [record.partition(".W")[2].strip() for record in records]
+
+    relevant = defaultdict(set)
+    for line in (directory / "cranqrel").read_text().splitlines():
+        question, text, grade = map(int, line.split())
+        if grade > 0:
+            relevant[question - 1].add(text - 1)
+    questions = [(text, relevant[number]) for number, text in enumerate(read("cran.qry"))]
+    yield Collection(read("cran.all.1400"), questions)
+
+
+def locomo(file: Path) -> Iterator[Collection]:
+    """Read conversations. Each is a collection, with a text for each turn."""
+    for sample in json.loads(file.read_text()):
+        sessions = (part for part in sample["conversation"].values() if isinstance(part, list))
+        turns = [turn for session in sessions for turn in session]
+        numbers = {turn["dia_id"]: number for number, turn in enumerate(turns)}
+        questions = [
+            (pair["question"], {numbers[turn] for turn in pair["evidence"] if turn in numbers})
+            for pair in sample["qa"]
+        ]
+        texts = [f"{turn['speaker']}: {turn['text']}" for turn in turns]
+        yield Collection(texts, [question for question in questions if question[1]])
+
+
+def wikiqa(files: list[Path]) -> Iterator[Collection]:
+    """Read sentences. Each question is asked of the sentences of all articles."""
+    numbers: dict[str, int] = {}
+    relevant = defaultdict(set)
+    for file in files:
+        for line in file.read_text().splitlines()[1:]:
+            _, question, _, _, _, sentence, label = line.split("\t")
+            number = numbers.setdefault(sentence, len(numbers))
+            if label == "1":
+                relevant[question].add(number)
+    yield Collection(list(numbers), list(relevant.items()))
+
+
+def ask_fts5(collection: Collection) -> list[list[int]]:
+    """Get the best texts for each question from FTS5."""
+    with closing(sqlite3.connect(":memory:")) as database:
+        database.execute("CREATE VIRTUAL TABLE texts USING fts5(text, tokenize = porter)")
+        insert = "INSERT INTO texts(rowid, text) VALUES (?, ?)"
+        database.executemany(insert, enumerate(collection.texts))
+        select = "SELECT rowid FROM texts WHERE texts MATCH ? ORDER BY rank LIMIT ?"
+        return [
+            [number for (number,) in database.execute(select, (any_word(question), RESULTS))]
+            for question, _ in collection.questions
+        ]
+
+
+def ask_ranch(client: Client, key: str, collection: Collection) -> list[list[int]]:
+    """Store the texts in an empty tenant, and get the best ones for each question."""
+    ops = [
+        {"op": "write", "c": f"t{number:05}", "text": text}
+        for number, text in enumerate(collection.texts)
+        if text
+    ]
+    for start in range(0, len(ops), 200):
+        client.call(key, "batch", {"ops": ops[start : start + 200]})
+    rankings = []
+    for question, _ in collection.questions:
+        query = urlencode({"q": question, "match": "any", "limit": RESULTS})
+        results = client.call(key, f"search?{query}")["results"]
+        rankings.append([int(result["coordinate"][1:]) for result in results])
+    return rankings
+
+
+def judge(rankings: list[list[int]], answers: list[set[int]]) -> tuple[float, float]:
+    """Compute the mean recall and nDCG."""
+    recalls, gains = [], []
+    for ranking, relevant in zip(rankings, answers, strict=True):
+        ranks = [rank for rank, number in enumerate(ranking) if number in relevant]
+        ideal = sum(1 / log2(rank + 2) for rank in range(min(len(relevant), RESULTS)))
+        recalls.append(len(ranks) / len(relevant))
+        gains.append(sum(1 / log2(rank + 2) for rank in ranks) / ideal)
+    return mean(recalls), mean(gains)
+
+
+def main() -> None:
+    """Measure the collections that the arguments name."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--cranfield", type=Path, help="folder with cran.qry and the other files")
+    parser.add_argument("--locomo", type=Path, help="locomo10.json")
+    parser.add_argument("--wikiqa", type=Path, nargs="+", help="files with labels, in TSV")
+    paths = parser.parse_args()
+    sources = {
+        "cranfield": paths.cranfield and cranfield(paths.cranfield),
+        "locomo": paths.locomo and locomo(paths.locomo),
+        "wikiqa": paths.wikiqa and wikiqa(paths.wikiqa),
+    }
+    row("", "texts", "questions", "recall", "FTS5", "ratio", "nDCG", "FTS5", "ratio", "no result")
+    with start_ranch(nodes=1) as ranch:
+        for name, source in sources.items():
+            if not source:
+                continue
+            texts, ours, theirs, answers = 0, [], [], []
+            for number, collection in enumerate(source):
+                key = ranch.add_tenant(f"{name}-{number}")
+                texts += len(collection.texts)
+                ours += ask_ranch(Client(ranch.port), key, collection)
+                theirs += ask_fts5(collection)
+                answers += [relevant for _, relevant in collection.questions]
+            pairs = zip(judge(ours, answers), judge(theirs, answers), strict=True)
+            figures = [f"{figure:.3f}" for one, other in pairs for figure in (one, other, one / other)]
+            row(name, texts, len(answers), *figures, ours.count([]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,102 @@
+//! Searches for any word of a question.
+//!
+//! A page is made in three steps:
+//!
+//! 1. A scan (`scan.rs`) or the index (`index/question.rs`) counts the tokens that match the terms
+//!    of the question (`question.rs`). The statistics decide which terms count (`formula.rs`).
+//! 2. The texts with the best scores by these counts form a shortlist (`shortlist.rs`).
+//! 3. The first of them are read again and rewarded for phrases and nearby words (`closeness.rs`).
+//!    Rewards are never negative, so these texts stay ahead of all others (`page.rs`).
+//!
+//! If a scan runs out of time, the results from the texts so far are paged through first, then
+//! those from the texts after them.
+
+mod closeness;
+pub(crate) mod formula;
+mod page;
+pub(crate) mod question;
+mod scan;
+mod shortlist;
+
+use crate::collector::{Order, Place};
+use crate::cursor::{self, CursorError};
+use crate::query::Query;
+use crate::search::LIMIT_MAX;
+use formula::Statistics;
+use question::Question;
+pub use scan::AnyScan;
+pub use shortlist::Shortlist;
+
+/// Returns the name of the text with a key: its folders and its own name, separated by `/`.
+pub type Names = fn(&[u8]) -> String;
+
+/// A request for a page of the texts that have any word of a question. Threads share it.
+#[derive(Debug)]
+pub struct AnySearch {
+    pub(crate) question: Question,
+    pub(crate) order: Order,
+    /// 0 only finds out whether there is a result.
+    pub(crate) limit: usize,
+    pub(crate) names: Names,
+    /// A query whose results the client already has.
+    pub(crate) without: Option<Query>,
+    pub(crate) cursor: Cursor,
+}
+
+/// The numbers differ from those of [`cursor::Cursor`], so each decodes as one of another query.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Cursor {
+    #[prost(fixed64, tag = "8")]
+    query: u64,
+    #[prost(bytes = "vec", tag = "9")]
+    start: Vec<u8>,
+    /// The first key that an earlier scan from `start` did not reach.
+    #[prost(bytes = "vec", optional, tag = "10")]
+    pub(crate) end: Option<Vec<u8>>,
+    /// The last result from these keys that the client has.
+    #[prost(message, optional, tag = "11")]
+    last: Option<Place>,
+    /// The statistics of the first page from these keys, which also rank the later pages.
+    #[prost(message, optional, tag = "12")]
+    pub(crate) statistics: Option<Statistics>,
+    /// The last text that the first page rewarded for closeness, with its score before that.
+    #[prost(message, optional, tag = "13")]
+    last_rewarded: Option<Place>,
+    /// The highest revision of those texts.
+    #[prost(uint64, tag = "14")]
+    rewarded_revision: u64,
+}
+
+impl AnySearch {
+    pub(crate) fn new(question: Question, order: Order, limit: usize, names: Names) -> Self {
+        let cursor = Cursor { query: question.hash, ..Cursor::default() };
+        Self { question, order, limit: limit.clamp(1, LIMIT_MAX), names, without: None, cursor }
+    }
+
+    pub(crate) fn continue_after(&mut self, next: &str) -> Result<(), CursorError> {
+        let cursor: Cursor = cursor::decode(next)?;
+        if cursor.query != self.question.hash {
+            return Err(CursorError::OtherQuery);
+        }
+        if !cursor.statistics.iter().all(|statistics| statistics.is_valid(&self.question)) {
+            return Err(CursorError::Malformed);
+        }
+        self.cursor = cursor;
+        Ok(())
+    }
+
+    /// The first key that has to be read; all larger ones follow. Empty if it is the very first.
+    pub fn start(&self) -> &[u8] {
+        &self.cursor.start
+    }
+
+    /// As [`crate::Search::is_repeated`].
+    pub(crate) fn is_repeated(&self) -> bool {
+        self.cursor.statistics.is_some()
+    }
+
+    /// As [`crate::Search::scan`].
+    pub fn scan<'a>(&'a self, may_continue: &'a (dyn Fn() -> bool + Sync)) -> AnyScan<'a> {
+        AnyScan::new(self, may_continue)
+    }
+}
