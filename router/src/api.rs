@@ -240,9 +240,10 @@ impl<'a> Route<'a> {
     /// [`ApiError::MethodNotAllowed`].
     pub fn usage(&self, method: &Method) -> Result<DataAccess, ApiError> {
         match self {
-            Self::Health(_) | Self::OpenApi | Self::Phexts | Self::Search | Self::Watch => {
+            Self::Health(_) | Self::OpenApi | Self::Phexts | Self::Watch => {
                 Methods::READ.usage(method)
             }
+            Self::Search => Methods::ASK.usage(method),
             Self::Whole(endpoint) => endpoint.methods().usage(method),
             Self::Sq(endpoint) => endpoint.methods().usage(method),
             Self::Rest(endpoint, _) => endpoint.methods().usage(method),

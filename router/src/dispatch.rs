@@ -233,7 +233,7 @@ async fn serve<S: Shards>(
             Box::pin(api::whole::respond(&call, caller, *endpoint, body)).await
         }
         (Route::Phexts, Some(caller)) => Box::pin(api::phexts::respond(&call, caller)).await,
-        (Route::Search, Some(caller)) => Box::pin(api::search::respond(&call, caller)).await,
+        (Route::Search, Some(caller)) => Box::pin(api::search::respond(&call, caller, body)).await,
         (Route::Watch, Some(caller)) => Box::pin(api::watch::respond(&call, caller)).await,
         (Route::Batch, Some(caller)) => Box::pin(api::batch::respond(&call, caller, body)).await,
         (Route::Markdown, Some(caller)) => {

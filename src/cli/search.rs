@@ -27,20 +27,28 @@ const PLAIN: &str = "\x1b[0m";
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch search new leader                  scrolls with both words
+  ranch search --any 'who is the leader?'  scrolls with any of the words, best first
   ranch search '\"new leader\" -follower'    a phrase, and a word that must not occur
   ranch search 'elect*' --in notes/        words that begin with elect, below a path
   ranch search --regex 'v[0-9]+\\.[0-9]+' --order newest")]
+#[allow(clippy::struct_excessive_bools)] // They are flags.
 pub struct SearchArgs {
     /// Words, "phrases", prefix* and -exclusions. A query that begins with `-` must follow `--`.
     #[arg(required = true, value_name = "QUERY")]
     query: Vec<String>,
+    /// Read the query as plain text, and rank scrolls by any of its words, in any form.
+    #[arg(long, conflicts_with_all = ["regex", "case"])]
+    any: bool,
+    /// Language of the query for `--any`, such as `german` or `de` [default: the tenant's].
+    #[arg(long, value_name = "NAME", requires = "any")]
+    language: Option<String>,
     /// Search for a regular expression.
     #[arg(long)]
     regex: bool,
     /// Distinguish case and accents.
     #[arg(long)]
     case: bool,
-    /// Beginning of the coordinates or paths to search; `*` stands for any component.
+    /// Beginning of the coordinates or paths to search; `*` and `**` are wildcards.
     #[arg(long = "in", value_name = "PATTERN", value_parser = Pattern::parse)]
     pattern: Option<Pattern>,
     /// Order of the results.
@@ -87,12 +95,17 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
     let mut without_results = 0;
     loop {
         let limit = (args.limit - found.results.len() as u64).min(PAGE).to_string();
-        let kind = if args.regex { "re" } else { "q" };
-        let mut pairs = vec![(kind, query.as_str()), ("order", order), ("limit", &limit)];
+        let mut pairs = vec![("order", order), ("limit", &limit)];
+        pairs.extend(args.language.as_deref().map(|language| ("language", language)));
         pairs.extend(args.case.then_some(("case", "true")));
         pairs.extend(pattern.as_deref().map(|pattern| ("in", pattern)));
         pairs.extend(found.next.as_deref().map(|after| ("after", after)));
-        let mut page = client.search(&pairs).await?;
+        let mut page = if args.any {
+            client.search_any(&query, &pairs).await?
+        } else {
+            pairs.push((if args.regex { "re" } else { "q" }, &query));
+            client.search(&pairs).await?
+        };
         if page.results.is_empty() && page.next.is_some() {
             without_results += 1;
             if without_results == ATTEMPTS {
@@ -115,7 +128,8 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
     }
     if found.results.is_empty() {
         check_phext(&client).await?;
-        output::notice("no scroll matches");
+        let hint = if args.any || args.regex { "" } else { "; try --any to search for any word" };
+        output::notice(&format!("no scroll matches{hint}"));
     }
     Ok(())
 }

@@ -126,7 +126,7 @@ class McpAgent:
 
     async def append(self, word: str) -> None:
         async def is_done() -> bool:
-            return LOG in (await self._use("search_scrolls", query=word))[0]
+            return LOG in (await self._use("search_scrolls", query=f'"{word}"'))[0]
 
         await self._change("append_scroll", is_done, coordinate=LOG, text=f"{word}\n")
 

@@ -29,6 +29,8 @@ import type {
 
 const LIST_PAGE = 1_000;
 const SEARCH_PAGE = 100;
+/** A longer question is sent in the body, because proxies limit the length of URLs. */
+const QUESTION_URL_LENGTH_MAX = 500;
 /** A search that ran out of time may need several requests for one page. */
 const EMPTY_PAGES_MAX = 10;
 /** With longer pauses, an edit hardly succeeds while others change the scroll all the time. */
@@ -233,10 +235,18 @@ export class Ranch {
    * Searches the texts of one phext, or of all. `query` consists of words, `"phrases"`, `-exclusions`
    * and `beginnings*`, or is a regular expression with `regex`. Case and accents only count with
    * `case`. `limit` is 20 by default.
+   *
+   * With `match: 'any'`, `query` is plain text such as a question, and any form of any word matches.
+   * `'auto'` returns the results of `'all'` first, then those of `'any'`. With `prefix`, the last
+   * word may be incomplete. `field` names the only member of JSON objects that is searched.
    */
   search(
     query: string,
     options: Options & {
+      match?: 'all' | 'any' | 'auto';
+      language?: string;
+      prefix?: boolean;
+      field?: string;
       regex?: boolean;
       case?: boolean;
       pattern?: string;
@@ -244,19 +254,27 @@ export class Ranch {
       limit?: number;
     } = {},
   ): AsyncGenerator<Hit> {
-    const request = this.#request('GET', 'search', options, {
-      [options.regex ? 're' : 'q']: query,
+    const match = options.match === 'all' ? undefined : options.match;
+    const isPosted = match && !options.regex && query.length > QUESTION_URL_LENGTH_MAX;
+    const request = this.#request(isPosted ? 'POST' : 'GET', 'search', options, {
+      [options.regex ? 're' : 'q']: isPosted ? undefined : query,
+      match,
+      language: options.language,
+      prefix: options.prefix || undefined,
+      field: options.field,
       case: options.case || undefined,
       in: options.pattern || undefined,
       order: options.order,
     });
-    const convert = (item: SearchResult) => ({
+    if (isPosted) request.body = query;
+    const convert = (item: SearchResult): Hit => ({
       phext: item.p,
       path: item.coordinate,
       score: item.score,
       revision: item.revision,
       offset: item.offset,
       parts: item.parts,
+      ...(item.match === 'any' && { partial: true }),
     });
     return this.#pages(request, SEARCH_PAGE, { limit: 20, ...options }, convert);
   }

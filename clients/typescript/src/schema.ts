@@ -63,6 +63,7 @@ export interface Phexts {
 /** One of the `results` of the answer of `search`. */
 export interface SearchResult {
   coordinate: string;
+  match?: string;
   offset: number;
   p: string;
   parts: string[];

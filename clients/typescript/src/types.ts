@@ -51,6 +51,8 @@ export interface Hit {
   offset: number;
   /** The text around the matches; every second element is a match. */
   parts: string[];
+  /** Set if the scroll was found by any word, not by all. */
+  partial?: true;
 }
 
 /** An earlier or the current version of a scroll. */

@@ -102,7 +102,7 @@ pub(crate) struct Formula {
     pub(crate) statistics: Statistics,
     pub(crate) weights: Vec<f64>,
     pub(crate) roles: Vec<Role>,
-    /// The slots of words and numbers.
+    /// The slots of all terms except stop words.
     pub(crate) words: Slots,
     damping_per_word: f64,
 }
@@ -129,7 +129,7 @@ impl Formula {
         let weights =
             statistics.terms.iter().zip(&statistics.texts_with_term).map(weight).collect();
         let roles: Vec<_> = statistics.terms.iter().map(|&term| question.role(term)).collect();
-        let is_word = roles.iter().map(|role| matches!(role, Role::Word | Role::Number));
+        let is_word = roles.iter().map(|role| *role != Role::StopWord);
         let words = is_word.rev().fold(0, |slots, is_word| (slots << 1) | Slots::from(is_word));
         let average_words = statistics.words as f64 / texts.max(1.0);
         let damping_per_word = SATURATION * LENGTH_WEIGHT / (average_words + LENGTH_OFFSET);

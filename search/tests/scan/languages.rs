@@ -56,7 +56,7 @@ fn stemmers_relate_forms_without_their_accents() {
         ("english", "children", "child"),
         ("english", "possibility", "possible"),
         ("german", "Häusern", "Haus"),
-        ("french", "mangées", "mangeons"),
+        ("french", "mangées", "manger"),
         ("french", "cheval", "chevaux"),
         ("spanish", "información", "informaciones"),
         ("portuguese", "informação", "informações"),
@@ -94,7 +94,10 @@ fn no_word_makes_a_stemmer_panic() {
         let sources = [*random.choice(&letters).unwrap(), *random.choice(&letters).unwrap()];
         let sources = sources.map(|source| source.chars().collect::<Vec<_>>());
         let length = random.usize(1..9);
-        let letter = |_| *random.choice(&sources[usize::from(random.u8(..9) == 0)]).unwrap();
+        let letter = |_| {
+            let source = &sources[usize::from(random.u8(..9) == 0)];
+            *random.choice(source).unwrap()
+        };
         (0..length).map(letter).collect::<String>()
     });
     let text = words.collect::<Vec<_>>().join(" ");

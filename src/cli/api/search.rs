@@ -1,9 +1,13 @@
 //! `search`: scrolls by their text.
 
+use http::Method;
 use serde::{Deserialize, Serialize};
 
 use super::super::http::{Call, ClientError};
 use super::PhextClient;
+
+/// Maximum length of a text in a URL, in bytes. A longer one is sent by POST, which is not retried.
+const URL_TEXT_BYTES_MAX: usize = 2_048;
 
 /// One page of results.
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -34,6 +38,22 @@ impl PhextClient {
     /// Searches one phext, or all phexts if the client has none.
     pub async fn search(&self, pairs: &[(&str, &str)]) -> Result<SearchPage, ClientError> {
         let call = Call::get(self.endpoint_path("search", pairs), "searching".to_owned());
+        self.http.ask_json(&call).await
+    }
+
+    /// Searches for any word of a text.
+    pub async fn search_any(
+        &self,
+        text: &str,
+        pairs: &[(&str, &str)],
+    ) -> Result<SearchPage, ClientError> {
+        let pairs = [pairs, &[("match", "any")]].concat();
+        if text.len() <= URL_TEXT_BYTES_MAX {
+            return self.search(&[&pairs[..], &[("q", text)]].concat()).await;
+        }
+        let path = self.endpoint_path("search", &pairs);
+        let mut call = Call::new(Method::POST, path, "searching".to_owned());
+        call.body = text.to_owned().into();
         self.http.ask_json(&call).await
     }
 }

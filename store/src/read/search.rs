@@ -17,12 +17,16 @@ use std::thread;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ranch_proto::Coordinate;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind, ScrollKey};
 use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls, search_scrolls};
 use ranch_proto::scope::Scope;
 use ranch_proto::value::{BodyRow, WHOLE_MAX};
-use ranch_search::{Case, Hit, Order, Query, Scan, Search};
+use ranch_search::{
+    AnySearch, Case, Hit, Language, Mode, Names, Order, Plan, Request, Scanner, Search, cut,
+    json_member,
+};
 
 use crate::db::store::StateStore;
 use crate::db::view::{View, decode_body};
@@ -30,6 +34,7 @@ use crate::error::{ReadError, StateError};
 use crate::read::reader::usage_row;
 use crate::scrolls::stored_text::StoredText;
 use candidates::{Batch, Batches, Candidate, Candidates};
+use indexed::ScopedIndex;
 use indexer::Indexer;
 pub(crate) use indexer::maintain_index;
 
@@ -47,47 +52,83 @@ pub(crate) fn search(
     helpers: usize,
     may_continue: &(dyn Fn() -> bool + Sync),
 ) -> Result<SearchReply, ReadError> {
-    let search = parse(request)?;
+    let plan = plan(request)?;
     let (cache, key) = (&store.search_indexes, &(group, tenant.to_owned()));
-    let index = cache.get(key);
+    // The index does not tell in which field a word is.
+    let index = cache.get(key).filter(|_| request.field.is_empty());
     let view = View::snapshot(store);
     let usage = usage_row(&view, group, tenant)?;
-    let needs_help = usage.storage_bytes >= HELP_BYTES_MIN && search.allows_threads();
-    let helpers = if needs_help { helpers } else { 0 };
-    let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, group, tenant) };
-    let with_index = index.and_then(|index| {
-        let indexer = Indexer { cache, key, texts: &texts, usage };
-        let scan = indexed::scan(&indexer, index, request, scope, &search, helpers, may_continue);
-        // If the database is at fault, the scan of all texts fails too.
-        scan.inspect_err(|error| cache.fail(key, error)).ok()?
+    let helpers = if usage.storage_bytes >= HELP_BYTES_MIN { helpers } else { 0 };
+    let bounds = keys::tenant_bounds(Kind::Body, group, tenant);
+    let texts = Texts { view: &view, bounds, field: &request.field };
+    let indexer = Indexer { cache, key, texts: &texts, usage };
+    // If the database is at fault, the scan of all texts fails too.
+    let index = index.and_then(|known| {
+        indexer.catch_up(known).inspect_err(|error| cache.fail(key, error)).ok()?
     });
-    let scan = if let Some(scan) = with_index {
-        scan
-    } else {
-        let candidates =
-            Candidates::new(&view, group, tenant, usage, request, scope, search.start())?;
-        texts.scan(&search, candidates, helpers, may_continue)?
+    let index = index.as_deref().map(|current| ScopedIndex {
+        indexer: &indexer,
+        current,
+        request,
+        key_scope: scope,
+    });
+    let candidates =
+        |start: &[u8]| Candidates::new(&view, group, tenant, usage, request, scope, start);
+    let read = |key: &[u8], range| texts.read(key, range);
+    let search_all = |search: &Search| {
+        let helpers = if search.allows_threads() { helpers } else { 0 };
+        let begin = || search.scan(may_continue);
+        let scan = match index.and_then(|index| index.scan(search, helpers, may_continue)) {
+            Some(scan) => scan,
+            None => texts.scan(begin, candidates(search.start())?, helpers)?,
+        };
+        Ok(scan.finish(read)?)
     };
-    let page = scan.finish(|key, range| texts.read(key, range))?;
+    let search_any = |search: &AnySearch| {
+        let begin = || search.scan(may_continue);
+        let shortlist = match index.and_then(|index| index.shortlist(search, may_continue)) {
+            Some(shortlist) => shortlist,
+            None => texts.scan(begin, candidates(search.start())?, helpers)?.finish(),
+        };
+        Ok(shortlist.page(read, may_continue)?)
+    };
+    let page = plan.run::<ReadError>(search_all, search_any)?;
     let hits = page.hits.into_iter().map(|hit| texts.hit(hit)).collect::<Result<_, _>>()?;
     let revision = usage.revision;
     Ok(SearchReply { hits, next: page.next, complete: page.is_complete, revision })
 }
 
-fn parse(request: &SearchScrolls) -> Result<Search, ReadError> {
+fn plan(request: &SearchScrolls) -> Result<Plan, ReadError> {
     let case = if request.match_case { Case::Match } else { Case::Ignore };
-    let query = match &request.query {
-        Some(search_scrolls::Query::Words(words)) => Query::words(words, case)?,
-        Some(search_scrolls::Query::Regex(expression)) => Query::regex(expression, case)?,
+    let (text, mode) = match &request.query {
+        Some(search_scrolls::Query::Words(text)) => (text, Mode::All(case)),
+        Some(search_scrolls::Query::Regex(text)) => (text, Mode::Regex(case)),
+        Some(search_scrolls::Query::Any(text)) => (text, Mode::Any),
+        Some(search_scrolls::Query::Auto(text)) => (text, Mode::Auto),
         None => return Err(ReadError::UnknownRequest),
+    };
+    let language = match request.language.as_str() {
+        "" => Language::default(),
+        name => Language::parse(name).map_err(|_| ReadError::UnknownRequest)?,
     };
     let order = match request.order() {
         SearchOrder::Rank => Order::Rank,
         SearchOrder::Coordinate => Order::Coordinate,
         SearchOrder::Newest => Order::Newest,
     };
-    let search = Search::new(query, order, request.limit as usize);
-    Ok(if request.after.is_empty() { search } else { search.after(&request.after)? })
+    let names: Names = if request.field.is_empty() { name } else { |_| String::new() };
+    let (is_prefix, limit) = (request.prefix, request.limit as usize);
+    let plan = Plan::new(&Request { text, mode, language, is_prefix, order, limit, names })?;
+    Ok(plan.after(&request.after)?)
+}
+
+/// The phext and the path of the scroll with this key. Numeric coordinates have no words.
+fn name(key: &[u8]) -> String {
+    let Ok((phext, coordinate)) = keys::split_scroll_part(key) else { return String::new() };
+    match Coordinate::from_key(coordinate) {
+        Ok(coordinate) if !coordinate.is_numeric() => format!("{phext}/{coordinate}"),
+        _ => format!("{phext}/"),
+    }
 }
 
 /// The texts of a tenant.
@@ -95,19 +136,20 @@ struct Texts<'a> {
     view: &'a View<'a>,
     /// The tenant's body rows.
     bounds: Bounds,
+    /// The member of JSON objects that is searched in their place; empty for whole texts.
+    field: &'a str,
 }
 
 impl Texts<'_> {
     /// Searches scrolls on this thread and up to `helpers` further ones.
-    fn scan<'s>(
+    fn scan<S: Scanner>(
         &self,
-        search: &'s Search,
+        begin: impl Fn() -> S + Sync,
         candidates: impl Batches,
         helpers: usize,
-        may_continue: &'s (dyn Fn() -> bool + Sync),
-    ) -> Result<Scan<'s>, StateError> {
+    ) -> Result<S, StateError> {
         let candidates = Mutex::new(candidates);
-        let run = || self.search(search.scan(may_continue), &candidates);
+        let run = || self.search(begin(), &candidates);
         thread::scope(|scope| {
             let start =
                 |_| thread::Builder::new().name("search".into()).spawn_scoped(scope, run).ok();
@@ -120,11 +162,11 @@ impl Texts<'_> {
         })
     }
 
-    fn search<'s>(
+    fn search<S: Scanner>(
         &self,
-        mut scan: Scan<'s>,
+        mut scan: S,
         candidates: &Mutex<impl Batches>,
-    ) -> Result<Scan<'s>, StateError> {
+    ) -> Result<S, StateError> {
         let mut rows = self.view.rows(self.bounds.clone());
         let mut batch = Batch::default();
         while candidates.lock().fill(&mut batch)? {
@@ -133,7 +175,7 @@ impl Texts<'_> {
             for Candidate { key, revision, text, is_next } in &batch.scrolls {
                 let flow = if let Some(text) = text {
                     is_at_previous = false;
-                    scan.text(key, *revision, text)
+                    scan.text(key, *revision, self.searched(text))
                 } else if !scan.needs(*revision) {
                     is_at_previous = false;
                     scan.skip(key, 1)
@@ -167,21 +209,26 @@ impl Texts<'_> {
     /// Searches the text of a scroll, given its body row.
     fn search_text(
         &self,
-        scan: &mut Scan<'_>,
+        scan: &mut impl Scanner,
         key: &[u8],
         revision: u64,
         body: BodyRow<'_>,
     ) -> Result<ControlFlow<()>, StateError> {
         let (header, rows) = match body {
-            BodyRow::Whole(_, text) => return Ok(scan.text(key, revision, text)),
+            BodyRow::Whole(_, text) => return Ok(scan.text(key, revision, self.searched(text))),
             BodyRow::InParts(header, rows) => (header, rows),
         };
         let body_key = self.body_key(key);
         let text = StoredText::new(&body_key, rows, header.length);
         if u64::from(header.length) <= WHOLE_MAX {
-            return Ok(scan.text(key, revision, &text.read_all(self.view)?));
+            return Ok(scan.text(key, revision, self.searched(&text.read_all(self.view)?)));
         }
         scan.large_text(key, revision, |range| text.read(self.view, range))
+    }
+
+    /// The part of a text of at most [`WHOLE_MAX`] bytes that is searched.
+    fn searched<'t>(&self, text: &'t [u8]) -> &'t [u8] {
+        if self.field.is_empty() { text } else { json_member(text, self.field) }
     }
 
     fn is_body(&self, found: &[u8], key: &[u8]) -> bool {
@@ -197,9 +244,13 @@ impl Texts<'_> {
         let key = self.body_key(key);
         let row = self.view.get(&key)?.ok_or(StateError::IncompleteScroll)?;
         match decode_body(&row)? {
-            BodyRow::Whole(_, text) => Ok(cut(text, &range).to_vec()),
+            BodyRow::Whole(_, text) => Ok(cut(self.searched(text), &range).to_vec()),
             BodyRow::InParts(header, rows) => {
-                StoredText::new(&key, rows, header.length).read(self.view, range)
+                let text = StoredText::new(&key, rows, header.length);
+                if self.field.is_empty() || u64::from(header.length) > WHOLE_MAX {
+                    return text.read(self.view, range);
+                }
+                Ok(cut(self.searched(&text.read_all(self.view)?), &range).to_vec())
             }
         }
     }
@@ -215,12 +266,7 @@ impl Texts<'_> {
             score: hit.score,
             offset: hit.offset,
             parts: hit.parts,
+            partial: !hit.matches_all,
         })
     }
-}
-
-/// A range of a text, or what there is of it.
-fn cut<'a>(text: &'a [u8], range: &Range<u64>) -> &'a [u8] {
-    let at = |position: u64| text.len().min(position as usize);
-    &text[at(range.start)..at(range.end)]
 }

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
     from ._lock import Lock
-    from ._operations import At, Order
+    from ._operations import At, Match, Order
     from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
 
 T = TypeVar("T")
@@ -164,6 +164,10 @@ class AsyncRanch:
         phext: str | None = None,
         order: Order = "rank",
         limit: int | None = 20,
+        match: Match = "all",
+        language: str | None = None,
+        prefix: bool = False,
+        field: str | None = None,
     ) -> AsyncIterator[Hit]:
         """See `Ranch.search`."""
         pages = self._operations.search(
@@ -174,6 +178,10 @@ class AsyncRanch:
             phext=phext,
             order=order,
             limit=limit,
+            match=match,
+            language=language,
+            prefix=prefix,
+            field=field,
         )
         return self._each(pages)
 

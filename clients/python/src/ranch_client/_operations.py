@@ -6,6 +6,7 @@ import json
 import os
 import random
 import time
+from dataclasses import replace
 from datetime import datetime, timezone
 from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
@@ -39,12 +40,15 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 Order = Literal["rank", "coordinate", "newest"]
+Match = Literal["all", "any", "auto"]
 # A revision, or a time.
 At = int | datetime
 
 _NOT_FOUND = 404
 _LIST_PAGE = 1000
 _SEARCH_PAGE = 100
+# A longer question is sent in the body, because proxies limit the length of URLs.
+_QUESTION_URL_BYTES_MAX = 1024
 # A search that ran out of time may need several requests for one page.
 _EMPTY_PAGES_MAX = 10
 # With longer pauses, an edit hardly succeeds while others change the scroll all the time.
@@ -79,7 +83,7 @@ class Pages(Generic[T]):
         params = {**self._request.params, "limit": str(size)}
         if self._after is not None:
             params["after"] = self._after
-        request = Request("GET", self._request.path, params)
+        request = replace(self._request, params=params)
         response = yield from success(request, self._patience)
         answer = response.json()
         items = [self._parse(item) for item in answer["results"]]
@@ -265,10 +269,17 @@ class Operations:
         phext: str | None,
         order: Order,
         limit: int | None,
+        match: Match = "all",
+        language: str | None = None,
+        prefix: bool = False,
+        field: str | None = None,
     ) -> Pages[Hit]:
         """Search texts."""
-        more = {"re" if regex else "q": query, "in": pattern or None, "order": order}
-        params = self.params(phext, case="true" if case else None, **more)
+        more: dict[str, str | None] = {"re" if regex else "q": query}
+        more |= {"in": pattern or None, "order": order}
+        more |= {"match": None if match == "all" else match, "language": language, "field": field}
+        more |= {"case": "true" if case else None, "prefix": "true" if prefix else None}
+        params = self.params(phext, **more)
 
         def hit(item: schema.SearchResult) -> Hit:
             return Hit(
@@ -278,9 +289,12 @@ class Operations:
                 revision=item["revision"],
                 offset=item["offset"],
                 parts=tuple(item["parts"]),
+                partial=item.get("match") == "any",
             )
 
         request = Request("GET", "search", params)
+        if match != "all" and not regex and len(query.encode()) > _QUESTION_URL_BYTES_MAX:
+            request = Request("POST", "search", params, content=params.pop("q").encode())
         return self._pages(request, hit, page=_SEARCH_PAGE, limit=limit)
 
     def history(self, path: str, phext: str | None, limit: int | None) -> Pages[Version]:

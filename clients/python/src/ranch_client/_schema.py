@@ -77,6 +77,7 @@ class SearchResult(TypedDict):
     """One of the `results` of the answer of `search`."""
 
     coordinate: str
+    match: NotRequired[str]
     offset: int
     p: str
     parts: list[str]

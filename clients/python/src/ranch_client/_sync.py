@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
     from ._lock import Lock
-    from ._operations import At, Order
+    from ._operations import At, Match, Order
     from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
 
 T = TypeVar("T")
@@ -188,11 +188,20 @@ class Ranch:
         phext: str | None = None,
         order: Order = "rank",
         limit: int | None = 20,
+        match: Match = "all",
+        language: str | None = None,
+        prefix: bool = False,
+        field: str | None = None,
     ) -> Iterator[Hit]:
         """Search the texts of one phext, or of all.
 
         `query` consists of words, `"phrases"`, `-exclusions` and `beginnings*`, or is a regular
         expression with `regex`. Case and accents only count with `case`.
+
+        With `match="any"`, `query` is plain text such as a question, and any form of any word
+        matches. `"auto"` returns the results of `"all"` first, then those of `"any"`. With
+        `prefix`, the last word may be incomplete. `field` names the only member of JSON objects
+        that is searched.
         """
         pages = self._operations.search(
             query,
@@ -202,6 +211,10 @@ class Ranch:
             phext=phext,
             order=order,
             limit=limit,
+            match=match,
+            language=language,
+            prefix=prefix,
+            field=field,
         )
         return self._each(pages)
 

@@ -52,7 +52,7 @@ class Phext:
 class Hit:
     """A search result. Every second element of `parts` is a match; `offset` is that of the first.
 
-    `offset` counts bytes of the UTF-8 text.
+    `offset` counts bytes of the UTF-8 text. A `partial` result was found by any word, not by all.
     """
 
     phext: str
@@ -61,6 +61,7 @@ class Hit:
     revision: int
     offset: int
     parts: tuple[str, ...]
+    partial: bool = False
 
     @property
     def snippet(self) -> str:

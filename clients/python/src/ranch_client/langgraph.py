@@ -16,6 +16,7 @@ import re
 from concurrent.futures import Future
 from datetime import date, datetime, time, timezone
 from enum import Enum
+from functools import partial
 from operator import eq, ge, gt, le, lt, ne
 from typing import TYPE_CHECKING, Any
 from uuid import UUID
@@ -37,6 +38,7 @@ from langgraph.store.base import (
 
 from ._checkpoints import RanchSaver
 from ._errors import RanchError
+from ._errors import RanchError
 from ._many import OPS_MAX, folder_prefix, read_scrolls
 from ._paths import PATH_BYTES_MAX
 from ._types import Delete, Touch, Write
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from ._sync import Ranch
+    from ._types import Hit
     from ._types import Scroll
 
 __all__ = ["RanchSaver", "RanchStore"]
@@ -55,6 +58,9 @@ Namespace = tuple[str, ...]
 # The greatest character. As a word, it sorts behind the other words of a folder.
 _LAST = "\U0010ffff"
 _SEARCH_PAGE = 100
+_QUERY_BYTES_MAX = 64 << 10
+# How a server that only searches for all words rejects a question.
+_OLDER_SERVER = (400, 405, 409)
 _NAMESPACE_PAGE = 200
 _FORBIDDEN = 403
 _ESCAPE = re.compile(r"\\.")
@@ -86,8 +92,9 @@ class _CaughtUpError(Exception):
 class RanchStore(BaseStore):
     """A `BaseStore` in a ranch. Threads, processes and machines may share it.
 
-    `search` with a `query` is a full-text search: an item matches if it has all words. There is no
-    search by meaning, so the `index` of `put` has no effect.
+    `search` with a `query` is a full-text search: items whose values have all words come first,
+    then those with any form of any word. There is no search by meaning, so the `index` of `put`
+    has no effect.
 
     `ttl` has the defaults for items that expire. The ranch deletes them, so no sweeper is needed.
     """
@@ -265,7 +272,7 @@ class RanchStore(BaseStore):
         # If the name of the store's folder is `*`, the pattern also matches other folders.
         limit = None if op.filter or "*" in pattern else op.offset + op.limit
         if op.query:
-            hits = self._ranch.search(op.query, pattern=pattern, phext=self._phext, limit=limit)
+            hits = self._hits(op.query, pattern, limit)
             found: Iterator[tuple[str, float | None]] = ((hit.path, hit.score) for hit in hits)
         else:
             entries = self._ranch.list(pattern, phext=self._phext, limit=limit)
@@ -277,6 +284,21 @@ class RanchStore(BaseStore):
                 yield from self._with_scores(scores)
                 scores = {}
         yield from self._with_scores(scores)
+
+    def _hits(self, query: str, pattern: str, limit: int | None) -> Iterator[Hit]:
+        """Search the values of items for any text, such as the message of a user."""
+        query = query.encode(errors="replace")[:_QUERY_BYTES_MAX].decode(errors="ignore")
+        search = partial(self._ranch.search, query, pattern=pattern, phext=self._phext, limit=limit)
+        try:
+            yield from search(match="auto", field="value")
+        except RanchError as error:
+            if error.status not in _OLDER_SERVER:
+                raise
+            try:
+                yield from search()
+            except RanchError as error:
+                if error.field != "q":
+                    raise
 
     def _with_scores(self, scores: dict[str, float | None]) -> Iterator[SearchItem]:
         items = self._read(list(scores))

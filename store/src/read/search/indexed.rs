@@ -1,14 +1,12 @@
 //! Searches only the texts that a tenant's index selects.
 
-use std::sync::Arc;
-
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::keys;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::SearchScrolls;
 use ranch_proto::scope;
 use ranch_proto::value::BodyRow;
-use ranch_search::{Scan, Scope, Search, SelectedText, Selection};
+use ranch_search::{AnySearch, Scan, Scope, Search, SelectedText, Selection, Shortlist};
 
 use super::Texts;
 use super::candidates::{BATCH_BYTES, Batch, Batches, Candidate, ROW_COST, is_in_pattern};
@@ -17,41 +15,69 @@ use crate::db::search_index_cache::{IndexingError, TenantIndex};
 use crate::db::view::decode_body;
 use crate::error::StateError;
 
-/// The scan of the selected texts; `None` if the index does not help.
-pub(super) fn scan<'s>(
-    indexer: &Indexer<'_>,
-    known: Arc<TenantIndex>,
-    request: &SearchScrolls,
-    key_scope: &scope::Scope,
-    search: &'s Search,
-    helpers: usize,
-    may_continue: &'s (dyn Fn() -> bool + Sync),
-) -> Result<Option<Scan<'s>>, IndexingError> {
-    // The scan of all texts reports a malformed pattern.
-    let Ok(pattern) = Pattern::parse(&request.pattern) else { return Ok(None) };
-    let Some(current) = indexer.catch_up(known)? else { return Ok(None) };
-    let (any_phext, any_coordinate) = (request.phext.is_empty(), pattern == Pattern::ALL);
-    let scope: Scope<'_> = &|key, revision| {
-        let matches = |at| is_in_pattern(&pattern, &indexer.usage, &at, revision);
-        keys::split_scroll_part(key).is_ok_and(|(phext, coordinate)| {
-            (any_phext || phext == request.phext)
-                && (any_coordinate || Coordinate::from_key(coordinate).is_ok_and(matches))
-                && key_scope.contains(phext, coordinate)
+/// The current index of a tenant, limited to the scrolls that a request is about.
+#[derive(Clone, Copy)]
+pub(super) struct ScopedIndex<'a> {
+    pub(super) indexer: &'a Indexer<'a>,
+    pub(super) current: &'a TenantIndex,
+    pub(super) request: &'a SearchScrolls,
+    pub(super) key_scope: &'a scope::Scope,
+}
+
+impl ScopedIndex<'_> {
+    /// The scan of the selected texts; `None` if the index does not help.
+    pub(super) fn scan<'s>(
+        self,
+        search: &'s Search,
+        helpers: usize,
+        may_continue: &'s (dyn Fn() -> bool + Sync),
+    ) -> Option<Scan<'s>> {
+        let (index, texts) = (&self.current.index, self.indexer.texts);
+        self.with_scope(|scope| {
+            let selection = index.select(search, scope)?;
+            let Some(selection) = selection.filter(|selection| !selection.is_most()) else {
+                return Ok(None);
+            };
+            let mut scan = if selection.is_page() {
+                scan_page(texts, search, &selection)?
+            } else {
+                let batches = SelectedBatches(Some(selection.texts()));
+                texts.scan(|| search.scan(may_continue), batches, helpers)?
+            };
+            selection.complete(&mut scan)?;
+            Ok(Some(scan))
         })
-    };
-    let scope = (!any_phext || !any_coordinate || !key_scope.is_all()).then_some(scope);
-    let selection = current.index.select(search, scope)?;
-    let Some(selection) = selection.filter(|selection| !selection.is_most()) else {
-        return Ok(None);
-    };
-    let mut scan = if selection.is_page() {
-        scan_page(indexer.texts, search, &selection)?
-    } else {
-        let batches = SelectedBatches(Some(selection.texts()));
-        indexer.texts.scan(search, batches, helpers, may_continue)?
-    };
-    selection.complete(&mut scan)?;
-    Ok(Some(scan))
+    }
+
+    /// The best matches of a question; `None` if the index does not help.
+    pub(super) fn shortlist<'s>(
+        self,
+        search: &'s AnySearch,
+        may_continue: &dyn Fn() -> bool,
+    ) -> Option<Shortlist<'s>> {
+        self.with_scope(|scope| Ok(self.current.index.shortlist(search, scope, may_continue)?))
+    }
+
+    /// Calls `search` with the scope, and drops the index if that fails.
+    fn with_scope<T>(
+        self,
+        search: impl FnOnce(Option<Scope<'_>>) -> Result<Option<T>, IndexingError>,
+    ) -> Option<T> {
+        let Self { indexer, request, key_scope, .. } = self;
+        // The scan of all texts reports a malformed pattern.
+        let pattern = Pattern::parse(&request.pattern).ok()?;
+        let (any_phext, any_coordinate) = (request.phext.is_empty(), pattern == Pattern::ALL);
+        let scope: Scope<'_> = &|key, revision| {
+            let matches = |at| is_in_pattern(&pattern, &indexer.usage, &at, revision);
+            keys::split_scroll_part(key).is_ok_and(|(phext, coordinate)| {
+                (any_phext || phext == request.phext)
+                    && (any_coordinate || Coordinate::from_key(coordinate).is_ok_and(matches))
+                    && key_scope.contains(phext, coordinate)
+            })
+        };
+        let scope = (!any_phext || !any_coordinate || !key_scope.is_all()).then_some(scope);
+        search(scope).inspect_err(|error| indexer.cache.fail(indexer.key, error)).ok()?
+    }
 }
 
 /// Reads the few texts of a page through the cache, where their snippets find them again.

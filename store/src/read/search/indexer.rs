@@ -9,9 +9,9 @@ use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{ChangeKind, ListChanges};
 use ranch_proto::scope::Scope;
 use ranch_proto::value::BodyRow;
-use ranch_search::{Index, SegmentBuilder};
+use ranch_search::{Index, SegmentBuilder, cut};
 
-use super::{Texts, cut};
+use super::{Texts, name};
 use crate::db::search_index_cache::{IndexCache, IndexKey, IndexingError, TenantIndex};
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
@@ -59,7 +59,8 @@ pub(crate) fn maintain_index(store: &StateStore, key: &IndexKey) {
         known.usage != usage || known.index.needs_merge()
     });
     if is_needed && let Some(_permit) = cache.begin_build(key) {
-        let texts = Texts { view: &view, bounds: keys::tenant_bounds(Kind::Body, key.0, &key.1) };
+        let bounds = keys::tenant_bounds(Kind::Body, key.0, &key.1);
+        let texts = Texts { view: &view, bounds, field: "" };
         match (Indexer { cache, key, texts: &texts, usage }).renew(known) {
             Ok(index) => cache.set(key, Some(TenantIndex { index, usage })),
             Err(error) => cache.fail(key, &error),
@@ -176,10 +177,11 @@ impl Indexer<'_> {
         }
         match decode_body(row)? {
             BodyRow::Whole(header, text) => {
-                builder.add(key, header.revision, |range| Ok(cut(text, &range)))
+                builder.add(key, &name(key), header.revision, |range| Ok(cut(text, &range)))
             }
             BodyRow::InParts(header, _) => {
-                Ok(builder.add(key, header.revision, |range| self.texts.read(key, range))?)
+                Ok(builder
+                    .add(key, &name(key), header.revision, |range| self.texts.read(key, range))?)
             }
         }
     }
