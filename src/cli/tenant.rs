@@ -4,6 +4,7 @@ mod archive;
 mod change;
 mod keys;
 mod move_to_shard;
+mod scope;
 mod top;
 
 use bytes::Bytes;

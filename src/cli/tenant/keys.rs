@@ -2,14 +2,16 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
+use ranch_api::keys::ScopeRule;
 use ranch_proto::api_key::Secret;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::super::error::CliError;
 use super::super::http::percent_encode;
 use super::super::options::{AdminArgs, parse_secret};
 use super::super::output;
-use super::{TenantArgs, TenantRequest, ask, cell, parse_tenant_id, print, rows};
+use super::{TenantArgs, TenantRequest, ask, cell, parse_tenant_id, print, rows, scope};
 
 /// Subcommands of `ranch tenant key`.
 #[derive(Debug, Subcommand)]
@@ -27,6 +29,8 @@ pub enum KeyCommand {
 #[command(after_help = "Examples:
   ranch tenant key add will --label laptop
   ranch tenant key add will --role ro --expires-at 2030-01-31T00:00:00Z
+  ranch tenant key add will --scope index:agents/anna/ --scope shared/:ro
+  ranch tenant key add will --scope '[{\"p\":\"index\",\"in\":\"agents/anna/\"}]'
 
 To replace a key without interruption: add a new one, distribute it, then revoke the old one.")]
 pub struct AddArgs {
@@ -36,6 +40,10 @@ pub struct AddArgs {
     /// Permissions of the key.
     #[arg(long, value_enum, default_value = "rw")]
     role: Role,
+    /// Limit the key to some scrolls: `[PHEXT:]PATTERN[:ro]`, or JSON. May be repeated. Without a
+    /// phext, a rule applies to all phexts [default: all scrolls].
+    #[arg(long, value_name = "RULE", value_parser = scope::parse)]
+    scope: Vec<scope::Rules>,
     /// Label to show in the list of keys.
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
@@ -97,8 +105,14 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         Role::Metrics => "metrics",
     };
     let key = args.tenant_key.as_ref().map(Secret::expose);
-    let body =
+    let mut body =
         json!({"role": role, "label": args.label, "expires_at": args.expires_at, "key": key});
+    let rules: Vec<_> = args.scope.into_iter().flat_map(|rules| rules.0).collect();
+    let mut limit = String::new();
+    if !rules.is_empty() {
+        body["scope"] = json!(rules);
+        limit = format!(" with the scope {}", scope::show(&rules));
+    }
     let (id, what) = (args.id.as_str(), format!("creating a key for tenant {}", args.id));
     let request =
         TenantRequest { method: Method::POST, id, subpath: "/keys", what, body: Some(body) };
@@ -108,7 +122,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
     }
     output::line(&cell(made.get("api_key")))?;
     let name = cell(made.get("key_id"));
-    output::notice(&format!("{name} is a key of tenant {id}; it is shown only once"));
+    output::notice(&format!("{name} is a key of tenant {id}{limit}; it is shown only once"));
     Ok(())
 }
 
@@ -126,7 +140,17 @@ async fn list(args: TenantArgs) -> Result<(), CliError> {
 pub fn key_table(answer: &Value) -> String {
     const COLUMNS: [&str; 6] = ["key_id", "role", "status", "expires_at", "created", "label"];
     let keys = answer.get("keys").and_then(Value::as_array);
-    output::table(&rows(&COLUMNS, keys.map_or(&[], Vec::as_slice)))
+    let keys = keys.map_or(&[][..], Vec::as_slice);
+    let mut table = rows(&COLUMNS, keys);
+    let scope_of = |key: &Value| Vec::<ScopeRule>::deserialize(key.get("scope")?).ok();
+    if keys.iter().any(|key| key.get("scope").is_some()) {
+        let shown = |key| scope_of(key).map_or_else(|| "-".to_owned(), |rules| scope::show(&rules));
+        let cells = std::iter::once("SCOPE".to_owned()).chain(keys.iter().map(shown));
+        for (row, cell) in table.iter_mut().zip(cells) {
+            row.push(cell);
+        }
+    }
+    output::table(&table)
 }
 
 async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
