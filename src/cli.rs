@@ -8,11 +8,13 @@ mod build;
 #[cfg(feature = "server")]
 mod certs;
 mod cluster;
+mod completions;
 #[cfg(feature = "server")]
 mod debug;
 #[cfg(feature = "server")]
 mod doctor;
 mod download;
+mod edit;
 mod error;
 mod export;
 mod import;
@@ -22,6 +24,7 @@ mod join;
 mod jsonl;
 mod key_file;
 mod lifecycle;
+mod listing;
 mod local;
 mod lock;
 #[cfg(feature = "server")]
@@ -72,6 +75,7 @@ const EXAMPLES: &str = "\
   ranch status                          show nodes, shards and problems
   ranch write notes/todo 'feed horses'  store a scroll (RANCH_KEY holds the key)
   ranch read notes/todo                 print a scroll
+  ranch edit notes/todo                 change it in $EDITOR
   ranch list notes                      list the coordinates below a path
   ranch search new leader               find scrolls by their text
   ranch history notes/todo              list earlier versions; `ranch revert` restores one
@@ -159,6 +163,8 @@ enum Command {
     Read(scroll::ReadArgs),
     /// Replace the scroll at a coordinate.
     Write(scroll::WriteArgs),
+    /// Change a scroll in your editor.
+    Edit(edit::EditArgs),
     /// Append to the scroll at a coordinate.
     Append(scroll::AppendArgs),
     /// Set the time after which a scroll expires.
@@ -169,6 +175,8 @@ enum Command {
     Delete(scroll::DeleteArgs),
     /// List the coordinates that match a pattern.
     List(scroll::ListArgs),
+    /// List the phexts of the tenant.
+    Phexts(listing::PhextsArgs),
     /// Connect an AI agent by standard input and output (Model Context Protocol).
     Mcp(mcp::McpArgs),
     /// Find scrolls by their text.
@@ -191,6 +199,9 @@ enum Command {
     Restore(backup::RestoreArgs),
     /// Measure throughput and latency under load.
     Bench(bench::BenchArgs),
+    /// Print a script that completes commands in a shell.
+    #[command(alias = "completion")]
+    Completions(completions::CompletionsArgs),
 }
 
 /// Parses the arguments, executes the command and reports an error. `commit` is the one that the
@@ -289,11 +300,13 @@ impl Command {
             Self::AdminKey(command) => admin_key::run(command).await,
             Self::Read(args) => scroll::read(args).await,
             Self::Write(args) => scroll::write(args).await,
+            Self::Edit(args) => edit::run(args).await,
             Self::Append(args) => scroll::append(args).await,
             Self::Touch(args) => scroll::touch(args).await,
             Self::Lock(args) => lock::run(args).await,
             Self::Delete(args) => scroll::delete(args).await,
             Self::List(args) => scroll::list(args).await,
+            Self::Phexts(args) => listing::phexts(args).await,
             Self::Mcp(args) => mcp::run(args).await,
             Self::Search(args) => search::run(args).await,
             Self::History(args) => versions::history(args).await,
@@ -305,6 +318,7 @@ impl Command {
             Self::Verify(args) => backup::verify(args),
             Self::Restore(args) => backup::restore(args).await,
             Self::Bench(args) => bench::run(args).await,
+            Self::Completions(args) => completions::run(&args, Cli::command()),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Client for the HTTP endpoints of a ranch: paths, queries and response types.
 
 mod batch;
+mod current;
 mod expiry;
 mod search;
 mod versions;
@@ -71,7 +72,18 @@ impl PhextClient {
     ) -> Result<Bytes, ClientError> {
         let ttl_s = ttl_s.map(|seconds| seconds.to_string());
         let pairs = ttl_s.as_deref().map(|seconds| ("ttl_s", seconds));
-        let path = self.endpoint_path(&resource("write", at), pairs.as_slice());
+        self.write_with(at, text, only_if, pairs.as_slice()).await
+    }
+
+    /// As [`PhextClient::write`], with further parameters.
+    pub async fn write_with(
+        &self,
+        at: &Coordinate,
+        text: Bytes,
+        only_if: Option<Precondition>,
+        pairs: &[(&str, &str)],
+    ) -> Result<Bytes, ClientError> {
+        let path = self.endpoint_path(&resource("write", at), pairs);
         let mut call = Call::new(Method::PUT, path, format!("writing {at}"));
         call.headers.extend(only_if.map(|condition| match condition {
             Precondition::Absent => ("if-none-match", "*".to_owned()),
@@ -108,7 +120,7 @@ impl PhextClient {
         self.http.ask_bytes(&call).await
     }
 
-    /// Lists one page of the coordinates that match `pattern`, one per line.
+    /// Lists one page of the coordinates that match `pattern`: one per line, or in JSON.
     pub async fn list(&self, pattern: &Pattern, page: &Page) -> Result<Bytes, ClientError> {
         let mut pairs = vec![("limit", page.limit.to_string())];
         pairs.extend(page.after.iter().map(|after| ("after", after.clone())));
@@ -117,7 +129,9 @@ impl PhextClient {
         }
         let pairs: Vec<_> = pairs.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let path = self.endpoint_path(&resource("list", pattern), &pairs);
-        self.http.ask_bytes(&Call::get(path, format!("listing {pattern}"))).await
+        let mut call = Call::get(path, format!("listing {pattern}"));
+        call.headers.extend(page.json.then(|| ("accept", "application/json".to_owned())));
+        self.http.ask_bytes(&call).await
     }
 
     /// Lists one page of all scrolls with their sizes, after the coordinate `after`.
@@ -195,6 +209,7 @@ pub struct Page {
     pub after: Option<String>,
     /// Whether to include size, revision and time.
     pub long: bool,
+    pub json: bool,
 }
 
 /// One page of the scrolls of a phext, in order.

@@ -121,7 +121,8 @@ pub fn table(rows: &[Vec<String>]) -> String {
 /// A progress bar for `total` steps, which is visible only if standard error is a terminal.
 pub fn progress(total: u64, what: &'static str) -> ProgressBar {
     let bar = ProgressBar::new(total);
-    let template = "{prefix} {wide_bar} {human_pos}/{human_len} ({per_sec}, {eta} left)";
+    // For `per_sec`, the width is the number of decimals.
+    let template = "{prefix} {wide_bar} {human_pos}/{human_len} ({per_sec:0}, {eta} left)";
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
     }
@@ -158,6 +159,11 @@ pub fn human_bytes(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use indicatif::{ProgressDrawTarget, TermLike};
+    use parking_lot::Mutex;
+
     use super::*;
 
     #[test]
@@ -166,6 +172,53 @@ mod tests {
         let text = table(&[row(["id", "name"]), row(["1", "nöde"]), row(["10", ""])]);
         assert_eq!(text, "id  name\n1   nöde\n10\n");
         assert_eq!(table(&[]), "");
+    }
+
+    #[test]
+    fn rates_are_whole_numbers() {
+        let terminal = Terminal::default();
+        let bar = progress(1_000, "importing");
+        bar.set_draw_target(ProgressDrawTarget::term_like(Box::new(terminal.clone())));
+        bar.inc(7);
+        bar.abandon();
+        let drawn = terminal.0.lock().clone();
+        assert!(drawn.contains("7/1,000 (") && drawn.contains("/s, "), "{drawn}");
+        assert!(!drawn.contains('.'), "{drawn}");
+    }
+
+    /// Records what is drawn.
+    #[derive(Clone, Debug, Default)]
+    struct Terminal(Arc<Mutex<String>>);
+
+    impl TermLike for Terminal {
+        fn width(&self) -> u16 {
+            100
+        }
+        fn move_cursor_up(&self, _: usize) -> io::Result<()> {
+            Ok(())
+        }
+        fn move_cursor_down(&self, _: usize) -> io::Result<()> {
+            Ok(())
+        }
+        fn move_cursor_right(&self, _: usize) -> io::Result<()> {
+            Ok(())
+        }
+        fn move_cursor_left(&self, _: usize) -> io::Result<()> {
+            Ok(())
+        }
+        fn write_line(&self, text: &str) -> io::Result<()> {
+            self.write_str(text)
+        }
+        fn write_str(&self, text: &str) -> io::Result<()> {
+            self.0.lock().push_str(text);
+            Ok(())
+        }
+        fn clear_line(&self) -> io::Result<()> {
+            Ok(())
+        }
+        fn flush(&self) -> io::Result<()> {
+            Ok(())
+        }
     }
 
     #[test]

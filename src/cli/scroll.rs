@@ -7,6 +7,7 @@ use tokio::io::AsyncReadExt;
 
 use super::api::{PAGE, Page, PhextClient, Precondition};
 use super::error::CliError;
+use super::listing;
 use super::options::ClientArgs;
 use super::output;
 use super::versions::revert_command;
@@ -118,6 +119,9 @@ pub struct ListArgs {
     /// Show size, revision and time of the last change.
     #[arg(long)]
     long: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
     /// Maximum number of coordinates [default: all].
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
@@ -222,9 +226,13 @@ pub async fn list(args: ListArgs) -> Result<(), CliError> {
     let client = phext_client(args.client)?;
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut after = args.after.map(|at| at.to_string());
+    let first = Page { long: args.long, json: args.json, ..Page::default() };
+    if args.json {
+        return list_json(&client, &args.pattern, &first, args.limit, after).await;
+    }
     let mut is_empty = true;
     while left > 0 {
-        let page = Page { limit: left.min(PAGE), after: after.take(), long: args.long };
+        let page = Page { limit: left.min(PAGE), after: after.take(), ..first.clone() };
         let text = client.list(&args.pattern, &page).await?;
         let text = String::from_utf8_lossy(&text);
         output::raw(text.as_bytes())?;
@@ -237,6 +245,20 @@ pub async fn list(args: ListArgs) -> Result<(), CliError> {
         after = text.lines().last().and_then(coordinate_of).map(str::to_owned);
     }
     if is_empty { check_phext(&client).await } else { Ok(()) }
+}
+
+async fn list_json(
+    client: &PhextClient,
+    pattern: &Pattern,
+    first: &Page,
+    limit: Option<u64>,
+    after: Option<String>,
+) -> Result<(), CliError> {
+    let fetch = async |limit: u64, after: Option<String>| {
+        let page = client.list(pattern, &Page { limit, after, ..first.clone() }).await?;
+        serde_json::from_slice(&page).map_err(|error| client.http.unexpected("listing", &error))
+    };
+    listing::print_json(fetch, limit, after).await
 }
 
 /// Checks that a phext without scrolls exists, because its name may be misspelt.

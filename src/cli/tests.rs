@@ -39,7 +39,12 @@ fn accepts_all_documented_commands() {
         "ranch tenant restore will",
         "ranch tenant purge will --yes",
         "ranch tenant key add will --role ro --label l --expires-at 2030-01-31T00:00:00Z",
+        "ranch tenant key add will --scope index:agents/anna/ --scope shared/:ro",
         "ranch tenant key list will --json",
+        "ranch edit notes/todo --phext p",
+        "ranch phexts --long --limit 7 --after index",
+        "ranch history notes/todo --long",
+        "ranch completions zsh",
         "ranch tenant key revoke will k-1a2b3c4d",
         "ranch tenant stats will",
         "ranch tenant archive will -",
@@ -96,6 +101,18 @@ fn no_argument_accepts_an_option_as_its_value() {
                 || argument.is_trailing_var_arg_set();
             assert!(!takes_any, "{} {}", command.get_name(), argument.get_id());
         }
+        command.get_subcommands().for_each(check);
+    }
+    check(&Cli::command());
+}
+
+#[test]
+fn every_listing_has_json() {
+    fn check(command: &clap::Command) {
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let is_listing = about.starts_with("List ") || about.starts_with("Show ");
+        let has_json = command.get_arguments().any(|argument| argument.get_long() == Some("json"));
+        assert!(has_json || !is_listing || command.has_subcommands(), "{}", command.get_name());
         command.get_subcommands().for_each(check);
     }
     check(&Cli::command());

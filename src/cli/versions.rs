@@ -9,9 +9,12 @@ use super::error::CliError;
 use super::options::ClientArgs;
 use super::output;
 use super::scroll::{phext_client, print_response};
+use super::tenant::cell;
 
 /// Maximum versions of one request.
 const PAGE: u64 = 1_000;
+/// The further columns of `--long`.
+const DETAILS: [&str; 3] = ["cause", "key_id", "key_label"];
 
 /// Arguments of `ranch history`.
 #[derive(Debug, Args)]
@@ -26,6 +29,9 @@ pub struct HistoryArgs {
     /// Maximum number of versions [default: all].
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
+    /// Show the cause of each change, and the id and label of its key.
+    #[arg(long)]
+    long: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -68,7 +74,11 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
     }
     for version in &found.results {
         let (revision, op, bytes) = (version.revision, &version.op, version.bytes);
-        output::line(&format!("{revision}\t{op}\t{bytes}\t{}", version.modified))?;
+        let mut columns = vec![format!("{revision}\t{op}\t{bytes}\t{}", version.modified)];
+        if args.long {
+            columns.extend(DETAILS.map(|name| cell(version.details.get(name))));
+        }
+        output::line(&columns.join("\t"))?;
     }
     if found.results.is_empty() {
         output::notice(&format!("{} has no versions in {}", args.at, client.name()));

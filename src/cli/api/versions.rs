@@ -24,6 +24,9 @@ pub struct Version {
     pub op: String,
     pub bytes: u64,
     pub modified: String,
+    /// The key, the cause, and whatever else the router knows of the change.
+    #[serde(flatten)]
+    pub details: serde_json::Map<String, serde_json::Value>,
 }
 
 impl PhextClient {

@@ -42,12 +42,12 @@ pub fn show(rules: &[ScopeRule]) -> String {
     let show = |rule: &ScopeRule| {
         let pattern = rule.pattern.as_deref().unwrap_or("*");
         let phext = rule.p.as_ref().map(|phext| format!("{phext}:")).unwrap_or_default();
-        let role = match rule.role {
+        let suffix = match rule.role {
             Some(RuleRole::Ro) => ":ro",
             Some(RuleRole::Rw) => ":rw",
             None => "",
         };
-        let short = format!("{phext}{pattern}{role}");
+        let short = format!("{phext}{pattern}{suffix}");
         let meant = ScopeRule { pattern: Some(pattern.to_owned()), ..rule.clone() };
         let is_clear = !short.contains(' ') && parse(&short) == Ok(Rules(vec![meant]));
         if is_clear { short } else { serde_json::json!(rule).to_string() }

@@ -136,6 +136,7 @@ fn text(plan: &Plan, demo: &Demo) -> String {
     let logs = plan.root().display();
     let head = format!(
         "The ranch is ready at {url} ({}).\n\
+         explorer   {url}/\n\
          admin key  {admin}\n\
          logs       {logs}/*.log\n",
         plan.describe()

@@ -54,6 +54,9 @@ fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, 
     if *rule == ScopeRule::default() {
         return Err(" is empty: give `p`, `in` or both".to_owned());
     }
+    if rule.p.as_deref() == Some("*") {
+        return Err(".p cannot be a pattern: omit `p` for all phexts".to_owned());
+    }
     let phext = rule.p.as_deref().map(PhextName::parse).transpose();
     let phext = phext.map_err(|error| format!(".p: {error}"))?;
     if let Some(text) = &rule.pattern {

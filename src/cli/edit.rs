@@ -1,0 +1,205 @@
+//! `ranch edit` opens a scroll in the user's editor, and saves it unless somebody else has changed
+//! it meanwhile. A text that is not saved stays in its file.
+
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::{env, fs, io};
+
+use bytes::Bytes;
+use clap::Args;
+use ranch_proto::{Coordinate, text_file};
+use tokio::process::Command;
+
+use super::api::{PhextClient, Precondition};
+use super::error::{CliError, CommandError};
+use super::http::ClientError;
+use super::options::ClientArgs;
+use super::output;
+use super::scroll::{phext_client, print_response};
+
+const DEFAULT_EDITOR: &str = if cfg!(windows) { "notepad" } else { "vi" };
+/// Maximum characters of the name of the file.
+const FILE_NAME_CHARS_MAX: usize = 60;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch edit notes/todo.md
+  EDITOR='code --wait' ranch edit notes/todo.md
+
+The editor is $VISUAL or $EDITOR. If the scroll changes while you edit it, nothing is written, and
+the error names the file with your text.")]
+pub struct EditArgs {
+    /// Coordinate or path of the scroll, which is created if it does not exist.
+    #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
+    at: Coordinate,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum EditError {
+    #[error("cannot start the editor {editor:?}: {source}; set EDITOR")]
+    Start { editor: String, source: io::Error },
+    #[error("the editor {editor:?} failed ({status}), so nothing was written")]
+    Editor { editor: String, status: ExitStatus },
+    #[error(
+        "conflict: {at} has changed while you edited it, so nothing was written; edit it again to \
+         merge your changes"
+    )]
+    Conflict { at: Coordinate },
+    #[error("the text is empty, so {at} was not changed: `ranch delete` deletes a scroll")]
+    Empty { at: Coordinate },
+    #[error("nothing was written: {0}")]
+    Encoding(#[from] text_file::TextFileError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{source}. Your text is in {}", file.display())]
+    Unsaved { source: Box<Self>, file: PathBuf },
+}
+
+impl CommandError for EditError {}
+
+pub async fn run(args: EditArgs) -> Result<(), CliError> {
+    let (client, at) = (phext_client(args.client)?, args.at);
+    let before = client.read_current(&at).await?;
+    let original = before.as_ref().map(|scroll| scroll.text.clone()).unwrap_or_default();
+    let dir = private_dir().map_err(CliError::file("create a directory in", &env::temp_dir()))?;
+    let file = dir.path().join(file_name(&at));
+    fs::write(&file, &original).map_err(CliError::file("write", &file))?;
+    let outcome = run_editor(&file).await;
+    let text = match fs::read(&file) {
+        Ok(text) => text,
+        Err(error) => {
+            // The editor may have left a backup beside the file.
+            let _ = dir.keep();
+            return Err(CliError::file("read", &file)(error));
+        }
+    };
+    if text == original {
+        outcome?;
+        output::notice(&format!("{at} is unchanged"));
+        return Ok(());
+    }
+    let revision = before.map(|scroll| scroll.revision);
+    let saved = match outcome.and_then(|()| as_saved(&text, &original)) {
+        Ok(text) => save(&client, &at, text, revision).await,
+        Err(error) => Err(error),
+    };
+    match saved {
+        Ok(response) => print_response(&response),
+        Err(error) if text.is_empty() => Err(error.into()),
+        Err(error) => {
+            let _ = dir.keep();
+            Err(EditError::Unsaved { source: Box::new(error), file }.into())
+        }
+    }
+}
+
+fn private_dir() -> io::Result<tempfile::TempDir> {
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.prefix("ranch-edit-").tempdir()
+}
+
+/// A harmless name that ends like the path, so that the editor recognizes the type of the text.
+fn file_name(at: &Coordinate) -> String {
+    let path = at.path().unwrap_or_default();
+    let word = path.rsplit('/').next().unwrap_or_default();
+    let skipped = word.chars().count().saturating_sub(FILE_NAME_CHARS_MAX);
+    let is_harmless = |letter: char| letter.is_ascii_alphanumeric() || letter == '.';
+    let name = word.chars().skip(skipped);
+    let name: String = name.map(|letter| if is_harmless(letter) { letter } else { '-' }).collect();
+    if name.is_empty() { "scroll.txt".to_owned() } else { format!("scroll-{name}") }
+}
+
+async fn run_editor(file: &Path) -> Result<(), EditError> {
+    let mut given = ["VISUAL", "EDITOR"].into_iter().filter_map(env::var_os);
+    let editor = given.find(|value| !value.is_empty()).unwrap_or_else(|| DEFAULT_EDITOR.into());
+    let name = || editor.to_string_lossy().into_owned();
+    let failed = |source| EditError::Start { editor: name(), source };
+    let mut child = editor_command(&editor, file).spawn().map_err(failed)?;
+    let status = loop {
+        tokio::select! {
+            status = child.wait() => break status.map_err(failed)?,
+            // The editor receives Ctrl-C too, and decides what it means.
+            Ok(()) = tokio::signal::ctrl_c() => {}
+        }
+    };
+    if status.success() { Ok(()) } else { Err(EditError::Editor { editor: name(), status }) }
+}
+
+/// As in git, the variable is a command of the shell, so it can have arguments.
+fn editor_command(editor: &OsStr, file: &Path) -> Command {
+    let mut command;
+    if cfg!(windows) {
+        let editor = editor.to_string_lossy();
+        command = Command::new("cmd");
+        command.arg("/C");
+        if Path::new(&*editor).is_file() {
+            command.arg(&*editor);
+        } else {
+            command.args(editor.split_whitespace());
+        }
+    } else {
+        // The trap keeps the shell waiting for an editor that survives Ctrl-C.
+        let mut script = OsString::from("trap : INT; ");
+        script.push(editor);
+        script.push(r#" "$@""#);
+        command = Command::new("sh");
+        command.arg("-c").arg(script).arg("sh");
+    }
+    command.arg(file);
+    command
+}
+
+/// The text in UTF-8, without a byte order mark that the editor has added.
+fn as_saved(text: &[u8], original: &[u8]) -> Result<Bytes, EditError> {
+    if original.starts_with(text_file::UTF8_MARK) && text.starts_with(text_file::UTF8_MARK) {
+        return Ok(Bytes::copy_from_slice(text));
+    }
+    Ok(text_file::decode_marked(text)?.into_owned().into())
+}
+
+/// Writes the text if the scroll still has `revision`, and keeps its expiry.
+async fn save(
+    client: &PhextClient,
+    at: &Coordinate,
+    text: Bytes,
+    revision: Option<u64>,
+) -> Result<Bytes, EditError> {
+    if text.is_empty() {
+        return Err(EditError::Empty { at: at.clone() });
+    }
+    // A scroll can get an expiry without a new revision. Older routers reject the parameter.
+    let expires = client.read_current(at).await?.is_some_and(|scroll| scroll.expires);
+    let keep_ttl = expires.then_some(("keep_ttl", "true"));
+    let unchanged = revision.map_or(Precondition::Absent, Precondition::Revision);
+    match client.write_with(at, text, Some(unchanged), keep_ttl.as_slice()).await {
+        Err(error) if error.is_precondition() => Err(EditError::Conflict { at: at.clone() }),
+        response => Ok(response?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_names_are_harmless_and_keep_the_extension() {
+        let name = |text: &str| file_name(&Coordinate::parse(text).unwrap());
+        assert_eq!(name("notes/todo.md"), "scroll-todo.md");
+        assert_eq!(name("notes/$(rm x) ä\\.py"), "scroll---rm-x----.py");
+        assert_eq!(name("1.1.1/1.1.1/1.1.1"), "scroll.txt");
+        assert_eq!(name(&format!("{}.md", "x".repeat(250))).len(), 7 + FILE_NAME_CHARS_MAX);
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_kept_but_not_added() {
+        assert_eq!(as_saved("\u{feff}b".as_bytes(), b"a").unwrap(), "b");
+        assert_eq!(as_saved(b"\xff\xfeb\0", b"a").unwrap(), "b");
+        assert_eq!(as_saved("\u{feff}b".as_bytes(), "\u{feff}a".as_bytes()).unwrap(), "\u{feff}b");
+        assert!(as_saved(b"\xe4", b"a").is_err());
+    }
+}

@@ -1,0 +1,110 @@
+//! `ranch phexts`, and lists in JSON, which are printed page by page.
+
+use clap::Args;
+use ranch_proto::api_key::Secret;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::api::{PAGE, endpoint_path};
+use super::error::CliError;
+use super::http::{Call, ClientError};
+use super::options::{LocalArgs, UrlArgs, parse_secret};
+use super::output;
+use super::tenant::cell;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch phexts
+  ranch phexts --long")]
+pub struct PhextsArgs {
+    /// Show the number of scrolls, their size and the time of the last change.
+    #[arg(long)]
+    long: bool,
+    /// Maximum number of phexts [default: all].
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+    /// List only what follows this name.
+    #[arg(long, value_name = "NAME")]
+    after: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    url: UrlArgs,
+    /// API key of the tenant [default: that of the tenant demo, if `ranch up` was started in this
+    /// directory].
+    #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
+    key: Option<Secret>,
+}
+
+/// One page of a list. Its elements are printed with all members that the router has sent.
+#[derive(Deserialize)]
+pub struct JsonPage {
+    results: Vec<Value>,
+    /// The `after` of the next page, if any.
+    next: Option<String>,
+}
+
+pub async fn phexts(args: PhextsArgs) -> Result<(), CliError> {
+    let http = args.url.tenant_http(args.key.as_ref(), &LocalArgs::default())?;
+    let fetch = async |limit: u64, after: Option<String>| {
+        let limit = limit.to_string();
+        let mut pairs = vec![("limit", limit.as_str())];
+        pairs.extend(after.as_deref().map(|after| ("after", after)));
+        let mut call = Call::get(endpoint_path("phexts", None, &pairs), "listing phexts");
+        call.headers.push(("accept", "application/json".to_owned()));
+        http.ask_json::<JsonPage>(&call).await
+    };
+    if args.json {
+        return print_json(fetch, args.limit, args.after).await;
+    }
+    let columns = if args.long { &["p", "scrolls", "bytes", "modified"][..] } else { &["p"] };
+    let print = |phexts: &[Value]| {
+        let line = |phext: &Value| {
+            columns.iter().map(|name| cell(phext.get(name))).collect::<Vec<_>>().join("\t") + "\n"
+        };
+        output::raw(phexts.iter().map(line).collect::<String>().as_bytes())
+    };
+    for_each_page(fetch, args.limit, args.after, print).await.map(drop)
+}
+
+/// Prints `{"results":[…],"next":…}`. `fetch` receives the limit and the `after` of a page.
+pub async fn print_json(
+    fetch: impl AsyncFn(u64, Option<String>) -> Result<JsonPage, ClientError>,
+    limit: Option<u64>,
+    after: Option<String>,
+) -> Result<(), CliError> {
+    const START: &str = "{\"results\":[";
+    // Nothing is printed before the first page has arrived, which may be an error.
+    let mut separator = START;
+    let print = |results: &[Value]| {
+        let mut text = String::new();
+        for result in results {
+            text.extend([std::mem::replace(&mut separator, ","), "\n", &result.to_string()]);
+        }
+        output::raw(text.as_bytes())
+    };
+    let next = for_each_page(fetch, limit, after, print).await?;
+    let start = if separator == START { START } else { "\n" };
+    output::line(&format!("{start}],\"next\":{}}}", json!(next)))
+}
+
+/// Returns where the list continues if `limit` has ended it.
+async fn for_each_page(
+    fetch: impl AsyncFn(u64, Option<String>) -> Result<JsonPage, ClientError>,
+    limit: Option<u64>,
+    mut after: Option<String>,
+    mut visit: impl FnMut(&[Value]) -> Result<(), CliError>,
+) -> Result<Option<String>, CliError> {
+    let mut left = limit.unwrap_or(u64::MAX);
+    while left > 0 {
+        let page = fetch(left.min(PAGE), after).await?;
+        visit(&page.results)?;
+        left = left.saturating_sub(page.results.len() as u64);
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    Ok(after)
+}
