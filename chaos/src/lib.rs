@@ -14,6 +14,7 @@ pub mod fault;
 pub mod footprint;
 pub mod history;
 pub mod layout;
+pub mod locks;
 pub mod neighbour;
 pub mod nemesis;
 pub mod plot;

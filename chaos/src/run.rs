@@ -12,13 +12,14 @@ use crate::fault::{FaultKind, Need};
 use crate::footprint::Footprint;
 use crate::history::Operation;
 use crate::layout::Layout;
+use crate::locks::Lockers;
 use crate::neighbour::{self, Turn};
 use crate::nemesis::{Nemesis, RECOVERY_WAIT};
 use crate::ranch::{ADMIN_KEY, OLD_BACKUP, Ranch};
 use crate::scenario::{Promise, RanchShape, Scenario};
 use crate::states::States;
 use crate::verdict::{Evidence, FaultRecord, Times, Verdict};
-use crate::workload::Workload;
+use crate::workload::{RunningWorkload, Workload};
 use crate::world::World;
 
 /// Number of writes that must succeed before the first fault.
@@ -125,6 +126,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     let running = workload.start();
     running.progress(FIRST_WRITES, RECOVERY_WAIT).await?;
     running.wait_for_flood(RECOVERY_WAIT).await?;
+    let lockers = start_lockers(plan, &ranch, &running).await?;
     let before = Footprint::of(ranch.node_pids());
     let mut turns = Vec::new();
     if let Some(neighbour) = &plan.scenario.neighbour {
@@ -135,6 +137,10 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     let mut nemesis = Nemesis::new(ranch, running, rng, first_tenant);
     nemesis.run(plan, say).await?;
     let (mut ranch, running, faults) = nemesis.into_parts();
+    let locks = match lockers {
+        Some(lockers) => Some(lockers.finish().await?),
+        None => None,
+    };
     let history = running.finish().await?;
     let states = States::compare(&mut ranch, plan.scenario.needs(Need::Disks, plan.world)).await?;
     let after = Footprint::of(ranch.node_pids());
@@ -146,6 +152,10 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
     }
+    let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R17);
+    if let Some(((_, verdict), locks)) = promise.zip(locks) {
+        *verdict = locks.judge(&outcome.faults, plan.slack);
+    }
     let per_minute = f64::from(plan.scenario.ranch.snapshots_per_minute);
     let least = per_minute * plan.duration.as_secs_f64() / 60.0;
     if (snapshots as f64) < least {
@@ -153,6 +163,19 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         outcome.ineffective.push(few);
     }
     Ok(outcome)
+}
+
+async fn start_lockers(
+    plan: &Plan,
+    ranch: &Ranch,
+    running: &RunningWorkload,
+) -> Result<Option<Lockers>, HarnessError> {
+    let count = plan.scenario.workload.lockers;
+    if count == 0 {
+        return Ok(None);
+    }
+    let key = ranch.add_tenant("locks").await?;
+    Ok(Some(Lockers::start(ranch.addr(), &key, count, plan.seed, running.began())))
 }
 
 async fn launch(plan: &Plan) -> Result<Ranch, HarnessError> {

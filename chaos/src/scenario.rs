@@ -15,7 +15,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 38] = [
+const CATALOG: [(&str, &str); 39] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -28,6 +28,7 @@ const CATALOG: [(&str, &str); 38] = [
     ("unknown-outcomes", include_str!("../scenarios/unknown-outcomes.toml")),
     ("flaky-links", include_str!("../scenarios/flaky-links.toml")),
     ("clock-skew", include_str!("../scenarios/clock-skew.toml")),
+    ("locks", include_str!("../scenarios/locks.toml")),
     ("slow-follower", include_str!("../scenarios/slow-follower.toml")),
     ("big-shard-moves", include_str!("../scenarios/big-shard-moves.toml")),
     ("snapshot-storm", include_str!("../scenarios/snapshot-storm.toml")),
@@ -85,11 +86,13 @@ pub enum Promise {
     R11,
     /// No tenant makes a request of another one fail, or takes a process beyond its memory limit.
     R14,
+    /// No scroll expires early, so a lock has one holder at a time.
+    R17,
 }
 
 impl Promise {
     /// All of them, in order.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::R1,
         Self::R2,
         Self::R3,
@@ -102,6 +105,7 @@ impl Promise {
         Self::R10,
         Self::R11,
         Self::R14,
+        Self::R17,
     ];
 }
 
@@ -215,6 +219,8 @@ pub struct Load {
     /// Maximum number of tenants with a watcher. Each change costs about as much again if somebody
     /// watches it.
     pub watchers: u32,
+    /// Number of additional clients that compete for locks.
+    pub lockers: u32,
 }
 
 fn one() -> u32 {
@@ -258,6 +264,7 @@ impl Default for Load {
             tenant_rate_per_s: None,
             flood: 0,
             watchers: 10,
+            lockers: 0,
         }
     }
 }

@@ -192,6 +192,12 @@ impl RunningWorkload {
         self.shared.failed.load(Relaxed)
     }
 
+    /// The origin of the history's clock.
+    #[must_use]
+    pub fn began(&self) -> Instant {
+        self.began
+    }
+
     /// Microseconds since the load began, on the clock of its history.
     #[must_use]
     pub fn elapsed_us(&self) -> u64 {

@@ -10,7 +10,7 @@ mod support;
 use std::time::Duration;
 
 use ranch_chaos::run::{Plan, run};
-use ranch_chaos::scenario::Promise;
+use ranch_chaos::scenario::{Promise, Topology};
 use ranch_chaos::workload::Mix;
 use ranch_chaos::{Scenario, Workload, check, report};
 
@@ -67,6 +67,15 @@ async fn tenants_near_their_quota() {
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_and_leaving_nodes() {
     check_promises("grow-shrink", 4).await;
+}
+
+/// R1, R2, R3, R4, R10, R17, with the faults that need no namespaces.
+#[tokio::test(flavor = "multi_thread")]
+async fn competing_for_locks() {
+    let faults = vec!["pause".to_owned(), "kill".to_owned()];
+    let mut scenario = Scenario::find("locks").unwrap().restrict(faults).unwrap();
+    scenario.ranch.topology = Topology::Processes;
+    check_scenario(scenario, 6, Duration::from_secs(12)).await;
 }
 
 /// R1, R2, R3, R4, R14, with the loads that need no stored data.

@@ -2,7 +2,8 @@
 //!
 //! Each node runs with libfaketime, which reads the setting of its clock from a file, so a clock
 //! can change while the process runs. The monotonic clock stays correct: the kernel's timers use
-//! the real one, and a process in which the two differ would only test libfaketime.
+//! the real one, and a process in which the two differ would only test libfaketime. Each node
+//! also gets a boot clock of its own, as on separate machines, if the kernel has time namespaces.
 
 use std::fs::{self, File, FileTimes};
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use fastrand::Rng;
 use super::{FaultKind, Injection};
 use crate::error::HarnessError;
 use crate::ranch::Ranch;
+use crate::tool;
 use crate::world::network::node_name;
 
 /// Possible paths of libfaketime: Debian's package, other distributions, and a local build.
@@ -70,6 +72,21 @@ pub fn environment(name: &str) -> Vec<(String, String)> {
     ]
     .map(|(name, value)| (name.to_owned(), value.into_owned()))
     .to_vec()
+}
+
+/// The command that runs a node as if its machine had booted at another time; empty if this kernel
+/// cannot do that.
+#[must_use]
+pub fn own_boot_clock(name: &str) -> Vec<String> {
+    let offset_s = name.bytes().map(u64::from).sum::<u64>() * 86_400;
+    let offset = offset_s.to_string();
+    let flags = ["--time", "--boottime", &offset];
+    let uptime = tool::run("unshare", &[&flags[..], &["cat", "/proc/uptime"]].concat());
+    let seconds = uptime.ok().and_then(|text| text.split('.').next()?.parse::<u64>().ok());
+    if seconds.is_none_or(|seconds| seconds < offset_s) {
+        return Vec::new();
+    }
+    ["unshare"].into_iter().chain(flags).map(str::to_owned).collect()
 }
 
 impl SkewedClocks {
