@@ -7,6 +7,7 @@
 
 mod divergent_replicas;
 mod exchanged_addresses;
+mod expiry;
 mod full_disks;
 mod health;
 mod kills;

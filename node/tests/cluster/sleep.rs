@@ -1,7 +1,9 @@
 //! Idle shards, whose leaders send few heartbeats.
 
+use ranch_proto::schema::request::Body;
 use ranch_proto::{GroupId, NodeId, RequestId};
 
+use crate::client::append;
 use crate::history::wait_until;
 use crate::partitions::with_tenant;
 use crate::ranch::{Ranch, SOON, others_than};
@@ -29,6 +31,26 @@ async fn a_sleeping_leader_serves_at_once() {
     assert_eq!(wait_until_asleep(&ranch, leader, tenant.group).await, term);
     let read = client.read_at(leader, &tenant, false, SOON).await;
     assert_eq!(read.as_deref(), Ok("first;second;"));
+    ranch.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_sleeps_until_a_scroll_expires() {
+    let (ranch, tenant, leader) = with_tenant("sleeping-expiry").await;
+    let client = ranch.client(leader);
+    let expire_in = async |ttl_ms| {
+        let mut body = append(&tenant, RequestId::random(), "second;");
+        if let Body::Command(command) = &mut body {
+            command.ops[0].ttl_ms = Some(ttl_ms);
+        }
+        client.call(tenant.group, body, SOON).await.expect("the leader serves");
+    };
+    expire_in(3_600_000).await;
+    wait_until_asleep(&ranch, leader, tenant.group).await;
+    expire_in(1_000).await;
+    let is_gone =
+        async || ranch.status(leader, tenant.group).await.is_some_and(|it| it.scrolls == 0);
+    wait_until(SOON, is_gone, || "the scroll does not expire".into()).await;
     ranch.stop().await;
 }
 

@@ -135,6 +135,24 @@ fn long_first_lines_are_cut_between_characters() {
 }
 
 #[test]
+fn a_deadline_follows_the_header_in_every_form() {
+    let header = ScrollHeader { expires_ms: 0x0102, ..described("hi") };
+    let mut row = Vec::new();
+    encode_body_row(&header, b"hi", &mut row);
+    let plain = body_row("hi");
+    let deadline = [0, 0, 0, 0, 0, 0, 1, 2];
+    assert_eq!(row, [&[0x81][..], &plain[1..HEADER_BYTES], &deadline, b"hi"].concat());
+    assert_eq!(decode_body_row(&row), Ok(BodyRow::Whole(header, b"hi")));
+    assert_eq!(decode_body_row(&row[..50]), Err(ValueError::Truncated { found: 50 }));
+    for (since, length) in [(7, 5_000), (0, 2 << 20), (7, 2 << 20)] {
+        let (header, rows) =
+            (ScrollHeader { length, ..header }, TextRows { since, written: length });
+        encode_manifest(&header, rows, &mut row);
+        assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, rows)));
+    }
+}
+
+#[test]
 fn an_unknown_version_is_named() {
     for decode in [
         |row: &[u8]| decode_header_row(row).map(|row| row.header),

@@ -11,6 +11,7 @@ mod batch;
 mod connections;
 mod console;
 mod delta;
+mod expiry;
 mod explorer;
 mod failover;
 mod fuzz;

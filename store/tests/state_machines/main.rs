@@ -9,6 +9,7 @@ mod calls;
 mod changes;
 mod cluster_versions;
 mod crash;
+mod expiry;
 mod feed;
 mod garbage;
 mod hash;

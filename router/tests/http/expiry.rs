@@ -1,0 +1,142 @@
+//! `ttl_s`, `touch`, and the time left in responses.
+
+use http::Method;
+use serde_json::json;
+
+use crate::support::client::Reply;
+use crate::support::{READER, Router, WILL};
+
+const DAY: u64 = 86_400;
+
+/// The days until a scroll expires, so that the speed of the test does not matter.
+fn days(seconds: Option<u64>) -> Option<u64> {
+    seconds.map(|seconds| seconds.div_ceil(DAY))
+}
+
+fn days_left(reply: &Reply) -> Option<u64> {
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    days(reply.headers.get("x-ranch-ttl").map(|value| value.to_str().unwrap().parse().unwrap()))
+}
+
+#[tokio::test]
+async fn every_write_sets_keeps_or_removes_the_expiry() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    for (target, expected) in [
+        ("write/a?ttl_s=86400", Some(1)),
+        ("insert?c=a", Some(1)),
+        ("insert?c=a&ttl_s=172800", Some(2)),
+        ("update?c=a&keep_ttl=true", Some(2)),
+        ("update?c=a", None),
+        ("restore/a?at=1&ttl_s=259200", Some(3)),
+        ("touch/a?ttl_s=0", None),
+        ("touch/a?ttl_s=315360000", Some(3_650)),
+    ] {
+        let written = client.post(&format!("/api/v2/{target}"), "hay").await;
+        assert_eq!(days_left(&written), expected, "{target}");
+        for read in ["/api/v2/read/a", "/api/v2/select?c=a", "/api/v2/read/a?consistency=stale"] {
+            assert_eq!(days_left(&client.get(read).await), expected, "{target}, {read}");
+        }
+        let list = client.with("accept", "application/json").get("/api/v2/list").await.json();
+        assert_eq!(days(list["results"][0]["ttl_s"].as_u64()), expected, "{target}");
+        let line = client.get("/api/v2/list?long=true").await;
+        let column = line.text().trim_end().split('\t').nth(4).map(|text| text.parse().unwrap());
+        assert_eq!(days(column), expected, "{target}");
+    }
+}
+
+#[tokio::test]
+async fn touch_keeps_the_revision_and_respects_conditions() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    let (touch, keyed) = ("/api/v2/touch/a?ttl_s=86400", client.with("idempotency-key", "k"));
+    assert_eq!(client.post(touch, "").await.status, 404);
+    for _ in 0..2 {
+        assert_eq!(days_left(&keyed.post("/api/v2/write/a?ttl_s=172800", "hay").await), Some(2));
+    }
+    assert_eq!(keyed.post("/api/v2/write/a?ttl_s=5", "hay").await.status, 422);
+    assert_eq!(client.with("if-match", "\"2\"").post(touch, "").await.status, 412);
+    assert_eq!(router.client(READER).post(touch, "").await.status, 403);
+    assert_eq!(client.get(touch).await.status, 405);
+    let touched = client.with("if-match", "\"1\"").post(touch, "").await;
+    touched.is(200, "Expires in 86400 s");
+    assert_eq!(touched.header("x-ranch-revision"), "1");
+}
+
+#[tokio::test]
+async fn batches_set_and_show_the_expiry() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    let ops = json!({"ops": [
+        {"op": "write", "c": "a", "text": "x", "ttl_s": 60},
+        {"op": "append", "c": "b", "text": "x", "ttl_s": DAY},
+        {"op": "touch", "c": "a", "ttl_s": 2 * DAY},
+        {"op": "touch", "c": "missing", "ttl_s": 60},
+        {"op": "read", "c": "a"},
+    ]});
+    let results = client.post("/api/v2/batch", ops.to_string()).await.json();
+    let of =
+        |name: &str| (0..5).map(|at| results["results"][at][name].as_u64()).collect::<Vec<_>>();
+    assert_eq!(of("status"), [200, 200, 200, 404, 200].map(Some));
+    assert_eq!(of("ttl_s"), [Some(60), Some(DAY), Some(2 * DAY), None, Some(2 * DAY)]);
+    let read = client.post("/api/v2/batch", r#"{"ops":[{"op":"read","c":"b"}]}"#).await.json();
+    assert_eq!(days(read["results"][0]["ttl_s"].as_u64()), Some(1));
+
+    // Large texts are staged in parts.
+    let large = client.send(Method::PUT, "/api/v2/write/c?ttl_s=86400", "x".repeat(3 << 20)).await;
+    assert_eq!(days_left(&large), Some(1));
+    assert_eq!(days_left(&client.post("/api/v2/touch/c?ttl_s=172800", "").await), Some(2));
+    let read = client.get("/api/v2/read/c").await;
+    assert_eq!((days_left(&read), read.body.len()), (Some(2), 3 << 20));
+}
+
+#[tokio::test]
+async fn an_invalid_ttl_is_named_and_changes_nothing() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    client.post("/api/v2/write/a", "hay").await.is(200, "Updated 3 bytes");
+    let mut replies = Vec::new();
+    for ttl in ["-1", "315360001", "18446744073709551615", "99999999999999999999", "1.5", "1h", ""]
+    {
+        for target in ["write/a?", "insert?c=a&", "touch/a?", "restore/a?at=1&"] {
+            replies.push(client.post(&format!("/api/v2/{target}ttl_s={ttl}"), "oats").await);
+        }
+    }
+    replies.push(client.post("/api/v2/touch/a", "").await);
+    replies.push(client.post("/api/v2/write/a?ttl_s=5&keep_ttl=true", "oats").await);
+    replies.push(client.delete("/api/v2/delete/a?ttl_s=5").await);
+    for op in [
+        json!({"op": "write", "c": "a", "text": "oats", "ttl_s": -1}),
+        json!({"op": "write", "c": "a", "text": "oats", "ttl_s": u64::MAX}),
+        json!({"op": "append", "c": "a", "text": "oats", "ttl_s": "5"}),
+        json!({"op": "touch", "c": "a"}),
+        json!({"op": "delete", "c": "a", "ttl_s": 5}),
+    ] {
+        replies.push(client.post("/api/v2/batch", json!({"ops": [op]}).to_string()).await);
+    }
+    for reply in replies {
+        assert!(reply.status == 400 && reply.text().contains("ttl_s"), "{}", reply.text());
+    }
+    let read = client.get("/api/v2/read/a").await;
+    assert_eq!((read.text(), read.header("etag"), days_left(&read)), ("hay", "\"1\"", None));
+}
+
+#[tokio::test]
+async fn agents_make_claims_that_expire() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    for (name, mut arguments) in [
+        ("write_scroll", json!({"text": "anna", "if_revision": 0, "ttl_s": DAY})),
+        ("append_scroll", json!({"text": " works"})),
+        ("edit_scroll", json!({"old_text": "works", "new_text": "tests"})),
+        ("read_scroll", json!({})),
+    ] {
+        arguments["coordinate"] = "claims/7".into();
+        let params = json!({"name": name, "arguments": arguments});
+        let body = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
+        let reply = client.post("/mcp", body.to_string()).await.json();
+        let text = reply["result"]["content"][0]["text"].as_str().unwrap();
+        let properties: serde_json::Value = serde_json::from_str(text).unwrap();
+        assert_eq!(days(properties["ttl_s"].as_u64()), Some(1), "{name}");
+    }
+}
