@@ -12,6 +12,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
     config.boxed(".ranch.v1.Command.move_step");
+    // Rare and large, in messages that every write has.
+    config.boxed(".ranch.v1.Command.range").boxed(".ranch.v1.CommandResult.range");
     // Rare, and too large for every operation and change.
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     // Contains a secret. `join_token` implements `Debug` for it.

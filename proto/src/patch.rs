@@ -24,6 +24,7 @@ impl PatchTenant {
                 Field::FromFile => tenant.from_file = values.from_file,
                 Field::Language => tenant.language.clone_from(&values.language),
                 Field::Weight => tenant.weight = values.weight,
+                Field::History => tenant.history_s = values.history_s,
                 Field::Unspecified => return false,
             }
         }

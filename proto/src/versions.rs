@@ -84,6 +84,9 @@ pub enum Feature {
     Wildcards,
     /// Keys can be limited to a scope.
     Scopes,
+    /// Shards move, copy, delete and restore many scrolls, read a tenant as it was, and erase
+    /// earlier versions. Tenants have their own retention.
+    Ranges,
     /// Tenants have weights.
     TenantWeights,
     /// Tenants move between shards, and the numbers of shards and replicas can be changed.
@@ -120,6 +123,7 @@ impl Feature {
             | Self::Questions
             | Self::Wildcards
             | Self::Scopes
+            | Self::Ranges
             | Self::TenantWeights
             | Self::TenantMoves
             | Self::PagedReplies

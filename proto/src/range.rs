@@ -1,0 +1,215 @@
+//! Operations on many scrolls at once: their limits, and the addresses that moves and copies give.
+//!
+//! A move replaces the beginning of printed coordinates. Unlike a pattern, that beginning is
+//! literal, and it has one reading: `1.1` does not select paths, and `*` is a character.
+
+use std::fmt;
+
+use crate::coordinate::{self, Coordinate};
+use crate::pattern::{Pattern, PatternError};
+use crate::schema::range_progress::State;
+use crate::schema::{Difference, RangeCounts, RangeProgress};
+
+/// Maximum scrolls that an operation changes atomically.
+pub const ATOMIC_SCROLLS_MAX: u32 = 10_000;
+/// Maximum changes that a dry run lists.
+pub const PREVIEW_SCROLLS_MAX: usize = 100;
+
+/// The beginning of printed coordinates, in whole words or components.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prefix {
+    /// Without a separator at the end. Empty for a whole phext.
+    text: String,
+    /// Whether it ends with a slash, and so excludes the scroll at `text`.
+    is_folder: bool,
+}
+
+impl Prefix {
+    /// Parses a scroll's address, a folder, or the first components of coordinates. An empty text,
+    /// `/` and `*` stand for a whole phext.
+    ///
+    /// # Errors
+    /// If no coordinate can begin with the text.
+    pub fn parse(given: &str) -> Result<Self, PatternError> {
+        if matches!(given, "" | "/" | "*") {
+            return Ok(Self { text: String::new(), is_folder: given == "/" });
+        }
+        let folder = given.strip_suffix("/*").or_else(|| given.strip_suffix('/'));
+        let text = folder.unwrap_or(given);
+        let text = match Coordinate::parse(text) {
+            Ok(coordinate) if folder.is_none() => coordinate.to_string(),
+            _ => coordinate::normalized_path(text).into_owned(),
+        };
+        let is_wildcard = coordinate::looks_numeric(&text) && text.contains('*');
+        let prefix = Self { text, is_folder: folder.is_some() };
+        if is_wildcard || coordinate::check_path(&prefix.text).is_err() || prefix.pattern().is_err()
+        {
+            return Err(PatternError::new(given));
+        }
+        Ok(prefix)
+    }
+
+    /// A pattern whose ranges of keys include all coordinates with this prefix.
+    ///
+    /// # Errors
+    /// Never for a prefix that [`Prefix::parse`] has returned.
+    pub fn pattern(&self) -> Result<Pattern, PatternError> {
+        if self.text.is_empty() { Ok(Pattern::ALL) } else { Pattern::parse(&self.to_string()) }
+    }
+
+    /// What follows the prefix in a coordinate, with its separator; `None` without this prefix.
+    #[must_use]
+    pub fn strip_from(&self, at: &Coordinate) -> Option<String> {
+        let printed = at.to_string();
+        if self.text.is_empty() {
+            return Some(format!("/{printed}"));
+        }
+        let rest = printed.strip_prefix(&self.text)?;
+        let is_whole = match rest.bytes().next() {
+            Some(b'/') => true,
+            Some(b'.') => !self.is_folder && at.path().is_none(),
+            Some(_) => false,
+            None => !self.is_folder,
+        };
+        is_whole.then(|| rest.to_owned())
+    }
+
+    /// The prefix that takes the place of `from`. As with `mv`, a folder receives a source that
+    /// does not end with a slash under its last word.
+    #[must_use]
+    pub fn as_target_of(&self, from: &Self) -> Self {
+        let name = from.text.rsplit('/').next().unwrap_or_default();
+        let keeps_name = self.is_folder && !from.is_folder && !name.is_empty();
+        let text = match (keeps_name, self.text.as_str()) {
+            (true, "") => name.to_owned(),
+            (true, folder) => format!("{folder}/{name}"),
+            (false, text) => text.to_owned(),
+        };
+        Self { is_folder: from.is_folder && !text.is_empty(), text }
+    }
+
+    /// Whether everything that begins with this prefix also begins with `other`.
+    #[must_use]
+    pub fn is_within(&self, other: &Self) -> bool {
+        let rest = self.text.strip_prefix(&other.text);
+        other.text.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// The new address of `source`, given its `rest` after the old prefix. `None` if that is not a
+    /// coordinate of the same kind. Different rests never get the same address.
+    #[must_use]
+    pub fn target(&self, source: &Coordinate, rest: &str) -> Option<Coordinate> {
+        let text = match self.text.as_str() {
+            "" => rest.strip_prefix('/')?.to_owned(),
+            prefix => format!("{prefix}{rest}"),
+        };
+        if text == source.to_string() {
+            return Some(source.clone());
+        }
+        let target = Coordinate::parse(&text).ok().filter(|target| target.to_string() == text)?;
+        (rest.is_empty() || target.path().is_some() == source.path().is_some()).then_some(target)
+    }
+}
+
+impl fmt::Display for Prefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.text, if self.is_folder { "/" } else { "" })
+    }
+}
+
+impl RangeCounts {
+    #[must_use]
+    pub fn scrolls(&self) -> u64 {
+        self.created + self.replaced + self.deleted
+    }
+
+    /// Counts the change of a scroll, given its lengths before and after.
+    pub fn add(&mut self, before: Option<u64>, after: Option<u64>) {
+        match (before, after) {
+            (None, _) => self.created += 1,
+            (_, None) => self.deleted += 1,
+            _ => self.replaced += 1,
+        }
+        self.bytes += after.or(before).unwrap_or(0);
+    }
+}
+
+impl RangeProgress {
+    /// Whether the operation needs a further step.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        matches!(self.state(), State::Checking | State::Deleting | State::Changing)
+    }
+}
+
+impl Difference {
+    /// What happens to the scroll, as the API names it.
+    #[must_use]
+    pub fn change(&self) -> &'static str {
+        match (self.before, self.after) {
+            (None, _) => "created",
+            (_, None) => "deleted",
+            _ => "replaced",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The address that a move gives a scroll: `-` if it stays, `!` if it has no valid one.
+    fn moved(from: &str, to: &str, at: &str) -> String {
+        let from = Prefix::parse(from).unwrap();
+        let to = Prefix::parse(to).unwrap().as_target_of(&from);
+        for prefix in [&from, &to] {
+            assert_eq!(Prefix::parse(&prefix.to_string()).as_ref(), Ok(prefix));
+        }
+        let at = Coordinate::parse(at).unwrap();
+        let Some(rest) = from.strip_from(&at) else { return "-".to_owned() };
+        let key = at.to_key();
+        let ranges = from.pattern().unwrap().key_ranges();
+        assert!(
+            ranges.iter().any(|(low, high)| *low <= key && high.as_ref().is_none_or(|h| key < *h))
+        );
+        to.target(&at, &rest).map_or_else(|| "!".to_owned(), |target| target.to_string())
+    }
+
+    #[test]
+    fn a_move_replaces_whole_words_and_components() {
+        for (from, to, at, expected) in [
+            ("notes/a", "old/b", "notes/a", "old/b"),
+            ("notes/a", "old/b", "notes/a/x.md", "old/b/x.md"),
+            ("notes/a", "old/b", "notes/a.md", "-"),
+            ("notes/a", "old/b", "notes/ab", "-"),
+            ("notes/a/", "old", "notes/a", "-"),
+            ("/notes/*", "old/", "notes/07/a b.md", "old/07/a b.md"),
+            ("notes/a.md", "old/", "notes/a.md", "old/a.md"),
+            ("notes/a.md", "/", "notes/a.md", "a.md"),
+            ("notes/", "/", "notes/x/y", "x/y"),
+            ("notes/", "/", "notes/2.1", "!"),
+            ("a*", "b", "ax/y", "-"),
+            ("a*", "b", "a*/y", "b/y"),
+            ("2026/", "2027/", "2026/jan.md", "2027/jan.md"),
+            ("", "", "1.2.3/1.1.1/1.1.1", "1.2.3/1.1.1/1.1.1"),
+            ("", "old/", "a/b", "old/a/b"),
+            ("2.1", "7.7", "2.1.3/1.1.1/1.1.9", "7.7.3/1.1.1/1.1.9"),
+            ("2.1", "7.7", "2.11.3/1.1.1/1.1.9", "-"),
+            ("2.1", "7", "2.1.3/1.1.1/1.1.9", "!"),
+            ("2.1", "old", "2.1.3/1.1.1/1.1.9", "!"),
+            ("1.1", "2.2", "notes/todo", "-"),
+            ("1.1.1/2", "3.3.3/4", "1.1.1/2.5.5/1.1.1", "3.3.3/4.5.5/1.1.1"),
+            ("1.1.1;1.1.1;1.1.02", "notes/x", "1.1.1/1.1.1/1.1.2", "notes/x"),
+            ("agent.1.1", "bot.1.1", "agent.1.1/notes.x.1/1.1.1", "bot.1.1/notes.x.1/1.1.1"),
+        ] {
+            assert_eq!(moved(from, to, at), expected, "{at} from {from:?} to {to:?}");
+        }
+    }
+
+    #[test]
+    fn malformed_prefixes_are_rejected() {
+        for text in ["a//b", "a/../b", "//", "1.*.3", "a\u{1}"] {
+            assert!(Prefix::parse(text).is_err(), "{text:?}");
+        }
+    }
+}
