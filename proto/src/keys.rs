@@ -27,7 +27,7 @@ pub use log::{
     read_log,
 };
 pub use read::{
-    ScrollKey, coordinate_part, last_number, read_calls, read_erasure, read_expiry, read_head,
+    ScrollKey, coordinate_part, last_number, read_calls, read_copy, read_erasure, read_expiry, read_head,
     read_index, read_meta_record, read_phext, read_scroll, read_upload, read_usage, scroll_part,
     split_scroll_part,
 };
@@ -69,6 +69,8 @@ pub enum Kind {
     ExpiryQueue = 0x28,
     /// The clock by which a tenant's scrolls expire. Rest: `tenant 0x00`.
     ExpiryClock = 0x29,
+    /// A long text that is being copied for a move, copy or restore. Rest: `tenant 0x00 text u64`.
+    Copy = 0x2A,
     /// Request ids of one log entry. Rest: `index u64`.
     Dedup = 0x30,
     /// The result of a command with an idempotency key. Rest: `tenant 0x00 key[16]`.
@@ -149,7 +151,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 25] = [
+    const ALL: [Self; 26] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -163,6 +165,7 @@ impl Kind {
         Self::AppendedChunk,
         Self::ExpiryQueue,
         Self::ExpiryClock,
+        Self::Copy,
         Self::Dedup,
         Self::Idempotent,
         Self::IdempotentExpiry,
@@ -200,6 +203,7 @@ impl Kind {
             | Self::AppendedChunk
             | Self::ExpiryQueue
             | Self::ExpiryClock
+            | Self::Copy
             | Self::Idempotent
             | Self::Upload
             | Self::Staged => Owner::Tenant,
@@ -377,6 +381,12 @@ pub fn journal_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, page: u64) 
 #[must_use]
 pub fn journal(group: GroupId, tenant: &str, page: u64) -> Vec<u8> {
     built(|key| journal_into(key, group, tenant, page))
+}
+
+/// Key of the copy of a text, which has this number within the tenant.
+#[must_use]
+pub fn copy(group: GroupId, tenant: &str, text: u64) -> Vec<u8> {
+    built(|key| numbered(key, group, Kind::Copy, tenant, text))
 }
 
 /// Key of a deletion, by its number within the tenant.

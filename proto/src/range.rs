@@ -9,11 +9,18 @@ use crate::coordinate::{self, Coordinate};
 use crate::pattern::{Pattern, PatternError};
 use crate::schema::range_progress::State;
 use crate::schema::{Difference, RangeCounts, RangeProgress};
+use crate::value::INLINE_MAX;
 
 /// Maximum scrolls that an operation changes atomically.
 pub const ATOMIC_SCROLLS_MAX: u32 = 10_000;
 /// Maximum changes that a dry run lists.
 pub const PREVIEW_SCROLLS_MAX: usize = 100;
+
+/// Bytes of long texts that a step with this limit of scrolls copies.
+#[must_use]
+pub fn step_copy_bytes(limit: u32) -> u64 {
+    (u64::from(limit) * INLINE_MAX).min(4 << 20)
+}
 
 /// The beginning of printed coordinates, in whole words or components.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -138,7 +145,7 @@ impl RangeProgress {
     /// Whether the operation needs a further step.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        matches!(self.state(), State::Checking | State::Deleting | State::Changing)
+        matches!(self.state(), State::Checking | State::Copying | State::Deleting | State::Changing)
     }
 }
 

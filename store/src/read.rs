@@ -5,6 +5,7 @@ pub(crate) mod changes;
 pub(crate) mod expired_history;
 pub(crate) mod expiry;
 pub(crate) mod export;
+pub(crate) mod past;
 pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod scroll_counts;

@@ -37,6 +37,7 @@ mod moving;
 mod outcome;
 mod quota;
 mod recovery;
+mod range;
 mod scroll_executor;
 mod staging;
 
@@ -78,6 +79,7 @@ use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup};
 pub(crate) use moving::digest_after;
 pub use moving::moving_error;
 use outcome::Outcome;
+pub(crate) use range::copies::CopyRow;
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
 use staging::Staging;
@@ -182,8 +184,11 @@ impl ShardMachine {
             return Ok(CommandResult::default());
         }
         if command.expire_history {
-            if is_tenant_id(&command.tenant) {
-                self.executor.expire_history(&command.tenant, time.expiry, batch)?;
+            if is_tenant_id(&command.tenant) && command.range.is_some() {
+                self.drop_abandoned_copies(&command.tenant, time.stamp_ms, batch)?;
+            } else if is_tenant_id(&command.tenant) {
+                let expiry = time.expiry.keeping(command.history_ms);
+                self.executor.expire_history(&command.tenant, expiry, batch)?;
             }
             return Ok(CommandResult::default());
         }
@@ -217,6 +222,9 @@ impl ShardMachine {
             // A command without operations needs a result that tells its router, too.
             let no_ops = command.ops.is_empty();
             return Ok(if no_ops { single_status(status) } else { refuse(command, status) });
+        }
+        if let Some(op) = &command.range {
+            return self.run_range(command, op, id, time, batch);
         }
         if let Some(commit) = &command.commit {
             return self.run_staged(command, id, commit, time, batch);
@@ -319,6 +327,7 @@ impl ShardMachine {
         whole.generation = command.generation;
         whole.restoring = command.restoring;
         whole.drop_history = command.drop_history;
+        whole.history_ms = command.history_ms;
         self.run(&whole, id, time, batch)
     }
 
@@ -494,8 +503,13 @@ impl Machine for ShardMachine {
             }
         }
         let mut results = Vec::with_capacity(entry.commands.len());
+        let first_range = entry.commands.iter().find(|command| command.range.is_some());
+        if first_range.is_some() {
+            batch.close();
+        }
         for command in &entry.commands {
-            let result = self.apply_command(command, time, batch)?;
+            let must_wait = first_range.is_some_and(|first| range::must_wait(command, first));
+            let result = if must_wait { postponed() } else { self.apply_command(command, time, batch)? };
             results.push(CommandResult { index, ..result });
         }
         self.dedup.end_entry(index, stamp_ms, batch);
@@ -503,11 +517,14 @@ impl Machine for ShardMachine {
         Ok(ApplyResult::Commands(results))
     }
 
-    /// A batch holds scrolls in the form of one cluster version.
+    /// A batch holds scrolls in the form of one cluster version, and a range is read from the
+    /// database.
     fn begins_batch(&self, payload: &Bytes) -> bool {
-        !self.clock.has_history_clock()
-            && EntryVersion::decode(&payload[..])
-                .is_ok_and(|entry| entry.version >= Feature::TextRows.since())
+        if self.clock.has_history_clock() {
+            return range::has_range(payload);
+        }
+        EntryVersion::decode(&payload[..])
+            .is_ok_and(|entry| entry.version >= Feature::TextRows.since())
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
@@ -586,7 +603,7 @@ pub fn is_postponed(result: &CommandResult) -> bool {
 
 /// Refuses all operations of a command.
 fn refuse(command: &Command, status: OpStatus) -> CommandResult {
-    if command.stage.is_some() || command.commit.is_some() {
+    if command.stage.is_some() || command.commit.is_some() || command.range.is_some() {
         return single_status(status);
     }
     let refused = OpResult { status: status.into(), ..OpResult::default() };

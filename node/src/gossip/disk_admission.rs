@@ -208,7 +208,10 @@ pub(crate) fn frees_space(command: &Command) -> bool {
         _ => false,
     };
     let is_staged = command.stage.is_some() || command.commit.is_some();
-    purges || (!is_staged && !command.ops.is_empty() && command.ops.iter().all(removes))
+    let clears = command.range.as_ref().is_some_and(|range| {
+        matches!(range.kind(), range_op::Kind::Delete | range_op::Kind::EraseHistory)
+    });
+    purges || clears || (!is_staged && !command.ops.is_empty() && command.ops.iter().all(removes))
 }
 
 /// Whether the meta group accepts a command while disks are full: everything except commands that

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::versions::Feature;
-use ranch_proto::{GroupId, ShardError, ticker};
+use ranch_proto::{Directory, GroupId, ShardError, ticker};
 use ranch_raft::ShardGroup;
 
 use crate::calls::now_ms;
@@ -16,28 +16,59 @@ use crate::replicas::Replicas;
 
 /// Time between two rounds. A shard gets further commands in each round until nothing is due.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time on the wall clock after which a shard without expired versions is checked again.
+/// Time on the wall clock after which a shard without expired versions is checked again,
+/// unless one of its tenants has a shorter retention.
 const RECHECK_MS: u64 = 10 * 60_000;
+
+/// The retentions that differ from the default, in milliseconds.
+#[derive(Default)]
+struct Retentions {
+    /// The epoch of the directory that they come from.
+    epoch: u64,
+    by_tenant: Arc<HashMap<String, u64>>,
+    /// The shortest one on each shard, but at most [`RECHECK_MS`].
+    shortest_ms: HashMap<GroupId, u64>,
+}
+
+impl Retentions {
+    fn update(&mut self, directory: &Directory) {
+        if directory.epoch == self.epoch {
+            return;
+        }
+        let (mut by_tenant, mut shortest_ms) = (HashMap::new(), HashMap::new());
+        for tenant in directory.tenants.values() {
+            if let Some(history_ms) = tenant.history_ms() {
+                by_tenant.insert(tenant.id.clone(), history_ms);
+                let shortest = shortest_ms.entry(GroupId(tenant.shard)).or_insert(RECHECK_MS);
+                *shortest = history_ms.min(*shortest);
+            }
+        }
+        *self = Self { epoch: directory.epoch, by_tenant: Arc::new(by_tenant), shortest_ms };
+    }
+}
 
 /// Checks the shards that this node leads, until it is dropped.
 pub(crate) async fn run(replicas: Arc<Replicas>) {
     let mut checked_ms: HashMap<GroupId, u64> = HashMap::new();
+    let mut retentions = Retentions::default();
     let mut tick = ticker(INTERVAL);
     loop {
         tick.tick().await;
         if !replicas.context.feed.version().allows(Feature::TextRows) {
             continue;
         }
+        retentions.update(&replicas.context.feed.directory().read());
         for shard in replicas.shards() {
             let (group, now_ms) = (shard.core().group(), now_ms());
+            let recheck_ms = retentions.shortest_ms.get(&group).copied().unwrap_or(RECHECK_MS);
             if !shard.core().is_leader()
-                || shard.reader().history_bytes() == 0
-                || checked_ms.get(&group).is_some_and(|at| at.abs_diff(now_ms) < RECHECK_MS)
+                || shard.reader().history_bytes() + shard.reader().bytes() == 0
+                || checked_ms.get(&group).is_some_and(|at| at.abs_diff(now_ms) < recheck_ms)
                 || replicas.admission.admit(group, || false).is_err()
             {
                 continue;
             }
-            match expire(&shard, now_ms).await {
+            match expire(&shard, now_ms, Arc::clone(&retentions.by_tenant)).await {
                 Ok(0) => {
                     checked_ms.insert(group, now_ms);
                 }
@@ -49,9 +80,10 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
 }
 
 /// Proposes the commands that are due, one at a time. Returns their number.
-async fn expire(shard: &ShardGroup, now_ms: u64) -> Result<usize, ShardError> {
+async fn expire(shard: &ShardGroup, now_ms: u64, history_ms: Arc<HashMap<String, u64>>) -> Result<usize, ShardError> {
     let reader = shard.reader().clone();
-    let commands = tokio::task::spawn_blocking(move || reader.expiry_commands(now_ms))
+    let find = move || reader.expiry_commands(now_ms, |tenant| history_ms.get(tenant).copied());
+    let commands = tokio::task::spawn_blocking(find)
         .await
         .map_err(|error| ShardError::unavailable(error.to_string()))?
         .map_err(|error| ShardError::unavailable(error.to_string()))?;

@@ -324,6 +324,7 @@ impl RequestHandler {
         command.restoring = admission.restoring;
         command.arrived = Some(admission.arrived).filter(|arrived| *arrived > 0);
         command.superseded = admission.superseded;
+        command.history_ms = admission.history_ms;
         // A backup is restored completely, even if the limits are lower now.
         command.quota_bytes = admission.quota_bytes.filter(|_| !admission.restoring);
         let scroll_max = if admission.restoring { SCROLL_MAX } else { context.scroll_max_bytes };

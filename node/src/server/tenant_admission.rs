@@ -32,6 +32,7 @@ impl<'a> TenantRef<'a> {
 /// The current limits and generation of a tenant.
 pub(crate) struct TenantAdmission {
     pub(crate) quota_bytes: Option<u64>,
+    pub(crate) history_ms: Option<u64>,
     pub(crate) limits: CallLimits,
     /// The tenant's share of a busy node, relative to other tenants. At least 1.
     pub(crate) weight: u32,
@@ -105,6 +106,7 @@ pub(crate) fn admit(
         (false, true) => Err(ShardError::invalid("the tenant is being deleted permanently")),
         _ => Ok(TenantAdmission {
             quota_bytes: record.quota_bytes,
+            history_ms: record.history_ms(),
             limits: CallLimits::of(record),
             weight: record.effective_weight(),
             generation,

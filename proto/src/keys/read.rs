@@ -186,6 +186,11 @@ pub fn split_scroll_part(mut part: &[u8]) -> Result<(&str, &[u8]), KeyError> {
     Ok((phext, part))
 }
 
+/// The tenant in a key of [`Kind::Copy`].
+pub fn read_copy(key: &[u8]) -> Result<&str, KeyError> {
+    ended_text(&mut key.get(REST_AT..).unwrap_or_default(), "tenant")
+}
+
 /// The number that keys of [`Kind::Change`], [`Kind::Deletion`] and [`Kind::Version`] end with.
 ///
 /// # Errors

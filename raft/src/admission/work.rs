@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
+use ranch_proto::range::step_copy_bytes;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{Command, op};
 
@@ -17,6 +18,8 @@ const BYTES_PER_US: u64 = 64;
 const READ_BYTES: u64 = 4 << 10;
 /// Work of dropping expired versions of a tenant.
 const EXPIRY: Duration = Duration::from_millis(5);
+/// Minimum work of a step on many scrolls. No command follows it in its entry.
+const RANGE_MIN: Duration = Duration::from_millis(8);
 /// Maximum work of a small command, which never waits for a turn: 16 KiB, or 24 operations.
 pub(crate) const SMALL_MAX: Duration = Duration::from_micros(270);
 /// Maximum work of a light command: 128 KiB, or 200 operations. It takes turns with the heavier
@@ -43,6 +46,11 @@ pub(crate) fn of_command(command: &Command) -> Duration {
         let bytes = if commit.write.is_some() { 0 } else { commit.length };
         return of_write(commit.operations as usize, bytes);
     }
+    if let Some(range) = &command.range {
+        // A move changes two scrolls for each that it selects.
+        let work = of_write(2 * range.limit as usize, step_copy_bytes(range.limit));
+        return work.max(RANGE_MIN);
+    }
     if command.expire_history && !command.tenant.is_empty() {
         return EXPIRY;
     }
@@ -58,9 +66,9 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
         Kind::Scan(scan) => is_unlimited(scan.limit),
         Kind::Many(many) => many.scrolls.len() > SMALL_SCROLLS_MAX as usize,
         Kind::Changes(list) => list.wait_ms == 0 && is_unlimited(list.limit),
-        Kind::Part(_) | Kind::Counts(_) | Kind::Search(_) => true,
+        Kind::Part(_) | Kind::Counts(_) | Kind::Search(_) | Kind::Differences(_) => true,
         Kind::Version(get) => get.part > 0,
-        Kind::Get(_) | Kind::Usage(_) | Kind::Usages(_) | Kind::Phexts(_) | Kind::Versions(_) => {
+        Kind::Get(_) | Kind::Moment(_) | Kind::Usage(_) | Kind::Usages(_) | Kind::Phexts(_) | Kind::Versions(_) => {
             false
         }
     }

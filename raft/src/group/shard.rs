@@ -47,7 +47,8 @@ impl EntryCodec for ShardCodec {
 
     fn retry_id(command: &Command) -> Option<u128> {
         // Parts of a large command and internal commands have no operations.
-        dedup_id(command).filter(|_| !command.ops.is_empty()).map(|id| u128::from_be_bytes(id.0))
+        let has_effect = !command.ops.is_empty() || command.range.is_some();
+        dedup_id(command).filter(|_| has_effect).map(|id| u128::from_be_bytes(id.0))
     }
 
     fn tenant(command: &Command) -> &str {

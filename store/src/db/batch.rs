@@ -155,6 +155,11 @@ impl ApplyBatch {
         Ok(())
     }
 
+    /// Has the node erase from its files whatever the rows of a range contained before.
+    pub(crate) fn mark_for_erasure(&mut self, range: Bounds) {
+        self.removed.ranges.push(range);
+    }
+
     /// Counts the bytes of rows in deleted ranges.
     pub(crate) fn count_removed_bytes(&mut self, bytes: u64) {
         self.removed.bytes += bytes;

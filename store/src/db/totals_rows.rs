@@ -8,18 +8,22 @@
 //!              deletions u64 history_start u64 history_since_ms u64 history_bytes u64; used once
 //!              changes are recorded
 //!       | 0x05 … as 0x04, then names_after u64 name_bytes u64 peak_bytes u64
-//!              previous_peak_bytes u64 period_start_ms u64; used from cluster version 4 on
+//!              previous_peak_bytes u64 period_start_ms u64 history_start_ms u64
+//!              pinned_until_ms u64 copies u64; used from cluster version 4 on
 //! phext = 0x01 scrolls u64 storage_bytes u64
 //!       | 0x02 … the same, then revision u64 modified_ms u64; used once these are recorded
 //! ```
 //! Numbers are big-endian; the first byte is the version.
 
+use ranch_proto::retention::HISTORY_S_DEFAULT;
 use ranch_proto::schema::{PhextInfo, Usage};
 
 use crate::error::StateError;
 
-/// How long the history keeps a version after it was replaced.
-pub const HISTORY_MS: u64 = 7 * 24 * 3_600_000;
+/// How long the history keeps a version after it was replaced, unless its tenant has a setting.
+pub const HISTORY_MS: u64 = HISTORY_S_DEFAULT * 1_000;
+/// How long the history is kept after a step of a restore, so that the next step finds it.
+const PINNED_MS: u64 = 5 * 60_000;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_GENERATION: u8 = 2;
@@ -49,7 +53,8 @@ pub(crate) struct UsageRow {
     pub(crate) sizes: Option<SizeTotals>,
 }
 
-/// The size of a tenant's long names, and its largest recent size.
+/// The totals that cluster version 4 adds: the size of a tenant's long names, its largest recent
+/// size, and what reading and restoring its past need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SizeTotals {
     /// The names of scrolls with later revisions are counted. Earlier scrolls were stored without
@@ -61,6 +66,11 @@ pub(crate) struct SizeTotals {
     peak_bytes: u64,
     previous_peak_bytes: u64,
     period_start_ms: u64,
+    /// Time of the change [`ChangeTotals::history_start`]; 0 if it is unknown.
+    pub(crate) history_start_ms: u64,
+    pinned_until_ms: u64,
+    /// Number of long texts that moves, copies and restores have begun to copy.
+    pub(crate) copies: u64,
 }
 
 impl SizeTotals {
@@ -70,14 +80,27 @@ impl SizeTotals {
     }
 
     fn decode(numbers: &[u8]) -> Result<Self, StateError> {
-        let [names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms] =
-            decode_numbers(numbers, "usage")?;
-        Ok(Self { names_after, name_bytes, peak_bytes, previous_peak_bytes, period_start_ms })
+        let [names_after, name_bytes, peak_bytes, previous_peak_bytes, rest @ ..] =
+            decode_numbers::<8>(numbers, "usage")?;
+        let [period_start_ms, history_start_ms, pinned_until_ms, copies] = rest;
+        let sizes = Self { names_after, name_bytes, peak_bytes, ..Self::default() };
+        let sizes = Self { previous_peak_bytes, period_start_ms, ..sizes };
+        Ok(Self { history_start_ms, pinned_until_ms, copies, ..sizes })
+    }
+
+    pub(crate) fn pin(&mut self, now_ms: u64) {
+        self.pinned_until_ms = now_ms.saturating_add(PINNED_MS);
+    }
+
+    /// Whether a restore in progress needs the history. A clock that goes back does not extend this.
+    pub(crate) fn is_pinned(&self, now_ms: u64) -> bool {
+        (1..=2 * PINNED_MS).contains(&self.pinned_until_ms.saturating_sub(now_ms))
     }
 
     /// Records a size of the tenant, and returns its largest one in this period and the previous.
-    pub(crate) fn record_peak(&mut self, used_bytes: u64, now_ms: u64) -> u64 {
-        if now_ms.abs_diff(self.period_start_ms) >= HISTORY_MS {
+    /// The tenant keeps versions for `history_ms`.
+    pub(crate) fn record_peak(&mut self, used_bytes: u64, now_ms: u64, history_ms: u64) -> u64 {
+        if now_ms.abs_diff(self.period_start_ms) >= history_ms.max(HISTORY_MS) {
             self.previous_peak_bytes = std::mem::take(&mut self.peak_bytes);
             self.period_start_ms = now_ms;
         }
@@ -155,6 +178,9 @@ impl UsageRow {
                     sizes.peak_bytes,
                     sizes.previous_peak_bytes,
                     sizes.period_start_ms,
+                    sizes.history_start_ms,
+                    sizes.pinned_until_ms,
+                    sizes.copies,
                 ] {
                     row.extend_from_slice(&number.to_be_bytes());
                 }
@@ -213,6 +239,18 @@ impl UsageRow {
     /// The totals of the changes, also before the first one is recorded.
     pub(crate) fn change_totals(&self) -> ChangeTotals {
         self.changes.unwrap_or(ChangeTotals::starting_after(self.revision))
+    }
+
+    /// Whether the history has all versions that were current at this time or later.
+    pub(crate) fn history_covers(&self, time_ms: u64) -> bool {
+        let ChangeTotals { history_start, history_since_ms, .. } = self.change_totals();
+        let start_ms = match self.sizes.map_or(0, |sizes| sizes.history_start_ms) {
+            // Without a change in the history, it covers the time since the last write.
+            _ if history_since_ms == 0 => self.last_write_ms,
+            0 => history_since_ms,
+            start_ms => start_ms,
+        };
+        history_start == 0 || start_ms <= time_ms
     }
 
     /// The revision of the next change.

@@ -9,6 +9,8 @@ use crate::history::clock::Expiry;
 pub const HISTORY_QUOTA_DIVISOR: u64 = 10;
 /// Minimum budget of a tenant without a quota, in bytes.
 pub const HISTORY_BYTES_MIN: u64 = 64 << 20;
+/// Multiple of a tenant's quota or size that its history may take during a restore.
+const PINNED_FACTOR: u64 = 3;
 /// Changes whose versions one command may drop, beside two for each of its operations. It bounds
 /// the time that a command takes after the budget has shrunk.
 const DROPPED_MAX: usize = 1_024;
@@ -49,6 +51,14 @@ impl Budget {
             |quota| quota.saturating_sub(used_bytes).saturating_add(quota / HISTORY_QUOTA_DIVISOR),
         );
         Self::of_command(command, bytes, expiry, false)
+    }
+
+    /// The budget while a restore takes several steps. The restored scrolls and the versions that
+    /// they replace must not displace those that later steps need.
+    pub(crate) fn pinned(command: &Command, peak_bytes: u64, expiry: Expiry) -> Self {
+        let bytes = command.quota_bytes.unwrap_or(0).max(peak_bytes).max(HISTORY_BYTES_MIN);
+        let expiry = expiry.keeping(Some(u64::MAX));
+        Self::of_command(command, bytes.saturating_mul(PINNED_FACTOR), expiry, false)
     }
 
     /// The budget before cluster version 4.

@@ -10,6 +10,7 @@
 //!          | 0x03 modified_ms u64 length u32 until u64             the next text begins with it
 //!          | 0x04 modified_ms u64 length u32 until u64             in the journal, at `until`
 //!          | 0x05 modified_ms u64 length u32 until u64 rows        in parts and chunks
+//!          | 0x06 modified_ms u64 length u32 until u64             erased
 //! rows     = since u64 written u32
 //! scroll   = phext 0x00 coordinate                                 as in keys
 //! ```
@@ -20,7 +21,7 @@
 //! in parts. Each row has the first form that can express it.
 
 use prost::Message as _;
-use ranch_proto::schema::{Cause, ChangeDetails, Command, Op};
+use ranch_proto::schema::{ChangeDetails, Command, Op};
 use ranch_proto::value::{TextRows, WHOLE_MAX};
 
 use crate::error::StateError;
@@ -37,6 +38,7 @@ const IN_PARTS: u8 = 2;
 const BEGINNING: u8 = 3;
 const IN_JOURNAL: u8 = 4;
 const IN_CHUNKS: u8 = 5;
+const ERASED: u8 = 6;
 
 /// How a scroll changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,16 +105,17 @@ pub(crate) enum VersionText<'a> {
     Beginning,
     /// In the journal, with the change that ended the version.
     InJournal,
+    /// Nowhere, because the tenant has erased it.
+    Erased,
 }
 
 impl<'a> Details<'a> {
-    /// Encodes the details of the change that an operation makes.
-    pub(crate) fn encode(command: &Command, op: &Op) -> Vec<u8> {
-        if command.key_id.is_empty() && op.cause() == Cause::Unspecified && op.origin.is_none() {
-            return Vec::new();
-        }
+    /// Encodes the details of the change that an operation makes. The version that it ends had the
+    /// deadline `replaced_expires_ms`.
+    pub(crate) fn encode(command: &Command, op: &Op, replaced_expires_ms: u64) -> Vec<u8> {
         let (key_id, origin) = (command.key_id.clone(), op.origin.clone());
-        let encoded = ChangeDetails { cause: op.cause, key_id, origin }.encode_to_vec();
+        let encoded =
+            ChangeDetails { cause: op.cause, key_id, origin, replaced_expires_ms }.encode_to_vec();
         // Valid names are much shorter.
         if u16::try_from(encoded.len()).is_ok() { encoded } else { Vec::new() }
     }
@@ -244,6 +247,7 @@ impl VersionRow<'_> {
             VersionText::InParts(_) => IN_CHUNKS,
             VersionText::Beginning => BEGINNING,
             VersionText::InJournal => IN_JOURNAL,
+            VersionText::Erased => ERASED,
         });
         out.extend_from_slice(&self.modified_ms.to_be_bytes());
         out.extend_from_slice(&self.length.to_be_bytes());
@@ -254,7 +258,7 @@ impl VersionRow<'_> {
                 out.extend_from_slice(&rows.since.to_be_bytes());
             }
             VersionText::InParts(rows) => out.extend_from_slice(&rows.to_bytes()),
-            VersionText::Beginning | VersionText::InJournal => {}
+            VersionText::Beginning | VersionText::InJournal | VersionText::Erased => {}
         }
     }
 
@@ -277,6 +281,7 @@ impl VersionRow<'_> {
                 },
                 BEGINNING if rest.is_empty() => VersionText::Beginning,
                 IN_JOURNAL if rest.is_empty() => VersionText::InJournal,
+                ERASED if rest.is_empty() => VersionText::Erased,
                 _ => return None,
             };
             Some(VersionRow { modified_ms, length, until, text })
@@ -321,7 +326,7 @@ mod tests {
         assert_eq!(row, [&[0x81][..], &golden[1..22], &[0, 6], details.0, scroll].concat());
         assert_eq!(ChangeRow::decode(&row).unwrap(), ChangeRow { details, ..change });
         let decoded = details.decode().unwrap().unwrap();
-        assert_eq!((decoded.cause(), decoded.key_id.as_str()), (Cause::Expiry, "k1"));
+        assert_eq!((decoded.cause(), decoded.key_id.as_str()), (ranch_proto::schema::Cause::Expiry, "k1"));
         let rows = TextRows { since: 6, written: 2 };
         let rows_bytes = [&eight(6)[..], &[0, 0, 0, 2]].concat();
         for (rows, form, rest) in [(None, 2, &[][..]), (Some(rows), 3, &rows_bytes)] {
@@ -350,6 +355,7 @@ mod tests {
             (VersionText::InParts(rows), 5, &rows_bytes),
             (VersionText::Beginning, 3, b""),
             (VersionText::InJournal, 4, b""),
+            (VersionText::Erased, 6, b""),
         ] {
             let version = VersionRow { modified_ms: 1, length: 3, until: 2, text };
             version.encode(&mut row);

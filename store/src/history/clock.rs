@@ -7,7 +7,7 @@
 
 use crate::db::totals_rows::HISTORY_MS;
 
-/// Time after which expired versions are dropped, so that most writes drop none.
+/// Maximum time after which expired versions are dropped, so that most writes drop none.
 const SLACK_MS: u64 = 3_600_000;
 /// Maximum time between two entries that is not a jump. A jump ages versions by this much.
 pub const CLOCK_JUMP_MS: u64 = 25 * 3_600_000;
@@ -28,6 +28,8 @@ pub(crate) struct Expiry {
     pub(crate) now_ms: u64,
     /// Later stamps are from a clock that was ahead, and was corrected [`HISTORY_MS`] ago or more.
     future_ms: u64,
+    /// How long versions are kept.
+    pub(crate) history_ms: u64,
 }
 
 impl HistoryClock {
@@ -53,23 +55,30 @@ impl HistoryClock {
 
     pub(crate) fn expiry(self) -> Expiry {
         let margin = if self.unsettled_ms == 0 { CLOCK_JUMP_MS } else { u64::MAX };
-        Expiry { now_ms: self.now_ms, future_ms: self.now_ms.saturating_add(margin) }
+        let future_ms = self.now_ms.saturating_add(margin);
+        Expiry { now_ms: self.now_ms, future_ms, history_ms: HISTORY_MS }
     }
 }
 
 impl Expiry {
     /// Before cluster version 4, versions expire by the age of the shard.
     pub(crate) const fn by_age(age_ms: u64) -> Self {
-        Self { now_ms: age_ms, future_ms: u64::MAX }
+        Self { now_ms: age_ms, future_ms: u64::MAX, history_ms: HISTORY_MS }
+    }
+
+    /// The expiry for a tenant with this retention, or with the default.
+    pub(crate) fn keeping(self, history_ms: Option<u64>) -> Self {
+        Self { history_ms: history_ms.unwrap_or(HISTORY_MS), ..self }
     }
 
     pub(crate) fn has_expired(self, stamp_ms: u64) -> bool {
-        stamp_ms.saturating_add(HISTORY_MS) < self.now_ms || stamp_ms > self.future_ms
+        stamp_ms.saturating_add(self.history_ms) < self.now_ms || stamp_ms > self.future_ms
     }
 
     /// Whether to trim a history whose first change has this stamp, which is 0 without a change.
     pub(crate) fn is_due(self, stamp_ms: u64) -> bool {
-        let earlier = Self { now_ms: self.now_ms.saturating_sub(SLACK_MS), ..self };
+        let slack_ms = (self.history_ms / 8).clamp(1_000, SLACK_MS);
+        let earlier = Self { now_ms: self.now_ms.saturating_sub(slack_ms), ..self };
         stamp_ms > 0 && earlier.has_expired(stamp_ms)
     }
 }

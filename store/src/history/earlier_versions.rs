@@ -30,10 +30,11 @@ pub(crate) enum TextPlace {
     Parts(TextRows),
     NextVersion,
     Journal,
+    Erased,
 }
 
 impl EarlierVersion {
-    fn from_row(key: &[u8], row: &[u8]) -> Result<Self, StateError> {
+    pub(super) fn from_row(key: &[u8], row: &[u8]) -> Result<Self, StateError> {
         let revision =
             keys::last_number(key).map_err(|source| StateError::Key { what: "version", source })?;
         let VersionRow { modified_ms, length, until, text } = VersionRow::decode(row)?;
@@ -42,6 +43,7 @@ impl EarlierVersion {
             VersionText::InParts(rows) => TextPlace::Parts(rows),
             VersionText::Beginning => TextPlace::NextVersion,
             VersionText::InJournal => TextPlace::Journal,
+            VersionText::Erased => TextPlace::Erased,
         };
         Ok(Self { revision, modified_ms, length, until, place })
     }
@@ -50,10 +52,10 @@ impl EarlierVersion {
 /// The earlier versions of one scroll.
 #[derive(Clone, Copy)]
 pub(crate) struct EarlierVersions<'a> {
-    view: &'a View<'a>,
-    changes: &'a ChangeLog<'a>,
+    pub(super) view: &'a View<'a>,
+    pub(super) changes: &'a ChangeLog<'a>,
     /// Key of the scroll's header or body.
-    scroll: &'a [u8],
+    pub(super) scroll: &'a [u8],
 }
 
 impl<'a> EarlierVersions<'a> {
@@ -79,6 +81,18 @@ impl<'a> EarlierVersions<'a> {
             Ok(false)
         })?;
         Ok(last)
+    }
+
+    /// The revision of the oldest version, which may be the current one.
+    pub(crate) fn first_revision(self) -> Result<Option<u64>, StateError> {
+        let mut first = self.chain_start(0)?;
+        if let Some(start) = first {
+            self.follow_chain(start, |version| {
+                first = Some(version.revision);
+                Ok(true)
+            })?;
+        }
+        Ok(first)
     }
 
     /// The one with this revision.

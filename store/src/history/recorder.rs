@@ -253,7 +253,7 @@ impl History {
 
     /// Drops the oldest versions of a tenant that is at this revision, until it is within its
     /// budget, or the budget allows no more for the current command. Returns the bytes of keys and
-    /// change rows that it has added to the batch.
+    /// change rows that it has added to the batch, and the time of the last dropped change.
     pub(crate) fn trim(
         &mut self,
         name: &str,
@@ -261,7 +261,7 @@ impl History {
         totals: &mut ChangeTotals,
         budget: Budget,
         batch: &mut ApplyBatch,
-    ) -> Result<usize, StateError> {
+    ) -> Result<(usize, Option<u64>), StateError> {
         let start = totals.journal_start();
         let mut trimming = Trimming {
             group: self.group,
@@ -269,6 +269,7 @@ impl History {
             budget,
             bytes_before: totals.history_bytes,
             dropped: 0,
+            last_ms: None,
             written_bytes: 0,
             totals,
             deleted_rows: Vec::new(),
@@ -282,13 +283,13 @@ impl History {
         while continues && let Some(record) = Record::take(&mut pending)? {
             continues = trimming.visit(record, Stored::InJournal)?;
         }
-        let written_bytes = trimming.written_bytes;
+        let trimmed = (trimming.written_bytes, trimming.last_ms);
         trimming.finish(batch);
         if continues {
             totals.history_since_ms = 0;
         }
         self.journal.remove(name, start, totals.history_start, &self.store, batch)?;
-        Ok(written_bytes)
+        Ok(trimmed)
     }
 }
 
@@ -326,6 +327,8 @@ struct Trimming<'a> {
     bytes_before: u64,
     /// Changes dropped so far.
     dropped: usize,
+    /// Time of the last of them.
+    last_ms: Option<u64>,
     /// Bytes of the keys and change rows that were collected so far.
     written_bytes: usize,
     totals: &'a mut ChangeTotals,
@@ -349,6 +352,7 @@ impl Trimming<'_> {
             return Ok(false);
         }
         self.dropped += 1;
+        self.last_ms = Some(row.stamp_ms);
         self.totals.history_start = record.revision;
         if row.replaced > 0 {
             if record.replaced_ms.is_none() {

@@ -1,5 +1,5 @@
 //! Finds the tenants whose earlier versions have expired. Writes drop such versions, so these are
-//! tenants that have stopped writing.
+//! tenants that have stopped writing. Also finds the copies that interrupted operations have left.
 
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
@@ -8,7 +8,7 @@ use ranch_proto::schema::Command;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
-use crate::shard::Clock;
+use crate::shard::{Clock, CopyRow};
 
 /// Maximum commands at once.
 const COMMANDS_MAX: usize = 256;
@@ -17,30 +17,47 @@ const COMMANDS_MAX: usize = 256;
 const IDLE_MS: u64 = 3_600_000;
 
 /// The commands that the leader should propose when its wall clock shows `now_ms`.
+/// `history_ms` gives the retention of a tenant that has a setting.
 pub(crate) fn commands(
     store: &StateStore,
     group: GroupId,
     now_ms: u64,
+    history_ms: impl Fn(&str) -> Option<u64>,
 ) -> Result<Vec<Command>, StateError> {
     let command = |tenant: &str| Command {
         tenant: tenant.into(),
         expire_history: true,
+        history_ms: history_ms(tenant),
         ..Command::default()
     };
     let mut clock = Clock::load(store, group)?;
     let is_idle = clock.stamp_ms().abs_diff(now_ms) >= IDLE_MS;
     clock.start_history_clock(now_ms);
     let expiry = clock.advance(now_ms).expiry;
-    let mut commands = Vec::new();
+    let (mut commands, mut has_history) = (Vec::new(), false);
+    let malformed = |source| StateError::Key { what: "tenant", source };
     store.for_each(keys::kind_bounds(group, Kind::Usage), |key, row| {
-        let totals = UsageRow::decode(row)?.change_totals();
-        if totals.history_bytes > 0 && expiry.is_due(totals.history_since_ms) {
-            let malformed = |source| StateError::Key { what: "usage", source };
-            commands.push(command(keys::read_usage(key).map_err(malformed)?));
+        let usage = UsageRow::decode(row)?;
+        let totals = usage.change_totals();
+        let is_pinned = usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms));
+        has_history |= totals.history_bytes > 0;
+        if totals.history_bytes > 0 && !is_pinned {
+            let command = command(keys::read_usage(key).map_err(malformed)?);
+            if expiry.keeping(command.history_ms).is_due(totals.history_since_ms) {
+                commands.push(command);
+            }
         }
         Ok(commands.len() < COMMANDS_MAX)
     })?;
-    if is_idle && commands.is_empty() {
+    store.for_each(keys::kind_bounds(group, Kind::Copy), |key, row| {
+        let is_abandoned = CopyRow::decode(row)?.is_abandoned(now_ms);
+        if is_abandoned {
+            let tenant = keys::read_copy(key).map_err(malformed)?;
+            commands.push(Command { range: Some(Box::default()), ..command(tenant) });
+        }
+        Ok(!is_abandoned)
+    })?;
+    if is_idle && has_history && commands.is_empty() {
         commands.push(command(""));
     }
     Ok(commands)

@@ -30,9 +30,10 @@ use crate::error::{ReadError, StateError};
 use crate::history::change_log::ChangeLog;
 use crate::history::change_waiters::{Waiter, Waiters};
 use crate::history::earlier_versions::EarlierVersions;
+use crate::history::past::Past;
 use crate::read::expiry::{self, ShardExpiry};
 use crate::read::scroll_history::Versions;
-use crate::read::{changes, expired_history, scan, scroll_counts, search, usage_page};
+use crate::read::{changes, expired_history, past, scan, scroll_counts, search, usage_page};
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
 use crate::scrolls::tenant_clock::TenantClock;
@@ -137,6 +138,26 @@ impl ShardReader {
             Some(read_request::Kind::Get(get)) => {
                 read_reply::Kind::Get(GetReply { scroll: self.get_scroll(tenant, get)? })
             }
+            Some(read_request::Kind::Scan(scan)) if scan.at.is_some() || scan.deleted => {
+                self.read_past(tenant, Some(&scan.phext), |it| past::scan(it, scan))?
+            }
+            Some(read_request::Kind::Many(many)) if many.at.is_some() => {
+                self.read_past(tenant, None, |it| {
+                    let key_of =
+                        |at: &GetScroll| self.history_key(it.view, tenant, &at.phext, &at.coordinate);
+                    past::many(it, many, key_of)
+                })?
+            }
+            Some(read_request::Kind::Phexts(list)) if list.with_deleted => {
+                self.read_past(tenant, None, |it| past::phexts(it, list))?
+            }
+            Some(read_request::Kind::Moment(moment)) => {
+                self.read_past(tenant, None, |it| past::resolve(it, *moment))?
+            }
+            Some(read_request::Kind::Differences(list)) => {
+                let phext = (!list.phext.is_empty()).then_some(list.phext.as_str());
+                self.read_past(tenant, phext, |it| past::differences(it, list))?
+            }
             Some(read_request::Kind::Scan(scan)) => {
                 read_reply::Kind::Scan(self.scan(tenant, scan)?)
             }
@@ -180,6 +201,19 @@ impl ShardReader {
     pub fn expiry(&self) -> ShardExpiry {
         let (store, totals) = (Arc::clone(&self.store), Arc::clone(&self.totals));
         ShardExpiry { store, group: self.group(), totals }
+    }
+
+    /// Reads a snapshot of a tenant with its history.
+    fn read_past(
+        &self,
+        tenant: &str,
+        phext: Option<&str>,
+        read: impl FnOnce(&Past<'_>) -> Result<read_reply::Kind, ReadError>,
+    ) -> Result<read_reply::Kind, ReadError> {
+        check_names(tenant, phext)?;
+        let (view, group) = (&View::snapshot(&self.store), self.group());
+        let (usage, changes) = (usage_row(view, group, tenant)?, &ChangeLog::new(view, group, tenant));
+        read(&Past { view, group, tenant, usage, changes })
     }
 
     /// A scroll with its whole text, however large. `coordinate` is encoded.
@@ -308,12 +342,17 @@ impl ShardReader {
     }
 
     /// The commands that drop the versions which have expired when the wall clock shows `now_ms`.
-    /// Reads the totals of all tenants.
+    /// `history_ms` gives the retention of a tenant that has a setting. Reads the totals of all
+    /// tenants.
     ///
     /// # Errors
     /// When the database fails.
-    pub fn expiry_commands(&self, now_ms: u64) -> Result<Vec<Command>, ReadError> {
-        Ok(expired_history::commands(&self.store, self.group(), now_ms)?)
+    pub fn expiry_commands(
+        &self,
+        now_ms: u64,
+        history_ms: impl Fn(&str) -> Option<u64>,
+    ) -> Result<Vec<Command>, ReadError> {
+        Ok(expired_history::commands(&self.store, self.group(), now_ms, history_ms)?)
     }
 
     /// Registers a request that waits for changes of a tenant.

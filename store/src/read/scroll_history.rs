@@ -1,23 +1,20 @@
 //! Reads the history of a scroll.
 //!
 //! Each earlier version knows the revision that ended it. If that is not the revision of the next
-//! version, the scroll was deleted then. A long version names the rows of its text, which it shares
-//! with the versions that appends have made of it. The text of a short version to which something
-//! was appended is the beginning of the next version that has a text, which may be the current one.
+//! version, the scroll was deleted then.
 
 use bytes::Bytes;
-use ranch_proto::keys;
 use ranch_proto::schema::{
-    self, Change, GetVersion, ListVersions, VersionReply, VersionsReply, get_version::At,
+    self, Cause, Change, GetVersion, ListVersions, Origin, VersionReply, VersionsReply, get_version::At,
 };
-use ranch_proto::value::{BodyRow, PART_BYTES, ScrollHeader, TextRows, parts_of};
+use ranch_proto::value::{ScrollHeader, parts_of};
 
 use crate::db::totals_rows::{ChangeTotals, UsageRow};
-use crate::db::view::{View, body_key, decode_body};
+use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
-use crate::history::change_rows::{VersionRow, VersionText};
 use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
+use crate::history::version_text::Source;
 use crate::read::appended_texts::AppendedTexts;
 use crate::read::changes::wire_kind;
 use crate::scrolls::stored_text::StoredText;
@@ -32,14 +29,6 @@ pub(crate) struct Versions<'a> {
     earlier: EarlierVersions<'a>,
     /// Key of the scroll's header or body.
     scroll: &'a [u8],
-}
-
-/// Where the text of a version is.
-enum Source {
-    Whole(Bytes),
-    InParts(TextRows),
-    /// Nowhere, because it was too large for the history.
-    Dropped,
 }
 
 impl<'a> Versions<'a> {
@@ -59,7 +48,13 @@ impl<'a> Versions<'a> {
             newer = header.revision;
             reply.versions.push(self.change(newer, header.modified_ms, header.length)?);
         }
+        let mut is_erased = false;
         self.earlier.for_each_before(newer, |version| {
+            // All older versions are erased, too.
+            is_erased = version.place == TextPlace::Erased;
+            if is_erased {
+                return Ok(false);
+            }
             if version.until < newer {
                 if reply.versions.len() == limit {
                     reply.more = true;
@@ -75,7 +70,17 @@ impl<'a> Versions<'a> {
             reply.versions.push(self.change(newer, version.modified_ms, version.length)?);
             Ok(true)
         })?;
+        if !reply.more && !is_erased {
+            reply.origin = self.origin()?;
+        }
         Ok(reply)
+    }
+
+    /// Where the oldest version came from, if a move has made it.
+    fn origin(&self) -> Result<Option<Origin>, StateError> {
+        let Some(first) = self.earlier.first_revision()? else { return Ok(None) };
+        let details = self.changes.details(first)?.filter(|it| it.cause() == Cause::Move);
+        Ok(details.and_then(|details| details.origin))
     }
 
     /// The scroll as it was at a revision or time. `usage` has the totals of its tenant.
@@ -93,16 +98,16 @@ impl<'a> Versions<'a> {
         };
         let (revision, modified_ms, length, source) = match found {
             VersionLookup::Current(header) => {
-                (header.revision, header.modified_ms, header.length, self.current_source()?)
+                (header.revision, header.modified_ms, header.length, self.earlier.current_source()?)
             }
             VersionLookup::Earlier(version) => {
-                (version.revision, version.modified_ms, version.length, self.source(version)?)
+                (version.revision, version.modified_ms, version.length, self.earlier.source(version)?)
             }
             VersionLookup::Nothing => return Ok(VersionReply::default()),
             VersionLookup::Dropped => return dropped(),
         };
         let parts = parts_of(length.into()).max(1);
-        let Some(text) = self.part(&source, length, get.part)? else { return dropped() };
+        let Some(text) = self.earlier.part(&source, length, get.part)? else { return dropped() };
         let version = Some(self.change(revision, modified_ms, length)?);
         Ok(VersionReply { version, text, parts, dropped: false })
     }
@@ -110,13 +115,13 @@ impl<'a> Versions<'a> {
     /// A part of the version with exactly this revision; `None` if there is no such part.
     pub(crate) fn part_at(&self, revision: u64, part: u32) -> Result<Option<Bytes>, StateError> {
         let (length, source) = match self.earlier.current()? {
-            Some(header) if header.revision == revision => (header.length, self.current_source()?),
+            Some(header) if header.revision == revision => (header.length, self.earlier.current_source()?),
             _ => match self.earlier.get(revision)? {
-                Some(version) => (version.length, self.source(version)?),
+                Some(version) => (version.length, self.earlier.source(version)?),
                 None => return Ok(None),
             },
         };
-        Ok(self.part(&source, length, part)?.filter(|text| !text.is_empty()))
+        Ok(self.earlier.part(&source, length, part)?.filter(|text| !text.is_empty()))
     }
 
     /// Length and, on request, text of the earlier version with this revision. A text is omitted if
@@ -133,9 +138,9 @@ impl<'a> Versions<'a> {
         }
         let source = match version.place {
             TextPlace::NextVersion => self.appended_text(version, appended)?,
-            _ => self.source(version)?,
+            _ => self.earlier.source(version)?,
         };
-        Ok((version.length, self.part(&source, version.length, 0)?))
+        Ok((version.length, self.earlier.part(&source, version.length, 0)?))
     }
 
     /// The text that appends have made of a version, or the first part of that text.
@@ -148,7 +153,7 @@ impl<'a> Versions<'a> {
             return Ok(Source::Whole(text));
         }
         let (owner, appends) = self.earlier.with_own_text(version)?;
-        let text = match self.own_source(owner)? {
+        let text = match self.earlier.own_source(owner)? {
             Source::Whole(text) => text,
             // The versions that end in chunks name their rows, so they do not get here.
             Source::InParts(rows) => {
@@ -195,11 +200,7 @@ impl<'a> Versions<'a> {
             }
             Ok(found.is_none())
         })?;
-        let ChangeTotals { history_start, history_since_ms, .. } = usage.change_totals();
-        // Without a change in the history, it covers the time since the last write.
-        let covered_from =
-            if history_since_ms > 0 { history_since_ms } else { usage.last_write_ms };
-        let is_kept = history_start == 0 || covered_from <= time_ms;
+        let is_kept = usage.history_covers(time_ms);
         Ok(found.unwrap_or(if is_kept { VersionLookup::Nothing } else { VersionLookup::Dropped }))
     }
 
@@ -216,57 +217,6 @@ impl<'a> Versions<'a> {
         let kind = schema::ChangeKind::ChangeDelete.into();
         let details = self.changes.details(revision)?;
         Ok(Change { revision, kind, modified_ms, details, ..Change::default() })
-    }
-
-    fn source(&self, version: EarlierVersion) -> Result<Source, StateError> {
-        let (owner, _) = self.earlier.with_own_text(version)?;
-        self.own_source(owner)
-    }
-
-    /// The source of a version that has a text of its own; `None` is the current version.
-    fn own_source(&self, owner: Option<EarlierVersion>) -> Result<Source, StateError> {
-        let Some(owner) = owner else { return self.current_source() };
-        match owner.place {
-            TextPlace::Parts(rows) => {
-                let marker = self.view.get(&keys::dropped_text(self.scroll, rows.since))?;
-                Ok(if marker.is_some() { Source::Dropped } else { Source::InParts(rows) })
-            }
-            TextPlace::Journal => self.changes.replaced_text(owner.until).map(Source::Whole),
-            TextPlace::Row | TextPlace::NextVersion => {
-                let row = self.view.get(&keys::version(self.scroll, owner.revision))?;
-                match row.as_deref().map(VersionRow::decode).transpose()?.map(|row| row.text) {
-                    Some(VersionText::Whole(text)) => {
-                        Ok(Source::Whole(Bytes::copy_from_slice(text)))
-                    }
-                    _ => Err(StateError::IncompleteScroll),
-                }
-            }
-        }
-    }
-
-    fn current_source(&self) -> Result<Source, StateError> {
-        let row = self.view.get(&body_key(self.scroll))?.ok_or(StateError::IncompleteScroll)?;
-        Ok(match decode_body(&row)? {
-            BodyRow::Whole(_, text) => Source::Whole(Bytes::copy_from_slice(text)),
-            BodyRow::InParts(_, rows) => Source::InParts(rows),
-        })
-    }
-
-    /// A part of a text that is the first `length` bytes of `source`. It is empty after the end of
-    /// the text, and `None` if the text was dropped.
-    fn part(&self, source: &Source, length: u32, part: u32) -> Result<Option<Bytes>, StateError> {
-        match source {
-            Source::Whole(text) if text.len() >= length as usize => {
-                let at = |position: usize| position.min(length as usize);
-                let start = part as usize * PART_BYTES;
-                Ok(Some(text.slice(at(start)..at(start + PART_BYTES))))
-            }
-            Source::Whole(_) => Err(StateError::IncompleteScroll),
-            Source::InParts(rows) => {
-                StoredText::new(self.scroll, *rows, length).part(self.view, part).map(Some)
-            }
-            Source::Dropped => Ok(None),
-        }
     }
 }
 

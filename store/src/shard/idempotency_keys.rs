@@ -31,14 +31,17 @@ pub(super) struct KeyRow {
     /// Hash of the operations.
     pub(super) content: [u8; 16],
     /// The shard's age after which the key has expired.
-    expires_ms: u64,
+    pub(super) expires_ms: u64,
     pub(super) outcome: Outcome,
+    /// The encoded `RangeProgress` of an operation on many scrolls; empty for other commands.
+    pub(super) progress: Vec<u8>,
 }
 
 impl KeyRow {
     /// A row for a command that was carried out when the shard had this age.
     pub(super) fn new(content: [u8; 16], outcome: Outcome, age_ms: u64) -> Self {
-        Self { content, expires_ms: age_ms.saturating_add(IDEMPOTENCY_MS), outcome }
+        let expires_ms = age_ms.saturating_add(IDEMPOTENCY_MS);
+        Self { content, expires_ms, outcome, progress: Vec::new() }
     }
 }
 
@@ -229,6 +232,7 @@ fn encode(row: &KeyRow) -> Vec<u8> {
     out.extend_from_slice(&row.content);
     out.extend_from_slice(&row.expires_ms.to_be_bytes());
     row.outcome.encode(&mut out);
+    out.extend_from_slice(&row.progress);
     out
 }
 
@@ -239,7 +243,7 @@ fn decode(row: &[u8]) -> Result<KeyRow, StateError> {
         let (expires, mut row) = row.split_first_chunk()?;
         let outcome = Outcome::decode(&mut row)?;
         let expires_ms = u64::from_be_bytes(*expires);
-        row.is_empty().then_some(KeyRow { content: *content, expires_ms, outcome })
+        Some(KeyRow { content: *content, expires_ms, outcome, progress: row.to_vec() })
     };
     parts().ok_or(StateError::Row { what: "idempotency key" })
 }

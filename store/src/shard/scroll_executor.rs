@@ -14,6 +14,7 @@ mod entry_load;
 mod expiry;
 mod moving;
 mod operations;
+mod ranges;
 mod recording;
 mod recovery;
 mod trial;

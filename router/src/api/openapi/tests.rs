@@ -6,6 +6,7 @@ use http::Method;
 
 use super::*;
 use crate::api::Route;
+use crate::api::ranges::Transfer;
 use crate::api::tenants::restore;
 
 /// Every endpoint. Add a new one here and in [`template`], which does not compile without it.
@@ -38,6 +39,10 @@ const ALL: &[Route<'static>] = &[
     Route::Rest(rest::Endpoint::History, "x"),
     Route::Rest(rest::Endpoint::Restore, "x"),
     Route::Rest(rest::Endpoint::Touch, "x"),
+    Route::Rest(rest::Endpoint::Diff, "x"),
+    Route::Rest(rest::Endpoint::Diff, ""),
+    Route::Transfer(Transfer::Move),
+    Route::Transfer(Transfer::Copy),
     Route::Batch,
     Route::Phexts,
     Route::Search,
@@ -122,7 +127,11 @@ fn template(target: &Route<'_>) -> Option<&'static str> {
             rest::Endpoint::History => "history/{c}",
             rest::Endpoint::Restore => "restore/{c}",
             rest::Endpoint::Touch => "touch/{c}",
+            rest::Endpoint::Diff if argument.is_empty() => "diff",
+            rest::Endpoint::Diff => "diff/{prefix}",
         },
+        Route::Transfer(Transfer::Move) => "move",
+        Route::Transfer(Transfer::Copy) => "copy",
         Route::Batch => "batch",
         Route::Phexts => "phexts",
         Route::Search => "search",

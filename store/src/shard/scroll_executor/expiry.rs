@@ -158,6 +158,12 @@ impl ScrollExecutor {
         self.clocks.has_time
     }
 
+    /// The time on a tenant's clock, if it has ever used expiry.
+    pub(in crate::shard) fn expiry_time(&mut self, tenant: &str) -> Result<Option<u64>, StateError> {
+        let (_, clock) = self.clocks.find(tenant)?;
+        Ok((!clock.is_empty()).then(|| clock.time_ms(self.clocks.timer.elapsed_ms)))
+    }
+
     /// The deadline of a scroll after an operation; 0 if it has none.
     pub(super) fn deadline(
         &mut self,

@@ -67,7 +67,7 @@ impl ScrollExecutor {
             discarded: None,
             deletion: None,
             details: if self.scrolls.has_text_rows {
-                Details::encode(command, op)
+                Details::encode(command, op, before.map_or(0, |before| before.expires_ms))
             } else {
                 Vec::new()
             },
@@ -95,6 +95,9 @@ impl ScrollExecutor {
         totals.history_bytes += change.cost();
         if totals.history_since_ms == 0 {
             totals.history_since_ms = change.stamp_ms;
+            if let Some(sizes) = &mut usage.sizes {
+                sizes.history_start_ms = usage.last_write_ms;
+            }
         }
         self.history.push(change);
         Ok(())
@@ -135,8 +138,13 @@ impl ScrollExecutor {
         let used = usage.used_bytes();
         let budget = match &mut usage.sizes {
             Some(sizes) => {
-                let peak = sizes.record_peak(used.max(used_before), expiry.now_ms);
-                Budget::new(command, used, peak, expiry)
+                let expiry = expiry.keeping(command.history_ms);
+                let peak = sizes.record_peak(used.max(used_before), expiry.now_ms, expiry.history_ms);
+                if sizes.is_pinned(expiry.now_ms) {
+                    Budget::pinned(command, peak, expiry)
+                } else {
+                    Budget::new(command, used, peak, expiry)
+                }
             }
             None => Budget::legacy(command, used, expiry),
         };
@@ -161,7 +169,9 @@ impl ScrollExecutor {
         }
         let tenant = self.tenant(name)?;
         let budget = Budget::unlimited(expiry);
-        if budget.is_exceeded(&self.tenants.get(tenant).change_totals()) && self.may_trim() {
+        let usage = self.tenants.get(tenant);
+        let is_pinned = usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms));
+        if budget.is_exceeded(&usage.change_totals()) && !is_pinned && self.may_trim() {
             self.trim_history(tenant, name, budget, batch)?;
         }
         Ok(())
@@ -182,8 +192,11 @@ impl ScrollExecutor {
     ) -> Result<(), StateError> {
         let mut usage = self.tenants.get(tenant);
         if let Some(changes) = &mut usage.changes {
-            self.trimmed_bytes +=
-                self.history.trim(name, usage.revision, changes, budget, batch)?;
+            let (bytes, last_ms) = self.history.trim(name, usage.revision, changes, budget, batch)?;
+            self.trimmed_bytes += bytes;
+            if let (Some(sizes), Some(last_ms)) = (&mut usage.sizes, last_ms) {
+                sizes.history_start_ms = last_ms;
+            }
             self.tenants.set(tenant, usage);
         }
         Ok(())

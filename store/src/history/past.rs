@@ -1,0 +1,311 @@
+//! A tenant as it was at a revision.
+//!
+//! The last version of a deleted scroll always has a row. So the header rows and the version rows
+//! together name every scroll that has existed since the start of the history, in key order.
+
+use std::collections::VecDeque;
+
+use ranch_proto::coordinate::Coordinate;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Bounds, Kind};
+use ranch_proto::pattern::Pattern;
+use ranch_proto::schema::VersionInfo;
+use ranch_proto::value::{ScrollHeader, parts_of};
+use rocksdb::{DB, DBRawIteratorWithThreadMode};
+
+use crate::db::totals_rows::UsageRow;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::change_log::ChangeLog;
+use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
+use crate::history::version_text::Source;
+
+/// Scrolls whose version rows are read ahead. Header rows are read only up to the last of them,
+/// because after a mass deletion the next header may lie behind very many tombstones.
+const WINDOW_SCROLLS: usize = 256;
+/// Version rows of a scroll that take as long to read as a seek to its last one.
+const ROWS_PER_SEEK: usize = 16;
+/// Greater than every revision, so it ends the version rows of a scroll.
+const PAST_VERSIONS: [u8; 9] = [0xFF; 9];
+
+/// A version of a scroll, without its text.
+#[derive(Clone, Copy)]
+pub(crate) enum Version {
+    Current(ScrollHeader),
+    Earlier(EarlierVersion),
+}
+
+impl Version {
+    pub(crate) fn info(self) -> VersionInfo {
+        let (Self::Current(ScrollHeader { revision, modified_ms, length, .. })
+        | Self::Earlier(EarlierVersion { revision, modified_ms, length, .. })) = self;
+        VersionInfo { revision, length: length.into(), modified_ms }
+    }
+
+    pub(crate) fn length(self) -> u32 {
+        let (Self::Current(ScrollHeader { length, .. })
+        | Self::Earlier(EarlierVersion { length, .. })) = self;
+        length
+    }
+}
+
+/// An address that has or had a scroll.
+#[derive(Clone, Copy)]
+pub(crate) struct Address<'a> {
+    /// Key of the header.
+    pub(crate) key: &'a [u8],
+    pub(crate) header: Option<ScrollHeader>,
+    /// The newest earlier version with a row, if it was read.
+    pub(crate) newest: Option<EarlierVersion>,
+}
+
+/// The addresses that [`Past::walk`] visits.
+#[derive(Clone, Copy)]
+pub(crate) struct Selection<'a> {
+    /// Empty for all phexts.
+    pub(crate) phext: &'a str,
+    /// Limits the ranges of keys. The caller must also check [`Past::matches`].
+    pub(crate) pattern: &'a Pattern,
+    /// The walk begins after this [`Past::scroll_part`], or at the start if it is empty.
+    pub(crate) after: &'a [u8],
+    /// Whether to include scrolls that have been deleted.
+    pub(crate) with_deleted: bool,
+}
+
+/// The scrolls of one tenant with their histories.
+pub(crate) struct Past<'a> {
+    pub(crate) view: &'a View<'a>,
+    pub(crate) group: GroupId,
+    pub(crate) tenant: &'a str,
+    pub(crate) usage: UsageRow,
+    pub(crate) changes: &'a ChangeLog<'a>,
+}
+
+impl Past<'_> {
+    /// Whether the history has all versions that were current at this revision or later.
+    pub(crate) fn covers(&self, revision: u64) -> bool {
+        revision >= self.usage.change_totals().history_start
+    }
+
+    /// The tenant's revision at a time; `None` if the history does not reach back to it.
+    pub(crate) fn revision_at(&self, time_ms: u64) -> Result<Option<u64>, StateError> {
+        let totals = self.usage.change_totals();
+        let (mut low, mut high) = (totals.journal_start(), self.usage.revision);
+        while low < high {
+            let middle = high - (high - low) / 2;
+            if self.changes.get(middle)?.is_none_or(|(_, stamp_ms)| stamp_ms <= time_ms) {
+                low = middle;
+            } else {
+                high = middle - 1;
+            }
+        }
+        if low > totals.journal_start() {
+            return Ok(Some(low));
+        }
+        Ok(self.usage.history_covers(time_ms).then_some(totals.history_start))
+    }
+
+    /// The part of a scroll's key after the tenant: phext and coordinate.
+    pub(crate) fn scroll_part<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+        // After the group and kind, the tenant and the byte that ends it.
+        &key[5 + self.tenant.len() + 1..]
+    }
+
+    /// The phext and the encoded coordinate in a scroll's key.
+    pub(crate) fn split<'k>(&self, key: &'k [u8]) -> Result<(&'k str, &'k [u8]), StateError> {
+        keys::split_scroll_part(self.scroll_part(key))
+            .map_err(|source| StateError::Key { what: "scroll", source })
+    }
+
+    pub(crate) fn coordinate(&self, key: &[u8]) -> Result<Coordinate, StateError> {
+        Coordinate::from_key(self.split(key)?.1)
+            .map_err(|source| StateError::Key { what: "scroll", source })
+    }
+
+    /// Whether a pattern matches an address, as in a list.
+    pub(crate) fn matches(&self, pattern: &Pattern, at: &Address<'_>) -> Result<bool, StateError> {
+        if *pattern == Pattern::ALL {
+            return Ok(true);
+        }
+        let coordinate = self.coordinate(at.key)?;
+        let last = at.header.map(|it| it.revision).or(at.newest.map(|it| it.revision));
+        let is_shared = last.is_some_and(|revision| self.usage.is_shared(revision));
+        Ok(pattern.matches(&coordinate) || (is_shared && pattern.matches_legacy(&coordinate)))
+    }
+
+    pub(crate) fn versions<'k>(&'k self, key: &'k [u8]) -> EarlierVersions<'k> {
+        EarlierVersions::new(self.changes, key)
+    }
+
+    /// The version that was at an address at a revision which the history [covers](Self::covers).
+    pub(crate) fn version_at(
+        &self,
+        at: &Address<'_>,
+        revision: u64,
+    ) -> Result<Option<Version>, StateError> {
+        if let Some(header) = at.header.filter(|header| header.revision <= revision) {
+            return Ok(Some(Version::Current(header)));
+        }
+        let last = match at.newest.filter(|newest| newest.revision <= revision) {
+            // Versions without rows may follow it, unless the scroll is deleted.
+            Some(newest) if revision < newest.until || at.header.is_none() => Some(newest),
+            _ => self.versions(at.key).last_before(revision.saturating_add(1))?,
+        };
+        Ok(last.filter(|version| revision < version.until).map(Version::Earlier))
+    }
+
+    pub(crate) fn source(&self, key: &[u8], version: Version) -> Result<Source, StateError> {
+        match version {
+            Version::Current(_) => self.versions(key).current_source(),
+            Version::Earlier(version) => self.versions(key).source(version),
+        }
+    }
+
+    /// Whether the text of a version was erased, or too large for the history.
+    pub(crate) fn is_lost(&self, key: &[u8], version: Version) -> Result<bool, StateError> {
+        match version {
+            Version::Earlier(it) if !matches!(it.place, TextPlace::Row | TextPlace::Journal) => {
+                Ok(matches!(self.source(key, version)?, Source::Dropped))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Whether two states of a scroll differ. A lost text differs from all others. Adds the bytes
+    /// that it has read to `read_bytes`.
+    pub(crate) fn differ(
+        &self,
+        key: &[u8],
+        states: [Option<Version>; 2],
+        read_bytes: &mut u64,
+    ) -> Result<bool, StateError> {
+        let [Some(one), Some(other)] = states else {
+            return Ok(states.iter().any(Option::is_some));
+        };
+        let length = one.length();
+        if one.info().revision == other.info().revision || length != other.length() {
+            return Ok(length != other.length());
+        }
+        let (one, other) = (self.source(key, one)?, self.source(key, other)?);
+        let versions = self.versions(key);
+        for part in 0..parts_of(length.into()).max(1) {
+            let Some(text) = versions.part(&one, length, part)? else { return Ok(true) };
+            *read_bytes += 2 * text.len() as u64;
+            if Some(text) != versions.part(&other, length, part)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Calls `visit` with each address, in order, until it returns false. Returns whether it
+    /// reached the end.
+    pub(crate) fn walk(
+        &self,
+        selection: Selection<'_>,
+        mut visit: impl FnMut(Address<'_>) -> Result<bool, StateError>,
+    ) -> Result<bool, StateError> {
+        for bounds in self.bounds(selection) {
+            if !self.walk_range(bounds, selection.with_deleted, &mut visit)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The ranges of header keys of a selection.
+    fn bounds(&self, selection: Selection<'_>) -> Vec<Bounds> {
+        let tenant = keys::tenant_bounds(Kind::Header, self.group, self.tenant);
+        let first = match selection.after {
+            [] => Vec::new(),
+            after => [&tenant.0[..], after, &PAST_VERSIONS].concat(),
+        };
+        let mut ranges = vec![tenant];
+        if !selection.phext.is_empty() {
+            let (phext, end) =
+                keys::phext_bounds(Kind::Header, self.group, self.tenant, selection.phext);
+            let key = |coordinate: Vec<u8>| [&phext[..], &coordinate].concat();
+            let in_phext = selection.pattern.key_ranges().into_iter();
+            ranges = in_phext.map(|(low, high)| (key(low), high.map_or(end.clone(), key))).collect();
+        }
+        let ranges = ranges.into_iter().map(|(low, high)| (low.max(first.clone()), high));
+        ranges.filter(|(low, high)| low < high).collect()
+    }
+
+    fn walk_range(
+        &self,
+        (mut low, high): Bounds,
+        with_deleted: bool,
+        visit: &mut impl FnMut(Address<'_>) -> Result<bool, StateError>,
+    ) -> Result<bool, StateError> {
+        let mut rows = with_deleted.then(|| {
+            let mut rows = self.view.rows((as_version(&low), as_version(&high)));
+            rows.seek_to_first();
+            rows
+        });
+        loop {
+            let mut window = rows.as_mut().map(next_window).transpose()?.unwrap_or_default();
+            let last = window.back().filter(|_| window.len() == WINDOW_SCROLLS);
+            let window_end = last.map(|(key, _)| [&key[..], &PAST_VERSIONS].concat());
+            let end = window_end.clone().unwrap_or_else(|| high.clone());
+            let mut continues = true;
+            self.view.for_each_uncached((low, end), |key, row| {
+                let mut newest = None;
+                while let Some((next, version)) = window.pop_front_if(|(next, _)| next[..] <= *key)
+                {
+                    if next == key {
+                        newest = Some(version);
+                    } else if !visit(Address { key: &next, header: None, newest: Some(version) })? {
+                        continues = false;
+                        return Ok(false);
+                    }
+                }
+                let (header, _) = ScrollHeader::decode(row)
+                    .map_err(|source| StateError::Value { what: "header", source })?;
+                continues = visit(Address { key, header: Some(header), newest })?;
+                Ok(continues)
+            })?;
+            while continues && let Some((key, version)) = window.pop_front() {
+                continues = visit(Address { key: &key, header: None, newest: Some(version) })?;
+            }
+            match window_end {
+                Some(end) if continues => low = end,
+                _ => return Ok(continues),
+            }
+        }
+    }
+}
+
+fn as_version(header_key: &[u8]) -> Vec<u8> {
+    let mut key = header_key.to_vec();
+    keys::set_kind(&mut key, Kind::Version);
+    key
+}
+
+/// The header keys of the next scrolls with version rows, each with its newest row.
+fn next_window(
+    rows: &mut DBRawIteratorWithThreadMode<'_, DB>,
+) -> Result<VecDeque<(Vec<u8>, EarlierVersion)>, StateError> {
+    let mut window: VecDeque<(Vec<u8>, EarlierVersion)> = VecDeque::new();
+    let mut rows_of_scroll = 0;
+    while let Some((key, row)) = rows.item() {
+        let version = EarlierVersion::from_row(key, row)?;
+        let mut scroll = key[..key.len() - size_of::<u64>()].to_vec();
+        keys::set_kind(&mut scroll, Kind::Header);
+        if window.pop_back_if(|(last, _)| *last == scroll).is_some() {
+            rows_of_scroll += 1;
+        } else if window.len() == WINDOW_SCROLLS {
+            break;
+        } else {
+            rows_of_scroll = 1;
+        }
+        if rows_of_scroll == ROWS_PER_SEEK {
+            rows.seek_for_prev(keys::version(&scroll, u64::MAX));
+        } else {
+            rows.next();
+        }
+        window.push_back((scroll, version));
+    }
+    rows.status().map_err(StateError::engine("read rows"))?;
+    Ok(window)
+}

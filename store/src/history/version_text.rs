@@ -1,0 +1,82 @@
+//! Finds and reads the text of a version.
+//!
+//! A long version names the rows of its text, which it shares with the versions that appends have
+//! made of it. The text of a short version to which something was appended is the beginning of the
+//! next version that has a text, which may be the current one.
+
+use bytes::Bytes;
+use ranch_proto::keys;
+use ranch_proto::value::{BodyRow, PART_BYTES, TextRows};
+
+use crate::db::view::{body_key, decode_body};
+use crate::error::StateError;
+use crate::history::change_rows::{VersionRow, VersionText};
+use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
+use crate::scrolls::stored_text::StoredText;
+
+/// Where the text of a version is.
+pub(crate) enum Source {
+    Whole(Bytes),
+    InParts(TextRows),
+    /// Nowhere, because it was erased or too large for the history.
+    Dropped,
+}
+
+impl EarlierVersions<'_> {
+    pub(crate) fn source(self, version: EarlierVersion) -> Result<Source, StateError> {
+        let (owner, _) = self.with_own_text(version)?;
+        self.own_source(owner)
+    }
+
+    /// The source of a version that has a text of its own; `None` is the current version.
+    pub(crate) fn own_source(self, owner: Option<EarlierVersion>) -> Result<Source, StateError> {
+        let Some(owner) = owner else { return self.current_source() };
+        match owner.place {
+            TextPlace::Parts(rows) => {
+                let marker = self.view.get(&keys::dropped_text(self.scroll, rows.since))?;
+                Ok(if marker.is_some() { Source::Dropped } else { Source::InParts(rows) })
+            }
+            TextPlace::Erased => Ok(Source::Dropped),
+            TextPlace::Journal => self.changes.replaced_text(owner.until).map(Source::Whole),
+            TextPlace::Row | TextPlace::NextVersion => {
+                let row = self.view.get(&keys::version(self.scroll, owner.revision))?;
+                match row.as_deref().map(VersionRow::decode).transpose()?.map(|row| row.text) {
+                    Some(VersionText::Whole(text)) => {
+                        Ok(Source::Whole(Bytes::copy_from_slice(text)))
+                    }
+                    _ => Err(StateError::IncompleteScroll),
+                }
+            }
+        }
+    }
+
+    pub(crate) fn current_source(self) -> Result<Source, StateError> {
+        let row = self.view.get(&body_key(self.scroll))?.ok_or(StateError::IncompleteScroll)?;
+        Ok(match decode_body(&row)? {
+            BodyRow::Whole(_, text) => Source::Whole(Bytes::copy_from_slice(text)),
+            BodyRow::InParts(_, rows) => Source::InParts(rows),
+        })
+    }
+
+    /// A part of a text that is the first `length` bytes of `source`. It is empty after the end of
+    /// the text, and `None` if the text was dropped.
+    pub(crate) fn part(
+        self,
+        source: &Source,
+        length: u32,
+        part: u32,
+    ) -> Result<Option<Bytes>, StateError> {
+        match source {
+            Source::Whole(text) if text.len() >= length as usize => {
+                let at = |position: usize| position.min(length as usize);
+                let start = part as usize * PART_BYTES;
+                Ok(Some(text.slice(at(start)..at(start + PART_BYTES))))
+            }
+            Source::Whole(_) => Err(StateError::IncompleteScroll),
+            Source::InParts(rows) => {
+                StoredText::new(self.scroll, *rows, length).part(self.view, part).map(Some)
+            }
+            Source::Dropped => Ok(None),
+        }
+    }
+}

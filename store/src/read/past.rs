@@ -1,0 +1,204 @@
+//! Reads of a tenant as it was: pages of scrolls, single scrolls, deleted scrolls and differences.
+//!
+//! All but deleted scrolls require that the history covers the revision. Otherwise the reply says
+//! only that, because a part of the scrolls could be taken for all of them.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ranch_proto::coordinate::FIRST_NAMED_KEY;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::pattern::Pattern;
+use ranch_proto::schema::read_reply::Kind as Reply;
+use ranch_proto::schema::{
+    Difference, DifferencesReply, GetMany, GetReply, GetScroll, ListDifferences, ListPhexts,
+    ManyReply, PhextInfo, PhextsReply, ResolveMoment, ScanReply, ScanScrolls, Scroll, VersionInfo,
+};
+use ranch_proto::value::parts_of;
+
+use crate::error::{ReadError, StateError};
+use crate::history::earlier_versions::TextPlace;
+use crate::history::past::{Address, Past, Selection, Version};
+
+/// Maximum bytes on a page. A single larger scroll has a page of its own.
+const PAGE_BYTES: usize = 1 << 20;
+/// Maximum addresses that a page examines. Each may need several lookups.
+const PAGE_ADDRESSES: usize = 10_000;
+/// Bytes of compared texts after which a page ends.
+const COMPARED_BYTES_MAX: u64 = 16 << 20;
+/// Overhead of a scroll in a reply, in bytes.
+const SCROLL_BYTES: usize = 64;
+/// Maximum phexts on a page.
+const PAGE_PHEXTS: usize = 100;
+
+const DROPPED: Reply = Reply::Dropped(true);
+
+pub(crate) fn resolve(past: &Past<'_>, moment: ResolveMoment) -> Result<Reply, ReadError> {
+    let revision = match moment.time_ms {
+        Some(time_ms) => past.revision_at(time_ms)?,
+        None => Some(moment.revision.min(past.usage.revision)).filter(|at| past.covers(*at)),
+    };
+    Ok(revision.map_or(DROPPED, Reply::Revision))
+}
+
+/// A page of the scrolls at `scan.at`, or of those deleted since then.
+pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls) -> Result<Reply, ReadError> {
+    let revision = scan.at();
+    if !scan.deleted && !past.covers(revision) {
+        return Ok(DROPPED);
+    }
+    let pattern = Pattern::parse(&scan.pattern)?;
+    let after = match &scan.after[..] {
+        [] => Vec::new(),
+        after => [scan.phext.as_bytes(), &[0], after].concat(),
+    };
+    let selection =
+        Selection { phext: &scan.phext, pattern: &pattern, after: &after, with_deleted: true };
+    let bytes_max = at_most(scan.max_bytes, PAGE_BYTES);
+    let (mut page, mut addresses, mut bytes, mut is_lost) = (ScanReply::default(), 0, 0, false);
+    past.walk(selection, |at| {
+        let coordinate = Bytes::copy_from_slice(past.split(at.key)?.1);
+        if scan.numeric_only && coordinate[..] >= FIRST_NAMED_KEY[..] {
+            return Ok(false);
+        }
+        let version = match at.newest {
+            _ if !past.matches(&pattern, &at)? => None,
+            _ if !scan.deleted => past.version_at(&at, revision)?,
+            Some(last) if at.header.is_none() && last.place != TextPlace::Erased => {
+                (last.until > revision).then_some(Version::Earlier(last))
+            }
+            _ => None,
+        };
+        let length = version.map_or(0, |version| u64::from(version.length()));
+        let with_text = scan.texts && !scan.deleted && parts_of(length) == 0;
+        bytes += version.map_or(0, |_| coordinate.len() + SCROLL_BYTES);
+        bytes += if with_text { length as usize } else { 0 };
+        let is_full = page.scrolls.len() == at_most(scan.limit, usize::MAX)
+            || (bytes > bytes_max && !page.scrolls.is_empty());
+        page.more = addresses == PAGE_ADDRESSES || (version.is_some() && is_full);
+        if page.more {
+            return Ok(false);
+        }
+        addresses += 1;
+        page.next_after = coordinate.clone();
+        let Some(version) = version else { return Ok(true) };
+        is_lost = scan.texts && past.is_lost(at.key, version)?;
+        let mut scroll = scroll(past, at.key, version, with_text)?;
+        if let (Version::Earlier(last), true) = (version, scan.deleted) {
+            scroll.modified_ms = past.changes.get(last.until)?.map_or(0, |(_, stamp_ms)| stamp_ms);
+        }
+        page.scrolls.push(Scroll { coordinate, ..scroll });
+        Ok(!is_lost)
+    })?;
+    Ok(if is_lost { DROPPED } else { Reply::Scan(page) })
+}
+
+/// The scrolls at `many.at`. `key_of` gives the key of the scroll whose history an address has.
+pub(crate) fn many(
+    past: &Past<'_>,
+    many: &GetMany,
+    key_of: impl Fn(&GetScroll) -> Result<Vec<u8>, ReadError>,
+) -> Result<Reply, ReadError> {
+    if !past.covers(many.at()) {
+        return Ok(DROPPED);
+    }
+    let mut room = at_most(many.max_bytes, PAGE_BYTES);
+    let mut reply = ManyReply::default();
+    for get in &many.scrolls {
+        let key = key_of(get)?;
+        let at = Address { key: &key, header: past.versions(&key).current()?, newest: None };
+        let mut found = None;
+        if let Some(version) = past.version_at(&at, many.at())? {
+            if past.is_lost(&key, version)? {
+                return Ok(DROPPED);
+            }
+            let left = room.checked_sub(version.length() as usize);
+            room = left.unwrap_or(room);
+            found = Some(scroll(past, &key, version, left.is_some())?);
+        }
+        reply.scrolls.push(GetReply { scroll: found });
+    }
+    Ok(Reply::Many(reply))
+}
+
+pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Reply, ReadError> {
+    if !past.covers(list.at.min(list.until)) {
+        return Ok(DROPPED);
+    }
+    let pattern = Pattern::parse(&list.pattern)?;
+    let selection =
+        Selection { phext: &list.phext, pattern: &pattern, after: &list.after, with_deleted: true };
+    let mut differences = Vec::new();
+    let (mut addresses, mut bytes, mut compared_bytes, mut last) = (0, 0, 0, Vec::new());
+    let has_ended = past.walk(selection, |at| {
+        if addresses == PAGE_ADDRESSES || bytes > PAGE_BYTES || compared_bytes > COMPARED_BYTES_MAX {
+            return Ok(false);
+        }
+        if past.matches(&pattern, &at)? {
+            let states = [past.version_at(&at, list.at)?, past.version_at(&at, list.until)?];
+            if past.differ(at.key, states, &mut compared_bytes)? {
+                if differences.len() == at_most(list.limit, usize::MAX) {
+                    return Ok(false);
+                }
+                let (phext, coordinate) = past.split(at.key)?;
+                let (phext, coordinate) = (phext.to_owned(), Bytes::copy_from_slice(coordinate));
+                let [before, after] = states.map(|state| state.map(Version::info));
+                bytes += at.key.len() + SCROLL_BYTES;
+                let source = Bytes::new();
+                differences.push(Difference { phext, coordinate, before, after, source });
+            }
+        }
+        addresses += 1;
+        last.clear();
+        last.extend_from_slice(past.scroll_part(at.key));
+        Ok(true)
+    })?;
+    let next = if has_ended { Bytes::new() } else { last.into() };
+    Ok(Reply::Differences(DifferencesReply { differences, next }))
+}
+
+/// The names of the phexts that have scrolls or earlier versions.
+pub(crate) fn phexts(past: &Past<'_>, list: &ListPhexts) -> Result<Reply, ReadError> {
+    let limit = at_most(list.limit, PAGE_PHEXTS);
+    let mut names = BTreeSet::new();
+    for kind in [Kind::Header, Kind::Version] {
+        let (tenant, end) = keys::tenant_bounds(kind, past.group, past.tenant);
+        let mut after = list.after.clone();
+        for _ in 0..=limit {
+            // Names end with a zero byte in keys.
+            let low = [&tenant[..], after.as_bytes(), &[1]].concat();
+            let mut next = None;
+            past.view.for_each((low, end.clone()), |key, _| {
+                next = Some(past.split(key)?.0.to_owned());
+                Ok(false)
+            })?;
+            let Some(next) = next else { break };
+            after.clone_from(&next);
+            names.insert(next);
+        }
+    }
+    let more = names.len() > limit;
+    let info = |name| PhextInfo { name, ..PhextInfo::default() };
+    Ok(Reply::Phexts(PhextsReply { phexts: names.into_iter().take(limit).map(info).collect(), more }))
+}
+
+/// A version without its coordinate. Without its text, the caller reads it in parts.
+fn scroll(
+    past: &Past<'_>,
+    key: &[u8],
+    version: Version,
+    with_text: bool,
+) -> Result<Scroll, StateError> {
+    let VersionInfo { revision, length, modified_ms } = version.info();
+    let mut text = None;
+    if with_text {
+        text = past.versions(key).part(&past.source(key, version)?, version.length(), 0)?;
+    }
+    let parts = if text.is_some() { 0 } else { parts_of(length).max(1) };
+    Ok(Scroll { revision, modified_ms, length, text, parts, ..Scroll::default() })
+}
+
+/// A requested limit, of which 0 stands for the cap.
+fn at_most(requested: u32, cap: usize) -> usize {
+    if requested == 0 { cap } else { cap.min(requested as usize) }
+}

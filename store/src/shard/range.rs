@@ -1,0 +1,333 @@
+//! Operations on many scrolls: moving, copying, deleting and restoring them.
+//!
+//! A command names the scrolls by a prefix or pattern. Its step [plans](plan) from the database
+//! which scrolls to write and to delete, and executes this like an atomic batch. So the database
+//! must have all rows of the tenant: the entry has a batch of its own, and the tenant's other
+//! commands in it are postponed.
+//!
+//! An operation that exceeds one step first checks all scrolls, and then changes them. Its progress
+//! is stored under the command's idempotency key, and each command with this key continues it.
+//! Long texts are [copied ahead](copies). See docs/decisions/038.
+
+pub(super) mod copies;
+pub(super) mod plan;
+
+use bytes::Bytes;
+use prost::Message as _;
+use ranch_proto::coordinate::Coordinate;
+use ranch_proto::ids::RequestId;
+use ranch_proto::keys;
+use ranch_proto::range::{ATOMIC_SCROLLS_MAX, PREVIEW_SCROLLS_MAX};
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{
+    Command, CommandResult, OpResult, OpStatus, RangeCounts, RangeOp, RangeProgress,
+};
+
+use super::idempotency_keys::{KeyRow, Lookup};
+use super::outcome::Outcome;
+use super::quota::is_over_quota;
+use super::scroll_executor::generation_of;
+use super::{EntryTime, ShardMachine, is_storable_phext, postponed, single_status};
+use crate::db::batch::ApplyBatch;
+use crate::db::run_blocking::run_blocking;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::change_log::ChangeLog;
+use crate::history::past::Past;
+use plan::{Plan, Planner};
+
+/// The only fields of a `ShardEntry` that [`has_range`] needs. Protobuf merges all commands into
+/// one here, so nothing is allocated.
+#[derive(prost::Message)]
+struct EntryOutline {
+    #[prost(message, optional, tag = "3")]
+    commands: Option<CommandOutline>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct CommandOutline {
+    #[prost(message, optional, tag = "235")]
+    range: Option<()>,
+}
+
+/// Whether an encoded entry has a command with a range.
+pub(super) fn has_range(payload: &[u8]) -> bool {
+    let entry = EntryOutline::decode(payload).ok();
+    entry.and_then(|entry| entry.commands?.range).is_some()
+}
+
+/// Whether a command must be postponed because `first` is the first one with a range in its entry.
+pub(super) fn must_wait(command: &Command, first: &Command) -> bool {
+    !std::ptr::eq(command, first) && (command.range.is_some() || command.tenant == first.tenant)
+}
+
+/// One command while it runs.
+struct Step<'a> {
+    command: &'a Command,
+    op: &'a RangeOp,
+    past: &'a Past<'a>,
+    time: EntryTime,
+}
+
+impl ShardMachine {
+    /// Takes the next step of an operation, unless the request id is known.
+    pub(super) fn run_range(
+        &mut self,
+        command: &Command,
+        op: &RangeOp,
+        id: RequestId,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<CommandResult, StateError> {
+        // A router may learn the cluster version before the leader does.
+        if !self.clock.has_history_clock() || self.executor.is_entry_full() {
+            return Ok(postponed());
+        }
+        let Some((key, content)) = check(command, op) else {
+            return Ok(single_status(OpStatus::OpInvalid));
+        };
+        let tenant = command.tenant.as_str();
+        let (stored, expires_ms) = match self.idempotency_keys.find(tenant, &key, time.age_ms)? {
+            Lookup::Known(row) if row.content != content => {
+                return Ok(single_status(OpStatus::OpKeyReused));
+            }
+            Lookup::Known(row) => (Some(decode(&row.progress)?), Some(row.expires_ms)),
+            Lookup::Expired { expires_ms } => (None, Some(expires_ms)),
+            Lookup::Unknown => (None, None),
+        };
+        if let Some(done) = stored.as_ref().filter(|stored| stored.state() == State::Done) {
+            return Ok(CommandResult { repeated_request: true, ..answer(done.clone()) });
+        }
+        if let Some(first) = self.dedup.find(&id).and_then(|outcome| outcome.ops().first()) {
+            let first = first.result();
+            let (state, revision) = (first.bytes as i32, first.revision);
+            let blank = RangeProgress { revision, undo_at: revision, ..RangeProgress::default() };
+            let progress = RangeProgress { state, ..stored.unwrap_or(blank) };
+            return Ok(CommandResult { repeated_request: true, ..answer(progress) });
+        }
+        let Some(progress) = run_blocking(|| self.step(command, op, stored, time, batch))? else {
+            return Ok(postponed());
+        };
+        if is_stored(&progress, op) {
+            if let Some(expires_ms) = expires_ms {
+                self.idempotency_keys.delete(tenant, &key, expires_ms, batch);
+            }
+            let mut row = KeyRow::new(content, Outcome::of(&[]), time.age_ms);
+            row.progress = RangeProgress { scrolls: Vec::new(), ..progress.clone() }.encode_to_vec();
+            self.idempotency_keys.remember(tenant, generation_of(command), key, row, batch);
+        }
+        if !op.dry_run {
+            // A late duplicate must not do what its first copy refused.
+            let (revision, bytes) = (progress.revision, progress.state.unsigned_abs().into());
+            self.dedup.remember(id, Outcome::of(&[OpResult { revision, bytes, ..done() }]));
+        }
+        Ok(answer(progress))
+    }
+
+    /// Deletes the copies of a tenant that no operation has adopted in time.
+    pub(super) fn drop_abandoned_copies(
+        &self,
+        tenant: &str,
+        stamp_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let store = self.executor.store();
+        let is_abandoned = |row: &copies::CopyRow| row.is_abandoned(stamp_ms);
+        copies::delete_if(&View::Latest(&store), self.group, tenant, is_abandoned, batch).map(drop)
+    }
+
+    /// The progress after a step; `None` if the command must be postponed.
+    fn step(
+        &mut self,
+        command: &Command,
+        op: &RangeOp,
+        stored: Option<RangeProgress>,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<Option<RangeProgress>, StateError> {
+        let (store, group, tenant) = (self.executor.store(), self.group, command.tenant.as_str());
+        let view = &View::Latest(&store);
+        let (changes, usage) = (&ChangeLog::new(view, group, tenant), self.executor.usage(tenant)?);
+        let step = Step { command, op, past: &Past { view, group, tenant, usage, changes }, time };
+        let is_first = stored.is_none();
+        let mut progress = stored.unwrap_or(RangeProgress {
+            state: State::Checking.into(),
+            at: op.at.min(usage.revision),
+            undo_at: usage.revision,
+            ..RangeProgress::default()
+        });
+        progress.pending_bytes = 0;
+        if op.kind() == Kind::EraseHistory {
+            self.erase(&step, &mut progress, batch)?;
+        } else if !self.advance(&step, &mut progress, is_first, batch)? {
+            return Ok(None);
+        }
+        if op.kind() == Kind::Restore && progress.is_running() && !op.dry_run {
+            self.executor.pin_history(tenant, time.expiry)?;
+        }
+        progress.revision = self.executor.usage(tenant)?.revision;
+        Ok(Some(progress))
+    }
+
+    /// Checks or changes the next scrolls. Returns false if the command must be postponed.
+    fn advance(
+        &mut self,
+        step: &Step<'_>,
+        progress: &mut RangeProgress,
+        is_first: bool,
+        batch: &mut ApplyBatch,
+    ) -> Result<bool, StateError> {
+        let Step { command, op, past, time } = *step;
+        let expiry_ms = self.executor.expiry_time(past.tenant)?;
+        let plan = match Planner::new(past, op, progress, expiry_ms).plan()? {
+            Ok(plan) => plan,
+            Err((state, scroll)) => {
+                progress.set_state(state);
+                progress.scrolls.extend(scroll);
+                return Ok(true);
+            }
+        };
+        let state = progress.state();
+        if state == State::Checking {
+            let next = check_plan(step, &plan, progress, is_first);
+            progress.set_state(next);
+            let is_atomic = is_first && matches!(next, State::Deleting | State::Changing);
+            if !is_atomic {
+                return Ok(true);
+            }
+        } else if exceeds_quota(step, plan.growth) {
+            progress.set_state(State::QuotaExceeded);
+            return Ok(true);
+        }
+        let mut next_number = past.usage.sizes.map_or(0, |sizes| sizes.copies);
+        let copies = copies::advance(past, &plan, op, time.stamp_ms, &mut next_number, batch)?;
+        self.executor.count_copies(past.tenant, next_number)?;
+        progress.pending_bytes = copies.pending_bytes;
+        if copies.pending_bytes > 0 {
+            progress.set_state(if is_first { State::Copying } else { state });
+            return Ok(true);
+        }
+        if op.kind() == Kind::Restore && !is_first {
+            self.executor.pin_history(past.tenant, time.expiry)?;
+        }
+        if !self.executor.run_plan(command, past, &plan, copies.texts, time, batch)? {
+            return Ok(false);
+        }
+        add(progress.done.get_or_insert_default(), plan.counts);
+        progress.after = plan.next.clone().unwrap_or_default();
+        if plan.next.is_none() {
+            progress.set_state(if state == State::Deleting { State::Changing } else { State::Done });
+        }
+        Ok(true)
+    }
+
+    fn erase(
+        &mut self,
+        step: &Step<'_>,
+        progress: &mut RangeProgress,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let Step { op, past, .. } = *step;
+        let Ok(coordinate) = Coordinate::parse(&op.from) else {
+            progress.set_state(State::NoSource);
+            return Ok(());
+        };
+        let scroll = keys::header(past.group, past.tenant, &op.phext, &coordinate.to_key());
+        let before = progress.after[..].try_into().map_or(u64::MAX, u64::from_be_bytes);
+        let erased = past.erase(&scroll, before, op.limit, batch)?;
+        self.executor.shrink_history(past.tenant, erased.bytes)?;
+        let counts =
+            RangeCounts { deleted: erased.versions, bytes: erased.bytes, ..RangeCounts::default() };
+        add(progress.done.get_or_insert_default(), counts);
+        progress.after = Bytes::copy_from_slice(&erased.next.unwrap_or(0).to_be_bytes());
+        progress.set_state(State::Changing);
+        // An interrupted operation may have copied one of the texts.
+        if erased.next.is_none()
+            && copies::delete_if(past.view, past.group, past.tenant, |_| true, batch)?
+        {
+            past.erase_from_files(&scroll, batch);
+            progress.set_state(State::Done);
+        }
+        Ok(())
+    }
+}
+
+/// Adds a plan to what the check has found, and returns the next state.
+fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress, is_first: bool) -> State {
+    let op = step.op;
+    if is_first && plan.next.is_some() && op.limit < ATOMIC_SCROLLS_MAX {
+        return State::TooMany;
+    }
+    let planned = progress.planned.get_or_insert_default();
+    add(planned, plan.counts);
+    let planned = *planned;
+    progress.growth += plan.growth;
+    progress.after = plan.next.clone().unwrap_or_default();
+    progress.undo_at = step.past.usage.revision;
+    if op.dry_run {
+        let first = plan.items.iter().take(PREVIEW_SCROLLS_MAX);
+        progress.scrolls = first.map(|item| item.change.clone()).collect();
+    }
+    if plan.next.is_some() {
+        State::Checking
+    } else if planned.scrolls() == 0 && matches!(op.kind(), Kind::Move | Kind::Copy) {
+        State::NoSource
+    } else if exceeds_quota(step, progress.growth) {
+        State::QuotaExceeded
+    } else if op.dry_run || planned.scrolls() == 0 {
+        progress.done = Some(planned);
+        State::Done
+    } else if op.kind() == Kind::Restore && planned.deleted > 0 {
+        State::Deleting
+    } else {
+        State::Changing
+    }
+}
+
+/// As for any command, a tenant that is over its quota may do what does not make it larger.
+fn exceeds_quota(step: &Step<'_>, growth: i64) -> bool {
+    growth > 0 && is_over_quota(step.command, step.past.usage.used_bytes() + growth.unsigned_abs())
+}
+
+/// The idempotency key and the hash of the request, if the command is well-formed.
+fn check(command: &Command, op: &RangeOp) -> Option<([u8; 16], [u8; 16])> {
+    let has_phexts = match op.kind() {
+        Kind::Move | Kind::Copy => is_storable_phext(&op.phext) && is_storable_phext(&op.to_phext),
+        Kind::Restore => op.phext.is_empty() || is_storable_phext(&op.phext),
+        Kind::Delete => is_storable_phext(&op.phext),
+        Kind::EraseHistory => is_storable_phext(&op.phext) && !op.dry_run,
+        Kind::Unspecified => false,
+    };
+    let is_valid = has_phexts && (1..=ATOMIC_SCROLLS_MAX).contains(&op.limit);
+    let idempotency = command.idempotency.as_ref().filter(|_| is_valid && !command.restoring)?;
+    Some((idempotency.key[..].try_into().ok()?, idempotency.content[..].try_into().ok()?))
+}
+
+/// Whether the next command with the same key continues from this progress.
+fn is_stored(progress: &RangeProgress, op: &RangeOp) -> bool {
+    match progress.state() {
+        State::Checking | State::Deleting | State::Changing => true,
+        State::Done => !op.dry_run,
+        _ => false,
+    }
+}
+
+fn add(sum: &mut RangeCounts, counts: RangeCounts) {
+    sum.created += counts.created;
+    sum.replaced += counts.replaced;
+    sum.deleted += counts.deleted;
+    sum.bytes += counts.bytes;
+}
+
+fn decode(row: &[u8]) -> Result<RangeProgress, StateError> {
+    RangeProgress::decode(row).map_err(|_| StateError::Row { what: "idempotency key" })
+}
+
+fn done() -> OpResult {
+    OpResult { status: OpStatus::OpOk.into(), ..OpResult::default() }
+}
+
+fn answer(progress: RangeProgress) -> CommandResult {
+    CommandResult { range: Some(Box::new(progress)), ..single_status(OpStatus::OpOk) }
+}

@@ -1,0 +1,225 @@
+//! Copies long texts before the scrolls that get them are written.
+//!
+//! Each step copies a few MiB into rows like those of an upload, which nobody sees. When all texts
+//! of a plan are there, one entry adopts them. So an operation is atomic however large its texts
+//! are. Stored bytes never change, so a copy stays valid, and any operation may adopt it.
+//!
+//! ```text
+//! copy = 0x01 stamp_ms u64 number u64 copied u32 hash u128 start      big-endian
+//! ```
+
+use bytes::Bytes;
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, Kind};
+use ranch_proto::range::step_copy_bytes;
+use ranch_proto::schema::RangeOp;
+use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, TextRows, parts_of};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::plan::Plan;
+use crate::db::batch::ApplyBatch;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::past::{Past, Version};
+use crate::history::version_text::Source;
+use crate::scrolls::batch_scrolls::UploadedText;
+use crate::scrolls::row_writer::NewText;
+use crate::scrolls::stored_text::StoredText;
+
+const VERSION: u8 = 1;
+/// Distinguishes the numbers of copies from those of uploads.
+const COPY_NUMBER: u64 = 1 << 62;
+/// Time after which a copy that was not adopted is deleted.
+const ABANDONED_MS: u64 = 3_600_000;
+/// Maximum copies that one command deletes.
+const DELETED_MAX: usize = 1_024;
+
+/// The copied beginning of a text.
+pub(crate) struct CopyRow {
+    stamp_ms: u64,
+    number: u64,
+    copied: u32,
+    /// Hash of the copied bytes, once they were a whole version.
+    hash: u128,
+    /// As in [`UploadedText`].
+    start: Bytes,
+}
+
+/// The copies of a plan.
+#[derive(Default)]
+pub(super) struct Copies {
+    /// For each item with a long text, the key of its copy's row and that text.
+    pub(super) texts: Vec<Option<(Vec<u8>, UploadedText)>>,
+    /// Bytes that further steps must copy. `texts` is valid only without any.
+    pub(super) pending_bytes: u64,
+}
+
+/// Continues to copy the long texts of a plan. New copies are numbered from `next_number` on.
+pub(super) fn advance(
+    past: &Past<'_>,
+    plan: &Plan,
+    op: &RangeOp,
+    stamp_ms: u64,
+    next_number: &mut u64,
+    batch: &mut ApplyBatch,
+) -> Result<Copies, StateError> {
+    let mut copies = Copies::default();
+    let mut room = step_copy_bytes(op.limit);
+    for item in &plan.items {
+        let long = item.source.as_ref().filter(|(_, it)| u64::from(it.length()) > INLINE_MAX);
+        let Some((scroll, version)) = long else {
+            copies.texts.push(None);
+            continue;
+        };
+        let length = version.length();
+        if room == 0 {
+            copies.pending_bytes += u64::from(length);
+            continue;
+        }
+        let source = past.source(scroll, *version)?;
+        // Versions that differ only by appends share a copy, so appends do not restart it.
+        let text_id = match source {
+            Source::InParts(rows) if rows.since > 0 => rows.since,
+            _ => version.info().revision,
+        };
+        let key = keys::copy(past.group, past.tenant, text_id);
+        let mut row = match past.view.get(&key)?.map(|row| CopyRow::decode(&row)).transpose()? {
+            Some(row) if row.copied <= length => row,
+            longer => {
+                if let Some(row) = longer {
+                    row.delete_text(scroll, batch);
+                }
+                let number = COPY_NUMBER | *next_number;
+                *next_number += 1;
+                CopyRow { stamp_ms, number, copied: 0, hash: 0, start: Bytes::new() }
+            }
+        };
+        // A copy of a later version may have stopped at this length, without a hash.
+        if row.copied < length || row.hash == 0 {
+            row.stamp_ms = stamp_ms;
+            row.extend(past, (scroll, *version, &source), &mut room, batch)?;
+            batch.put(&key, row.encode());
+        }
+        copies.pending_bytes += u64::from(length - row.copied);
+        let rows = TextRows::uploaded(row.number, length);
+        copies.texts.push(Some((key, UploadedText { rows, hash: row.hash, start: row.start })));
+    }
+    Ok(copies)
+}
+
+/// Deletes copies of a tenant. Returns false if it has reached its limit before the end.
+pub(super) fn delete_if(
+    view: &View<'_>,
+    group: GroupId,
+    tenant: &str,
+    is_deleted: impl Fn(&CopyRow) -> bool,
+    batch: &mut ApplyBatch,
+) -> Result<bool, StateError> {
+    let mut deleted = 0;
+    view.for_each(keys::tenant_bounds(Kind::Copy, group, tenant), |key, row| {
+        let row = CopyRow::decode(row)?;
+        if is_deleted(&row) {
+            row.delete_text(key, batch);
+            batch.delete(key);
+            deleted += 1;
+        }
+        Ok(deleted < DELETED_MAX)
+    })?;
+    Ok(deleted < DELETED_MAX)
+}
+
+impl CopyRow {
+    pub(crate) fn is_abandoned(&self, now_ms: u64) -> bool {
+        self.stamp_ms.abs_diff(now_ms) >= ABANDONED_MS
+    }
+
+    /// Copies further parts of a version, until it is complete or `room` is used up.
+    fn extend(
+        &mut self,
+        past: &Past<'_>,
+        (scroll, version, source): (&[u8], Version, &Source),
+        room: &mut u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let (length, parts) = (version.length(), parts_of(version.length().into()).max(1));
+        let read = |part| {
+            past.versions(scroll).part(source, length, part)?.ok_or(StateError::IncompleteScroll)
+        };
+        let rows = TextRows::uploaded(self.number, length);
+        self.hash = 0;
+        while self.copied < length && *room > 0 {
+            let part = self.copied / PART_BYTES as u32;
+            let (bytes, offset) = (read(part)?, part * PART_BYTES as u32);
+            if part == 0 {
+                let start = &bytes[..bytes.len().min(2 * FIRST_LINE_MAX)];
+                let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+                self.start = Bytes::copy_from_slice(valid.as_bytes());
+            }
+            self.copied = offset + bytes.len() as u32;
+            *room = room.saturating_sub(bytes.len() as u64);
+            NewText { rows, offset: offset.into(), bytes }.write(scroll, batch);
+        }
+        if self.copied < length {
+            return Ok(());
+        }
+        let known = match version {
+            Version::Current(header) => header.hash,
+            Version::Earlier(_) => None,
+        };
+        if let Some(hash) = known {
+            self.hash = hash;
+            return Ok(());
+        }
+        let mut hasher = Xxh3::new();
+        for part in 0..parts {
+            hasher.update(&read(part)?);
+        }
+        self.hash = hasher.digest128();
+        Ok(())
+    }
+
+    /// Deletes the copied bytes. `key` is that of any row of the tenant.
+    fn delete_text(&self, key: &[u8], batch: &mut ApplyBatch) {
+        let rows = TextRows::uploaded(self.number, self.copied);
+        StoredText::new(key, rows, self.copied).keys().for_each(|key| batch.delete(key));
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let (stamp_ms, number) = (self.stamp_ms.to_be_bytes(), self.number.to_be_bytes());
+        let (copied, hash) = (self.copied.to_be_bytes(), self.hash.to_be_bytes());
+        [&[VERSION][..], &stamp_ms, &number, &copied, &hash, &self.start].concat()
+    }
+
+    pub(crate) fn decode(row: &[u8]) -> Result<Self, StateError> {
+        let parts = || {
+            let (&VERSION, row) = row.split_first()? else { return None };
+            let (stamp_ms, row) = row.split_first_chunk()?;
+            let (number, row) = row.split_first_chunk()?;
+            let (copied, row) = row.split_first_chunk()?;
+            let (hash, start) = row.split_first_chunk()?;
+            Some(Self {
+                stamp_ms: u64::from_be_bytes(*stamp_ms),
+                number: u64::from_be_bytes(*number),
+                copied: u32::from_be_bytes(*copied),
+                hash: u128::from_be_bytes(*hash),
+                start: Bytes::copy_from_slice(start),
+            })
+        };
+        parts().ok_or(StateError::Row { what: "copy" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_match_the_golden_bytes() {
+        let row = CopyRow { stamp_ms: 1, number: 2, copied: 3, hash: 4, start: "hay".into() };
+        let golden = b"\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\x03\
+                       \0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x04hay";
+        assert_eq!(row.encode(), golden);
+        assert_eq!(CopyRow::decode(golden).unwrap().encode(), golden);
+        assert!(CopyRow::decode(&golden[..36]).is_err());
+    }
+}

@@ -1,0 +1,218 @@
+//! Decides which scrolls a step writes and deletes. Planning reads no more than its limit allows,
+//! and changes nothing.
+
+use bytes::Bytes;
+use ranch_proto::keys;
+use ranch_proto::pattern::Pattern;
+use ranch_proto::range::Prefix;
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{Difference, RangeCounts, RangeOp, RangeProgress, VersionInfo};
+use ranch_proto::value::{name_cost, scroll_cost};
+
+use crate::error::StateError;
+use crate::history::past::{Address, Past, Selection, Version};
+
+/// Addresses that a step may examine for each scroll that it may change.
+const ADDRESSES_PER_SCROLL: u64 = 20;
+/// Bytes of compared texts that count like one address.
+const ADDRESS_BYTES: u64 = 1 << 10;
+
+/// Why an operation is refused, and the scroll that is the cause.
+pub(in crate::shard) type Refusal = (State, Option<Difference>);
+
+/// The changes of one step.
+#[derive(Default)]
+pub(in crate::shard) struct Plan {
+    pub(in crate::shard) items: Vec<Item>,
+    pub(in crate::shard) counts: RangeCounts,
+    /// The change of the tenant's usage, in bytes.
+    pub(in crate::shard) growth: i64,
+    /// The scroll after which the next step begins; `None` if this is the last one.
+    pub(in crate::shard) next: Option<Bytes>,
+}
+
+/// The change of one scroll. A move also deletes the source.
+pub(in crate::shard) struct Item {
+    pub(in crate::shard) change: Difference,
+    /// The header key and the version that supply the new text; `None` for a deletion.
+    pub(in crate::shard) source: Option<(Vec<u8>, Version)>,
+    /// The deadline that the new version gets; 0 if it has none.
+    pub(in crate::shard) expires_ms: u64,
+}
+
+enum Decision {
+    Skip,
+    Change(Item),
+    Refuse(State, Difference),
+}
+
+pub(super) struct Planner<'a> {
+    past: &'a Past<'a>,
+    op: &'a RangeOp,
+    progress: &'a RangeProgress,
+    /// The time on the tenant's expiry clock, if it has one.
+    expiry_ms: Option<u64>,
+    compared_bytes: u64,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(past: &'a Past<'a>, op: &'a RangeOp, progress: &'a RangeProgress, expiry_ms: Option<u64>) -> Self {
+        Self { past, op, progress, expiry_ms, compared_bytes: 0 }
+    }
+
+    pub(super) fn plan(mut self) -> Result<Result<Plan, Refusal>, StateError> {
+        let (past, op, progress) = (self.past, self.op, self.progress);
+        let is_restore = op.kind() == Kind::Restore;
+        if is_restore && !past.covers(progress.at) {
+            return Ok(Err((State::HistoryDropped, None)));
+        }
+        let Some((pattern, prefixes)) = parse(op) else { return Ok(Err((State::NoSource, None))) };
+        let selection = Selection {
+            phext: &op.phext,
+            pattern: &pattern,
+            after: &progress.after,
+            with_deleted: is_restore,
+        };
+        let (mut plan, mut refusal) = (Plan::default(), None);
+        let (mut addresses, mut last) = (0, Vec::new());
+        let has_ended = past.walk(selection, |at| {
+            let effort = addresses + self.compared_bytes / ADDRESS_BYTES;
+            if effort >= u64::from(op.limit) * ADDRESSES_PER_SCROLL {
+                return Ok(false);
+            }
+            let decision = match &prefixes {
+                Some((from, to)) => self.transfer(&at, from, to)?,
+                None if !past.matches(&pattern, &at)? => Decision::Skip,
+                None if is_restore => self.restore(&at)?,
+                None => Decision::Change(self.item(&at, None)?),
+            };
+            match decision {
+                Decision::Skip => {}
+                Decision::Change(_) if plan.items.len() == op.limit as usize => return Ok(false),
+                Decision::Change(item) => self.add(item, &mut plan),
+                Decision::Refuse(state, scroll) => {
+                    refusal = Some((state, Some(scroll)));
+                    return Ok(false);
+                }
+            }
+            addresses += 1;
+            last.clear();
+            last.extend_from_slice(past.scroll_part(at.key));
+            Ok(true)
+        })?;
+        plan.next = (!has_ended).then(|| last.into());
+        Ok(refusal.map_or(Ok(plan), Err))
+    }
+
+    /// Moves or copies a scroll.
+    fn transfer(
+        &self,
+        at: &Address<'_>,
+        from: &Prefix,
+        to: &Prefix,
+    ) -> Result<Decision, StateError> {
+        let (past, op) = (self.past, self.op);
+        let source = past.coordinate(at.key)?;
+        let (Some(header), Some(rest)) = (at.header, from.strip_from(&source)) else {
+            return Ok(Decision::Skip);
+        };
+        let version = Version::Current(header);
+        let mut change = Difference {
+            phext: op.to_phext.clone(),
+            after: Some(version.info()),
+            source: Bytes::copy_from_slice(past.split(at.key)?.1),
+            ..Difference::default()
+        };
+        let Some(target) = to.target(&source, &rest) else {
+            return Ok(Decision::Refuse(State::InvalidTarget, change));
+        };
+        change.coordinate = target.to_key().into();
+        if op.phext == op.to_phext && from.strip_from(&target).is_some() {
+            return Ok(Decision::Refuse(State::IntoItself, change));
+        }
+        let key = keys::header(past.group, past.tenant, &op.to_phext, &change.coordinate);
+        change.before = past.versions(&key).current()?.map(|it| Version::Current(it).info());
+        if change.before.is_some() && !op.overwrite {
+            return Ok(Decision::Refuse(State::TargetExists, change));
+        }
+        let source = Some((at.key.to_vec(), version));
+        Ok(Decision::Change(Item { change, source, expires_ms: header.expires_ms }))
+    }
+
+    /// Makes a scroll what it was.
+    fn restore(&mut self, at: &Address<'_>) -> Result<Decision, StateError> {
+        let past = self.past;
+        let earlier = past.version_at(at, self.progress.at)?;
+        if earlier.is_some() && self.progress.state() == State::Deleting {
+            return Ok(Decision::Skip);
+        }
+        let states = [earlier, at.header.map(Version::Current)];
+        if !past.differ(at.key, states, &mut self.compared_bytes)? {
+            return Ok(Decision::Skip);
+        }
+        let mut item = self.item(at, earlier)?;
+        if let (Some(Version::Earlier(version)), Some(now_ms)) = (earlier, self.expiry_ms) {
+            let details = past.changes.details(version.until)?;
+            item.expires_ms = details.map_or(0, |details| details.replaced_expires_ms);
+            // It would have expired anyway. A lock, for example, must not return.
+            if (1..=now_ms).contains(&item.expires_ms) {
+                return Ok(Decision::Skip);
+            }
+        }
+        Ok(match earlier {
+            Some(version) if past.is_lost(at.key, version)? => {
+                if self.op.skip_lost {
+                    Decision::Skip
+                } else {
+                    Decision::Refuse(State::HistoryDropped, item.change)
+                }
+            }
+            _ => Decision::Change(item),
+        })
+    }
+
+    /// Gives a scroll the text of one of its versions, or deletes it.
+    fn item(&self, at: &Address<'_>, version: Option<Version>) -> Result<Item, StateError> {
+        let (phext, coordinate) = self.past.split(at.key)?;
+        let change = Difference {
+            phext: phext.to_owned(),
+            coordinate: Bytes::copy_from_slice(coordinate),
+            before: at.header.map(|header| Version::Current(header).info()),
+            after: version.map(Version::info),
+            source: Bytes::new(),
+        };
+        let source = version.map(|version| (at.key.to_vec(), version));
+        Ok(Item { change, source, expires_ms: 0 })
+    }
+
+    fn add(&self, item: Item, plan: &mut Plan) {
+        let Difference { phext, coordinate, before, after, source } = &item.change;
+        plan.counts.add(before.map(|it| it.length), after.map(|it| it.length));
+        let new = after.map_or(0, |new| scroll_cost(new.length) + name_cost(phext, coordinate));
+        let mut freed = self.stored_cost(phext, coordinate, *before);
+        if self.op.kind() == Kind::Move {
+            freed += self.stored_cost(&self.op.phext, source, *after);
+        }
+        plan.growth += new.cast_signed() - freed.cast_signed();
+        plan.items.push(item);
+    }
+
+    /// What an existing scroll counts against the quota.
+    fn stored_cost(&self, phext: &str, coordinate: &[u8], scroll: Option<VersionInfo>) -> u64 {
+        scroll.map_or(0, |scroll| {
+            let counts_names = self.past.usage.counts_names(scroll.revision);
+            scroll_cost(scroll.length) + if counts_names { name_cost(phext, coordinate) } else { 0 }
+        })
+    }
+}
+
+/// The pattern of the sources, and the prefixes of a move or copy.
+fn parse(op: &RangeOp) -> Option<(Pattern, Option<(Prefix, Prefix)>)> {
+    if !matches!(op.kind(), Kind::Move | Kind::Copy) {
+        return Some((Pattern::parse(&op.from).ok()?, None));
+    }
+    let from = Prefix::parse(&op.from).ok()?;
+    let to = Prefix::parse(&op.to).ok()?.as_target_of(&from);
+    Some((from.pattern().ok()?, Some((from, to))))
+}

@@ -1,0 +1,164 @@
+//! Executes the plan of an operation on many scrolls as ordinary writes and deletions, and keeps
+//! the totals that such operations need.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::schema::{Cause, Command, Op, OpStatus, Origin, op, range_op};
+use ranch_proto::value::{INLINE_MAX, SCROLL_MAX};
+
+use super::{ENTRY_LOAD_BYTES_MAX, Run, ScrollExecutor};
+use crate::db::batch::ApplyBatch;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::{SizeTotals, UsageRow};
+use crate::error::StateError;
+use crate::history::clock::Expiry;
+use crate::history::past::Past;
+use crate::scrolls::batch_scrolls::UploadedText;
+use crate::shard::EntryTime;
+use crate::shard::range::plan::{Item, Plan};
+
+impl ScrollExecutor {
+    pub(in crate::shard) fn store(&self) -> Arc<StateStore> {
+        Arc::clone(&self.store)
+    }
+
+    pub(in crate::shard) fn usage(&mut self, tenant: &str) -> Result<UsageRow, StateError> {
+        let slot = self.tenant(tenant)?;
+        Ok(self.tenants.get(slot))
+    }
+
+    /// Executes a plan whose quota has been checked. `copies` has the row and the text of the copy
+    /// for each item with a long text. Returns false if the command must be postponed.
+    pub(in crate::shard) fn run_plan(
+        &mut self,
+        command: &Command,
+        past: &Past<'_>,
+        plan: &Plan,
+        copies: Vec<Option<(Vec<u8>, UploadedText)>>,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<bool, StateError> {
+        let range = command.range.as_deref().cloned().unwrap_or_default();
+        let cause = match range.kind() {
+            range_op::Kind::Move => Cause::Move,
+            range_op::Kind::Copy => Cause::Copy,
+            range_op::Kind::Restore => Cause::Restore,
+            _ => Cause::Unspecified,
+        };
+        let ops_per_item = if cause == Cause::Move { 2 } else { 1 };
+        let ops = plan.items.iter().flat_map(|item| ops_of(item, &range.phext, cause)).collect();
+        // A scroll that exists may be moved and restored even if the limit is lower now.
+        let (quota_bytes, scroll_max_bytes) = (None, Some(SCROLL_MAX));
+        let mut whole =
+            Command { ops, independent: true, quota_bytes, scroll_max_bytes, ..command.clone() };
+        if !self.prepare(&whole, batch)? {
+            return Ok(false);
+        }
+        let lengths = plan.items.iter().filter_map(|item| Some(item.change.after?.length));
+        let short_bytes = lengths.filter(|length| *length <= INLINE_MAX).sum();
+        self.count_load(short_bytes);
+        if short_bytes >= ENTRY_LOAD_BYTES_MAX {
+            batch.acquire_permit(self.store.large_commands());
+        }
+        for (index, (item, copy)) in plan.items.iter().zip(&copies).enumerate() {
+            let Some((key, version)) = &item.source else { continue };
+            whole.ops[index * ops_per_item].text = if let Some((_, text)) = copy {
+                text.start.clone()
+            } else {
+                let source = past.source(key, *version)?;
+                let text = past.versions(key).part(&source, version.length(), 0)?;
+                text.ok_or(StateError::IncompleteScroll)?
+            };
+        }
+        let tenant = self.tenant(&command.tenant)?;
+        let used_before = self.tenants.get(tenant).used_bytes();
+        let mut run = Run::new(&whole, time.stamp_ms, tenant);
+        for (index, copy) in copies.into_iter().enumerate() {
+            let (row, text) = copy.unzip();
+            self.upload = text;
+            let is_done = self.run_op(&mut run, index * ops_per_item)?.status() == OpStatus::OpOk;
+            self.upload = None;
+            if let Some(row) = row.filter(|_| is_done) {
+                batch.delete(row);
+            }
+            if is_done && cause == Cause::Move {
+                self.run_op(&mut run, index * ops_per_item + 1)?;
+            }
+        }
+        // The budget of the history depends on the quota.
+        whole.quota_bytes = command.quota_bytes;
+        self.write_changes(&whole, tenant, used_before, time.expiry, batch)?;
+        Ok(true)
+    }
+
+    /// Keeps the tenant's history for a restore that takes several steps.
+    pub(in crate::shard) fn pin_history(
+        &mut self,
+        tenant: &str,
+        expiry: Expiry,
+    ) -> Result<(), StateError> {
+        self.update(tenant, |usage| sizes(usage).pin(expiry.now_ms))
+    }
+
+    /// Sets the number of copies that the tenant has begun.
+    pub(in crate::shard) fn count_copies(
+        &mut self,
+        tenant: &str,
+        copies: u64,
+    ) -> Result<(), StateError> {
+        if copies == 0 {
+            return Ok(());
+        }
+        self.update(tenant, |usage| sizes(usage).copies = copies)
+    }
+
+    pub(in crate::shard) fn shrink_history(
+        &mut self,
+        tenant: &str,
+        bytes: u64,
+    ) -> Result<(), StateError> {
+        self.update(tenant, |usage| {
+            if let Some(changes) = &mut usage.changes {
+                changes.history_bytes -= bytes;
+            }
+        })
+    }
+
+    fn update(&mut self, tenant: &str, edit: impl FnOnce(&mut UsageRow)) -> Result<(), StateError> {
+        let slot = self.tenant(tenant)?;
+        let mut usage = self.tenants.get(slot);
+        edit(&mut usage);
+        self.tenants.set(slot, usage);
+        Ok(())
+    }
+}
+
+/// The totals of cluster version 4. A row stores them only together with those of the changes.
+fn sizes(usage: &mut UsageRow) -> &mut SizeTotals {
+    usage.changes = Some(usage.change_totals());
+    usage.sizes.get_or_insert(SizeTotals::starting_after(usage.revision))
+}
+
+/// The operations of an item, without texts: its write or deletion, and for a move the deletion of
+/// the source in `from_phext`.
+fn ops_of(item: &Item, from_phext: &str, cause: Cause) -> impl Iterator<Item = Op> {
+    let change = &item.change;
+    let op = |kind: op::Kind, phext: &str, coordinate: &Bytes| Op {
+        kind: kind.into(),
+        phext: phext.to_owned(),
+        coordinate: coordinate.clone(),
+        cause: cause.into(),
+        ..Op::default()
+    };
+    let origin = change.after.filter(|_| !change.source.is_empty()).map(|version| Origin {
+        phext: from_phext.to_owned(),
+        coordinate: change.source.clone(),
+        revision: version.revision,
+    });
+    let kind = if item.source.is_some() { op::Kind::Write } else { op::Kind::Delete };
+    let first =
+        Op { origin, expires_ms: item.expires_ms, ..op(kind, &change.phext, &change.coordinate) };
+    let removal = (cause == Cause::Move).then(|| op(op::Kind::Delete, from_phext, &change.source));
+    std::iter::once(first).chain(removal)
+}
