@@ -7,6 +7,7 @@ pub mod admin;
 mod cursor;
 pub mod keys;
 pub mod phext;
+pub mod ranges;
 pub mod tenants_file;
 
 pub use cursor::{Cursor, CursorError};

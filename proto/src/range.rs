@@ -8,7 +8,7 @@ use std::fmt;
 use crate::coordinate::{self, Coordinate};
 use crate::pattern::{Pattern, PatternError};
 use crate::schema::range_progress::State;
-use crate::schema::{Difference, RangeCounts, RangeProgress};
+use crate::schema::{RangeCounts, RangeProgress};
 use crate::value::INLINE_MAX;
 
 /// Maximum scrolls that an operation changes atomically.
@@ -146,18 +146,6 @@ impl RangeProgress {
     #[must_use]
     pub fn is_running(&self) -> bool {
         matches!(self.state(), State::Checking | State::Copying | State::Deleting | State::Changing)
-    }
-}
-
-impl Difference {
-    /// What happens to the scroll, as the API names it.
-    #[must_use]
-    pub fn change(&self) -> &'static str {
-        match (self.before, self.after) {
-            (None, _) => "created",
-            (_, None) => "deleted",
-            _ => "replaced",
-        }
     }
 }
 

@@ -17,7 +17,9 @@ pub(crate) mod metrics;
 pub(crate) mod openapi;
 pub(crate) mod overview;
 pub(crate) mod pages;
+pub(crate) mod past;
 pub(crate) mod phexts;
+pub(crate) mod ranges;
 pub(crate) mod reload;
 pub(crate) mod rest;
 pub(crate) mod schema;
@@ -68,6 +70,8 @@ pub(crate) enum Route<'a> {
     /// REST endpoints, with the argument in their path.
     Rest(rest::Endpoint, &'a str),
     Batch,
+    /// Moves or copies scrolls.
+    Transfer(ranges::Transfer),
     /// The tenant's phexts.
     Phexts,
     /// Finds scrolls by their text.
@@ -158,6 +162,12 @@ impl Methods {
         write: &[Method::PATCH, Method::DELETE],
         names: "GET, HEAD, PATCH, DELETE",
     };
+    /// Shows or removes the resource in the path.
+    pub const READ_AND_DELETE: Self = Self {
+        read: &[Method::GET, Method::HEAD],
+        write: &[Method::DELETE],
+        names: "GET, HEAD, DELETE",
+    };
     /// Removes the resource in the path.
     pub const DELETE: Self = Self { read: &[], write: &[Method::DELETE], names: "DELETE" };
 
@@ -208,6 +218,9 @@ impl<'a> Route<'a> {
                 .or_else(|| (name == "watch").then_some(Self::Watch))
                 .or_else(|| (name == "markdown").then_some(Self::Markdown))
                 .or_else(|| (name == "list").then_some(Self::Rest(rest::Endpoint::List, "")))
+                .or_else(|| (name == "diff").then_some(Self::Rest(rest::Endpoint::Diff, "")))
+                .or_else(|| (name == "move").then_some(Self::Transfer(ranges::Transfer::Move)))
+                .or_else(|| (name == "copy").then_some(Self::Transfer(ranges::Transfer::Copy)))
                 .or_else(|| (name == "openapi.json").then_some(Self::OpenApi))
                 .or_else(|| (name == "reload").then_some(Self::Reload)),
         };
@@ -222,6 +235,7 @@ impl<'a> Route<'a> {
             Self::Sq(_)
             | Self::Whole(_)
             | Self::Rest(..)
+            | Self::Transfer(_)
             | Self::Batch
             | Self::Phexts
             | Self::Markdown
@@ -250,7 +264,7 @@ impl<'a> Route<'a> {
             Self::Batch => batch::METHODS.usage(method),
             Self::Admin(endpoint) => endpoint.methods().usage(method),
             Self::Markdown => Methods::ASK_BY_POST.usage(method),
-            Self::Reload => Methods::POST.usage(method),
+            Self::Reload | Self::Transfer(_) => Methods::POST.usage(method),
             Self::Mcp => mcp::METHODS.usage(method),
             Self::Explorer(_) | Self::WellKnown | Self::Nothing => Err(ApiError::NotFound),
         }
@@ -259,14 +273,14 @@ impl<'a> Route<'a> {
     /// Memory for the replies of shards and the responses made of them, in bytes. Batches, watches
     /// and MCP take theirs when they know what they read.
     pub fn page_memory_bytes(&self, query: &Query<'_>) -> u64 {
-        use rest::Endpoint::{History, List, Read, Restore};
+        use rest::Endpoint::{Diff, History, List, Read, Restore};
         match self {
             Self::Whole(
                 whole::Endpoint::Delta | whole::Endpoint::Fetch | whole::Endpoint::Query,
             )
             | Self::Admin(admin::Endpoint::Archive(_)) => 2 * PAGE_MEMORY_BYTES,
-            Self::Whole(_) | Self::Phexts | Self::Rest(List | Restore, _) => PAGE_MEMORY_BYTES,
-            Self::Rest(Read, _) if query.get("at").is_some() => PAGE_MEMORY_BYTES,
+            Self::Whole(_) | Self::Phexts | Self::Rest(Diff | List | Restore, _) => PAGE_MEMORY_BYTES,
+            Self::Rest(Read, _) | Self::Sq(sq::Endpoint::Select) if query.get("at").is_some() => PAGE_MEMORY_BYTES,
             Self::Search | Self::Rest(History, _) => PAGE_MEMORY_BYTES / 8,
             _ => 0,
         }
@@ -296,6 +310,7 @@ impl<'a> Route<'a> {
             | Self::OpenApi
             | Self::Mcp
             | Self::WellKnown
+            | Self::Transfer(_)
             | Self::Reload => true,
             Self::Rest(endpoint, _) => endpoint.is_strict(query),
             Self::Whole(endpoint) => endpoint.speaks_json(),

@@ -232,6 +232,9 @@ async fn serve<S: Shards>(
         (Route::Whole(endpoint), Some(caller)) => {
             Box::pin(api::whole::respond(&call, caller, *endpoint, body)).await
         }
+        (Route::Transfer(transfer), Some(caller)) => {
+            Box::pin(api::ranges::transfer(&call, caller, *transfer)).await
+        }
         (Route::Phexts, Some(caller)) => Box::pin(api::phexts::respond(&call, caller)).await,
         (Route::Search, Some(caller)) => Box::pin(api::search::respond(&call, caller, body)).await,
         (Route::Watch, Some(caller)) => Box::pin(api::watch::respond(&call, caller)).await,
@@ -276,6 +279,9 @@ fn check_parameters(target: &Route<'_>, parts: &Parts, query: &Query<'_>) -> Res
     let unknown: BTreeSet<&str> = query.names().filter(|name| !known.contains(name)).collect();
     if unknown.is_empty() {
         return Ok(());
+    }
+    if *target == Route::Sq(api::sq::Endpoint::Delete) && unknown.contains("recursive") {
+        return Err(ApiError::NoPattern);
     }
     let shown = |name: &str| format!("{:?}", name.chars().take(NAME_MAX).collect::<String>());
     let names: Vec<String> = unknown.into_iter().take(NAMES_MAX).map(shown).collect();

@@ -203,6 +203,31 @@ pub enum ApiError {
         /// The revision or time.
         at: String,
     },
+    /// A restore needs a text that was erased, or too large for the history.
+    #[error(
+        "the history no longer has the text that {coordinate} had then; nothing was changed. \
+         With skip_lost, the other scrolls are restored"
+    )]
+    TextLost { coordinate: String },
+    #[error(
+        "a recursive deletion needs a pattern: delete/notes/ for a folder, or delete/* for the \
+         whole phext; nothing was changed"
+    )]
+    NoPattern,
+    #[error("no scroll at or below {from:?}")]
+    NoSource { from: String },
+    #[error("cannot move or copy {from:?} into itself, to {to:?}; nothing was changed")]
+    IntoItself { from: String, to: String },
+    #[error(
+        "{from:?} would get no valid address at {to:?}: paths must stay paths, and a prefix of \
+         coordinates needs as many components as before; nothing was changed"
+    )]
+    InvalidTarget { from: String, to: String },
+    #[error("the target {to:?} exists; nothing was changed. With overwrite, it is replaced")]
+    TargetExists { to: String },
+    /// An error in a later step of a large operation.
+    #[error("stopped after changing {scrolls} scrolls. The next step was rejected: {error}")]
+    Stopped { scrolls: u64, error: Box<Self> },
     /// Changes after the revision that a client has reached may be missing.
     #[error(
         "changes after this revision may be missing, as it is too old or the tenant was purged or \
@@ -317,6 +342,12 @@ impl ApiError {
     #[must_use]
     pub fn of_op(self, index: usize) -> Self {
         Self::Op { index, error: Box::new(self) }
+    }
+
+    /// This error as that of a large operation which has already changed some scrolls.
+    #[must_use]
+    pub fn after_changing(self, scrolls: u64) -> Self {
+        if scrolls == 0 { self } else { Self::Stopped { scrolls, error: Box::new(self) } }
     }
 
     /// Whether this error of an operation fails an atomic batch. Otherwise it is only the result of

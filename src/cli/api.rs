@@ -250,6 +250,8 @@ pub struct NewTenant {
     pub weight: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub language: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_s: Option<u64>,
     /// `sq` or `memory`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub profile: Option<&'static str>,

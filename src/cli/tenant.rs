@@ -30,7 +30,7 @@ pub enum TenantCommand {
     List(ListArgs),
     /// Show state, limits, profile and number of keys of a tenant.
     Show(TenantArgs),
-    /// Change limits, weight, language, profile or contact of a tenant.
+    /// Change limits, weight, language, retention, profile or contact of a tenant.
     Set(change::SetArgs),
     /// Set the storage quota of a tenant.
     Quota(change::QuotaArgs),
@@ -82,6 +82,9 @@ pub struct AddArgs {
     /// Default language of searches, such as `german` or `de` [default: english].
     #[arg(long, value_name = "NAME")]
     language: Option<String>,
+    /// Time for which earlier versions are kept, such as `12h` or `30d` [default: 7d].
+    #[arg(long, value_name = "PERIOD", value_parser = parse_retention)]
+    history: Option<u64>,
     /// Behaviour of `insert` and `select`.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
@@ -213,6 +216,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         calls_per_day: args.calls_per_day,
         weight: args.weight,
         language: args.language,
+        history_s: args.history,
         profile: args.profile.map(Profile::name),
     };
     let added = api::add_tenant(&http, &tenant).await?;
@@ -250,6 +254,10 @@ const COLUMNS: [&str; 10] = [
     "created",
     "weight",
 ];
+
+fn parse_retention(text: &str) -> Result<u64, &'static str> {
+    ranch_proto::retention::parse_period(text).ok_or("expected a period such as 90m, 12h or 30d")
+}
 
 /// Builds a table of some fields of objects, with a heading.
 fn rows(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {

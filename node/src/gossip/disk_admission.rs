@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use ranch_proto::schema::meta_command::Action;
-use ranch_proto::schema::{Command, DiskStatus, Gossip, Op, op};
+use ranch_proto::schema::{Command, DiskStatus, Gossip, Op, op, range_op};
 use ranch_proto::{GroupId, NodeId, ShardError};
 use ranch_raft::log::LogStore;
 use ranch_store::StateStore;

@@ -19,6 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Time on the wall clock after which a shard without expired versions is checked again,
 /// unless one of its tenants has a shorter retention.
 const RECHECK_MS: u64 = 10 * 60_000;
+const RECHECK_MIN_MS: u64 = 5_000;
 
 /// The retentions that differ from the default, in milliseconds.
 #[derive(Default)]
@@ -26,7 +27,7 @@ struct Retentions {
     /// The epoch of the directory that they come from.
     epoch: u64,
     by_tenant: Arc<HashMap<String, u64>>,
-    /// The shortest one on each shard, but at most [`RECHECK_MS`].
+    /// The shortest one on each shard, within the limits of the time between checks.
     shortest_ms: HashMap<GroupId, u64>,
 }
 
@@ -40,7 +41,7 @@ impl Retentions {
             if let Some(history_ms) = tenant.history_ms() {
                 by_tenant.insert(tenant.id.clone(), history_ms);
                 let shortest = shortest_ms.entry(GroupId(tenant.shard)).or_insert(RECHECK_MS);
-                *shortest = history_ms.min(*shortest);
+                *shortest = history_ms.max(RECHECK_MIN_MS).min(*shortest);
             }
         }
         *self = Self { epoch: directory.epoch, by_tenant: Arc::new(by_tenant), shortest_ms };

@@ -77,6 +77,9 @@ pub async fn respond<S: Shards>(
     }
     let mut response = if batch.sent().all(is_read) {
         read_all(call, caller, &batch, &mut share, held).await?
+    } else if call.query.get("at").is_some() {
+        let expected = "omitted unless all operations are reads";
+        return Err(ApiError::BadParameter { field: "at", expected });
     } else {
         execute_writes(call, caller, &batch).await?
     };
@@ -219,7 +222,7 @@ async fn read_all<S: Shards>(
     share: &mut Share,
     held: u64,
 ) -> Result<Response, ApiError> {
-    let source = Source::new(call, caller)?;
+    let source = Source::as_of(call, caller).await?;
     let get = |op: &Op| GetScroll { phext: op.phext.clone(), coordinate: op.coordinate.clone() };
     let addresses: Vec<_> = batch.sent().map(get).collect();
     if addresses.is_empty() {
@@ -304,7 +307,7 @@ pub const OPERATIONS: &[Operation] = &[operation(
     HttpMethod::Post,
     "batch",
     "Execute many operations, all or none unless `atomic` is false",
-    &[P, STALE, IDEMPOTENCY_KEY],
+    &[P, super::past::AS_OF, STALE, IDEMPOTENCY_KEY],
     &[json::<Results>(200, "A result for each operation, in order.")],
 )
 .with_json::<Request>()];

@@ -2,12 +2,14 @@
 //! sizes, revisions and times.
 
 use ranch_proto::schema::{ScanScrolls, Scroll};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Shards};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::pages::{self, Pages, Render};
-use crate::api::{Call, expiry, scroll_counts, scrolls, versions};
+use crate::api::pages::{self, Render};
+use crate::api::source::Source;
+use crate::api::{Call, expiry, past, scroll_counts, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -21,12 +23,15 @@ pub async fn respond<S: Shards>(
     caller: &Caller,
     prefix: &str,
 ) -> Result<Response, ApiError> {
-    versions::reject_moment(call.query)?;
     let pattern = scrolls::pattern(call, prefix)?;
     let exact_paths = scrolls::has_exact_paths(call);
     let after = call.query.get("after").map(Coordinate::parse).transpose()?;
     let after = after.map(|after| scrolls::stored(after, exact_paths)).transpose()?;
+    let deleted = call.query.flag("deleted")?;
     if call.query.get("group").is_some() {
+        if deleted {
+            return Err(ApiError::BadParameter { field: "deleted", expected: "omitted with group" });
+        }
         let after = after.map(|coordinate| coordinate.to_key());
         return scroll_counts::respond(call, caller, pattern, after.unwrap_or_default()).await;
     }
@@ -34,15 +39,31 @@ pub async fn respond<S: Shards>(
         phext: scrolls::phext(call.query)?,
         after: after.map(|coordinate| coordinate.to_key()).unwrap_or_default().into(),
         pattern: pattern.to_string(),
+        deleted,
         ..ScanScrolls::default()
     };
     let long = call.query.flag("long")?;
-    let pages = Pages::new(call, caller, scan, call.query.number("limit")?)?;
-    if negotiate::asks_for_json(call.headers) {
-        pages::respond(pages, JSON, JsonList { last: None }).await
+    let source = if deleted {
+        scrolls::require(call, Feature::Ranges, "a list of deleted scrolls")?;
+        let source = Source::new(call, caller)?;
+        // From before the history on, these are all that it has.
+        match past::moment(call)? {
+            Some(moment) => source.clone().pinned(source.resolve(moment).await?.unwrap_or(0)),
+            None => source,
+        }
     } else {
-        pages::respond(pages, TEXT, Lines { long }).await
+        Source::as_of(call, caller).await?
+    };
+    let pages = source.pages(scan, call.query.number("limit")?);
+    let mut response = if negotiate::asks_for_json(call.headers) {
+        pages::respond(pages, JSON, JsonList { last: None }).await?
+    } else {
+        pages::respond(pages, TEXT, Lines { long }).await?
+    };
+    if let Some(revision) = source.at() {
+        response.headers_mut().insert(scrolls::REVISION, revision.into());
     }
+    Ok(response)
 }
 
 /// One coordinate a line. The long form adds size, revision and time of the last change, separated

@@ -56,6 +56,7 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         .chain([super::markdown::OPERATIONS, super::overview::OPERATIONS])
         .chain([super::growth::OPERATIONS])
         .chain([tenants::usage::OPERATIONS])
+        .chain([super::ranges::OPERATIONS, super::past::OPERATIONS])
         .flatten()
 }
 

@@ -13,7 +13,7 @@ use crate::api::describe::{
     self, HttpMethod, Operation, Reply, STALE, operation, query as parameter, text,
 };
 use crate::api::source::Source;
-use crate::api::{Call, scroll_counts, scrolls};
+use crate::api::{Call, past, scroll_counts, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -44,7 +44,7 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<R
     let after = call.query.get("after").unwrap_or_default().to_owned();
     let is_long = call.query.flag("long")?;
     let is_json = negotiate::asks_for_json(call.headers);
-    let pages = PhextPages::new(Source::new(call, caller)?, after, limit);
+    let pages = PhextPages::new(Source::as_of(call, caller).await?, after, limit);
     let mut list = List { pages, is_long, is_json, last: None };
     let mut first = Output::default();
     if is_json {
@@ -124,7 +124,7 @@ impl<S: Shards> PhextPages<S> {
         !self.more || self.left == 0
     }
 
-    /// The next page; empty at the end.
+    /// The next page, which may be empty.
     pub async fn next(&mut self) -> Result<Vec<PhextInfo>, ForwardError> {
         if self.has_ended() {
             return Ok(Vec::new());
@@ -133,14 +133,30 @@ impl<S: Shards> PhextPages<S> {
         let request = ListPhexts { after: self.after.clone(), limit, ..ListPhexts::default() };
         let (page, applied) = self.source.phexts(request).await?;
         (self.more, self.applied) = (page.more, applied);
-        self.left -= page.phexts.len() as u64;
         match page.phexts.last() {
             Some(last) => self.after.clone_from(&last.name),
             // Without progress, this would never end.
             None if page.more => return Err(ForwardError::InvalidReply),
             None => {}
         }
-        Ok(page.phexts)
+        let phexts =
+            if self.source.at().is_some() { self.count(page.phexts).await? } else { page.phexts };
+        self.left -= phexts.len() as u64;
+        Ok(phexts)
+    }
+
+    /// Those of the phexts that had scrolls at the source's revision, with their totals.
+    async fn count(&self, phexts: Vec<PhextInfo>) -> Result<Vec<PhextInfo>, ForwardError> {
+        let mut found = Vec::new();
+        for PhextInfo { name, .. } in phexts {
+            let request = CountScrolls { phext: name.clone(), ..CountScrolls::default() };
+            if let Some(all) = scroll_counts::count(&self.source, request, 1).await?.list.pop() {
+                let (scrolls, revision, modified_ms) = (all.scrolls, all.revision, all.modified_ms);
+                let storage_bytes = all.bytes + scrolls * SCROLL_COST;
+                found.push(PhextInfo { name, scrolls, storage_bytes, revision, modified_ms });
+            }
+        }
+        Ok(found)
     }
 }
 
@@ -194,6 +210,7 @@ pub static OPERATIONS: &[Operation] = &[operation(
         parameter("long", describe::FLAG, "Include scrolls, bytes and times."),
         parameter("limit", describe::NUMBER, "Maximum phexts."),
         parameter("after", describe::STRING, "Continue after this name."),
+        past::AS_OF,
         STALE,
     ],
     LISTED,

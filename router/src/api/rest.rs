@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
+use ranch_api::ranges::RangeReport;
 use ranch_proto::{Coordinate, Shards};
 
 use crate::api::describe::{
@@ -9,8 +10,10 @@ use crate::api::describe::{
     S, SCROLL, STALE, argument, json, operation, query, reply, text,
 };
 use crate::api::expiry::{self, KEEP_TTL, TTL_S};
+use crate::api::past::{AS_OF, MOMENT};
+use crate::api::ranges::{CONTINUES, DRY_RUN, PROGRESS, RECURSIVE, SKIP_LOST};
 use crate::api::scrolls::{self, ScrollAddress};
-use crate::api::{Call, Methods, list, sq, versions};
+use crate::api::{Call, Methods, list, past, ranges, sq, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::http::body::Incoming;
@@ -28,8 +31,10 @@ pub enum Endpoint {
     List,
     /// Removes a scroll.
     Delete,
-    /// Lists the versions of a scroll.
+    /// Lists or erases the versions of a scroll.
     History,
+    /// Lists the scrolls that differ between two moments.
+    Diff,
     /// Writes an earlier version of a scroll again.
     Restore,
     /// Sets the expiry of a scroll.
@@ -44,6 +49,7 @@ impl Endpoint {
             "list" => Self::List,
             "delete" => Self::Delete,
             "history" => Self::History,
+            "diff" => Self::Diff,
             "restore" => Self::Restore,
             "touch" => Self::Touch,
             _ => return None,
@@ -52,7 +58,8 @@ impl Endpoint {
 
     pub fn methods(self) -> Methods {
         match self {
-            Self::Read | Self::List | Self::History => Methods::READ,
+            Self::Read | Self::List | Self::Diff => Methods::READ,
+            Self::History => Methods::READ_AND_DELETE,
             Self::Write => Methods::PUT,
             Self::Delete => Methods::DELETE,
             Self::Restore | Self::Touch => Methods::POST,
@@ -64,9 +71,10 @@ impl Endpoint {
     pub fn is_strict(self, query: Option<&str>) -> bool {
         match self {
             Self::Read => params::is_given(query, "at"),
-            Self::List => params::is_given(query, "group"),
-            Self::Write | Self::Delete => false,
-            Self::History | Self::Restore | Self::Touch => true,
+            Self::List => ["group", "at", "deleted"].iter().any(|it| params::is_given(query, it)),
+            Self::Delete => params::is_given(query, "recursive"),
+            Self::Write => false,
+            Self::Diff | Self::History | Self::Restore | Self::Touch => true,
         }
     }
 }
@@ -79,8 +87,16 @@ pub async fn respond<S: Shards>(
     body: Incoming,
 ) -> Result<Response, ApiError> {
     let argument = path_argument(argument)?;
-    if endpoint == Endpoint::List {
-        return Box::pin(list::respond(call, caller, &argument)).await;
+    match endpoint {
+        Endpoint::List => return Box::pin(list::respond(call, caller, &argument)).await,
+        Endpoint::Diff => return Box::pin(past::diff(call, caller, &argument)).await,
+        Endpoint::Delete if ranges::is_recursive(call.query)? => {
+            return Box::pin(ranges::delete(call, caller, &argument)).await;
+        }
+        Endpoint::Restore if ranges::is_recursive(call.query)? => {
+            return Box::pin(ranges::restore(call, caller, &argument)).await;
+        }
+        _ => {}
     }
     let coordinate = Coordinate::parse(&argument)?;
     let address = ScrollAddress { phext: scrolls::phext(call.query)?, coordinate };
@@ -88,12 +104,15 @@ pub async fn respond<S: Shards>(
         Endpoint::Write => sq::update(call, caller, address, body).await,
         Endpoint::Delete => sq::delete(call, caller, address).await,
         Endpoint::Touch => Box::pin(expiry::touch(call, caller, address)).await,
+        Endpoint::History if call.method == http::Method::DELETE => {
+            Box::pin(ranges::erase_history(call, caller, address)).await
+        }
         Endpoint::History => Box::pin(versions::history(call, caller, address)).await,
         Endpoint::Restore => Box::pin(versions::restore(call, caller, address)).await,
         Endpoint::Read if call.query.get("at").is_some() => {
             Box::pin(versions::read(call, caller, address)).await
         }
-        Endpoint::Read | Endpoint::List => read(call, caller, address).await,
+        Endpoint::Read | Endpoint::List | Endpoint::Diff => read(call, caller, address).await,
     }
 }
 
@@ -138,7 +157,8 @@ const GROUP: Parameter = query(
 );
 const LIMIT: Parameter = query("limit", describe::NUMBER, "Maximum coordinates or groups.");
 const AFTER: Parameter = query("after", describe::STRING, "Continue after this coordinate.");
-const MOMENT: &str = r#"{"type":"string","examples":["17","2026-01-02T03:04:05Z"]}"#;
+const DELETED: Parameter =
+    query("deleted", describe::FLAG, "List the scrolls that were deleted, after `at` if given.");
 const PREFIX: Parameter =
     argument("prefix", describe::STRING, "A pattern: `1.5.*/3.7.3/*`, `2.1`, `notes/`.");
 
@@ -150,7 +170,7 @@ pub static OPERATIONS: &[Operation] = &[
         &[
             AT,
             P,
-            query("at", MOMENT, "Read the scroll as it was at this revision or time."),
+            AS_OF,
             IF_NONE_MATCH,
             STALE,
         ],
@@ -161,9 +181,9 @@ pub static OPERATIONS: &[Operation] = &[
     operation(
         HttpMethod::Delete,
         "delete/{c}",
-        "Delete a scroll",
-        &[AT, P, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH],
-        &[text("`Removed N bytes`.")],
+        "Delete a scroll, or all that match a pattern",
+        &[AT, P, RECURSIVE, DRY_RUN, PROGRESS, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH],
+        &[text("`Removed N bytes`; JSON if recursive.").or_json::<RangeReport>(), CONTINUES],
     ),
     expiry::TOUCH,
     operation(
@@ -181,31 +201,35 @@ pub static OPERATIONS: &[Operation] = &[
     operation(
         HttpMethod::Post,
         "restore/{c}",
-        "Write an earlier version of a scroll again",
+        "Write an earlier version of a scroll again, or put back all that match a pattern",
         &[
             AT,
             P,
-            query("at", MOMENT, "The revision or time whose text is restored."),
+            query("at", MOMENT, "The revision, time or age that is restored."),
             TTL_S,
             KEEP_TTL,
+            RECURSIVE,
+            DRY_RUN,
+            PROGRESS,
+            SKIP_LOST,
             IDEMPOTENCY_KEY,
             IF_MATCH,
             IF_NONE_MATCH,
         ],
-        &[text("`Restored N bytes`.")],
+        &[text("`Restored N bytes`; JSON if recursive.").or_json::<RangeReport>(), CONTINUES],
     ),
     operation(
         HttpMethod::Get,
         "list",
         "List all coordinates",
-        &[P, LONG, GROUP, LIMIT, AFTER, STALE],
+        &[P, LONG, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
         LISTED,
     ),
     operation(
         HttpMethod::Get,
         "list/{prefix}",
         "List the coordinates that match a pattern",
-        &[PREFIX, P, LONG, GROUP, LIMIT, AFTER, STALE],
+        &[PREFIX, P, LONG, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
         LISTED,
     ),
 ];

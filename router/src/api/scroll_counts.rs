@@ -80,7 +80,7 @@ pub async fn respond<S: Shards>(
         limit: 0,
     };
     let Counts { list, next, applied, share } =
-        count(&Source::new(call, caller)?, request, limit as usize).await?;
+        count(&Source::as_of(call, caller).await?, request, limit as usize).await?;
     let next = next.map(|last| Coordinate::from_key(&last)).transpose();
     let next = next.map_err(|_| ForwardError::InvalidReply)?.map(|last| last.to_string());
     let results = list.iter().map(|count| Group {
@@ -171,13 +171,13 @@ fn merge_folders(counts: Vec<ScrollCount>) -> Vec<ScrollCount> {
 }
 
 impl<S: Shards> Source<S> {
-    /// Has the shard count a page of scrolls. Nodes of earlier versions cannot count, so their
-    /// scrolls are listed and counted here.
+    /// Has the shard count a page of scrolls. Nodes of earlier versions cannot count, and no
+    /// node counts the past, so these scrolls are listed and counted here.
     async fn count_page(
         &self,
         request: &CountScrolls,
     ) -> Result<(CountsReply, Option<u64>), ForwardError> {
-        if self.allows(Feature::ScrollCounts) {
+        if self.allows(Feature::ScrollCounts) && self.at().is_none() {
             return match self.ask(read_request::Kind::Counts(request.clone())).await? {
                 (Some(read_reply::Kind::Counts(page)), applied) => Ok((page, applied)),
                 _ => Err(ForwardError::InvalidReply),

@@ -33,12 +33,14 @@ pub struct Source<S> {
     tenant: String,
     shard: TenantLocation,
     stale: bool,
+    /// The revision as of which pages and batches are read; `None` for the present.
+    at: Option<u64>,
 }
 
 impl<S> Clone for Source<S> {
     fn clone(&self) -> Self {
-        let Self { app, tenant, shard, stale } = self;
-        Self { app: Arc::clone(app), tenant: tenant.clone(), shard: *shard, stale: *stale }
+        let Self { app, tenant, shard, stale, at } = self;
+        Self { app: Arc::clone(app), tenant: tenant.clone(), shard: *shard, stale: *stale, at: *at }
     }
 }
 
@@ -50,13 +52,23 @@ impl<S: Shards> Source<S> {
             tenant: caller.tenant.clone(),
             shard: caller.shard,
             stale: scrolls::is_stale(call.query)?,
+            at: None,
         })
     }
 
     /// A reader for an administrator.
     pub fn of_tenant(app: &Arc<App<S>>, tenant: &TenantRecord) -> Self {
         let (id, shard) = (tenant.id.clone(), TenantLocation::from(tenant));
-        Self { app: Arc::clone(app), tenant: id, shard, stale: false }
+        Self { app: Arc::clone(app), tenant: id, shard, stale: false, at: None }
+    }
+
+    /// This reader for an earlier revision. It asks the leader, which has reached that revision.
+    pub fn pinned(self, revision: u64) -> Self {
+        Self { at: Some(revision), stale: false, ..self }
+    }
+
+    pub fn at(&self) -> Option<u64> {
+        self.at
     }
 
     pub fn budget(&self) -> &Budget {
@@ -81,11 +93,24 @@ impl<S: Shards> Source<S> {
     /// Sends a read to the shard. The second value is the applied index of a stale read.
     pub async fn ask(
         &self,
-        kind: read_request::Kind,
+        mut kind: read_request::Kind,
     ) -> Result<(Option<read_reply::Kind>, Option<u64>), ForwardError> {
+        match &mut kind {
+            read_request::Kind::Scan(scan) => scan.at = self.at,
+            read_request::Kind::Many(many) => many.at = self.at,
+            read_request::Kind::Phexts(list) => list.with_deleted = self.at.is_some(),
+            // A text of that revision is gone, and the current one must not take its place.
+            read_request::Kind::Get(_) if self.at.is_some() => {
+                return Err(ForwardError::HistoryDropped);
+            }
+            _ => {}
+        }
         let (tenant, stale) = (self.tenant.clone(), self.stale);
         let request = ReadRequest { tenant, stale, kind: Some(kind), ..ReadRequest::default() };
         let reply = self.app.forward.read(self.shard, request).await?;
+        if matches!(reply.kind, Some(read_reply::Kind::Dropped(_))) {
+            return Err(ForwardError::HistoryDropped);
+        }
         Ok((reply.kind, stale.then_some(reply.applied)))
     }
 
@@ -108,7 +133,7 @@ impl<S: Shards> Source<S> {
         addresses: &[GetScroll],
         max_bytes: u32,
     ) -> Result<(Vec<Option<Scroll>>, Option<u64>), ForwardError> {
-        let many = GetMany { scrolls: addresses.to_vec(), max_bytes };
+        let many = GetMany { scrolls: addresses.to_vec(), max_bytes, at: None };
         match self.ask(read_request::Kind::Many(many)).await? {
             (Some(read_reply::Kind::Many(found)), applied)
                 if found.scrolls.len() == addresses.len() =>

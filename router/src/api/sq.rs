@@ -93,8 +93,10 @@ pub async fn respond<S: Shards>(
 }
 
 async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
-    versions::reject_moment(call.query)?;
     let address = ScrollAddress::of_query(call.query)?;
+    if call.query.get("at").is_some_and(|at| !at.is_empty()) {
+        return Box::pin(versions::select(call, caller, address)).await;
+    }
     let printed = (caller.profile == Profile::Memory).then(|| address.coordinate.to_string());
     let phext = address.phext.clone();
     let found = scrolls::read(call, caller, address).await?;
@@ -180,7 +182,7 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "select",
         "Read a scroll; empty if there is none",
-        &[P, C, STALE],
+        &[P, C, super::past::AS_OF, STALE],
         &[text("The text.")],
     ),
     operation(HttpMethod::Get, "insert", "Append to a scroll", WRITE, INSERTED),

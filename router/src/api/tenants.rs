@@ -108,6 +108,14 @@ fn check_weight<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<
     Err(ApiError::NotNow { reason })
 }
 
+/// Whether records may have a retention yet. If not, a record with one is an error.
+fn check_history<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<bool, ApiError> {
+    match scrolls::require(call, Feature::Ranges, "a retention other than 7 days") {
+        Err(error) if tenant.history_s.is_some() => Err(error),
+        allowed => Ok(allowed.is_ok()),
+    }
+}
+
 /// Whether records may have languages yet. If not, a record with a language is an error.
 fn check_language<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<bool, ApiError> {
     match scrolls::require(call, Feature::Questions, "a language other than English") {

@@ -1,14 +1,17 @@
 //! Earlier versions of scrolls: `history/{c}`, `read/{c}?at=` and `restore/{c}?at=`.
+//!
+//! The history of a scroll that a move has created continues at its earlier address.
 
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
-use ranch_proto::Shards;
+use ranch_proto::retention::parse_period;
 use ranch_proto::schema::{
-    Change, ChangeKind, GetVersion, ListVersions, ReadRequest, VersionReply, VersionsReply,
+    Change, ChangeKind, GetVersion, ListVersions, Profile, ReadRequest, VersionReply, VersionsReply,
     get_version::At, op::Kind, read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
+use ranch_proto::{Coordinate, Shards};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -24,6 +27,8 @@ use crate::http::{date, preconditions};
 
 /// Maximum versions in a response.
 const VERSIONS_MAX: u64 = 1_000;
+/// Maximum moves through which a history leads back. Each takes a read.
+const MOVES_MAX: usize = 64;
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct History {
@@ -50,6 +55,25 @@ pub struct Version {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     key_label: Option<String>,
+    /// The phext in which this version was, if the scroll was moved later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    p: Option<String>,
+    /// The coordinate at which this version was, if the scroll was moved later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    c: Option<String>,
+    /// The version from which the text was moved or copied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    origin: Option<VersionOrigin>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct VersionOrigin {
+    p: String,
+    c: String,
+    revision: u64,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -74,16 +98,22 @@ impl Version {
             ChangeKind::ChangeWrite | ChangeKind::ChangeUnspecified => VersionOp::Write,
         };
         let modified = date::rfc3339(change.modified_ms);
-        Self {
-            revision: change.revision,
-            op,
-            bytes: change.length,
-            modified,
-            cause: ChangeCause::of(change),
-            key_id: key_id.map(str::to_owned),
-            key_label,
-        }
+        let (p, c) = earlier_address(change).map(|at| (at.phext, at.coordinate.to_string())).unzip();
+        let origin = change.details.as_ref().and_then(|details| details.origin.as_ref());
+        let origin = origin.and_then(|origin| {
+            let c = Coordinate::from_key(&origin.coordinate).ok()?.to_string();
+            Some(VersionOrigin { p: origin.phext.clone(), c, revision: origin.revision })
+        });
+        let (revision, bytes, cause) = (change.revision, change.length, ChangeCause::of(change));
+        let key_id = key_id.map(str::to_owned);
+        Self { revision, op, bytes, modified, cause, key_id, key_label, p, c, origin }
     }
+}
+
+/// The address of a version from before a move.
+fn earlier_address(version: &Change) -> Option<ScrollAddress> {
+    let coordinate = Coordinate::from_key(&version.coordinate).ok()?;
+    Some(ScrollAddress { phext: version.phext.clone(), coordinate })
 }
 
 /// A part of the text of a version.
@@ -120,7 +150,7 @@ pub async fn history<S: Shards>(
 }
 
 /// A page of versions and deletions before a revision, newest first; from the newest on if `before`
-/// is 0. A `limit` of 0 is that of the shard.
+/// is 0. A `limit` of 0 is the maximum. Versions from before a move have their address.
 pub async fn list<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
@@ -129,9 +159,44 @@ pub async fn list<S: Shards>(
     limit: u32,
 ) -> Result<VersionsReply, ApiError> {
     check_version(call, "history")?;
-    let phext = address.phext.clone();
-    let list =
-        ListVersions { phext, coordinate: address.coordinate.to_key().into(), before, limit };
+    let limit = if limit == 0 { VERSIONS_MAX as u32 } else { limit };
+    let (phext, coordinate) = (address.phext.clone(), address.coordinate.to_key().into());
+    let mut page = list_at(call, caller, ListVersions { phext, coordinate, before, limit }).await?;
+    let mut newer = u64::MAX;
+    for _ in 0..MOVES_MAX {
+        let Some(origin) = page.origin.take().filter(|it| it.revision < newer) else { break };
+        newer = origin.revision;
+        let limit = limit.saturating_sub(page.versions.len() as u32);
+        let is_first = before == 0 || before > origin.revision;
+        let before = if is_first { origin.revision + 1 } else { before };
+        let (phext, coordinate) = (origin.phext, origin.coordinate);
+        let list = ListVersions { phext, coordinate, before, limit: limit.max(1) };
+        let earlier = list_at(call, caller, list.clone()).await?;
+        // The moved version has been dropped or erased, and all older ones with it.
+        if is_first && earlier.versions.is_empty() {
+            break;
+        }
+        if limit == 0 {
+            page.more = true;
+            break;
+        }
+        let placed = |version| Change {
+            phext: list.phext.clone(),
+            coordinate: list.coordinate.clone(),
+            ..version
+        };
+        page.versions.extend(earlier.versions.into_iter().map(placed));
+        (page.more, page.origin) = (earlier.more, earlier.origin);
+    }
+    Ok(page)
+}
+
+/// A page of the versions at one address.
+async fn list_at<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    list: ListVersions,
+) -> Result<VersionsReply, ApiError> {
     match ask(call, caller, read_request::Kind::Versions(list)).await? {
         Some(read_reply::Kind::Versions(page)) => Ok(page),
         _ => Err(ApiError::InvalidReply),
@@ -144,7 +209,7 @@ pub async fn read<S: Shards>(
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let CompleteVersion { version, text } = find(call, caller, &address).await?;
+    let CompleteVersion { version, text } = find(call, caller, &address, true).await?;
     let mut response = if preconditions::is_known(call.headers, version.revision) {
         response::empty(StatusCode::NOT_MODIFIED)
     } else {
@@ -159,13 +224,25 @@ pub async fn read<S: Shards>(
     Ok(response)
 }
 
+/// `select?at=`: what a `select` would have returned then.
+pub async fn select<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    address: ScrollAddress,
+) -> Result<Response, ApiError> {
+    match find(call, caller, &address, false).await {
+        Err(ApiError::NoVersion { .. }) if caller.profile == Profile::Sq => Ok(response::text("")),
+        found => Ok(response::text(found?.text)),
+    }
+}
+
 /// Writes the text that a scroll had as a new revision.
 pub async fn restore<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let CompleteVersion { text, .. } = find(call, caller, &address).await?;
+    let CompleteVersion { text, .. } = find(call, caller, &address, true).await?;
     let length = text.len();
     let sentence = |_| format!("Restored {length} bytes");
     scrolls::change(call, caller, address, Kind::Write, text, sentence).await
@@ -176,9 +253,14 @@ async fn find<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: &ScrollAddress,
+    follows_moves: bool,
 ) -> Result<CompleteVersion, ApiError> {
-    let at = moment(call.query)?;
-    let first = part(call, caller, address, at, 0).await?;
+    let at = moment("at", call.query.get("at").unwrap_or_default())?;
+    let first = if follows_moves {
+        part(call, caller, address, at, 0).await?
+    } else {
+        part_at(call, caller, address, at, 0).await?
+    };
     let Part { version, text, parts } = first;
     if parts <= 1 {
         return Ok(CompleteVersion { version, text });
@@ -196,11 +278,33 @@ async fn find<S: Shards>(
     Ok(CompleteVersion { version, text: share.attach(text.into()) })
 }
 
-/// A part of the text that a scroll had at a revision or time.
+/// A part of the text that a scroll had at a revision or time. The exact revision of a version from
+/// before a move finds that version.
 ///
 /// # Errors
 /// If there was no text, or if the history does not have it any more.
 pub async fn part<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    address: &ScrollAddress,
+    at: At,
+    part: u32,
+) -> Result<Part, ApiError> {
+    let found = part_at(call, caller, address, at, part).await;
+    let (Err(ApiError::NoVersion { .. } | ApiError::VersionDropped { .. }), At::Revision(revision)) =
+        (&found, at)
+    else {
+        return found;
+    };
+    let page = list(call, caller, address, revision.saturating_add(1), 1).await?;
+    match page.versions.first().filter(|it| it.revision == revision).and_then(earlier_address) {
+        Some(earlier) => part_at(call, caller, &earlier, at, part).await,
+        None => found,
+    }
+}
+
+/// A part of the text that was at an address.
+async fn part_at<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     address: &ScrollAddress,
@@ -255,20 +359,22 @@ pub fn reject_moment(query: &Query<'_>) -> Result<(), ApiError> {
     if query.get("at").is_none_or(str::is_empty) {
         return Ok(());
     }
-    let expected = "omitted here: only read/COORDINATE?at= returns an earlier text";
+    let expected = "omitted here: read, select, list, get, json-export and batch take it";
     Err(ApiError::BadParameter { field: "at", expected })
 }
 
-/// The requested revision or time.
-fn moment(query: &Query<'_>) -> Result<At, ApiError> {
-    let expected = "a revision, like 17, or a time, like 2026-01-02T03:04:05Z";
-    let given = query.get("at").unwrap_or_default();
+/// Parses the revision, time or age in the parameter `field`.
+pub fn moment(field: &'static str, given: &str) -> Result<At, ApiError> {
+    let expected = "a revision, like 17, or a time, like 2026-01-02T03:04:05Z, or an age, like 10m";
     if let Ok(revision) = given.parse() {
         return Ok(At::Revision(revision));
     }
+    if let Some(seconds) = parse_period(given) {
+        return Ok(At::TimeMs(date::now_ms().saturating_sub(seconds.saturating_mul(1_000))));
+    }
     // In a query, the + of an offset is a space unless it is escaped.
     let time = date::parse_rfc3339(&given.replace(' ', "+"));
-    time.map(At::TimeMs).ok_or(ApiError::BadParameter { field: "at", expected })
+    time.map(At::TimeMs).ok_or(ApiError::BadParameter { field, expected })
 }
 
 fn printed(at: At) -> String {
@@ -284,7 +390,11 @@ mod tests {
 
     #[test]
     fn a_moment_is_a_revision_or_a_time() {
-        let parse = |query: &str| moment(&Query::parse(Some(query)).unwrap()).ok();
+        let parse = |query: &str| {
+            moment("at", Query::parse(Some(query)).unwrap().get("at").unwrap_or_default()).ok()
+        };
+        let (before, age, after) = (date::now_ms(), parse("at=10m"), date::now_ms());
+        assert!(matches!(age, Some(At::TimeMs(ms)) if (before..=after).contains(&(ms + 600_000))));
         assert_eq!(parse("at=17"), Some(At::Revision(17)));
         for time in ["1970-01-01T01:00:01Z", "1970-01-01T02:00:01+01:00"] {
             assert_eq!(parse(&format!("at={time}")), Some(At::TimeMs(3_601_000)), "{time}");

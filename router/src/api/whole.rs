@@ -21,6 +21,8 @@ use crate::api::describe::{
     query as parameter, reply, text as plain,
 };
 use crate::api::pages::{self, Pages, Render};
+use crate::api::past::AS_OF;
+use crate::api::source::Source;
 use crate::api::{Call, Methods, scrolls, versions};
 use crate::auth::Caller;
 use crate::error::ApiError;
@@ -90,7 +92,8 @@ pub async fn respond<S: Shards>(
 ) -> Result<Response, ApiError> {
     let phext = scrolls::phext(call.query)?;
     // For the modes of `toc`, `at` is a part of a coordinate.
-    if endpoint != Endpoint::Toc || call.query.get("mode").is_none() {
+    let has_mode = endpoint == Endpoint::Toc && call.query.get("mode").is_some();
+    if !has_mode && !matches!(endpoint, Endpoint::Get | Endpoint::JsonExport) {
         versions::reject_moment(call.query)?;
     }
     match endpoint {
@@ -107,8 +110,8 @@ pub async fn respond<S: Shards>(
         }
         Endpoint::JsonExport => {
             let scan = ScanScrolls { phext, texts: true, ..ScanScrolls::default() };
-            let render = JsonExport { empty: true };
-            pages::respond(Pages::new(call, caller, scan, None)?, JSON, render).await
+            let pages = Source::as_of(call, caller).await?.pages(scan, None);
+            pages::respond(pages, JSON, JsonExport { empty: true }).await
         }
         Endpoint::Delta => delta::respond(call, caller, phext, body).await,
         Endpoint::Query => query::respond(call, caller, phext, body).await,
@@ -269,7 +272,7 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "get",
         "Read a phext as text",
-        &[P, STALE],
+        &[P, AS_OF, STALE],
         &[plain("The phext text.")],
     ),
     operation(
@@ -301,7 +304,7 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "json-export",
         "Read all scrolls as JSON",
-        &[P, STALE],
+        &[P, AS_OF, STALE],
         &[json::<Vec<ExportedScroll>>(200, "Scrolls, in order.")],
     ),
     operation(

@@ -61,7 +61,15 @@ impl ApiError {
             Self::NotFound => (S::NOT_FOUND, "not-found", None),
             Self::NoScroll { .. } => (S::NOT_FOUND, "no-scroll", Some("c")),
             Self::NoVersion { .. } => (S::NOT_FOUND, "no-scroll", Some("at")),
-            Self::VersionDropped { .. } => (S::GONE, "version-dropped", Some("at")),
+            Self::VersionDropped { .. } | Self::TextLost { .. } => {
+                (S::GONE, "version-dropped", Some("at"))
+            }
+            Self::NoPattern => (S::BAD_REQUEST, "no-pattern", Some("prefix")),
+            Self::NoSource { .. } => (S::NOT_FOUND, "no-scroll", Some("from")),
+            Self::IntoItself { .. } => (S::BAD_REQUEST, "into-itself", Some("to")),
+            Self::InvalidTarget { .. } => (S::BAD_REQUEST, "invalid-target", Some("to")),
+            Self::TargetExists { .. } => (S::CONFLICT, "target-exists", Some("to")),
+            Self::Stopped { error, .. } => error.row(),
             Self::ChangesGone { .. } => (S::GONE, "changes-gone", Some("from")),
             Self::NoTenant { .. } => (S::NOT_FOUND, "no-tenant", Some("tenant")),
             Self::NoNode { .. } => (S::NOT_FOUND, "no-node", Some("node")),
@@ -109,6 +117,7 @@ fn forward_row(error: ForwardError) -> Row {
         ForwardError::Invalid => (S::BAD_REQUEST, "invalid", None),
         ForwardError::OutOfScope => (S::FORBIDDEN, "out-of-scope", None),
         ForwardError::DiskFull { .. } => (S::INSUFFICIENT_STORAGE, "disk-full", None),
+        ForwardError::HistoryDropped => (S::GONE, "version-dropped", Some("at")),
         ForwardError::InvalidReply => (S::INTERNAL_SERVER_ERROR, "garbled", None),
         ForwardError::RateLimited { .. } => (S::TOO_MANY_REQUESTS, "rate-limited", None),
         ForwardError::CallsExhausted { .. } => (S::TOO_MANY_REQUESTS, "calls-exhausted", None),

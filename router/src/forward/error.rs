@@ -37,6 +37,12 @@ pub enum ForwardError {
         /// The node; 0 for this router's own machine.
         node: u32,
     },
+    /// A read or restore of an earlier state, of which a part is gone.
+    #[error(
+        "the history does not have all scrolls as they were then; nothing was changed. Choose a \
+         later revision or time, or use a backup"
+    )]
+    HistoryDropped,
     /// The reply does not match the request.
     #[error("a shard sent an invalid reply; see the log of the router")]
     InvalidReply,

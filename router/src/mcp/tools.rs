@@ -6,6 +6,7 @@
 mod arguments;
 mod changes;
 mod excerpt;
+mod folders;
 mod list;
 mod read;
 mod search;
@@ -155,6 +156,43 @@ static DEFINITIONS: &[Definition] = &[
             "if_revision": {"type": "integer", "minimum": 0}
         }"#,
         required: &["coordinate", "old_text", "new_text"],
+    },
+    Definition {
+        name: "move_scrolls",
+        about: "Move, rename or copy a scroll or a folder (notes/).",
+        effect: Effect::Replaces,
+        arguments: r#"{
+            "phext": {"type": "string"},
+            "from": {"type": "string"},
+            "to": {"type": "string"},
+            "to_phext": {"type": "string"},
+            "copy": {"type": "boolean"},
+            "overwrite": {"type": "boolean"}
+        }"#,
+        required: &["from", "to"],
+    },
+    Definition {
+        name: "delete_scrolls",
+        about: "Delete all scrolls of a folder or pattern. To undo this, restore at `undo_at`.",
+        effect: Effect::Replaces,
+        arguments: r#"{
+            "phext": {"type": "string"},
+            "pattern": {"type": "string"},
+            "dry_run": {"type": "boolean"}
+        }"#,
+        required: &["pattern"],
+    },
+    Definition {
+        name: "restore_scrolls",
+        about: "Put a scroll, folder or pattern back as it was. Deletes its newer scrolls.",
+        effect: Effect::Replaces,
+        arguments: r#"{
+            "phext": {"type": "string"},
+            "pattern": {"type": "string"},
+            "at": {"type": "string", "description": "A revision, time or age (10m)."},
+            "dry_run": {"type": "boolean"}
+        }"#,
+        required: &["pattern", "at"],
     },
     Definition {
         name: "scroll_history",
@@ -310,6 +348,9 @@ async fn run<S: Shards>(
         "write_scroll" => write::write_scroll(call, caller, parse(arguments)?).await,
         "append_scroll" => write::append_scroll(call, caller, parse(arguments)?).await,
         "edit_scroll" => write::edit_scroll(call, caller, parse(arguments)?).await,
+        "move_scrolls" => folders::move_scrolls(call, caller, parse(arguments)?).await,
+        "delete_scrolls" => folders::delete_scrolls(call, caller, parse(arguments)?).await,
+        "restore_scrolls" => folders::restore_scrolls(call, caller, parse(arguments)?).await,
         "scroll_history" => changes::scroll_history(call, caller, parse(arguments)?).await,
         "recent_changes" => changes::recent_changes(call, caller, parse(arguments)?).await,
         _ => Err(ApiError::NotFound.into()),
@@ -338,10 +379,10 @@ mod tests {
     /// Agents read the definitions before each conversation. A token has at least 3 bytes of such
     /// text on average.
     #[test]
-    fn definitions_take_at_most_2500_tokens() {
+    fn definitions_take_at_most_3000_tokens() {
         let tools = serde_json::to_string(&list(true)).unwrap();
         let bytes = tools.len() + super::super::INSTRUCTIONS.len();
-        assert!(bytes <= 2_500 * 3, "{bytes} bytes");
+        assert!(bytes <= 3_000 * 3, "{bytes} bytes");
     }
 
     #[test]

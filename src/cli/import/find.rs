@@ -89,6 +89,7 @@ pub struct TenantSettings {
     calls_per_day: Option<u64>,
     weight: Option<u32>,
     language: Option<String>,
+    history_s: Option<u64>,
     profile: Option<String>,
     admin_email: Option<String>,
 }
@@ -111,6 +112,7 @@ impl TenantSettings {
             // Older routers reject these fields.
             weight: self.weight.filter(|weight| *weight != 1),
             language: self.language.filter(|language| language != "english"),
+            history_s: self.history_s.filter(|it| *it != ranch_proto::retention::HISTORY_S_DEFAULT),
             profile: (self.profile.as_deref() == Some("memory")).then_some("memory"),
         }
     }

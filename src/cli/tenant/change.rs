@@ -1,4 +1,4 @@
-//! Changes limits, weight, language, profile and contact of a tenant, or purges it.
+//! Changes limits, weight, language, retention, profile and contact of a tenant, or purges it.
 
 use std::str::FromStr;
 
@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::super::error::CliError;
 use super::super::options::AdminArgs;
-use super::{Profile, TenantRequest, ask, parse_tenant_id, print};
+use super::{Profile, TenantRequest, ask, parse_retention, parse_tenant_id, print};
 
 /// Arguments of `ranch tenant set`.
 #[derive(Debug, Args)]
@@ -35,6 +35,9 @@ pub struct SetArgs {
     /// Default language of searches, such as `german` or `de`.
     #[arg(long, value_name = "NAME")]
     language: Option<String>,
+    /// Time for which earlier versions are kept, such as `12h` or `30d`.
+    #[arg(long, value_name = "PERIOD", value_parser = parse_retention)]
+    history: Option<u64>,
     /// Behaviour of `insert` and `select`.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
@@ -120,6 +123,7 @@ pub async fn set(args: SetArgs) -> Result<(), CliError> {
     put("calls_per_day", args.calls_per_day.map(Value::from));
     put("weight", args.weight.map(Value::from));
     put("language", args.language.map(Value::from));
+    put("history_s", args.history.map(Value::from));
     put("profile", args.profile.map(|profile| profile.name().into()));
     put("admin_email", args.email.map(Value::from));
     patch(&args.id, Value::Object(body), args.json, &args.admin).await

@@ -408,9 +408,12 @@ mod tests {
             peak_bytes: 16,
             previous_peak_bytes: 17,
             period_start_ms: 18,
+            history_start_ms: 19,
+            pinned_until_ms: 20,
+            copies: 21,
         };
         let usage = UsageRow { sizes: Some(sizes), ..usage };
-        let numbers = [14, 15, 16, 17, 18].map(u64::to_be_bytes).concat();
+        let numbers = [14, 15, 16, 17, 18, 19, 20, 21].map(u64::to_be_bytes).concat();
         let with_sizes = [&[5], &with_changes[1..], &numbers].concat();
         assert_eq!(usage.encode(), with_sizes);
         assert_eq!(UsageRow::decode(&with_sizes).unwrap(), usage);

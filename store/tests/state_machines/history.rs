@@ -28,7 +28,7 @@ fn is_dropped(replica: &Replica, at: At) -> bool {
 /// Does what the leader does while no tenant writes, and returns the time afterwards.
 fn idle(replica: &mut Replica, from_ms: u64, duration_ms: u64) -> u64 {
     for now_ms in (from_ms..=from_ms + duration_ms).step_by(HOUR as usize) {
-        let commands = replica.reader().expiry_commands(now_ms).unwrap();
+        let commands = replica.reader().expiry_commands(now_ms, |_| None).unwrap();
         if !commands.is_empty() {
             replica.apply(&[entry(now_ms, commands)]);
         }
@@ -57,7 +57,7 @@ fn versions_of_a_tenant_that_does_not_write_expire() {
     assert!(is_dropped(&replica, note) && is_dropped(&replica, At::TimeMs(START - 1)));
     assert!(!is_dropped(&replica, At::TimeMs(now_ms)), "it is known that there is no text now");
     assert_eq!(replica.reader().history_bytes(), 0);
-    assert_eq!(replica.reader().expiry_commands(now_ms).unwrap(), []);
+    assert_eq!(replica.reader().expiry_commands(now_ms, |_| None).unwrap(), []);
 }
 
 #[test]

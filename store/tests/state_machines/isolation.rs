@@ -73,7 +73,7 @@ fn phexts_are_listed_in_pages_of_limited_size() {
 fn a_reply_about_many_scrolls_keeps_to_the_requested_size() {
     let replica = filled();
     let get = GetScroll { phext: "a".into(), coordinate: key(COORDINATES[0]).into() };
-    let many = GetMany { scrolls: vec![get; 3], max_bytes: 50 };
+    let many = GetMany { scrolls: vec![get; 3], max_bytes: 50, at: None };
     let replies = replica.reader().many("a", &many).unwrap().scrolls;
     let scrolls: Vec<_> = replies.into_iter().map(|reply| reply.scroll.unwrap()).collect();
     assert_eq!(scrolls.iter().map(|scroll| scroll.parts).collect::<Vec<_>>(), [0, 0, 1]);

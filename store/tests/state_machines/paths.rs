@@ -92,7 +92,7 @@ fn scrolls_of_earlier_versions_are_found_by_the_path_that_stored_them() {
     let scroll = got.scroll.unwrap();
     assert_eq!(scroll.text.as_deref(), Some(&b"day"[..]));
     assert_eq!(scroll.coordinate, key("log/2026/01/02"));
-    let many = GetMany { scrolls: vec![get("issue/7/1"), get("issue/8")], max_bytes: 0 };
+    let many = GetMany { scrolls: vec![get("issue/7/1"), get("issue/8")], max_bytes: 0, at: None };
     let many = replica.reader().many(TENANT, &many).unwrap().scrolls;
     assert_eq!(many[0].scroll.as_ref().unwrap().text.as_deref(), Some(&b"seven"[..]));
     assert!(many[1].scroll.is_none());

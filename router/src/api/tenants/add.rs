@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::input::{self, ProfileName};
 use super::{
-    TenantStatus, check_language, check_weight, data_dir, keys, propose_for_tenant, status,
+    TenantStatus, check_history, check_language, check_weight, data_dir, keys, propose_for_tenant, status,
 };
 use crate::api::Call;
 use crate::error::ApiError;
@@ -35,6 +35,8 @@ pub(super) struct NewTenant {
     #[schema(minimum = 1, maximum = 1000)]
     weight: Option<u64>,
     language: Option<String>,
+    /// Seconds for which earlier versions are kept.
+    history_s: Option<u64>,
     profile: Option<ProfileName>,
 }
 
@@ -54,6 +56,7 @@ pub async fn add<S: Shards>(call: &Call<'_, S>, body: &Bytes) -> Result<Response
     let tenant = new.record()?;
     check_weight(call, &tenant)?;
     check_language(call, &tenant)?;
+    check_history(call, &tenant)?;
     if call.app.shards.directory().read().tenants.contains_key(&id) {
         return Err(ApiError::TenantTaken { tenant: id });
     }
@@ -81,6 +84,7 @@ impl NewTenant {
             rate_per_s: self.rate_per_s.map(input::rate).transpose()?,
             calls_per_day: self.calls_per_day,
             weight: input::weight(self.weight)?,
+            history_s: input::history_s(self.history_s)?,
             language: input::language(self.language.as_deref())?,
             created_ms: date::now_ms(),
             ..TenantRecord::default()

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::input::{self, PatchField, ProfileName};
-use super::{State, check_language, check_weight, propose_for_tenant, show, status};
+use super::{State, check_history, check_language, check_weight, propose_for_tenant, show, status};
 use crate::api::Call;
 use crate::error::ApiError;
 use crate::http::response::{self, Response};
@@ -29,6 +29,9 @@ pub(super) struct Changes {
     weight: PatchField<u64>,
     #[schema(value_type = Option<String>)]
     language: PatchField<String>,
+    /// Seconds for which earlier versions are kept.
+    #[schema(value_type = Option<u64>)]
+    history_s: PatchField<u64>,
     #[schema(value_type = Option<ProfileName>)]
     profile: PatchField<ProfileName>,
     #[schema(value_type = bool)]
@@ -48,6 +51,9 @@ pub async fn patch<S: Shards>(
     if !check_weight(call, patch.values.get_or_insert_default())? {
         // Every tenant has the default weight, and older nodes would reject the field.
         patch.fields.retain(|field| *field != i32::from(Field::Weight));
+    }
+    if !check_history(call, patch.values.get_or_insert_default())? {
+        patch.fields.retain(|field| *field != i32::from(Field::History));
     }
     if !check_language(call, patch.values.get_or_insert_default())? {
         patch.fields.retain(|field| *field != i32::from(Field::Language));
@@ -89,6 +95,10 @@ impl Changes {
         if self.weight.is_present() {
             values.weight = input::weight(self.weight.value())?;
             fields.push(Field::Weight);
+        }
+        if self.history_s.is_present() {
+            values.history_s = input::history_s(self.history_s.value())?;
+            fields.push(Field::History);
         }
         if self.language.is_present() {
             values.language = input::language(self.language.value().as_deref())?;

@@ -2,6 +2,7 @@
 
 use ranch_api::MB;
 use ranch_proto::schema::Profile;
+use ranch_proto::retention::{HISTORY_S_DEFAULT, HISTORY_S_MAX};
 use ranch_proto::tenant_load::WEIGHT_MAX;
 use ranch_search::Language;
 use serde::de::DeserializeOwned;
@@ -110,6 +111,15 @@ pub(super) fn weight(weight: Option<u64>) -> Result<u32, ApiError> {
             expected: "a whole number from 1 to 1000",
         }),
     }
+}
+
+/// Validates a retention, and converts it to its stored form, in which the default is absent.
+pub(super) fn history_s(seconds: Option<u64>) -> Result<Option<u64>, ApiError> {
+    if seconds.is_some_and(|seconds| seconds > HISTORY_S_MAX) {
+        let expected = "a number of seconds from 0 to 315360000, which is ten years";
+        return Err(ApiError::BadParameter { field: "history_s", expected });
+    }
+    Ok(seconds.filter(|seconds| *seconds != HISTORY_S_DEFAULT))
 }
 
 /// Validates a language, and converts it to its stored form, in which the default is empty.

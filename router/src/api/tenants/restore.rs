@@ -25,7 +25,7 @@ use ranch_proto::{RequestId, Shards, hex};
 pub use operations::OPERATIONS;
 
 use super::{
-    check_language, check_weight, find_tenant, input, keys, propose, propose_for_tenant, status,
+    check_history, check_language, check_weight, find_tenant, input, keys, propose, propose_for_tenant, status,
 };
 use crate::api::scrolls::require;
 use crate::api::{Call, Methods};
@@ -137,6 +137,7 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, A
     if request.keys.iter().any(KeyRecord::is_scoped) {
         require(call, Feature::Scopes, "a key with a scope")?;
     }
+    check_history(call, tenant)?;
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
     let response = BeginRestoreResponse {

@@ -45,6 +45,8 @@ pub(crate) struct TenantInfo {
     #[schema(minimum = 1)]
     weight: u32,
     language: &'static str,
+    /// Seconds for which earlier versions are kept.
+    history_s: u64,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -92,6 +94,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
         created: date::rfc3339(tenant.created_ms),
         keys,
         weight: tenant.effective_weight(),
+        history_s: tenant.history_s.unwrap_or(ranch_proto::retention::HISTORY_S_DEFAULT),
         language: ranch_search::Language::parse(&tenant.language).unwrap_or_default().name(),
     }
 }

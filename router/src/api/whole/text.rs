@@ -39,9 +39,9 @@ pub(super) async fn count_all<S: Shards>(
     source: &Source<S>,
     phext: &str,
 ) -> Result<u64, ForwardError> {
-    if source.is_scoped() || !source.allows(Feature::PagedReplies) {
-        // Shards keep no totals of scopes. Older nodes would list all phexts, or fail if there are
-        // very many.
+    if source.is_scoped() || source.at().is_some() || !source.allows(Feature::PagedReplies) {
+        // Shards keep no totals of scopes or of the past. Older nodes would list all phexts, or
+        // fail if there are very many.
         let request = CountScrolls { phext: phext.to_owned(), ..CountScrolls::default() };
         let counts = scroll_counts::count(source, request, 1).await?;
         return Ok(counts.list.first().map_or(0, |count| count.scrolls));
@@ -69,18 +69,19 @@ pub async fn open<S: Shards>(
     caller: &Caller,
     phext: String,
 ) -> Result<(Text<S>, Option<u64>), ApiError> {
+    let source = Source::as_of(call, caller).await?;
     // Counted first, so that scrolls written meanwhile do not count as omitted.
-    let all = count_all(&Source::new(call, caller)?, &phext).await?;
+    let all = count_all(&source, &phext).await?;
     let scan = ScanScrolls { phext, numeric_only: true, texts: true, ..ScanScrolls::default() };
     let headers = ScanScrolls { texts: false, ..scan.clone() };
-    let mut pages = Pages::new(call, caller, scan, None)?;
+    let mut pages = source.pages(scan, None);
     let first = pages.next().await?;
     let limit = call.app.options.export_max_bytes;
     let mut size = Size::new(limit);
     if first.last {
         size.add_page(&first)?;
     } else {
-        let mut headers = Pages::new(call, caller, headers, None)?;
+        let mut headers = source.pages(headers, None);
         loop {
             let page = headers.next().await?;
             size.add_page(&page)?;

@@ -253,6 +253,7 @@ impl MemoryShards {
                 let directory = self.directory.read();
                 let tenant = &directory.tenants[&command.tenant];
                 command.generation.get_or_insert_default().number = tenant.generation;
+                command.history_ms = tenant.history_ms();
                 let mut state = self.state.lock();
                 state.version = directory.version();
                 let result = state.apply(&command, tenant.quota_bytes);

@@ -1,0 +1,93 @@
+//! The results of operations on many scrolls, and the differences between two moments.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// What a move, copy, deletion, restore or erasure has done, or would do.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct RangeReport {
+    /// False if the request must be repeated to continue.
+    pub done: bool,
+    pub dry_run: bool,
+    /// Scrolls changed so far; for an erasure, versions.
+    pub scrolls: u64,
+    /// Scrolls found to change so far.
+    pub total: u64,
+    /// Size of the written and the deleted texts.
+    pub bytes: u64,
+    pub created: u64,
+    pub replaced: u64,
+    /// Does not include the sources of a move.
+    pub deleted: u64,
+    /// The tenant's revision afterwards.
+    pub revision: u64,
+    /// The tenant's revision before the first change. A restore at it undoes the operation.
+    pub undo_at: u64,
+    /// The first 100 changes of a dry run.
+    pub changes: Vec<PlannedChange>,
+}
+
+/// A change that a dry run has found.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct PlannedChange {
+    pub p: String,
+    pub c: String,
+    pub change: Effect,
+    /// The coordinate from which the text is moved or copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub from: Option<String>,
+}
+
+/// What happens to a scroll.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Effect {
+    Created,
+    Replaced,
+    Deleted,
+}
+
+impl fmt::Display for Effect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Created => "created",
+            Self::Replaced => "replaced",
+            Self::Deleted => "deleted",
+        })
+    }
+}
+
+/// A page of the scrolls whose texts differ between two revisions.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct Differences {
+    pub results: Vec<ScrollDifference>,
+    /// The two revisions. Pass them with `after`, so that all pages compare the same.
+    pub at: u64,
+    pub until: u64,
+    /// The `after` of the next page.
+    #[schema(required)]
+    pub next: Option<String>,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct ScrollDifference {
+    pub p: String,
+    pub c: String,
+    pub change: Effect,
+    /// The version at `at`, if there was a scroll.
+    #[schema(required)]
+    pub before: Option<ComparedVersion>,
+    /// The version at `until`, if there was a scroll.
+    #[schema(required)]
+    pub after: Option<ComparedVersion>,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize, ToSchema)]
+pub struct ComparedVersion {
+    pub revision: u64,
+    pub size: u64,
+    pub modified: String,
+}
