@@ -100,8 +100,8 @@ async fn respond<S: Shards>(
     if call.headers.contains_key(IF_MATCH) || call.headers.contains_key(IF_NONE_MATCH) {
         return Err(ApiError::BadParameter { field: "If-Match or If-None-Match", expected });
     }
-    if call.query.get("ttl_s").is_some() {
-        return Err(ApiError::BadParameter { field: "ttl_s", expected });
+    if let Some(field) = ["ttl_s", "keep_ttl"].into_iter().find(|it| call.query.get(it).is_some()) {
+        return Err(ApiError::BadParameter { field, expected });
     }
     let dry_run = call.query.flag("dry_run")?;
     let reports_progress = call.query.flag("progress")? && !dry_run;

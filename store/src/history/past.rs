@@ -17,7 +17,9 @@ use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
+use crate::history::change_rows::ChangeRow;
 use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
+use crate::history::journal_rows::{Record, page_of, split_after};
 use crate::history::version_text::Source;
 
 /// Scrolls whose version rows are read ahead. Header rows are read only up to the last of them,
@@ -89,20 +91,33 @@ impl Past<'_> {
 
     /// The tenant's revision at a time; `None` if the history does not reach back to it.
     pub(crate) fn revision_at(&self, time_ms: u64) -> Result<Option<u64>, StateError> {
-        let totals = self.usage.change_totals();
-        let (mut low, mut high) = (totals.journal_start(), self.usage.revision);
+        let start = self.usage.change_totals().history_start;
+        let (mut low, mut high) = (start, self.usage.revision);
         while low < high {
             let middle = high - (high - low) / 2;
-            if self.changes.get(middle)?.is_none_or(|(_, stamp_ms)| stamp_ms <= time_ms) {
-                low = middle;
-            } else {
-                high = middle - 1;
+            match self.first_change_from(middle)? {
+                Some((revision, stamp_ms)) if stamp_ms <= time_ms => low = revision,
+                _ => high = middle - 1,
             }
         }
-        if low > totals.journal_start() {
-            return Ok(Some(low));
+        Ok((low > start || self.usage.history_covers(time_ms)).then_some(low))
+    }
+
+    /// Revision and time of the first change from a revision on. Purges and recoveries leave gaps.
+    fn first_change_from(&self, revision: u64) -> Result<Option<(u64, u64)>, StateError> {
+        if let Some((_, stamp_ms)) = self.changes.get(revision)? {
+            return Ok(Some((revision, stamp_ms)));
         }
-        Ok(self.usage.history_covers(time_ms).then_some(totals.history_start))
+        let low = keys::journal(self.group, self.tenant, page_of(revision));
+        let (_, end) = keys::tenant_bounds(Kind::Journal, self.group, self.tenant);
+        let mut first = None;
+        self.view.for_each((low, end), |_, page| {
+            if let Some(record) = Record::take(&mut split_after(page, revision)?.1)? {
+                first = Some((record.revision, ChangeRow::decode(record.change)?.stamp_ms));
+            }
+            Ok(first.is_none())
+        })?;
+        Ok(first)
     }
 
     /// The part of a scroll's key after the tenant: phext and coordinate.

@@ -80,7 +80,7 @@ impl<'a> Versions<'a> {
     fn origin(&self) -> Result<Option<Origin>, StateError> {
         let Some(first) = self.earlier.first_revision()? else { return Ok(None) };
         let details = self.changes.details(first)?.filter(|it| it.cause() == Cause::Move);
-        Ok(details.and_then(|details| details.origin))
+        Ok(details.and_then(|details| details.origin).map(|origin| *origin))
     }
 
     /// The scroll as it was at a revision or time. `usage` has the totals of its tenant.

@@ -55,7 +55,9 @@ impl ShardMachine {
 
     /// Tells the router whether this shard has applied a command before its tenant left.
     fn answer_after_move(&self, command: &Command, time: EntryTime) -> CommandResult {
-        if let Some(first) = dedup_id(command).and_then(|id| self.dedup.find(&id)) {
+        // The progress of an operation on many scrolls has moved, so its steps can be sent again.
+        let id = dedup_id(command).filter(|_| command.range.is_none());
+        if let Some(first) = id.and_then(|id| self.dedup.find(&id)) {
             let mut repeated = repeated_answer_without_texts(first);
             for (op, result) in command.ops.iter().zip(&mut repeated.results) {
                 // The text has left with the tenant.

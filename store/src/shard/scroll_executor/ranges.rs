@@ -157,6 +157,7 @@ fn ops_of(item: &Item, from_phext: &str, cause: Cause) -> impl Iterator<Item = O
         revision: version.revision,
     });
     let kind = if item.source.is_some() { op::Kind::Write } else { op::Kind::Delete };
+    let origin = origin.map(Box::new);
     let first =
         Op { origin, expires_ms: item.expires_ms, ..op(kind, &change.phext, &change.coordinate) };
     let removal = (cause == Cause::Move).then(|| op(op::Kind::Delete, from_phext, &change.source));
