@@ -11,6 +11,7 @@ mod cluster;
 mod completions;
 #[cfg(feature = "server")]
 mod debug;
+mod diff;
 #[cfg(feature = "server")]
 mod doctor;
 mod download;
@@ -35,6 +36,7 @@ mod node;
 mod options;
 mod output;
 mod platform;
+mod ranges;
 mod recover;
 #[cfg(feature = "server")]
 mod router;
@@ -171,8 +173,12 @@ enum Command {
     Touch(scroll::TouchArgs),
     /// Run a command while holding a lock.
     Lock(lock::LockArgs),
-    /// Delete the scroll at a coordinate.
+    /// Delete the scroll at a coordinate, or a folder.
     Delete(scroll::DeleteArgs),
+    /// Move or rename a scroll, a folder or a phext.
+    Mv(ranges::TransferArgs),
+    /// Copy a scroll, a folder or a phext.
+    Cp(ranges::TransferArgs),
     /// List the coordinates that match a pattern.
     List(scroll::ListArgs),
     /// List the phexts of the tenant.
@@ -181,10 +187,12 @@ enum Command {
     Mcp(mcp::McpArgs),
     /// Find scrolls by their text.
     Search(search::SearchArgs),
-    /// List the versions of a scroll.
+    /// List or erase the versions of a scroll.
     History(versions::HistoryArgs),
-    /// Write an earlier version of a scroll again.
+    /// Put a scroll, a folder or the whole tenant back as it was.
     Revert(versions::RevertArgs),
+    /// Show what has changed since a revision or time.
+    Diff(diff::DiffArgs),
     /// Print changes of scrolls as they happen.
     Watch(watch::WatchArgs),
     /// Store scrolls from phext files, archives or text files.
@@ -305,12 +313,15 @@ impl Command {
             Self::Touch(args) => scroll::touch(args).await,
             Self::Lock(args) => lock::run(args).await,
             Self::Delete(args) => scroll::delete(args).await,
+            Self::Mv(args) => ranges::transfer(args, true).await,
+            Self::Cp(args) => ranges::transfer(args, false).await,
             Self::List(args) => scroll::list(args).await,
             Self::Phexts(args) => listing::phexts(args).await,
             Self::Mcp(args) => mcp::run(args).await,
             Self::Search(args) => search::run(args).await,
             Self::History(args) => versions::history(args).await,
             Self::Revert(args) => versions::revert(args).await,
+            Self::Diff(args) => diff::run(args).await,
             Self::Watch(args) => watch::run(args).await,
             Self::Import(args) => import::run(args).await,
             Self::Export(args) => export::run(args).await,

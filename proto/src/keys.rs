@@ -27,9 +27,9 @@ pub use log::{
     read_log,
 };
 pub use read::{
-    ScrollKey, coordinate_part, last_number, read_calls, read_copy, read_erasure, read_expiry, read_head,
-    read_index, read_meta_record, read_phext, read_scroll, read_upload, read_usage, scroll_part,
-    split_scroll_part,
+    ScrollKey, coordinate_part, last_number, read_calls, read_copy, read_erasure, read_expiry,
+    read_head, read_index, read_meta_record, read_phext, read_scroll, read_upload, read_usage,
+    scroll_part, split_scroll_part,
 };
 pub use transfer::{Transfer, fence, moved_key, tenant_of, tenant_ranges, without_group};
 

@@ -279,8 +279,12 @@ impl<'a> Route<'a> {
                 whole::Endpoint::Delta | whole::Endpoint::Fetch | whole::Endpoint::Query,
             )
             | Self::Admin(admin::Endpoint::Archive(_)) => 2 * PAGE_MEMORY_BYTES,
-            Self::Whole(_) | Self::Phexts | Self::Rest(Diff | List | Restore, _) => PAGE_MEMORY_BYTES,
-            Self::Rest(Read, _) | Self::Sq(sq::Endpoint::Select) if query.get("at").is_some() => PAGE_MEMORY_BYTES,
+            Self::Whole(_) | Self::Phexts | Self::Rest(Diff | List | Restore, _) => {
+                PAGE_MEMORY_BYTES
+            }
+            Self::Rest(Read, _) | Self::Sq(sq::Endpoint::Select) if query.get("at").is_some() => {
+                PAGE_MEMORY_BYTES
+            }
             Self::Search | Self::Rest(History, _) => PAGE_MEMORY_BYTES / 8,
             _ => 0,
         }

@@ -3,6 +3,7 @@
 mod batch;
 mod current;
 mod expiry;
+mod ranges;
 mod search;
 mod versions;
 
@@ -13,6 +14,7 @@ use ranch_proto::{Coordinate, Pattern};
 use serde::{Deserialize, Serialize};
 
 pub use batch::{Op, OpResult};
+pub use ranges::RangeRequest;
 pub use search::{Hit, SearchPage};
 pub use versions::VersionPage;
 
@@ -124,6 +126,8 @@ impl PhextClient {
     pub async fn list(&self, pattern: &Pattern, page: &Page) -> Result<Bytes, ClientError> {
         let mut pairs = vec![("limit", page.limit.to_string())];
         pairs.extend(page.after.iter().map(|after| ("after", after.clone())));
+        pairs.extend(page.at.iter().map(|at| ("at", at.clone())));
+        pairs.extend(page.deleted.then(|| ("deleted", "true".to_owned())));
         if page.long {
             pairs.push(("long", "true".to_owned()));
         }
@@ -134,12 +138,18 @@ impl PhextClient {
         self.http.ask_bytes(&call).await
     }
 
-    /// Lists one page of all scrolls with their sizes, after the coordinate `after`.
+    /// Lists one page of all scrolls with their sizes, after the coordinate `after`. With `as_of`,
+    /// they are those of that revision.
     ///
     /// The response is JSON, so that a truncated page is an error.
-    pub async fn entries(&self, after: Option<&str>) -> Result<EntryPage, ClientError> {
+    pub async fn entries(
+        &self,
+        after: Option<&str>,
+        as_of: Option<&str>,
+    ) -> Result<EntryPage, ClientError> {
         let limit = PAGE.to_string();
         let pairs = [("limit", limit.as_str())].into_iter().chain(after.map(|at| ("after", at)));
+        let pairs = pairs.chain(as_of.map(|revision| ("at", revision)));
         let path = self.endpoint_path("list", &pairs.collect::<Vec<_>>());
         let mut call = Call::get(path, format!("listing {}", self.name()));
         call.headers.push(("accept", "application/json".to_owned()));
@@ -210,6 +220,9 @@ pub struct Page {
     /// Whether to include size, revision and time.
     pub long: bool,
     pub json: bool,
+    /// The revision as of which scrolls are listed, or after which they were deleted.
+    pub at: Option<String>,
+    pub deleted: bool,
 }
 
 /// One page of the scrolls of a phext, in order.

@@ -46,8 +46,8 @@ pub enum CliError {
     #[error("no scroll at {at} in {phext}")]
     NoScroll { at: Coordinate, phext: String },
     #[error(
-        "{path} is a folder or a pattern, not a scroll, and nothing was deleted: find the scrolls \
-         with `ranch list`, and delete each by its name"
+        "{path} is a folder or a pattern, not a scroll, and nothing was deleted: add -r to delete \
+         all scrolls that `ranch list` shows for it"
     )]
     NotOneScroll { path: String },
     #[error("standard input is empty, so {at} was not changed: `ranch delete` deletes a scroll")]

@@ -42,6 +42,7 @@ const BUFFER_BYTES: usize = 256 << 10;
   ranch export journal.phext --phext journal
   ranch export | wc -c
   ranch export --format jsonl | jq -r .c
+  ranch export old.jsonl --as-of 2h
   ranch export notes/ --at notes/        every scroll below notes/ as a file in a folder
 
 Phext text cannot hold scrolls at names such as notes/todo. An export to journal.phext writes them
@@ -54,6 +55,9 @@ pub struct ExportArgs {
     /// Export only the scrolls below this path, to a folder.
     #[arg(long, value_name = "PATH", conflicts_with = "format")]
     at: Option<String>,
+    /// Export the scrolls as they were at this revision, time or age, such as `10m`.
+    #[arg(long, value_name = "REVISION|TIME|AGE")]
+    as_of: Option<String>,
     /// Output format; no second file is written then [default: phext, or jsonl for a file named
     /// *.jsonl].
     #[arg(long)]
@@ -107,7 +111,7 @@ pub enum ExportError {
     Empty { phext: String, path: PathBuf },
     #[error(
         "{phext} has no scroll below {below}: --at takes a path that `ranch list` shows. For the \
-         text of an earlier time, use `ranch read COORDINATE --at TIME`"
+         scrolls of an earlier time, use --as-of"
     )]
     NothingBelow { phext: String, below: String },
     #[error(
@@ -136,6 +140,9 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         return Err(ExportError::Folder { path: args.file }.into());
     }
     let mut reader = ScrollReader::new(&scrolls);
+    if let Some(moment) = &args.as_of {
+        reader.as_of = Some(scrolls.revision_at(Some(moment)).await?.to_string());
+    }
     if !args.allow_empty && reader.is_empty().await? {
         check_empty_source(&scrolls, &args.file).await?;
     }
@@ -149,7 +156,9 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         if export.is_empty() && !below.is_empty() && !args.allow_empty {
             return Err(ExportError::NothingBelow { phext: name, below: below.to_owned() }.into());
         }
-        export.update_outdated().await?;
+        if args.as_of.is_none() {
+            export.update_outdated().await?;
+        }
         return export.finish();
     }
     let mut export = Export::new(&args.file, args.format)?;
@@ -348,6 +357,8 @@ fn add_line(at: &Coordinate, text: &str, out: &mut Vec<u8>) -> Result<(), CliErr
 /// Reads the scrolls of a phext with their texts, in order.
 struct ScrollReader<'a> {
     scrolls: &'a PhextClient,
+    /// The revision to read; `None` for the present.
+    as_of: Option<String>,
     /// Scrolls of the current page that are still to be read.
     listed: VecDeque<Entry>,
     /// Coordinate after which the next page begins.
@@ -364,7 +375,7 @@ type ScrollTexts = Vec<(Coordinate, String)>;
 impl<'a> ScrollReader<'a> {
     fn new(scrolls: &'a PhextClient) -> Self {
         let (listed, progress) = (VecDeque::new(), ProgressBar::hidden());
-        Self { scrolls, listed, after: None, ended: false, last: None, progress }
+        Self { scrolls, as_of: None, listed, after: None, ended: false, last: None, progress }
     }
 
     /// Passes all scrolls to `add`, in order.
@@ -385,7 +396,7 @@ impl<'a> ScrollReader<'a> {
     /// Whether no scroll follows.
     async fn is_empty(&mut self) -> Result<bool, CliError> {
         while self.listed.is_empty() && !self.ended {
-            let page = self.scrolls.entries(self.after.as_deref()).await?;
+            let page = self.scrolls.entries(self.after.as_deref(), self.as_of.as_deref()).await?;
             self.listed = page.results.into();
             self.ended = page.next.is_none();
             self.after = page.next;
@@ -422,7 +433,8 @@ impl<'a> ScrollReader<'a> {
             Op { kind: "read", p: None, c, text: None, if_rev: None }
         };
         let ops: Vec<_> = entries.iter().map(read).collect();
-        let results = match self.scrolls.batch(&ops, "reading scrolls".to_owned()).await {
+        let what = "reading scrolls".to_owned();
+        let results = match self.scrolls.batch_as_of(&ops, self.as_of.as_deref(), what).await {
             Err(error) if error.is_too_large() => return Ok(None),
             results => results?,
         };
@@ -453,12 +465,17 @@ impl<'a> ScrollReader<'a> {
     async fn read_large(&self, at: &Coordinate, entry: Entry) -> Result<Option<String>, CliError> {
         let mut size = entry.size;
         for _ in 0..ATTEMPTS {
-            let Some(text) = self.scrolls.read(at).await? else { return Ok(None) };
+            let text = match &self.as_of {
+                Some(revision) => Some(self.scrolls.read_version(at, revision).await?),
+                None => self.scrolls.read(at).await?,
+            };
+            let Some(text) = text else { return Ok(None) };
             if text.len() as u64 == size {
                 let text = String::from_utf8(text.into()).map_err(|_| self.cut_error(&entry))?;
                 return Ok(Some(text));
             }
-            let now = self.scrolls.entries(self.last.as_deref()).await?.results;
+            let now =
+                self.scrolls.entries(self.last.as_deref(), self.as_of.as_deref()).await?.results;
             let now = now.into_iter().find(|found| found.coordinate == entry.coordinate);
             let Some(now) = now else { return Ok(None) };
             size = now.size;

@@ -10,6 +10,7 @@ use super::error::CliError;
 use super::listing;
 use super::options::ClientArgs;
 use super::output;
+use super::ranges::{self, ReportArgs};
 use super::versions::revert_command;
 
 /// Response to the deletion of a scroll that does not exist.
@@ -27,8 +28,8 @@ pub struct ReadArgs {
     /// Coordinate or path of the scroll.
     #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
     at: Coordinate,
-    /// Print the text of this revision or time [default: the current text].
-    #[arg(long = "at", value_name = "REVISION|TIME")]
+    /// Print the text of this revision, time or age, such as `10m` [default: the current text].
+    #[arg(long = "at", value_name = "REVISION|TIME|AGE")]
     moment: Option<String>,
     #[command(flatten)]
     client: ClientArgs,
@@ -98,10 +99,19 @@ pub struct TouchArgs {
 
 /// Arguments of `ranch delete`.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch delete notes/todo
+  ranch delete -r notes/ --dry-run
+  ranch delete -r '*' --phext journal   a whole phext")]
 pub struct DeleteArgs {
-    /// Coordinate or path of the scroll.
-    #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
-    at: Coordinate,
+    /// Coordinate or path of the scroll; with -r, a pattern as for `ranch list`.
+    #[arg(value_name = "COORDINATE", value_parser = ranges::parse_selection)]
+    at: String,
+    /// Delete all scrolls that match.
+    #[arg(long, short)]
+    recursive: bool,
+    #[command(flatten)]
+    report: ReportArgs,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -111,7 +121,8 @@ pub struct DeleteArgs {
 #[command(after_help = "Examples:
   ranch list
   ranch list '1.5.*/3.7.3' --long
-  ranch list notes/ --limit 20")]
+  ranch list notes/ --limit 20
+  ranch list --deleted --at 10m --long")]
 pub struct ListArgs {
     /// Beginning of the coordinates or paths to list; `*` stands for any component.
     #[arg(default_value = "*", value_parser = Pattern::parse)]
@@ -125,6 +136,13 @@ pub struct ListArgs {
     /// Maximum number of coordinates [default: all].
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
+    /// List the scrolls as they were at this revision, time or age, such as `10m`.
+    #[arg(long, visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
+    at: Option<String>,
+    /// List deleted scrolls, with their last revisions and the times of deletion. With --at, only
+    /// those deleted since then.
+    #[arg(long)]
+    deleted: bool,
     /// List only what follows this coordinate.
     #[arg(long, value_name = "COORDINATE", value_parser = Coordinate::parse)]
     after: Option<Coordinate>,
@@ -178,9 +196,12 @@ pub async fn touch(args: TouchArgs) -> Result<(), CliError> {
     print_response(&phext_client(args.client)?.touch(&args.at, args.ttl, args.if_revision).await?)
 }
 
-/// Deletes one scroll.
+/// Deletes one scroll, or all that match a pattern.
 pub async fn delete(args: DeleteArgs) -> Result<(), CliError> {
-    let (client, at) = (phext_client(args.client)?, args.at);
+    if args.recursive {
+        return ranges::delete(&phext_client(args.client)?, args.at, &args.report).await;
+    }
+    let (at, client) = (ranges::one_scroll(&args.at, &args.report)?, phext_client(args.client)?);
     let response = client.delete(&at).await?;
     if response.trim_ascii() != NOTHING_REMOVED {
         print_response(&response)?;
@@ -226,7 +247,14 @@ pub async fn list(args: ListArgs) -> Result<(), CliError> {
     let client = phext_client(args.client)?;
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut after = args.after.map(|at| at.to_string());
-    let first = Page { long: args.long, json: args.json, ..Page::default() };
+    let (mut at, deleted) = (args.at, args.deleted);
+    if deleted {
+        // An older router would list the existing scrolls instead.
+        client.revision_at(None).await?;
+    } else if let Some(moment) = &at {
+        at = Some(client.revision_at(Some(moment)).await?.to_string());
+    }
+    let first = Page { long: args.long, json: args.json, at, deleted, ..Page::default() };
     if args.json {
         return list_json(&client, &args.pattern, &first, args.limit, after).await;
     }
@@ -244,7 +272,7 @@ pub async fn list(args: ListArgs) -> Result<(), CliError> {
         }
         after = text.lines().last().and_then(coordinate_of).map(str::to_owned);
     }
-    if is_empty { check_phext(&client).await } else { Ok(()) }
+    if is_empty && !deleted && first.at.is_none() { check_phext(&client).await } else { Ok(()) }
 }
 
 async fn list_json(

@@ -8,6 +8,7 @@ use super::api::{PhextClient, VersionPage};
 use super::error::CliError;
 use super::options::ClientArgs;
 use super::output;
+use super::ranges::{self, ReportArgs};
 use super::scroll::{phext_client, print_response};
 use super::tenant::cell;
 
@@ -21,7 +22,8 @@ const DETAILS: [&str; 3] = ["cause", "key_id", "key_label"];
 #[command(after_help = "Examples:
   ranch history notes/todo          list revisions, changes, sizes and times
   ranch read notes/todo --at 17     print the text of a revision
-  ranch revert notes/todo --at 17   write it again")]
+  ranch revert notes/todo --at 17   write it again
+  ranch history notes/todo --erase  erase all earlier versions, for example of a secret")]
 pub struct HistoryArgs {
     /// Coordinate or path of the scroll, which may be deleted.
     #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
@@ -32,6 +34,9 @@ pub struct HistoryArgs {
     /// Show the cause of each change, and the id and label of its key.
     #[arg(long)]
     long: bool,
+    /// Erase all earlier versions permanently. The current text stays.
+    #[arg(long, conflicts_with = "limit")]
+    erase: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -43,14 +48,29 @@ pub struct HistoryArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch revert notes/todo --at 17
-  ranch revert notes/todo --at 2026-01-02T03:04:05Z")]
+  ranch revert notes/todo --at 2026-01-02T03:04:05Z
+  ranch revert -r notes/ --at 10m --dry-run   a folder as it was ten minutes ago
+  ranch revert -r --all --at 10m              the whole tenant")]
 pub struct RevertArgs {
-    /// Coordinate or path of the scroll, which may be deleted.
-    #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
-    at: Coordinate,
-    /// Revision or time whose text is written again.
-    #[arg(long = "at", value_name = "REVISION|TIME")]
+    /// Coordinate or path of the scroll, which may be deleted; with -r, a pattern as for `ranch
+    /// list`, such as '*' for the whole phext.
+    #[arg(value_name = "COORDINATE", value_parser = ranges::parse_selection)]
+    #[arg(required_unless_present = "all")]
+    at: Option<String>,
+    /// Revision, time or age whose text is written again.
+    #[arg(long = "at", value_name = "REVISION|TIME|AGE")]
     moment: String,
+    /// Put back all scrolls that match, and delete those that were created since then.
+    #[arg(long, short)]
+    recursive: bool,
+    /// Do so in all phexts.
+    #[arg(long, requires = "recursive", conflicts_with = "phext")]
+    all: bool,
+    /// Leave out scrolls whose earlier text was erased or too large to keep.
+    #[arg(long, requires = "recursive")]
+    skip_lost: bool,
+    #[command(flatten)]
+    report: ReportArgs,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -58,6 +78,9 @@ pub struct RevertArgs {
 /// Prints the versions of a scroll, newest first.
 pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
     let client = phext_client(args.client)?;
+    if args.erase {
+        return ranges::erase_history(&client, &args.at, args.json).await;
+    }
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut found = VersionPage::default();
     while left > 0 {
@@ -78,6 +101,7 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
         if args.long {
             columns.extend(DETAILS.map(|name| cell(version.details.get(name))));
         }
+        columns.extend(version.details.get("c").map(|c| format!("as {}", cell(Some(c)))));
         output::line(&columns.join("\t"))?;
     }
     if found.results.is_empty() {
@@ -86,9 +110,18 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Writes an earlier version of a scroll again.
+/// Writes an earlier version of a scroll again, or of all that match a pattern.
 pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
-    print_response(&phext_client(args.client)?.restore(&args.at, &args.moment).await?)
+    let selection = args.at.unwrap_or_else(|| "*".to_owned());
+    let mut client = phext_client(args.client)?;
+    if !args.recursive {
+        let at = ranges::one_scroll(&selection, &args.report)?;
+        return print_response(&client.restore(&at, &args.moment).await?);
+    }
+    if args.all {
+        client.phext = Some("*".to_owned());
+    }
+    ranges::revert(&client, selection, (&args.moment, args.skip_lost), &args.report).await
 }
 
 /// The shell command that restores a revision of the scroll at `at`.

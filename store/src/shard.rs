@@ -36,8 +36,8 @@ mod idempotency_keys;
 mod moving;
 mod outcome;
 mod quota;
-mod recovery;
 mod range;
+mod recovery;
 mod scroll_executor;
 mod staging;
 
@@ -509,7 +509,8 @@ impl Machine for ShardMachine {
         }
         for command in &entry.commands {
             let must_wait = first_range.is_some_and(|first| range::must_wait(command, first));
-            let result = if must_wait { postponed() } else { self.apply_command(command, time, batch)? };
+            let result =
+                if must_wait { postponed() } else { self.apply_command(command, time, batch)? };
             results.push(CommandResult { index, ..result });
         }
         self.dedup.end_entry(index, stamp_ms, batch);

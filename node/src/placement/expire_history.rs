@@ -81,7 +81,11 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
 }
 
 /// Proposes the commands that are due, one at a time. Returns their number.
-async fn expire(shard: &ShardGroup, now_ms: u64, history_ms: Arc<HashMap<String, u64>>) -> Result<usize, ShardError> {
+async fn expire(
+    shard: &ShardGroup,
+    now_ms: u64,
+    history_ms: Arc<HashMap<String, u64>>,
+) -> Result<usize, ShardError> {
     let reader = shard.reader().clone();
     let find = move || reader.expiry_commands(now_ms, |tenant| history_ms.get(tenant).copied());
     let commands = tokio::task::spawn_blocking(find)

@@ -68,9 +68,12 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
         Kind::Changes(list) => list.wait_ms == 0 && is_unlimited(list.limit),
         Kind::Part(_) | Kind::Counts(_) | Kind::Search(_) | Kind::Differences(_) => true,
         Kind::Version(get) => get.part > 0,
-        Kind::Get(_) | Kind::Moment(_) | Kind::Usage(_) | Kind::Usages(_) | Kind::Phexts(_) | Kind::Versions(_) => {
-            false
-        }
+        Kind::Get(_)
+        | Kind::Moment(_)
+        | Kind::Usage(_)
+        | Kind::Usages(_)
+        | Kind::Phexts(_)
+        | Kind::Versions(_) => false,
     }
 }
 

@@ -30,7 +30,10 @@ pub async fn respond<S: Shards>(
     let deleted = call.query.flag("deleted")?;
     if call.query.get("group").is_some() {
         if deleted {
-            return Err(ApiError::BadParameter { field: "deleted", expected: "omitted with group" });
+            return Err(ApiError::BadParameter {
+                field: "deleted",
+                expected: "omitted with group",
+            });
         }
         let after = after.map(|coordinate| coordinate.to_key());
         return scroll_counts::respond(call, caller, pattern, after.unwrap_or_default()).await;

@@ -76,7 +76,8 @@ pub async fn diff<S: Shards>(
     scrolls::require(call, Feature::Ranges, "diff")?;
     let (phext, pattern) = (phext_or_all(call.query)?, Pattern::parse(pattern)?.to_string());
     let at = versions::moment("at", call.query.get("at").unwrap_or_default())?;
-    let until = call.query.get("until").map(|until| versions::moment("until", until)).transpose()?;
+    let until =
+        call.query.get("until").map(|until| versions::moment("until", until)).transpose()?;
     let limit = call.query.number("limit")?.unwrap_or(DIFFERENCES_MAX).min(DIFFERENCES_MAX);
     let after = URL_SAFE_NO_PAD.decode(call.query.get("after").unwrap_or_default());
     let expected = "the `next` of the previous page";

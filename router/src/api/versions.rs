@@ -7,8 +7,8 @@ use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
 use ranch_proto::retention::parse_period;
 use ranch_proto::schema::{
-    Change, ChangeKind, GetVersion, ListVersions, Profile, ReadRequest, VersionReply, VersionsReply,
-    get_version::At, op::Kind, read_reply, read_request,
+    Change, ChangeKind, GetVersion, ListVersions, Profile, ReadRequest, VersionReply,
+    VersionsReply, get_version::At, op::Kind, read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Shards};
@@ -98,7 +98,8 @@ impl Version {
             ChangeKind::ChangeWrite | ChangeKind::ChangeUnspecified => VersionOp::Write,
         };
         let modified = date::rfc3339(change.modified_ms);
-        let (p, c) = earlier_address(change).map(|at| (at.phext, at.coordinate.to_string())).unzip();
+        let (p, c) =
+            earlier_address(change).map(|at| (at.phext, at.coordinate.to_string())).unzip();
         let origin = change.details.as_ref().and_then(|details| details.origin.as_ref());
         let origin = origin.and_then(|origin| {
             let c = Coordinate::from_key(&origin.coordinate).ok()?.to_string();

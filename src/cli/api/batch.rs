@@ -51,7 +51,18 @@ impl PhextClient {
     /// # Errors
     /// When the request as a whole fails.
     pub async fn batch(&self, ops: &[Op<'_>], what: String) -> Result<Vec<OpResult>, ClientError> {
-        let mut call = Call::new(Method::POST, self.endpoint_path("batch", &[]), what);
+        self.batch_as_of(ops, None, what).await
+    }
+
+    /// As [`PhextClient::batch`]. With a revision, the operations must be reads.
+    pub async fn batch_as_of(
+        &self,
+        ops: &[Op<'_>],
+        revision: Option<&str>,
+        what: String,
+    ) -> Result<Vec<OpResult>, ClientError> {
+        let path = self.endpoint_path("batch", revision.map(|at| ("at", at)).as_slice());
+        let mut call = Call::new(Method::POST, path, what);
         call.headers.push(("content-type", "application/json".to_owned()));
         call.headers.push(("accept", "application/json".to_owned()));
         let body = serde_json::to_vec(&Batch { ops, atomic: false });

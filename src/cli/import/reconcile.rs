@@ -70,7 +70,7 @@ impl FileContents {
         let mut after = (!self.numeric && !has_numeric).then(|| LAST_NUMERIC.to_string());
         let mut comparison = Comparison::new(self);
         loop {
-            let page = scrolls.entries(after.as_deref()).await?;
+            let page = scrolls.entries(after.as_deref(), None).await?;
             page.results.into_iter().for_each(|entry| comparison.listed(entry));
             after = page.next;
             if after.is_none() {

@@ -326,7 +326,10 @@ mod tests {
         assert_eq!(row, [&[0x81][..], &golden[1..22], &[0, 6], details.0, scroll].concat());
         assert_eq!(ChangeRow::decode(&row).unwrap(), ChangeRow { details, ..change });
         let decoded = details.decode().unwrap().unwrap();
-        assert_eq!((decoded.cause(), decoded.key_id.as_str()), (ranch_proto::schema::Cause::Expiry, "k1"));
+        assert_eq!(
+            (decoded.cause(), decoded.key_id.as_str()),
+            (ranch_proto::schema::Cause::Expiry, "k1")
+        );
         let rows = TextRows { since: 6, written: 2 };
         let rows_bytes = [&eight(6)[..], &[0, 0, 0, 2]].concat();
         for (rows, form, rest) in [(None, 2, &[][..]), (Some(rows), 3, &rows_bytes)] {

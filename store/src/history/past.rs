@@ -241,7 +241,8 @@ impl Past<'_> {
                 keys::phext_bounds(Kind::Header, self.group, self.tenant, selection.phext);
             let key = |coordinate: Vec<u8>| [&phext[..], &coordinate].concat();
             let in_phext = selection.pattern.key_ranges().into_iter();
-            ranges = in_phext.map(|(low, high)| (key(low), high.map_or(end.clone(), key))).collect();
+            ranges =
+                in_phext.map(|(low, high)| (key(low), high.map_or(end.clone(), key))).collect();
         }
         let ranges = ranges.into_iter().map(|(low, high)| (low.max(first.clone()), high));
         ranges.filter(|(low, high)| low < high).collect()

@@ -131,7 +131,8 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
     let mut differences = Vec::new();
     let (mut addresses, mut bytes, mut compared_bytes, mut last) = (0, 0, 0, Vec::new());
     let has_ended = past.walk(selection, |at| {
-        if addresses == PAGE_ADDRESSES || bytes > PAGE_BYTES || compared_bytes > COMPARED_BYTES_MAX {
+        if addresses == PAGE_ADDRESSES || bytes > PAGE_BYTES || compared_bytes > COMPARED_BYTES_MAX
+        {
             return Ok(false);
         }
         if past.matches(&pattern, &at)? {
@@ -179,7 +180,10 @@ pub(crate) fn phexts(past: &Past<'_>, list: &ListPhexts) -> Result<Reply, ReadEr
     }
     let more = names.len() > limit;
     let info = |name| PhextInfo { name, ..PhextInfo::default() };
-    Ok(Reply::Phexts(PhextsReply { phexts: names.into_iter().take(limit).map(info).collect(), more }))
+    Ok(Reply::Phexts(PhextsReply {
+        phexts: names.into_iter().take(limit).map(info).collect(),
+        more,
+    }))
 }
 
 /// A version without its coordinate. Without its text, the caller reads it in parts.

@@ -143,8 +143,9 @@ impl ShardReader {
             }
             Some(read_request::Kind::Many(many)) if many.at.is_some() => {
                 self.read_past(tenant, None, |it| {
-                    let key_of =
-                        |at: &GetScroll| self.history_key(it.view, tenant, &at.phext, &at.coordinate);
+                    let key_of = |at: &GetScroll| {
+                        self.history_key(it.view, tenant, &at.phext, &at.coordinate)
+                    };
                     past::many(it, many, key_of)
                 })?
             }
@@ -212,7 +213,8 @@ impl ShardReader {
     ) -> Result<read_reply::Kind, ReadError> {
         check_names(tenant, phext)?;
         let (view, group) = (&View::snapshot(&self.store), self.group());
-        let (usage, changes) = (usage_row(view, group, tenant)?, &ChangeLog::new(view, group, tenant));
+        let (usage, changes) =
+            (usage_row(view, group, tenant)?, &ChangeLog::new(view, group, tenant));
         read(&Past { view, group, tenant, usage, changes })
     }
 

@@ -5,7 +5,8 @@
 
 use bytes::Bytes;
 use ranch_proto::schema::{
-    self, Cause, Change, GetVersion, ListVersions, Origin, VersionReply, VersionsReply, get_version::At,
+    self, Cause, Change, GetVersion, ListVersions, Origin, VersionReply, VersionsReply,
+    get_version::At,
 };
 use ranch_proto::value::{ScrollHeader, parts_of};
 
@@ -100,9 +101,12 @@ impl<'a> Versions<'a> {
             VersionLookup::Current(header) => {
                 (header.revision, header.modified_ms, header.length, self.earlier.current_source()?)
             }
-            VersionLookup::Earlier(version) => {
-                (version.revision, version.modified_ms, version.length, self.earlier.source(version)?)
-            }
+            VersionLookup::Earlier(version) => (
+                version.revision,
+                version.modified_ms,
+                version.length,
+                self.earlier.source(version)?,
+            ),
             VersionLookup::Nothing => return Ok(VersionReply::default()),
             VersionLookup::Dropped => return dropped(),
         };
@@ -115,7 +119,9 @@ impl<'a> Versions<'a> {
     /// A part of the version with exactly this revision; `None` if there is no such part.
     pub(crate) fn part_at(&self, revision: u64, part: u32) -> Result<Option<Bytes>, StateError> {
         let (length, source) = match self.earlier.current()? {
-            Some(header) if header.revision == revision => (header.length, self.earlier.current_source()?),
+            Some(header) if header.revision == revision => {
+                (header.length, self.earlier.current_source()?)
+            }
             _ => match self.earlier.get(revision)? {
                 Some(version) => (version.length, self.earlier.source(version)?),
                 None => return Ok(None),

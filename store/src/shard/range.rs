@@ -114,7 +114,8 @@ impl ShardMachine {
                 self.idempotency_keys.delete(tenant, &key, expires_ms, batch);
             }
             let mut row = KeyRow::new(content, Outcome::of(&[]), time.age_ms);
-            row.progress = RangeProgress { scrolls: Vec::new(), ..progress.clone() }.encode_to_vec();
+            row.progress =
+                RangeProgress { scrolls: Vec::new(), ..progress.clone() }.encode_to_vec();
             self.idempotency_keys.remember(tenant, generation_of(command), key, row, batch);
         }
         if !op.dry_run {
@@ -217,7 +218,11 @@ impl ShardMachine {
         add(progress.done.get_or_insert_default(), plan.counts);
         progress.after = plan.next.clone().unwrap_or_default();
         if plan.next.is_none() {
-            progress.set_state(if state == State::Deleting { State::Changing } else { State::Done });
+            progress.set_state(if state == State::Deleting {
+                State::Changing
+            } else {
+                State::Done
+            });
         }
         Ok(true)
     }

@@ -160,7 +160,8 @@ fn answers_with_many_scrolls_omit_texts_beyond_a_limit() {
     replica.run(1, limited(vec![write(A, &large), write(B, "small")]));
     let absent = "9.1.1/1.1.1/1.1.1";
     let requested = [B, A, absent, A, A, A, A, B];
-    let many = GetMany { scrolls: requested.iter().map(|c| get(c)).collect(), max_bytes: 0, at: None };
+    let many =
+        GetMany { scrolls: requested.iter().map(|c| get(c)).collect(), max_bytes: 0, at: None };
     let reply = answer(&replica, read_request::Kind::Many(many));
     let read_reply::Kind::Many(reply) = reply else { panic!("not many scrolls") };
     let found: Vec<_> = reply.scrolls.into_iter().map(|reply| reply.scroll).collect();

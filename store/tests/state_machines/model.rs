@@ -316,7 +316,8 @@ fn answers(
     stamp_ms: u64,
     sent: &[SentCommand],
 ) -> Vec<CommandResult> {
-    let staged = CommandResult { results: vec![ok(0, 0)], repeated_request: false, index: 0, range: None };
+    let staged =
+        CommandResult { results: vec![ok(0, 0)], repeated_request: false, index: 0, range: None };
     let each = sent.iter().flat_map(|(command, cut)| {
         let parts = if *cut { in_parts(command).len() - 1 } else { 0 };
         let whole = model.command(stamp_ms, command);

@@ -160,7 +160,8 @@ impl Operation {
             for scroll in std::mem::take(&mut progress.scrolls).into_iter().take(room) {
                 changes.push(planned(scroll)?);
             }
-            if !progress.is_running() || (reports_progress && began.elapsed() >= PROGRESS_INTERVAL) {
+            if !progress.is_running() || (reports_progress && began.elapsed() >= PROGRESS_INTERVAL)
+            {
                 return Ok(report(&progress, self.op.dry_run, changes));
             }
             if last.as_ref().is_none_or(|last| has_advanced(last, &progress)) {

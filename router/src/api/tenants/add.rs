@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 
 use super::input::{self, ProfileName};
 use super::{
-    TenantStatus, check_history, check_language, check_weight, data_dir, keys, propose_for_tenant, status,
+    TenantStatus, check_history, check_language, check_weight, data_dir, keys, propose_for_tenant,
+    status,
 };
 use crate::api::Call;
 use crate::error::ApiError;

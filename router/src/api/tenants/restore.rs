@@ -25,7 +25,8 @@ use ranch_proto::{RequestId, Shards, hex};
 pub use operations::OPERATIONS;
 
 use super::{
-    check_history, check_language, check_weight, find_tenant, input, keys, propose, propose_for_tenant, status,
+    check_history, check_language, check_weight, find_tenant, input, keys, propose,
+    propose_for_tenant, status,
 };
 use crate::api::scrolls::require;
 use crate::api::{Call, Methods};

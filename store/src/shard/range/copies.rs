@@ -97,7 +97,7 @@ pub(super) fn advance(
         // A copy of a later version may have stopped at this length, without a hash.
         if row.copied < length || row.hash == 0 {
             row.stamp_ms = stamp_ms;
-            row.extend(past, (scroll, *version, &source), &mut room, batch)?;
+            row.extend(past, (&scroll[..], *version, &source), &mut room, batch)?;
             batch.put(&key, row.encode());
         }
         copies.pending_bytes += u64::from(length - row.copied);

@@ -57,7 +57,12 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(past: &'a Past<'a>, op: &'a RangeOp, progress: &'a RangeProgress, expiry_ms: Option<u64>) -> Self {
+    pub(super) fn new(
+        past: &'a Past<'a>,
+        op: &'a RangeOp,
+        progress: &'a RangeProgress,
+        expiry_ms: Option<u64>,
+    ) -> Self {
         Self { past, op, progress, expiry_ms, compared_bytes: 0 }
     }
 

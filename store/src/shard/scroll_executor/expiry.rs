@@ -159,7 +159,10 @@ impl ScrollExecutor {
     }
 
     /// The time on a tenant's clock, if it has ever used expiry.
-    pub(in crate::shard) fn expiry_time(&mut self, tenant: &str) -> Result<Option<u64>, StateError> {
+    pub(in crate::shard) fn expiry_time(
+        &mut self,
+        tenant: &str,
+    ) -> Result<Option<u64>, StateError> {
         let (_, clock) = self.clocks.find(tenant)?;
         Ok((!clock.is_empty()).then(|| clock.time_ms(self.clocks.timer.elapsed_ms)))
     }

@@ -139,7 +139,8 @@ impl ScrollExecutor {
         let budget = match &mut usage.sizes {
             Some(sizes) => {
                 let expiry = expiry.keeping(command.history_ms);
-                let peak = sizes.record_peak(used.max(used_before), expiry.now_ms, expiry.history_ms);
+                let peak =
+                    sizes.record_peak(used.max(used_before), expiry.now_ms, expiry.history_ms);
                 if sizes.is_pinned(expiry.now_ms) {
                     Budget::pinned(command, peak, expiry)
                 } else {
@@ -192,7 +193,8 @@ impl ScrollExecutor {
     ) -> Result<(), StateError> {
         let mut usage = self.tenants.get(tenant);
         if let Some(changes) = &mut usage.changes {
-            let (bytes, last_ms) = self.history.trim(name, usage.revision, changes, budget, batch)?;
+            let (bytes, last_ms) =
+                self.history.trim(name, usage.revision, changes, budget, batch)?;
             self.trimmed_bytes += bytes;
             if let (Some(sizes), Some(last_ms)) = (&mut usage.sizes, last_ms) {
                 sizes.history_start_ms = last_ms;

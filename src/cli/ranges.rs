@@ -1,0 +1,218 @@
+//! Commands that change many scrolls: `ranch mv`, `cp`, `delete -r`, `revert -r` and
+//! `history --erase`.
+
+use clap::Args;
+use http::Method;
+use indicatif::ProgressBar;
+use ranch_api::ranges::RangeReport;
+use ranch_proto::phext::DEFAULT_PHEXT;
+use ranch_proto::{Coordinate, Pattern};
+
+use super::api::{PhextClient, RangeRequest};
+use super::error::{CliError, CommandError};
+use super::options::ClientArgs;
+use super::output;
+use super::scroll::{check_phext, phext_client};
+
+/// Exit status for wrong arguments, as clap has it.
+const USAGE: u8 = 2;
+
+/// Arguments of `ranch mv` and `ranch cp`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch mv notes/todo notes/done       a scroll, and everything below it
+  ranch mv notes/todo archive/         into a folder
+  ranch cp notes/ archive/2026/        the contents of a folder
+  ranch mv 2.1 7.7                     all coordinates that begin with 2.1
+  ranch mv / / --phext a --to-phext b  a whole phext")]
+pub struct TransferArgs {
+    /// Scroll, folder, or prefix of coordinates; `/` for the whole phext.
+    from: String,
+    /// New address, or a folder with `/` at its end [default with --to-phext: FROM].
+    #[arg(required_unless_present = "to_phext")]
+    to: Option<String>,
+    /// Phext of the targets [default: the same phext].
+    #[arg(long, value_name = "NAME")]
+    to_phext: Option<String>,
+    /// Replace existing scrolls.
+    #[arg(long, short = 'f')]
+    overwrite: bool,
+    /// No effect: folders are always included.
+    #[arg(long, short, hide = true)]
+    recursive: bool,
+    #[command(flatten)]
+    report: ReportArgs,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ReportArgs {
+    /// Show what would change, and change nothing.
+    #[arg(long, short = 'n')]
+    dry_run: bool,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RangeError {
+    #[error("{reason}; for a folder or a pattern, add -r")]
+    NotRecursive { reason: String },
+    #[error("--dry-run and --json need -r")]
+    ReportWithoutRecursive,
+    #[error("no scroll matches {pattern} in {phext}; nothing was deleted")]
+    NoMatch { pattern: String, phext: String },
+}
+
+impl CommandError for RangeError {
+    fn exit_status(&self) -> u8 {
+        if matches!(self, Self::NoMatch { .. }) { super::error::FAILURE } else { USAGE }
+    }
+}
+
+/// Checks an argument that is a coordinate, or with `-r` a pattern.
+pub fn parse_selection(text: &str) -> Result<String, String> {
+    match Coordinate::parse(text) {
+        Err(error) if text.trim().is_empty() || Pattern::parse(text).is_err() => {
+            Err(error.to_string())
+        }
+        _ => Ok(text.to_owned()),
+    }
+}
+
+/// The coordinate of a command without `-r`.
+pub fn one_scroll(selection: &str, report: &ReportArgs) -> Result<Coordinate, RangeError> {
+    if report.dry_run || report.json {
+        return Err(RangeError::ReportWithoutRecursive);
+    }
+    Coordinate::parse(selection)
+        .map_err(|error| RangeError::NotRecursive { reason: error.to_string() })
+}
+
+/// Moves or copies scrolls.
+pub async fn transfer(args: TransferArgs, is_move: bool) -> Result<(), CliError> {
+    let TransferArgs { from, to, to_phext, overwrite, recursive: _recursive, report, client } =
+        args;
+    let mut pairs = vec![("from", from.as_str())];
+    pairs.extend(to.as_deref().map(|to| ("to", to)));
+    pairs.extend(to_phext.as_deref().map(|phext| ("to_p", phext)));
+    pairs.extend(overwrite.then_some(("overwrite", "true")));
+    let (endpoint, verb, past) =
+        if is_move { ("move", "moving", "moved") } else { ("copy", "copying", "copied") };
+    let request = RangeRequest { method: Method::POST, endpoint, argument: None, pairs, verb };
+    let done = run(&phext_client(client)?, request, &report).await?;
+    let replaced = (done.replaced > 0).then(|| format!(", replacing {}", done.replaced));
+    print(&done, &report, past, &replaced.unwrap_or_default())
+}
+
+/// Deletes all scrolls that match a pattern.
+pub async fn delete(
+    client: &PhextClient,
+    pattern: String,
+    report: &ReportArgs,
+) -> Result<(), CliError> {
+    let (argument, pairs) = (Some(pattern.clone()), vec![("recursive", "true")]);
+    let (endpoint, verb) = ("delete", "deleting");
+    let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs, verb };
+    let done = run(client, request, report).await?;
+    if done.scrolls == 0 {
+        // A repeated deletion succeeds.
+        let absent = RangeError::NoMatch { pattern: pattern.clone(), phext: client.name() };
+        output::notice(&check_phext(client).await.err().unwrap_or(absent.into()).to_string());
+    }
+    print(&done, report, "deleted", "")?;
+    show_undo(client, &pattern, &done);
+    Ok(())
+}
+
+/// Puts all scrolls that match a pattern back as they were. The phext `*` stands for all.
+pub async fn revert(
+    client: &PhextClient,
+    pattern: String,
+    (moment, skip_lost): (&str, bool),
+    report: &ReportArgs,
+) -> Result<(), CliError> {
+    let mut pairs = vec![("recursive", "true"), ("at", moment)];
+    pairs.extend(skip_lost.then_some(("skip_lost", "true")));
+    let (argument, endpoint, verb) = (Some(pattern.clone()), "restore", "restoring");
+    let request = RangeRequest { method: Method::POST, endpoint, argument, pairs, verb };
+    let done = run(client, request, report).await?;
+    let RangeReport { created, replaced, deleted, .. } = done;
+    let details = format!(": {created} brought back, {replaced} replaced, {deleted} deleted");
+    print(&done, report, "reverted", &details)?;
+    show_undo(client, &pattern, &done);
+    Ok(())
+}
+
+/// Erases the earlier versions of a scroll.
+pub async fn erase_history(
+    client: &PhextClient,
+    at: &Coordinate,
+    json: bool,
+) -> Result<(), CliError> {
+    let (argument, endpoint, verb) = (Some(at.to_string()), "history", "erasing the history of");
+    let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs: vec![], verb };
+    let done = client.run_range(request, |_| ()).await?;
+    if json {
+        return output::json(&done);
+    }
+    output::line(&format!("erased {} earlier version(s) of {at}", done.scrolls))?;
+    output::notice("the current text and backups are not affected");
+    Ok(())
+}
+
+async fn run(
+    client: &PhextClient,
+    mut request: RangeRequest<'_>,
+    report: &ReportArgs,
+) -> Result<RangeReport, CliError> {
+    request.pairs.extend(report.dry_run.then_some(("dry_run", "true")));
+    let (verb, mut bar) = (request.verb, None::<ProgressBar>);
+    let show = |progress: &RangeReport| {
+        let bar = bar.get_or_insert_with(|| output::progress(0, verb));
+        bar.set_length(progress.total);
+        bar.set_position(progress.scrolls);
+    };
+    let done = client.run_range(request, show).await;
+    if let Some(bar) = bar {
+        bar.finish_and_clear();
+    }
+    Ok(done?)
+}
+
+/// Prints a result. `past` says what was done, as in "moved".
+fn print(done: &RangeReport, args: &ReportArgs, past: &str, details: &str) -> Result<(), CliError> {
+    if args.json {
+        return output::json(done);
+    }
+    for change in &done.changes {
+        let from = change.from.as_ref().map(|from| format!("\tfrom {from}")).unwrap_or_default();
+        output::line(&format!("{}\t{}\t{}{from}", change.change, change.p, change.c))?;
+    }
+    let more = done.scrolls.saturating_sub(done.changes.len() as u64);
+    if done.dry_run && more > 0 {
+        output::line(&format!("… and {more} more"))?;
+    }
+    let (count, bytes) = (done.scrolls, output::human_bytes(done.bytes));
+    let would = if done.dry_run { "would have " } else { "" };
+    output::line(&format!("{would}{past} {count} scroll(s) ({bytes}){details}"))
+}
+
+fn show_undo(client: &PhextClient, pattern: &str, done: &RangeReport) {
+    if done.dry_run || done.scrolls == 0 {
+        return;
+    }
+    let phext = match client.phext.as_deref() {
+        None | Some(DEFAULT_PHEXT) => String::new(),
+        Some("*") => " --all".to_owned(),
+        Some(phext) => format!(" --phext={}", output::quoted(phext)),
+    };
+    let (end, pattern) =
+        (if pattern.starts_with('-') { " --" } else { "" }, output::quoted(pattern));
+    let revision = done.undo_at;
+    output::notice(&format!(
+        "to undo this, run: ranch revert -r --at {revision}{phext}{end} {pattern}"
+    ));
+}
