@@ -69,7 +69,7 @@ pub enum Kind {
     ExpiryQueue = 0x28,
     /// The clock by which a tenant's scrolls expire. Rest: `tenant 0x00`.
     ExpiryClock = 0x29,
-    /// A long text that is being copied for a move, copy or restore. Rest: `tenant 0x00 text u64`.
+    /// The copy of a long text for a move, copy or restore. Rest: `tenant 0x00 text u64`.
     Copy = 0x2A,
     /// Request ids of one log entry. Rest: `index u64`.
     Dedup = 0x30,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use ranch_api::ranges::{Differences, ScrollDifference};
 use ranch_proto::{Coordinate, Pattern};
-use similar::TextDiff;
+use similar::TextDiffConfig;
 
 use super::api::PhextClient;
 use super::error::CliError;
@@ -84,6 +84,6 @@ async fn print_patch(client: &PhextClient, scroll: &ScrollDifference) -> Result<
         *side = (name, String::from_utf8_lossy(&text).into_owned());
     }
     let [(old_name, old), (new_name, new)] = &sides;
-    let lines = TextDiff::configure().timeout(COMPARISON_TIMEOUT).diff_lines(old, new);
+    let lines = TextDiffConfig::default().timeout(COMPARISON_TIMEOUT).diff_lines(old, new);
     output::raw(lines.unified_diff().header(old_name, new_name).to_string().as_bytes())
 }

@@ -292,11 +292,10 @@ pub async fn part<S: Shards>(
     part: u32,
 ) -> Result<Part, ApiError> {
     let found = part_at(call, caller, address, at, part).await;
-    let (Err(ApiError::NoVersion { .. } | ApiError::VersionDropped { .. }), At::Revision(revision)) =
-        (&found, at)
-    else {
+    let At::Revision(revision) = at else { return found };
+    if !matches!(found, Err(ApiError::NoVersion { .. } | ApiError::VersionDropped { .. })) {
         return found;
-    };
+    }
     let page = list(call, caller, address, revision.saturating_add(1), 1).await?;
     match page.versions.first().filter(|it| it.revision == revision).and_then(earlier_address) {
         Some(earlier) => part_at(call, caller, &earlier, at, part).await,

@@ -92,7 +92,7 @@ impl SizeTotals {
         self.pinned_until_ms = now_ms.saturating_add(PINNED_MS);
     }
 
-    /// Whether a restore in progress needs the history. A clock that goes back does not extend this.
+    /// Whether a restore in progress needs the history. A clock set back does not extend this.
     pub(crate) fn is_pinned(&self, now_ms: u64) -> bool {
         (1..=2 * PINNED_MS).contains(&self.pinned_until_ms.saturating_sub(now_ms))
     }
