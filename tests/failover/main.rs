@@ -12,6 +12,7 @@ mod full_disks;
 mod health;
 mod kills;
 mod lost_disks;
+mod lost_majority;
 
 #[path = "../support/mod.rs"]
 mod support;

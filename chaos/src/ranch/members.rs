@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::Method;
 
-use super::{ADMIN_KEY, Ranch};
+use super::{ADMIN_KEY, Ranch, START_LIMIT};
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
 use crate::layout::NodeConfig;
@@ -86,6 +86,24 @@ impl Ranch {
         self.members.listed.remove(&id);
         if self.node(id)?.is_running() {
             self.members.removed.push(id);
+        }
+        self.write_config()
+    }
+
+    /// Starts nodes that a recovery has declared lost, with the `ranch.toml` that they had. Waits
+    /// until they have exited, and removes them from that file.
+    ///
+    /// # Errors
+    /// When one of them keeps running, or exits in a way that makes a service manager restart it.
+    pub async fn return_lost_nodes(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
+        ids.iter().try_for_each(|id| self.node(*id)?.start())?;
+        for id in ids {
+            let status = self.node(*id)?.wait_exit(START_LIMIT).await?;
+            if status.code() != Some(HAS_LEFT) {
+                let reason = format!("the lost node ended with {status}, not with {HAS_LEFT}");
+                return Err(HarnessError::Tool { tool: format!("node {id}"), reason });
+            }
+            self.members.listed.remove(id);
         }
         self.write_config()
     }

@@ -192,8 +192,8 @@ mod tests {
         AppendRequest, BackupResult, Bootstrap, Command, DivergentRows, DrainNode, EndMove,
         ExportRequest, FileEntries, FinishRestore, Gossip, HashRows, JoinToken, KeyRecord,
         MarkNodeLost, NodeRecord, PatchTenant, PendingCalls, PlanShards, PutTenant, RaiseVersion,
-        ReadRequest, RemoveKey, RestoreTenant, StartMove, TenantPurged, TransferLeadership,
-        TransferRequest, VerifyRows, VoteRequest,
+        ReadRequest, Recover, RecoveryRequest, RemoveKey, RestoreTenant, StartMove, SurveyRequest,
+        TenantPurged, TransferLeadership, TransferRequest, VerifyRows, VoteRequest,
     };
 
     use super::*;
@@ -292,6 +292,7 @@ mod tests {
             Body::Verify(VerifyRows::default()),
             Body::Export(ExportRequest::default()),
             Body::Members(true),
+            Body::Recover(RecoveryRequest::default()),
             // Administrators, `ranch restore`, and tenants files.
             meta(Action::AddTenant(PutTenant::default())),
             meta(Action::SetTenant(PutTenant::default())),
@@ -324,6 +325,8 @@ mod tests {
             Body::HashRows(HashRows::default()),
             Body::DivergentRows(DivergentRows::default()),
             Body::MayDiscardData(2),
+            Body::Survey(SurveyRequest::default()),
+            meta(Action::Recover(Recover::default())),
             Body::Gossip(Gossip::default()),
             Body::Gossip(Gossip { node: 2, ..Gossip::default() }),
             meta(Action::Bootstrap(Bootstrap::default())),

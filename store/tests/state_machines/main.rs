@@ -25,6 +25,7 @@ mod moves;
 mod names;
 mod paths;
 mod purge;
+mod recovery;
 mod repeats;
 mod restore;
 mod revocation;

@@ -1,0 +1,135 @@
+//! The state machines after a recovery from the loss of a majority.
+
+use bytes::Bytes;
+use ranch_proto::ids::{GroupId, NodeId};
+use ranch_proto::schema::get_version::At;
+use ranch_proto::schema::meta_command::Action;
+use ranch_proto::schema::{
+    Command, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant, Recover, TenantGeneration,
+};
+use ranch_store::HISTORY_MS;
+
+use crate::changes::{all_changes, text_at, versions};
+use crate::meta_support::{self as meta, Meta};
+use crate::support::*;
+
+/// A time in 2027.
+const NOW_MS: u64 = 1_800_000_000_000;
+
+fn skip() -> Command {
+    Command { tenant: TENANT.into(), skip_revisions: true, ..Command::default() }
+}
+
+fn of(number: u64, command: Command) -> Command {
+    Command { generation: Some(TenantGeneration { number, purge: false }), ..command }
+}
+
+fn revision(replica: &mut Replica, stamp_ms: u64, op: Op) -> u64 {
+    replica.run(stamp_ms, command(vec![op])).results[0].revision
+}
+
+fn revisions_after(replica: &Replica, after: u64) -> Vec<u64> {
+    let list = ListChanges { after, limit: 1, ..ListChanges::default() };
+    all_changes(replica, list).iter().map(|change| change.revision).collect()
+}
+
+#[test]
+fn revisions_jump_watchers_begin_again_and_the_history_stays() {
+    let mut replica = Replica::new();
+    for op in [write("log", "one"), append("log", " two"), write("other", "kept")] {
+        revision(&mut replica, NOW_MS, op);
+    }
+    replica.run(NOW_MS, skip());
+    let first = revision(&mut replica, NOW_MS, append("log", " three"));
+    assert_eq!(first, NOW_MS * 1_000 + 1);
+    for after in [1, 3, 4, first - 2] {
+        let list = ListChanges { after, ..ListChanges::default() };
+        assert!(replica.reader().changes(TENANT, &list, false).unwrap().too_old, "{after}");
+    }
+    assert_eq!(revisions_after(&replica, 0), [3, first]);
+    assert_eq!(revisions_after(&replica, first - 1), [first]);
+
+    // The clock of the second survivor is wrong.
+    replica.run(1, skip());
+    let second = revision(&mut replica, NOW_MS, append("log", " four"));
+    assert!(second > first + 1_000_000_000 && second < 1 << 53, "{second}");
+    replica.reopen();
+    let log = Bytes::from(key("log"));
+    let listed: Vec<_> = versions(&replica, &log, 1).iter().map(|one| one.revision).collect();
+    assert_eq!(listed, [second, first, 2, 1]);
+    for (at, text) in [(1, "one"), (2, "one two"), (first, "one two three")] {
+        assert_eq!(text_at(&replica, &log, At::Revision(at)).unwrap(), text);
+    }
+
+    let later_ms = NOW_MS + 2 * HISTORY_MS;
+    // One large step would count as a jump of the clock.
+    let hours = (NOW_MS..later_ms).step_by(3_600_000).map(|stamp_ms| entry(stamp_ms, Vec::new()));
+    replica.apply(&hours.collect::<Vec<_>>());
+    let mut last = 0;
+    for _ in 0..10 {
+        last = revision(&mut replica, later_ms, write("new", "after the history has expired"));
+    }
+    assert_eq!(versions(&replica, &log, 10).len(), 1);
+    assert_eq!(revisions_after(&replica, 0), [3, second, last]);
+    assert_eq!(replica.text("log").unwrap(), "one two three four");
+}
+
+#[test]
+fn a_lost_purge_is_repeated_before_a_new_tenant_of_the_same_id_continues() {
+    let mut replica = Replica::new();
+    replica.run(NOW_MS, of(7, command(vec![write("secret", "of the purged tenant")])));
+    replica.run(NOW_MS, of(7, skip()));
+    assert!(replica.text("secret").is_some());
+    replica.run(NOW_MS, of(9, skip()));
+    assert_eq!(replica.text("secret"), None);
+    let written = replica.run(NOW_MS, of(9, command(vec![write("notes", "new")])));
+    assert!(written.results[0].revision > NOW_MS * 1_000);
+}
+
+#[test]
+fn the_directory_forgets_lost_nodes_and_skips_their_epochs() {
+    let mut group = Meta::bootstrapped();
+    let epoch = group.directory().epoch;
+    let recover = |epoch, survivor| {
+        let shard = |group| GroupRecovery {
+            group,
+            replicas: vec![meta::replica(survivor, 1)],
+            restarts: true,
+            ..GroupRecovery::default()
+        };
+        Action::Recover(Recover {
+            epoch,
+            term: 9,
+            lost: vec![2, 3],
+            shards: (1..=4).map(shard).collect(),
+        })
+    };
+    assert_eq!(group.refused(recover(epoch + 1, 1)).0, MetaStatus::MetaExists);
+    assert!(group.refused(recover(epoch, 2)).1.contains("surviving nodes"));
+    assert_eq!(group.run(recover(epoch, 1)).status(), MetaStatus::MetaOk);
+
+    let directory = group.directory();
+    assert!(directory.epoch >= epoch + 1_000_000_000);
+    assert_eq!(directory.nodes.keys().collect::<Vec<_>>(), [&NodeId(1)]);
+    assert!(directory.removed_nodes[&NodeId(2)].lost);
+    assert_eq!(directory.shards[&GroupId(4)].restart.map(|restart| restart.term), Some(9));
+    group.refused(meta::join(meta::node(2, 9)));
+    group.reopen();
+    assert_eq!(group.directory().epoch, directory.epoch);
+}
+
+#[test]
+fn new_tenants_avoid_dead_shards_unless_all_are_dead() {
+    let mut group = Meta::bootstrapped();
+    let mut shards_of = |prefix: &str, dead: &[u32]| {
+        let mut shards = std::collections::BTreeSet::new();
+        for id in (0..60).map(|number| format!("{prefix}{number}")) {
+            let (tenant, dead_shards) = (Some(meta::tenant(&id)), dead.to_vec());
+            group.run(Action::AddTenant(PutTenant { tenant, dead_shards, ..PutTenant::default() }));
+            shards.insert(group.directory().tenants[id.as_str()].shard);
+        }
+        Vec::from_iter(shards)
+    };
+    assert_eq!(shards_of("a", &[1, 3]), [2, 4]);
+    assert_eq!(shards_of("b", &[1, 2, 3, 4]), [1, 2, 3, 4]);
+}
