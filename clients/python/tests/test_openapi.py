@@ -26,7 +26,8 @@ def requests() -> dict[str, Request]:
     watch = client.watch_params("a/", None, 5, texts=True, every=True)
     steps: dict[str, Any] = {
         "read/{c}": client.read("a", None, stale=True),
-        "write/{c}": client.write("a", "x", None, 1),
+        "write/{c}": client.write("a", "x", None, 1, 60, keep_ttl=True),
+        "touch/{c}": client.touch("a", 60, None, 1),
         "delete/{c}": client.delete("a", None, 0),
         "batch": client.batch([Write("a", "x"), Read("a")], atomic=False),
         "list": client.list("", None, 5).fetch(),
