@@ -109,7 +109,11 @@ export class Ranch {
    * Replaces a scroll and returns its revision. An empty text deletes it. Throws a `ChangedError` if
    * the scroll does not have the revision `ifRevision`. With `keepTtl`, it keeps its expiry.
    */
-  async write(path: string, text: string, options: Options & Condition & Expiry & { keepTtl?: boolean } = {}): Promise<number> {
+  async write(
+    path: string,
+    text: string,
+    options: Options & Condition & Expiry & { keepTtl?: boolean } = {},
+  ): Promise<number> {
     // A request without a body would delete the scroll.
     if (text === undefined || text === null) throw new TypeError(`the text is ${text}`);
     const expiry = { ttl_s: options.ttlS, keep_ttl: options.keepTtl || undefined };
@@ -141,7 +145,11 @@ export class Ranch {
    * which is renewed meanwhile. Throws a `LockTimeoutError` if it is not free within `waitS`, and a
    * `LockLostError` after work that has lost it.
    */
-  async lock<T>(path: string, work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
+  async lock<T>(
+    path: string,
+    work: (lock: Lock) => T | Promise<T>,
+    options: LockOptions = {},
+  ): Promise<T> {
     const lease = new Lease(this, path, options);
     await lease.acquire(options);
     return lease.hold(work);
@@ -167,7 +175,11 @@ export class Ranch {
       }
       if (after === text) return revision;
       try {
-        return await this.write(path, after, { ...options, ifRevision: revision, keepTtl: Boolean(scroll?.ttlS) });
+        return await this.write(path, after, {
+          ...options,
+          ifRevision: revision,
+          keepTtl: Boolean(scroll?.ttlS),
+        });
       } catch (error) {
         if (!(error instanceof ChangedError) || performance.now() > deadline) throw error;
       }
@@ -420,8 +432,12 @@ function condition({ ifRevision }: Condition): Record<string, string> {
 }
 
 /** JSON turns NaN and Infinity into null, which would remove the condition or expiry of a write. */
-function checked(value: number | undefined, rule = 'ifRevision must be a revision'): number | undefined {
-  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${rule}, not ${value}`);
+function checked(
+  value: number | undefined,
+  rule = 'ifRevision must be a revision',
+): number | undefined {
+  if (typeof value === 'number' && !Number.isFinite(value))
+    throw new TypeError(`${rule}, not ${value}`);
   return value;
 }
 

@@ -1,7 +1,15 @@
 // Client of Ranch, a replicated storage cluster for texts. Needs nothing but `fetch`.
 
 export { type Condition, Ranch, type Settings } from './client.js';
-export { ChangedError, GoneError, LockLostError, LockTimeoutError, type Problem, RanchError, UnavailableError } from './errors.js';
+export {
+  ChangedError,
+  GoneError,
+  LockLostError,
+  LockTimeoutError,
+  type Problem,
+  RanchError,
+  UnavailableError,
+} from './errors.js';
 export type { Lock, LockOptions } from './lock.js';
 export { canonical } from './paths.js';
 export type {

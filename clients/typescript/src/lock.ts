@@ -137,7 +137,9 @@ export class Lease {
 
   #fail(error: unknown): void {
     const isGone = error instanceof ChangedError;
-    this.#lose(isGone ? 'has expired, or was changed or deleted' : `could not be renewed: ${error}`);
+    this.#lose(
+      isGone ? 'has expired, or was changed or deleted' : `could not be renewed: ${error}`,
+    );
   }
 
   #lose(reason: string): void {

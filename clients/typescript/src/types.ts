@@ -88,7 +88,9 @@ interface Target {
 
 /** An operation of a batch. Writing an empty text deletes the scroll. */
 export type Op =
-  ({ op: 'read' | 'delete' } & Target) | ({ op: 'write' | 'append'; text: string } & Target & Expiry) | ({ op: 'touch'; ttlS: number } & Target);
+  | ({ op: 'read' | 'delete' } & Target)
+  | ({ op: 'write' | 'append'; text: string } & Target & Expiry)
+  | ({ op: 'touch'; ttlS: number } & Target);
 
 /** The result of one operation of a batch. */
 export interface Result {

@@ -38,7 +38,6 @@ from langgraph.store.base import (
 
 from ._checkpoints import RanchSaver
 from ._errors import RanchError
-from ._errors import RanchError
 from ._many import OPS_MAX, folder_prefix, read_scrolls
 from ._paths import PATH_BYTES_MAX
 from ._types import Delete, Touch, Write
@@ -48,8 +47,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from ._sync import Ranch
-    from ._types import Hit
-    from ._types import Scroll
+    from ._types import Hit, Scroll
 
 __all__ = ["RanchSaver", "RanchStore"]
 
