@@ -2,21 +2,34 @@
 // '' (everything), '1.1.2', '1.1.2/3.5.8', or a folder such as 'notes/'.
 
 export const DIMENSIONS = [
-  'library',
-  'shelf',
-  'series',
-  'collection',
-  'volume',
-  'book',
-  'chapter',
-  'section',
-  'scroll',
+	'library',
+	'shelf',
+	'series',
+	'collection',
+	'volume',
+	'book',
+	'chapter',
+	'section',
+	'scroll'
 ];
 export const ORIGIN = '1.1.1/1.1.1/1.1.1';
 const COMPONENT_MAX = 4_294_967_295;
 
 /** @param {string} text */
-export const encode = (text) => text.split('/').map(encodeURIComponent).join('/');
+export const encode = text => text.split('/').map(encodeURIComponent).join('/');
+
+/**
+ * The folder of a path or of another folder, with its slash; '' at the top.
+ * @param {string} path
+ */
+export const folderOf = path => path.slice(0, path.lastIndexOf('/', path.length - 2) + 1);
+
+/** @param {string} path */
+export const nameOf = path => path.slice(folderOf(path).length).replace(/\/$/, '');
+
+/** The name of a note without `.md`, or a coordinate. @param {string} address */
+export const titleOf = address =>
+	numbers(address) ? address : nameOf(address).replace(/(.)\.md$/i, '$1');
 
 /**
  * The numbers of a coordinate or of its first arms; null for anything else.
@@ -24,26 +37,23 @@ export const encode = (text) => text.split('/').map(encodeURIComponent).join('/'
  * @returns {number[] | null}
  */
 export function numbers(text) {
-  const arms = text.trim().split(/[/;]/);
-  if (arms.length > 3 || !arms.every((arm) => /^\s*\d+(\s*\.\s*\d+){2}\s*$/.test(arm))) return null;
-  const all = arms.flatMap((arm) => arm.split('.').map(Number));
-  return all.every((n) => n >= 1 && n <= COMPONENT_MAX) ? all : null;
+	const arms = text.trim().split(/[/;]/);
+	if (arms.length > 3 || !arms.every(arm => /^\s*\d+(\s*\.\s*\d+){2}\s*$/.test(arm))) return null;
+	const all = arms.flatMap(arm => arm.split('.').map(Number));
+	return all.every(n => n >= 1 && n <= COMPONENT_MAX) ? all : null;
 }
 
-/**
- * The coordinate that a text means, or null.
- * @param {string} text
- */
+/** The coordinate that a text means, or null. @param {string} text */
 export function coordinate(text) {
-  const all = numbers(text);
-  return all?.length === 9 ? all : null;
+	const all = numbers(text);
+	return all?.length === 9 ? all : null;
 }
 
 /** @param {number[]} all */
 export function show(all) {
-  const arms = [];
-  for (let i = 0; i < all.length; i += 3) arms.push(all.slice(i, i + 3).join('.'));
-  return arms.join('/');
+	const arms = [];
+	for (let i = 0; i < all.length; i += 3) arms.push(all.slice(i, i + 3).join('.'));
+	return arms.join('/');
 }
 
 /**
@@ -51,15 +61,15 @@ export function show(all) {
  * @param {string} address
  */
 export function ancestors(address) {
-  const all = numbers(address);
-  const found = [''];
-  if (all) {
-    for (let i = 3; i < all.length; i += 3) found.push(show(all.slice(0, i)));
-    return found;
-  }
-  const words = address.replace(/\/$/, '').split('/');
-  for (let i = 1; i < words.length; i += 1) found.push(`${words.slice(0, i).join('/')}/`);
-  return found;
+	const all = numbers(address);
+	const found = [''];
+	if (all) {
+		for (let i = 3; i < all.length; i += 3) found.push(show(all.slice(0, i)));
+		return found;
+	}
+	const words = address.replace(/\/$/, '').split('/');
+	for (let i = 1; i < words.length; i += 1) found.push(`${words.slice(0, i).join('/')}/`);
+	return found;
 }
 
 /**
@@ -68,18 +78,18 @@ export function ancestors(address) {
  * @param {string} b
  */
 export function compare(a, b) {
-  const [x, y] = [numbers(a), numbers(b)];
-  if (!x || !y) return Number(!x) - Number(!y) || (a < b ? -1 : Number(a > b));
-  for (let i = 0; i < 9; i += 1) {
-    const difference = (x[i] ?? 0) - (y[i] ?? 0);
-    if (difference) return difference;
-  }
-  return 0;
+	const [x, y] = [numbers(a), numbers(b)];
+	if (!x || !y) return Number(!x) - Number(!y) || (a < b ? -1 : Number(a > b));
+	for (let i = 0; i < 9; i += 1) {
+		const difference = (x[i] ?? 0) - (y[i] ?? 0);
+		if (difference) return difference;
+	}
+	return 0;
 }
 
 // Not a part of a longer number, word or path.
 const COORDINATE =
-  /https?:\/\/[^\s<>"]+|(?<![\w./;])\d+(?:\.\d+){2}[/;]\d+(?:\.\d+){2}[/;]\d+(?:\.\d+){2}(?![\w/;]|\.\d)/gu;
+	/https?:\/\/[^\s<>"]+|(?<![\w./;])\d+(?:\.\d+){2}[/;]\d+(?:\.\d+){2}[/;]\d+(?:\.\d+){2}(?![\w/;]|\.\d)/gu;
 const WORD = /[^\s"'`()<>[\]{},;|*]+/gu;
 
 /**
@@ -88,9 +98,9 @@ const WORD = /[^\s"'`()<>[\]{},;|*]+/gu;
  * @param {string} word
  */
 function bare(word) {
-  let end = word.length;
-  while (end && '.,;:!?)\'"]'.includes(word.charAt(end - 1))) end -= 1;
-  return word.slice(0, end);
+	let end = word.length;
+	while (end && '.,;:!?)\'"]'.includes(word.charAt(end - 1))) end -= 1;
+	return word.slice(0, end);
 }
 
 /**
@@ -101,32 +111,32 @@ function bare(word) {
  * @returns {{ text: string, address?: string, url?: string }[]}
  */
 export function links(text, known) {
-  /** @type {{ text: string, address?: string, url?: string }[]} */
-  const parts = [];
-  let end = 0;
-  /** @param {number} until */
-  const plain = (until) => {
-    const rest = text.slice(end, until);
-    let from = 0;
-    for (const match of known.size ? rest.matchAll(WORD) : []) {
-      const word = bare(match[0]);
-      const [top] = word.split('/', 1);
-      if (known.has(word) || (word !== top && known.has(`${top}/`))) {
-        if (match.index > from) parts.push({ text: rest.slice(from, match.index) });
-        parts.push({ text: word, address: word });
-        from = match.index + word.length;
-      }
-    }
-    if (from < rest.length) parts.push({ text: rest.slice(from) });
-  };
-  for (const match of text.matchAll(COORDINATE)) {
-    const found = match[0].startsWith('http') ? bare(match[0]) : match[0];
-    const all = coordinate(found);
-    if (!all && !found.startsWith('http')) continue;
-    plain(match.index);
-    parts.push(all ? { text: found, address: show(all) } : { text: found, url: found });
-    end = match.index + found.length;
-  }
-  plain(text.length);
-  return parts;
+	/** @type {{ text: string, address?: string, url?: string }[]} */
+	const parts = [];
+	let end = 0;
+	/** @param {number} until */
+	const plain = until => {
+		const rest = text.slice(end, until);
+		let from = 0;
+		for (const match of known.size ? rest.matchAll(WORD) : []) {
+			const word = bare(match[0]);
+			const [top] = word.split('/', 1);
+			if (known.has(word) || (word !== top && known.has(`${top}/`))) {
+				if (match.index > from) parts.push({text: rest.slice(from, match.index)});
+				parts.push({text: word, address: word});
+				from = match.index + word.length;
+			}
+		}
+		if (from < rest.length) parts.push({text: rest.slice(from)});
+	};
+	for (const match of text.matchAll(COORDINATE)) {
+		const found = match[0].startsWith('http') ? bare(match[0]) : match[0];
+		const all = coordinate(found);
+		if (!all && !found.startsWith('http')) continue;
+		plain(match.index);
+		parts.push(all ? {text: found, address: show(all)} : {text: found, url: found});
+		end = match.index + found.length;
+	}
+	plain(text.length);
+	return parts;
 }

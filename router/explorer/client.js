@@ -1,176 +1,223 @@
 // Requests to the router. The key is private and is sent only in a header. After a 401, a request
 // waits for a new key and is sent again, so an expired key loses no text.
 
+import {sentence} from './dom.js';
+
 /** Maximum wait for the head of an answer, in milliseconds. */
 const HEAD_MS_MAX = 30_000;
+/** Attempts of an action, about a second apart. */
+const ATTEMPTS_MAX = 30;
+
+/** A token that is unique without a secure context, where crypto.randomUUID is absent. */
+export function token() {
+	const random = crypto.getRandomValues(new Uint32Array(4));
+	return [...random].map(n => n.toString(16).padStart(8, '0')).join('');
+}
 
 /** An answer that is not a success; status 0 when there was no answer. */
 export class Refusal extends Error {
-  /**
-   * @param {number} status
-   * @param {string} message
-   * @param {{ retryAfter?: number, revision?: number }} [more]
-   */
-  constructor(status, message, { retryAfter = 0, revision } = {}) {
-    super(message);
-    this.status = status;
-    this.retryAfter = retryAfter;
-    this.revision = revision;
-  }
+	/**
+	 * @param {number} status
+	 * @param {string} message
+	 * @param {{ retryAfter?: number, revision?: number }} [more]
+	 */
+	constructor(status, message, {retryAfter = 0, revision} = {}) {
+		super(message);
+		this.status = status;
+		this.retryAfter = retryAfter;
+		this.revision = revision;
+	}
 
-  /** Whether the same request may succeed later. */
-  get isTemporary() {
-    const { status } = this;
-    return (
-      status === 0 ||
-      status === 408 ||
-      status === 429 ||
-      (status >= 500 && status !== 501 && (status !== 507 || this.retryAfter > 0))
-    );
-  }
+	/** Whether the same request may succeed later. */
+	get isTemporary() {
+		const {status} = this;
+		return (
+			status === 0 ||
+			status === 408 ||
+			status === 429 ||
+			(status >= 500 && status !== 501 && (status !== 507 || this.retryAfter > 0))
+		);
+	}
+}
+
+function interrupted() {
+	throw new Refusal(0, 'The response of the server was interrupted.');
 }
 
 /** @param {Response} response */
 async function refusal(response) {
-  const text = await response.text().catch(() => '');
-  const retryAfter = Number(response.headers.get('retry-after')) || 0;
-  let message = text.trim().split('\n', 1)[0] ?? '';
-  let revision;
-  if (response.headers.get('content-type')?.includes('json')) {
-    try {
-      const problem = JSON.parse(text);
-      message = problem.detail ?? problem.title ?? '';
-      revision = problem.revision;
-    } catch {
-      // The body is truncated, but the status identifies the error.
-    }
-  }
-  if (!message || message.startsWith('<')) message = `The server answered ${response.status}`;
-  // The server's messages are made for terminals: lower case, no full stop.
-  message =
-    message.charAt(0).toUpperCase() + message.slice(1) + (/[.!?]$/.test(message) ? '' : '.');
-  return new Refusal(response.status, message, { retryAfter, revision });
+	const text = await response.text().catch(() => '');
+	const retryAfter = Number(response.headers.get('retry-after')) || 0;
+	let message = text.trim().split('\n', 1)[0] ?? '';
+	let revision;
+	if (response.headers.get('content-type')?.includes('json')) {
+		try {
+			const problem = JSON.parse(text);
+			message = problem.detail ?? problem.title ?? '';
+			if (problem.outcome && !/outcome/.test(message)) message += '; the outcome is unknown';
+			revision = problem.revision;
+		} catch {
+			// The body is truncated, but the status identifies the error.
+		}
+	}
+	if (!message || message.startsWith('<')) message = `The server answered ${response.status}`;
+	return new Refusal(response.status, sentence(message), {retryAfter, revision});
 }
 
-/**
- * @typedef {object} Options
- * @property {Record<string, string | number | boolean | null | undefined>} [params] without
- *   `tenant`, an administrator's request is about the tenant looked at
- * @property {string} [method]
- * @property {Record<string, string>} [headers]
- * @property {string} [body]
- * @property {AbortSignal} [signal]
- */
-
 export class Client {
-  #key = '';
-  /** @type {Promise<void> | null} */
-  #asking = null;
+	#key = '';
+	/** @type {Promise<void> | null} */
+	#asking = null;
 
-  /** The tenant an administrator looks at; '' for the key's own. */
-  tenant = '';
-  /** @type {'open' | 'tenant' | 'admin'} */
-  role = 'open';
-  /** Counts the changes of the key that the user asked for. */
-  logins = 0;
-  /** Asks the user for a key and calls `use`. @type {() => Promise<void>} */
-  askKey = async () => {};
+	/** The tenant an administrator looks at; '' for the key's own. */
+	tenant = '';
+	/** @type {'open' | 'tenant' | 'admin'} */
+	role = 'open';
+	/** Counts the changes of the key that the user asked for. */
+	logins = 0;
+	/** Asks the user for a key and calls `use`. @type {() => Promise<void>} */
+	askKey = async () => {};
 
-  /** Changes whenever the same request may mean another tenant. */
-  get scope() {
-    return `${this.logins} ${this.tenant}`;
-  }
+	/** Called with a key that the server has accepted. @type {(login: Login) => void} */
+	accepted = () => {};
 
-  /**
-   * Adopts a key if the server accepts it.
-   * @param {string} key
-   */
-  async use(key) {
-    if (!/^[\x21-\x7e]+$/.test(key)) throw new Refusal(401, 'A key has no spaces or accents.');
-    const answer = await this.#send('phexts', { params: { limit: 1 } }, key);
-    if (answer.status === 401) throw new Refusal(401, 'The server does not know this key.');
-    if (answer.status === 403) {
-      // The admin key opens no tenant of its own.
-      const admin = await this.#send('admin/tenants', {}, key);
-      if (!admin.ok) throw await refusal(answer);
-      this.role = 'admin';
-    } else if (answer.ok) {
-      this.role = 'tenant';
-    } else {
-      throw await refusal(answer);
-    }
-    this.#key = key;
-  }
+	/** @param {Login | null} login */
+	adopt(login) {
+		this.#key = login?.key ?? '';
+		this.role = login?.role ?? 'open';
+	}
 
-  /**
-   * @param {string} path below /api/v2
-   * @param {Options} options
-   * @param {string} key
-   */
-  async #send(path, { params = {}, method = 'GET', headers = {}, body, signal }, key) {
-    const url = new URL(`api/v2/${path}`, document.baseURI);
-    url.hash = '';
-    for (const [name, value] of Object.entries(params)) {
-      if (value !== undefined && value !== null && value !== '') {
-        url.searchParams.set(name, String(value));
-      }
-    }
-    if (this.tenant && !('tenant' in params) && !path.startsWith('admin/')) {
-      url.searchParams.set('tenant', this.tenant);
-    }
-    const late = new AbortController();
-    const timer = setTimeout(() => late.abort(), HEAD_MS_MAX);
-    try {
-      return await fetch(url, {
-        method,
-        headers: { ...headers, ...(key ? { Authorization: `Bearer ${key}` } : {}) },
-        body: body ?? null,
-        cache: 'no-store',
-        referrerPolicy: 'no-referrer',
-        signal: signal ? AbortSignal.any([signal, late.signal]) : late.signal,
-      });
-    } catch (error) {
-      if (signal?.aborted) throw error;
-      throw new Refusal(0, 'The server does not answer.');
-    } finally {
-      clearTimeout(timer);
-    }
-  }
+	/** Changes whenever the same request may mean another tenant. */
+	get scope() {
+		return `${this.logins} ${this.tenant}`;
+	}
 
-  /**
-   * A successful answer, or a thrown `Refusal`.
-   * @param {string} path
-   * @param {Options} [options]
-   */
-  async request(path, options = {}) {
-    for (;;) {
-      const key = this.#key;
-      const response = await this.#send(path, options, key);
-      if (response.ok) return response;
-      if (response.status !== 401) throw await refusal(response);
-      // Several requests may find out together: the user is asked once.
-      if (key === this.#key) {
-        this.#asking ??= this.askKey().finally(() => {
-          this.#asking = null;
-        });
-        await this.#asking;
-      }
-    }
-  }
+	/** Adopts a key if the server accepts it. @param {string} key */
+	async use(key) {
+		if (!/^[\x21-\x7e]+$/.test(key)) throw new Refusal(401, 'A key has no spaces or accents.');
+		const answer = await this.#send('phexts', {params: {limit: 1}}, key);
+		if (answer.status === 401) throw new Refusal(401, 'The server does not know this key.');
+		if (answer.status === 403) {
+			// The admin key opens no tenant of its own.
+			const admin = await this.#send('admin/keys', {}, key);
+			if (!admin.ok) throw await refusal(answer);
+			this.role = 'admin';
+		} else if (answer.ok) {
+			this.role = 'tenant';
+		} else {
+			throw await refusal(answer);
+		}
+		this.#key = key;
+		this.accepted({key, role: this.role});
+	}
 
-  /**
-   * @param {string} path
-   * @param {Options} [options]
-   * @returns {Promise<any>}
-   */
-  async json(path, options = {}) {
-    const headers = { Accept: 'application/json', ...options.headers };
-    const response = await this.request(path, { ...options, headers });
-    try {
-      return await response.json();
-    } catch (error) {
-      if (options.signal?.aborted) throw error;
-      throw new Refusal(0, 'The answer of the server broke off.');
-    }
-  }
+	/**
+	 * @param {string} path below /api/v2
+	 * @param {RequestOptions} options
+	 * @param {string} key
+	 */
+	async #send(path, {params = {}, method = 'GET', headers = {}, body, signal}, key) {
+		// The browser would resolve these words, and so reach another endpoint.
+		if (/\/\.\.?(\/|$)/.test(path))
+			throw new Refusal(400, 'A path cannot contain . or .. as a word.');
+		const url = new URL(`api/v2/${path}`, document.baseURI);
+		url.hash = '';
+		for (const [name, value] of Object.entries(params)) {
+			if (value !== undefined && value !== null && value !== '') {
+				url.searchParams.set(name, String(value));
+			}
+		}
+		if (this.tenant && !('tenant' in params) && !path.startsWith('admin/')) {
+			url.searchParams.set('tenant', this.tenant);
+		}
+		const late = new AbortController();
+		const timer = setTimeout(() => late.abort(), HEAD_MS_MAX);
+		try {
+			return await fetch(url, {
+				method,
+				headers: {...headers, ...(key ? {Authorization: `Bearer ${key}`} : {})},
+				body: body ?? null,
+				cache: 'no-store',
+				referrerPolicy: 'no-referrer',
+				signal: signal ? AbortSignal.any([signal, late.signal]) : late.signal
+			});
+		} catch (error) {
+			if (signal?.aborted) throw error;
+			throw new Refusal(0, 'The server does not answer.');
+		} finally {
+			clearTimeout(timer);
+		}
+	}
+
+	/**
+	 * A successful answer, or a thrown `Refusal`.
+	 * @param {string} path
+	 * @param {RequestOptions} [options]
+	 */
+	async request(path, options = {}) {
+		for (;;) {
+			const key = this.#key;
+			const response = await this.#send(path, options, key);
+			if (response.ok) return response;
+			if (response.status !== 401) throw await refusal(response);
+			// Several requests may find out together: the user is asked once.
+			if (key === this.#key) {
+				this.#asking ??= this.askKey().finally(() => {
+					this.#asking = null;
+				});
+				await this.#asking;
+			}
+		}
+	}
+
+	/**
+	 * Options with which a request applies once and to the present tenant, however often it is sent.
+	 * @param {RequestOptions} options
+	 * @returns {RequestOptions}
+	 */
+	once({headers, params, ...rest}) {
+		const own = {Accept: 'application/json', 'Idempotency-Key': token(), ...headers};
+		return {...rest, headers: own, params: {tenant: this.tenant, ...params}};
+	}
+
+	/**
+	 * Changes something, and repeats the request while the cluster is unavailable. An idempotency key
+	 * makes it apply once. Admin endpoints have none, so their POST is repeated only after a response
+	 * that says that it had no effect.
+	 * @param {string} method
+	 * @param {string} path
+	 * @param {RequestOptions & { json?: unknown, isRepeatable?: boolean }} [options]
+	 * @returns {Promise<any>} the JSON of the response, if any, with its `revision`
+	 */
+	async act(method, path, {json, isRepeatable, ...options} = {}) {
+		const request = this.once({body: JSON.stringify(json), ...options, method});
+		if (path.startsWith('admin/')) request.params = options.params;
+		const isSafe = isRepeatable || method !== 'POST' || !path.startsWith('admin/');
+		for (let attempt = 1; ; attempt += 1) {
+			try {
+				const response = await this.request(path, request);
+				const revision = Number(response.headers.get('x-ranch-revision'));
+				const isJson = response.headers.get('content-type')?.includes('json');
+				return {revision, ...(isJson && (await response.json().catch(interrupted)))};
+			} catch (error) {
+				if (!(error instanceof Refusal) || !error.isTemporary) throw error;
+				const hadNoEffect = error.status === 503 && !/outcome/i.test(error.message);
+				if (attempt === ATTEMPTS_MAX || error.retryAfter > 5 || !(isSafe || hadNoEffect))
+					throw error;
+				await new Promise(resolve => setTimeout(resolve, 1000 * (error.retryAfter || 1)));
+			}
+		}
+	}
+
+	/** @param {string} path @param {RequestOptions} [options] @returns {Promise<any>} */
+	async json(path, options = {}) {
+		const headers = {Accept: 'application/json', ...options.headers};
+		const response = await this.request(path, {...options, headers});
+		try {
+			return await response.json();
+		} catch (error) {
+			if (options.signal?.aborted) throw error;
+			return interrupted();
+		}
+	}
 }

@@ -1,30 +1,25 @@
-// The dialogs: the key, "go to", and the keyboard help.
+// The dialogs: the key, forms that ask before an action, "go to", and the keyboard help.
 
-import { coordinate, numbers, show } from './address.js';
-import { Refusal } from './client.js';
-import { h, replace } from './dom.js';
+import {numbers, show} from './address.js';
+import {Refusal} from './client.js';
+import {button, h, RETRY_MS, replace} from './dom.js';
 
-/** @typedef {import('./client.js').Client} Client */
-
-/**
- * Closes the dialog around an element.
- * @param {HTMLElement} element
- */
-const close = (element) => element.closest('dialog')?.close();
+/** Closes the dialog around an element. @param {HTMLElement} element */
+const close = element => element.closest('dialog')?.close();
 
 /** @param {HTMLDialogElement} dialog */
-function open(dialog) {
-  dialog.addEventListener('close', () => {
-    dialog.remove();
-    // Chromium gives the focus back without a caret, so that the field takes no text.
-    const field = document.activeElement;
-    if (field instanceof HTMLElement) {
-      field.blur();
-      field.focus();
-    }
-  });
-  document.body.append(dialog);
-  dialog.showModal();
+export function open(dialog) {
+	dialog.addEventListener('close', () => {
+		dialog.remove();
+		// Chromium gives the focus back without a caret, so that the field takes no text.
+		const field = document.activeElement;
+		if (field instanceof HTMLElement) {
+			field.blur();
+			field.focus();
+		}
+	});
+	document.body.append(dialog);
+	dialog.showModal();
 }
 
 /**
@@ -34,67 +29,176 @@ function open(dialog) {
  * @returns {Promise<boolean>} whether there is a new key
  */
 export function askKey(client, canCancel) {
-  return new Promise((resolve) => {
-    const status = h('p', { role: 'alert', class: 'bad' });
-    const field = h('input', {
-      type: 'password',
-      id: 'key',
-      name: 'password',
-      autocomplete: 'current-password',
-      required: true,
-      autofocus: true,
-      spellcheck: 'false',
-    });
-    // Password managers save a key under a name.
-    const name = h('input', {
-      type: 'text',
-      name: 'username',
-      autocomplete: 'username',
-      value: 'ranch',
-      hidden: true,
-    });
-    const button = h('button', { class: 'primary' }, 'Open');
-    const submit = async (/** @type {Event} */ event) => {
-      event.preventDefault();
-      button.disabled = true;
-      replace(status);
-      try {
-        await client.use(field.value.trim());
-        close(field);
-        resolve(true);
-      } catch (error) {
-        if (!(error instanceof Refusal)) throw error;
-        replace(status, error.message);
-        field.select();
-        field.focus();
-      } finally {
-        button.disabled = false;
-      }
-    };
-    const cancel = h('button', { type: 'button', click: () => close(field) }, 'Cancel');
-    const form = h(
-      'form',
-      { method: 'post', submit },
-      h('img', { src: 'icon.svg', alt: '', width: 44, height: 44 }),
-      h('h2', { id: 'key-title' }, 'Open this ranch'),
-      h('label', { for: 'key' }, 'Key'),
-      name,
-      field,
-      status,
-      h('div', { class: 'bar' }, button, canCancel && cancel),
-      h(
-        'p',
-        { class: 'hint' },
-        'The key stays in the memory of this page until you close or reload it.',
-      ),
-    );
-    const dialog = h('dialog', { 'aria-labelledby': 'key-title', class: 'key' }, form);
-    dialog.addEventListener('cancel', (event) => {
-      if (!canCancel) event.preventDefault();
-    });
-    if (canCancel) dialog.addEventListener('close', () => resolve(false));
-    open(dialog);
-  });
+	return new Promise(resolve => {
+		const status = h('p', {role: 'alert', class: 'bad'});
+		const field = h('input', {
+			type: 'password',
+			id: 'key',
+			name: 'password',
+			autocomplete: 'current-password',
+			required: true,
+			autofocus: true,
+			spellcheck: 'false'
+		});
+		// Password managers save a key under a name.
+		const name = h('input', {
+			type: 'text',
+			name: 'username',
+			autocomplete: 'username',
+			value: 'ranch',
+			hidden: true
+		});
+		const enter = h('button', {class: 'primary'}, 'Sign in');
+		const submit = async (/** @type {Event} */ event) => {
+			event.preventDefault();
+			enter.disabled = true;
+			replace(status);
+			try {
+				await client.use(field.value.trim());
+				resolve(true);
+				close(field);
+			} catch (error) {
+				if (!(error instanceof Refusal)) throw error;
+				replace(status, error.message);
+				field.select();
+				field.focus();
+			} finally {
+				enter.disabled = false;
+			}
+		};
+		const cancel = button('Cancel', () => close(field));
+		const form = h(
+			'form',
+			{method: 'post', submit},
+			h('img', {src: 'icon.svg', alt: '', width: 44, height: 44}),
+			h('h2', {id: 'key-title'}, 'Open this ranch'),
+			h('label', {for: 'key'}, 'Key'),
+			name,
+			field,
+			status,
+			h('div', {class: 'bar'}, enter, canCancel && cancel),
+			h('p', {class: 'hint'}, 'You stay signed in until you sign out or close the last tab.')
+		);
+		const dialog = h('dialog', {'aria-labelledby': 'key-title', class: 'key'}, form);
+		dialog.addEventListener('cancel', event => {
+			if (!canCancel) event.preventDefault();
+		});
+		// The dialog also closes when another tab sends its key.
+		dialog.addEventListener('close', () => resolve(false));
+		open(dialog);
+	});
+}
+
+const TYPING_MS = 300;
+let fieldCount = 0;
+
+/** @param {Field} field */
+export function field({name, label, type = 'text', value, required, hint, options, suggestions}) {
+	fieldCount += 1;
+	const id = `field${fieldCount}`;
+	const choices = Object.entries(options ?? suggestions ?? {}).map(([choice, text]) =>
+		h('option', {value: choice, selected: choice === String(value)}, text)
+	);
+	const common = {id, name, required, 'aria-describedby': hint && `${id}-hint`};
+	const props = {
+		type,
+		value,
+		list: suggestions && `${id}-list`,
+		dir: 'auto',
+		autocomplete: 'off',
+		spellcheck: 'false'
+	};
+	const range = type === 'number' && {min: 0, step: 'any'};
+	return h(
+		'div',
+		{class: type === 'checkbox' ? 'field checkbox' : 'field'},
+		h('label', {for: id}, label),
+		options ? h('select', common, ...choices) : h('input', {...common, ...props, ...range}),
+		suggestions && h('datalist', {id: `${id}-list`}, ...choices),
+		hint && h('small', {id: `${id}-hint`}, hint)
+	);
+}
+
+/**
+ * A dialog that stays open, with what the user has typed, until its action has succeeded.
+ * @param {Question} question
+ */
+export function ask({title, text, fields = [], confirm, action, isDangerous, preview, run}) {
+	const status = h('p', {role: 'alert'});
+	const shown = h('div', {class: 'preview', 'aria-live': 'polite'});
+	const submit = h('button', {class: isDangerous || confirm ? 'danger' : 'primary'}, action);
+	const cancel = button(action ? 'Cancel' : 'Close', () => dialog.close());
+	const label = `This cannot be undone. Type ${confirm} to confirm`;
+	const inputs = [...fields, ...(confirm ? [{name: 'confirm', label, required: true}] : [])];
+	const form = h(
+		'form',
+		{},
+		h('h2', {}, title),
+		!!text && h('p', {class: 'hint'}, text),
+		...inputs.map(one => (one instanceof Node ? one : field(one))),
+		shown,
+		status,
+		h('div', {class: 'bar'}, !!action && submit, cancel)
+	);
+	const dialog = h('dialog', {'aria-label': title}, form);
+	const values = () =>
+		Object.fromEntries(
+			[...new FormData(form)].map(([name, value]) => [name, String(value).trim()])
+		);
+	const tell = (/** @type {string} */ words, kind = '') => {
+		status.className = kind;
+		replace(status, words);
+	};
+	const fail = (/** @type {unknown} */ error) => {
+		if (!(error instanceof Refusal)) throw error;
+		tell(error.message, 'bad');
+	};
+	let [turn, isReady, isRunning] = [0, !preview, false];
+	const refresh = async (/** @type {number} */ delay) => {
+		if (!preview || isRunning) return;
+		turn += 1;
+		const own = turn;
+		isReady = false;
+		submit.ariaDisabled = 'true';
+		tell('Loading …');
+		await new Promise(resolve => setTimeout(resolve, delay));
+		if (own !== turn) return;
+		try {
+			const node = await preview(values(), () => own === turn);
+			if (own !== turn) return;
+			replace(shown, node);
+			tell('');
+			isReady = true;
+			submit.ariaDisabled = null;
+		} catch (error) {
+			if (own !== turn) return;
+			replace(shown);
+			fail(error);
+			if (/** @type {Refusal} */ (error).isTemporary && dialog.open)
+				setTimeout(() => own === turn && refresh(0), RETRY_MS);
+		}
+	};
+	if (fields.length) form.oninput = () => refresh(TYPING_MS);
+	form.onsubmit = async event => {
+		event.preventDefault();
+		if (!run || !isReady || isRunning) return;
+		if (confirm && values().confirm !== confirm) return tell(`The name is not ${confirm}.`, 'bad');
+		isRunning = cancel.disabled = true;
+		tell('Working …');
+		try {
+			const next = await run(values(), tell);
+			if (typeof next === 'function') dialog.addEventListener('close', () => next());
+			dialog.close();
+		} catch (error) {
+			fail(error);
+		} finally {
+			isRunning = cancel.disabled = false;
+		}
+	};
+	dialog.oncancel = () => !isRunning;
+	open(dialog);
+	form.querySelector('input')?.select();
+	refresh(0);
 }
 
 /**
@@ -103,93 +207,62 @@ export function askKey(client, canCancel) {
  * @param {(p: string, address: string) => void} go
  */
 export function goTo(p, go) {
-  const status = h('p', { role: 'alert', class: 'bad' });
-  const field = h('input', {
-    type: 'text',
-    id: 'place',
-    autocomplete: 'off',
-    autofocus: true,
-    required: true,
-    spellcheck: 'false',
-  });
-  const submit = (/** @type {Event} */ event) => {
-    event.preventDefault();
-    const text = field.value.trim().replace(/^\/+/, '');
-    if (!p) {
-      const [name = '', ...rest] = text.split('/');
-      close(field);
-      return go(name, rest.join('/'));
-    }
-    const all = numbers(text);
-    if (!all && /^[\d\s./;]+$/.test(text)) {
-      replace(
-        status,
-        'A coordinate has nine numbers from 1, such as 7.11.13/3.8.5/1.12.1. Its first arms will do.',
-      );
-      return;
-    }
-    close(field);
-    go(p, all ? show(coordinate(text) ?? all) : text);
-  };
-  const hint = p
-    ? [
-        'A coordinate such as ',
-        h('code', {}, '7.11.13/3.8.5/1.12.1'),
-        ' or ',
-        h('code', {}, '7.11.13'),
-        ', or a path such as ',
-        h('code', {}, 'notes/todo'),
-      ]
-    : ['The name of a phext. A new name begins a new phext.'];
-  const cancel = h('button', { type: 'button', click: () => close(field) }, 'Cancel');
-  const form = h(
-    'form',
-    { submit },
-    h('h2', { id: 'go-title' }, p ? `Go to a scroll of ${p}` : 'Open or begin a phext'),
-    h('label', { for: 'place' }, p ? 'Coordinate or path' : 'Name'),
-    field,
-    status,
-    h('div', { class: 'bar' }, h('button', { class: 'primary' }, 'Go'), cancel),
-    h('p', { class: 'hint' }, ...hint),
-  );
-  const dialog = h('dialog', { 'aria-labelledby': 'go-title' }, form);
-  open(dialog);
+	const hint = p
+		? 'A coordinate such as 7.11.13/3.8.5/1.12.1 or 7.11.13, or a path such as notes/todo.'
+		: 'The name of a phext. A new name begins a new phext.';
+	ask({
+		title: p ? `Go to a scroll of ${p}` : 'Open or begin a phext',
+		fields: [{name: 'place', label: p ? 'Coordinate or path' : 'Name', required: true, hint}],
+		action: 'Go',
+		run: async ({place = ''}) => {
+			const text = place.replace(/^\/+/, '');
+			const [name = '', ...rest] = text.split('/');
+			if (!p) return () => go(name, rest.join('/'));
+			const all = numbers(text);
+			if (all || !/^[\d\s./;]+$/.test(text)) return () => go(p, all ? show(all) : text);
+			throw new Refusal(400, 'A coordinate has three, six or nine numbers from 1.');
+		}
+	});
 }
 
 const KEYS = [
-  ['1 … 9', 'Choose a dimension, from library to scroll'],
-  ['h  l', 'Back and on along that dimension'],
-  ['k  j', 'Previous and next scroll'],
-  ['g', 'Go to a coordinate or path'],
-  ['/', 'Search'],
-  ['e', 'Edit'],
-  ['Ctrl Enter', 'Save'],
-  ['Esc', 'Leave the editor, the search or a dialog'],
-  ['[  ]', 'Back and forward through what you visited'],
-  ['Home', 'The origin, 1.1.1/1.1.1/1.1.1'],
-  ['?', 'This help'],
+	['1 … 9', 'Choose a dimension, from library to scroll'],
+	['h  l', 'Back and on along that dimension'],
+	['k  j', 'Previous and next scroll'],
+	['g', 'Go to a coordinate or path'],
+	['/', 'Open a note by its name, or search (also Ctrl+K)'],
+	['n', 'New note'],
+	['e  s', 'Edit; switch between Markdown and its source'],
+	['F2  m  Del', 'Rename, move, delete'],
+	['.', 'All actions for the note, or for the row in the contents'],
+	['b', 'Show or hide the contents'],
+	['Ctrl Enter', 'Save'],
+	['Esc', 'Leave the editor, the search or a dialog'],
+	['[  ]', 'Back and forward through what you visited'],
+	['Home', 'The origin, 1.1.1/1.1.1/1.1.1'],
+	['?', 'This help']
 ];
 
 export function help() {
-  const rows = KEYS.map(([keys = '', meaning = '']) => {
-    const parts = keys.split(/ {1,2}/).map((key) => (key === '…' ? '…' : h('kbd', {}, key)));
-    return h(
-      'tr',
-      {},
-      h('th', { scope: 'row' }, ...parts.flatMap((part) => [part, ' '])),
-      h('td', {}, meaning),
-    );
-  });
-  const done = h('button', { class: 'primary', autofocus: true }, 'Close');
-  const text =
-    'In the cubes, the wheel or a swipe turns the floors, and a click opens a cell. In the contents, the arrow keys move and Enter opens.';
-  const dialog = h(
-    'dialog',
-    { 'aria-labelledby': 'help-title', class: 'help' },
-    h('h2', { id: 'help-title' }, 'Keys'),
-    h('table', {}, h('tbody', {}, ...rows)),
-    h('p', { class: 'hint' }, text),
-    h('form', { method: 'dialog', class: 'bar' }, done),
-  );
-  open(dialog);
+	const rows = KEYS.map(([keys = '', meaning = '']) => {
+		const parts = keys.split(/ {1,2}/).map(key => (key === '…' ? '…' : h('kbd', {}, key)));
+		return h(
+			'tr',
+			{},
+			h('th', {scope: 'row'}, ...parts.flatMap(part => [part, ' '])),
+			h('td', {}, meaning)
+		);
+	});
+	const done = h('button', {class: 'primary', autofocus: true}, 'Close');
+	const text =
+		'In the cubes, the wheel or a swipe turns the floors, and a click opens a cell. In the contents, the arrow keys move and Enter opens.';
+	const dialog = h(
+		'dialog',
+		{'aria-labelledby': 'help-title', class: 'help'},
+		h('h2', {id: 'help-title'}, 'Keys'),
+		h('table', {}, h('tbody', {}, ...rows)),
+		h('p', {class: 'hint'}, text),
+		h('form', {method: 'dialog', class: 'bar'}, done)
+	);
+	open(dialog);
 }

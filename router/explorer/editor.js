@@ -2,268 +2,233 @@
 // idempotency key, so that it applies once. The typed text stays in the editor until then, also
 // while the reader looks at other scrolls.
 
-import { encode } from './address.js';
-import { Refusal } from './client.js';
-import { compared, merge } from './diff.js';
-import { h, replace } from './dom.js';
-
-/** @typedef {import('./client.js').Client} Client */
-/**
- * @typedef {object} Draft
- * @property {string} p
- * @property {string} address
- * @property {string} tenant
- * @property {number} revision that the text is based on, 0 for none
- * @property {string} base the text of that revision
- */
+import {encode} from './address.js';
+import {Refusal, token} from './client.js';
+import {compared, merge} from './diff.js';
+import {button, h, replace} from './dom.js';
 
 const PAUSE_S_MAX = 15;
 
-/** A token that is unique without a secure context, where crypto.randomUUID is absent. */
-function token() {
-  const random = crypto.getRandomValues(new Uint32Array(4));
-  return [...random].map((n) => n.toString(16).padStart(8, '0')).join('');
-}
-
 export class Editor {
-  #client;
-  #isSaving = false;
-  #saveAgain = false;
-  #isClosed = false;
-  #skipPause = () => {};
-  #lineBreak;
+	#client;
+	#isSaving = false;
+	#saveAgain = false;
+	#isClosed = false;
+	#skipPause = () => {};
+	#lineBreak;
 
-  /**
-   * @param {Client} client
-   * @param {Draft} draft
-   * @param {(revision: number | null) => void} closed called with the revision saved, or null
-   */
-  constructor(client, draft, closed) {
-    this.#client = client;
-    this.draft = draft;
-    this.closed = closed;
-    // A text area turns every line break into "\n".
-    this.#lineBreak = /\r\n/.test(draft.base) && !/(^|[^\r])\n/.test(draft.base) ? '\r\n' : '\n';
-    this.area = h('textarea', {
-      'aria-label': `Text of ${draft.address}`,
-      spellcheck: 'false',
-      keydown: (/** @type {KeyboardEvent} */ event) => this.#key(event),
-      input: () => this.#changed(),
-    });
-    this.area.value = draft.base;
-    this.area.setSelectionRange(0, 0);
-    this.status = h('p', { role: 'status' });
-    this.conflict = h('section', { class: 'conflict', 'aria-label': 'Conflict', hidden: true });
-    const button = (
-      /** @type {string} */ name,
-      /** @type {string} */ title,
-      /** @type {() => void} */ click,
-    ) => h('button', { type: 'button', title, click }, name);
-    this.saveButton = button('Save', 'Ctrl+Enter', () => this.save());
-    this.saveButton.classList.add('primary');
-    const cancel = button('Cancel', 'Esc', () => this.cancel());
-    const bar = h('div', { class: 'bar' }, this.saveButton, cancel, this.status);
-    this.element = h('div', { class: 'editor' }, bar, this.conflict, this.area);
-  }
+	/**
+	 * @param {Client} client
+	 * @param {Draft} draft
+	 * @param {(revision: number | null) => void} closed called with the revision saved, or null
+	 */
+	constructor(client, draft, closed) {
+		this.#client = client;
+		this.draft = draft;
+		this.closed = closed;
+		// A text area turns every line break into "\n".
+		this.#lineBreak = /\r\n/.test(draft.base) && !/(^|[^\r])\n/.test(draft.base) ? '\r\n' : '\n';
+		this.area = h('textarea', {
+			'aria-label': `Text of ${draft.address}`,
+			spellcheck: 'false',
+			keydown: event => this.#key(event),
+			input: () => this.#changed()
+		});
+		this.area.value = draft.base;
+		this.area.setSelectionRange(0, 0);
+		this.status = h('p', {role: 'status'});
+		this.conflict = h('section', {class: 'conflict', 'aria-label': 'Conflict', hidden: true});
+		this.saveButton = button('Save', () => this.save(), {title: 'Ctrl+Enter', class: 'primary'});
+		const cancel = button('Cancel', () => this.cancel(), {title: 'Esc'});
+		const bar = h('div', {class: 'bar'}, this.saveButton, cancel, this.status);
+		this.element = h('div', {class: 'editor'}, bar, this.conflict, this.area);
+	}
 
-  get text() {
-    const { value } = this.area;
-    return this.#lineBreak === '\n' ? value : value.replaceAll('\n', this.#lineBreak);
-  }
+	get text() {
+		const {value} = this.area;
+		return this.#lineBreak === '\n' ? value : value.replaceAll('\n', this.#lineBreak);
+	}
 
-  get isChanged() {
-    // Compared as the text area holds it: opening an editor is no change.
-    return this.area.value !== this.draft.base.replace(/\r\n?/g, '\n');
-  }
+	get isChanged() {
+		// Compared as the text area holds it: opening an editor is no change.
+		return this.area.value !== this.draft.base.replace(/\r\n?/g, '\n');
+	}
 
-  #changed() {
-    if (!this.#isSaving && this.status.className !== 'question') this.#say('');
-  }
+	#changed() {
+		if (!this.#isSaving && this.status.className !== 'question') this.#say('');
+	}
 
-  /** @param {KeyboardEvent} event */
-  #key(event) {
-    const isSave = event.key === 'Enter' || event.key === 's';
-    if (isSave && (event.ctrlKey || event.metaKey)) this.save();
-    else if (event.key === 'Escape') this.cancel();
-    else return;
-    event.preventDefault();
-  }
+	/** @param {KeyboardEvent} event */
+	#key(event) {
+		const isSave = event.key === 'Enter' || event.key === 's';
+		if (isSave && (event.ctrlKey || event.metaKey)) this.save();
+		else if (event.key === 'Escape') this.cancel();
+		else return;
+		event.preventDefault();
+	}
 
-  /**
-   * @param {string} text
-   * @param {string} [kind]
-   * @param {...Node} more
-   */
-  #say(text, kind = '', ...more) {
-    this.status.className = kind;
-    replace(this.status, text, ...more);
-  }
+	/** @param {string} text @param {string} [kind] @param {...Node} more */
+	#say(text, kind = '', ...more) {
+		this.status.className = kind;
+		replace(this.status, text, ...more);
+	}
 
-  cancel() {
-    if (!this.isChanged && !this.#isSaving) return this.#close(null);
-    const discard = h('button', { type: 'button', click: () => this.#close(null) }, 'Discard');
-    const keep = () => {
-      this.#say('');
-      this.area.focus();
-    };
-    const stay = h('button', { type: 'button', click: keep }, 'Keep editing');
-    this.#say('Discard your changes? ', 'question', discard, stay);
-    stay.focus();
-  }
+	cancel() {
+		if (!this.isChanged && !this.#isSaving) return this.#close(null);
+		const discard = button('Discard', () => this.#close(null));
+		const keep = () => {
+			this.#say('');
+			this.area.focus();
+		};
+		const stay = button('Keep editing', keep);
+		this.#say('Discard your changes? ', 'question', discard, stay);
+		stay.focus();
+	}
 
-  /** @param {number | null} revision */
-  #close(revision) {
-    this.#isClosed = true;
-    this.#skipPause();
-    this.closed(revision);
-  }
+	/** @param {number | null} revision */
+	#close(revision) {
+		this.#isClosed = true;
+		this.#skipPause();
+		this.closed(revision);
+	}
 
-  /**
-   * Waits before the next attempt; the reader can cut that short.
-   * @param {number} seconds
-   * @param {string} reason
-   */
-  async #pause(seconds, reason) {
-    await new Promise((resolve) => {
-      const timer = setTimeout(resolve, seconds * 1000);
-      this.#skipPause = () => {
-        clearTimeout(timer);
-        resolve(null);
-      };
-      const retry = h('button', { type: 'button', click: this.#skipPause }, 'Try now');
-      const text = `Not saved yet. ${reason} Your text is safe here; trying again in ${seconds} s. `;
-      this.#say(text, 'waiting', retry);
-    });
-  }
+	/**
+	 * Waits before the next attempt; the reader can cut that short.
+	 * @param {number} seconds
+	 * @param {string} reason
+	 */
+	async #pause(seconds, reason) {
+		await new Promise(resolve => {
+			const timer = setTimeout(resolve, seconds * 1000);
+			this.#skipPause = () => {
+				clearTimeout(timer);
+				resolve(null);
+			};
+			const retry = button('Try now', this.#skipPause);
+			const text = `Not saved yet. ${reason} Your text is safe here; trying again in ${seconds} s. `;
+			this.#say(text, 'waiting', retry);
+		});
+	}
 
-  /**
-   * Repeats a request while it may succeed later.
-   * @template T
-   * @param {() => Promise<T>} attempt
-   * @returns {Promise<T | null>} null when the editor was closed meanwhile
-   */
-  async #insist(attempt) {
-    for (let pause = 1; !this.#isClosed; pause = Math.min(pause * 2, PAUSE_S_MAX)) {
-      try {
-        return await attempt();
-      } catch (error) {
-        if (!(error instanceof Refusal) || !error.isTemporary) throw error;
-        await this.#pause(Math.max(pause, error.retryAfter), error.message);
-        if (!this.#isClosed) this.#say('Saving …');
-      }
-    }
-    return null;
-  }
+	/**
+	 * Repeats a request while it may succeed later.
+	 * @template T
+	 * @param {() => Promise<T>} attempt
+	 * @returns {Promise<T | null>} null when the editor was closed meanwhile
+	 */
+	async #insist(attempt) {
+		for (let pause = 1; !this.#isClosed; pause = Math.min(pause * 2, PAUSE_S_MAX)) {
+			try {
+				return await attempt();
+			} catch (error) {
+				if (!(error instanceof Refusal) || !error.isTemporary) throw error;
+				await this.#pause(Math.max(pause, error.retryAfter), error.message);
+				if (!this.#isClosed) this.#say('Saving …');
+			}
+		}
+		return null;
+	}
 
-  async save() {
-    if (this.#isSaving) {
-      this.#saveAgain = true;
-      this.#skipPause();
-      return;
-    }
-    const { text, draft } = this;
-    this.#isSaving = true;
-    this.#saveAgain = false;
-    this.#say('Saving …');
-    /** @type {Record<string, string>} */
-    const condition = draft.revision
-      ? { 'If-Match': `"${draft.revision}"` }
-      : { 'If-None-Match': '*' };
-    const headers = {
-      ...condition,
-      'Idempotency-Key': token(),
-      'Content-Type': 'text/plain; charset=utf-8',
-    };
-    try {
-      const answer = await this.#insist(() =>
-        this.#client.request(`write/${encode(draft.address)}`, {
-          method: 'PUT',
-          params: { p: draft.p, tenant: draft.tenant },
-          headers,
-          body: text,
-        }),
-      );
-      if (answer) this.#saved(Number(answer.headers.get('x-ranch-revision')), text);
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      if (error.status === 412) await this.#settle(text);
-      else this.#say(`Not saved. ${error.message}`, 'bad');
-    } finally {
-      this.#isSaving = false;
-    }
-    if (this.#saveAgain && !this.#isClosed && this.conflict.hidden) await this.save();
-  }
+	async save() {
+		if (this.#isSaving) {
+			this.#saveAgain = true;
+			this.#skipPause();
+			return;
+		}
+		const {text, draft} = this;
+		this.#isSaving = true;
+		this.#saveAgain = false;
+		this.#say('Saving …');
+		/** @type {Record<string, string>} */
+		const condition = draft.revision ? {'If-Match': `"${draft.revision}"`} : {'If-None-Match': '*'};
+		const headers = {
+			...condition,
+			'Idempotency-Key': token(),
+			'Content-Type': 'text/plain; charset=utf-8'
+		};
+		try {
+			const answer = await this.#insist(() =>
+				this.#client.request(`write/${encode(draft.address)}`, {
+					method: 'PUT',
+					params: {p: draft.p, tenant: draft.tenant, ttl_s: draft.ttl},
+					headers,
+					body: text
+				})
+			);
+			if (answer) this.#saved(Number(answer.headers.get('x-ranch-revision')), text);
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			if (error.status === 412) await this.#settle(text);
+			else this.#say(`Not saved. ${error.message}`, 'bad');
+		} finally {
+			this.#isSaving = false;
+		}
+		if (this.#saveAgain && !this.#isClosed && this.conflict.hidden) await this.save();
+	}
 
-  /**
-   * @param {number} revision
-   * @param {string} text
-   */
-  #saved(revision, text) {
-    this.draft.revision = revision;
-    this.draft.base = text;
-    if (this.text === text) this.#close(revision);
-    else this.#say('Saved. What you typed since is not.');
-  }
+	/** @param {number} revision @param {string} text */
+	#saved(revision, text) {
+		this.draft.revision = revision;
+		this.draft.base = text;
+		if (this.text === text) this.#close(revision);
+		else this.#say('Saved. What you typed since is not.');
+	}
 
-  /**
-   * Another writer was faster: shows both versions.
-   * @param {string} mine
-   */
-  async #settle(mine) {
-    const { draft } = this;
-    let revision = 0;
-    let theirs = '';
-    try {
-      const answer = await this.#insist(() =>
-        this.#client.request(`read/${encode(draft.address)}`, {
-          params: { p: draft.p, tenant: draft.tenant },
-        }),
-      );
-      if (!answer) return;
-      revision = Number(answer.headers.get('etag')?.replace(/\D/g, ''));
-      theirs = new TextDecoder('utf-8', { ignoreBOM: true }).decode(await answer.arrayBuffer());
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      if (error.status !== 404) return this.#say(`Not saved. ${error.message}`, 'bad');
-    }
-    // An earlier attempt of this very save may have got through.
-    if (theirs === mine) return this.#saved(revision, mine);
-    const both = merge(draft.base, mine, theirs);
-    draft.revision = revision;
-    draft.base = theirs;
-    this.#say('Not saved: this scroll changed while you were editing.', 'bad');
-    const done = () => {
-      this.conflict.hidden = true;
-      this.area.hidden = false;
-      this.saveButton.disabled = false;
-      this.#say('');
-    };
-    const choice = (/** @type {string} */ name, /** @type {() => void} */ click) =>
-      h('button', { type: 'button', click }, name);
-    const edit = (/** @type {string} */ text) => () => {
-      done();
-      this.area.value = text;
-      this.area.focus();
-    };
-    const choices = [
-      both !== null && choice('Edit both together', edit(both)),
-      choice('Edit mine', edit(mine)),
-      choice('Save mine over theirs', () => {
-        done();
-        this.area.value = mine;
-        this.save();
-      }),
-      choice('Keep theirs', () => this.#close(null)),
-    ];
-    const what = revision ? `Theirs, revision ${revision}` : 'Theirs: deleted';
-    replace(
-      this.conflict,
-      h('div', { class: 'bar' }, ...choices),
-      compared(theirs, mine, [what, 'Mine, not saved']),
-    );
-    this.conflict.hidden = false;
-    this.area.hidden = true;
-    this.saveButton.disabled = true;
-    this.conflict.querySelector('button')?.focus();
-  }
+	/** Another writer was faster: shows both versions. @param {string} mine */
+	async #settle(mine) {
+		const {draft} = this;
+		let revision = 0;
+		let theirs = '';
+		try {
+			const answer = await this.#insist(() =>
+				this.#client.request(`read/${encode(draft.address)}`, {
+					params: {p: draft.p, tenant: draft.tenant}
+				})
+			);
+			if (!answer) return;
+			draft.ttl = answer.headers.get('x-ranch-ttl');
+			revision = Number(answer.headers.get('etag')?.replace(/\D/g, ''));
+			theirs = new TextDecoder('utf-8', {ignoreBOM: true}).decode(await answer.arrayBuffer());
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			if (error.status !== 404) return this.#say(`Not saved. ${error.message}`, 'bad');
+		}
+		// An earlier attempt of this very save may have got through.
+		if (theirs === mine) return this.#saved(revision, mine);
+		const both = merge(draft.base, mine, theirs);
+		draft.revision = revision;
+		draft.base = theirs;
+		this.#say('Not saved: this scroll changed while you were editing.', 'bad');
+		const done = () => {
+			this.conflict.hidden = true;
+			this.area.hidden = false;
+			this.saveButton.disabled = false;
+			this.#say('');
+		};
+		const edit = (/** @type {string} */ text) => () => {
+			done();
+			this.area.value = text;
+			this.area.focus();
+		};
+		const choices = [
+			both !== null && button('Edit both together', edit(both)),
+			button('Edit mine', edit(mine)),
+			button('Save mine over theirs', () => {
+				done();
+				this.area.value = mine;
+				this.save();
+			}),
+			button('Keep theirs', () => this.#close(null))
+		];
+		const what = revision ? `Theirs, revision ${revision}` : 'Theirs: deleted';
+		replace(
+			this.conflict,
+			h('div', {class: 'bar'}, ...choices),
+			compared(theirs, mine, [what, 'Mine, not saved'])
+		);
+		this.conflict.hidden = false;
+		this.area.hidden = true;
+		this.saveButton.disabled = true;
+		this.conflict.querySelector('button')?.focus();
+	}
 }

@@ -1,43 +1,39 @@
 // Puts the page together: the header, the view that the address bar names, and the keyboard.
 
-import { Client } from './client.js';
-import { ClusterView } from './cluster.js';
+import {numbers, titleOf} from './address.js';
+import {Client} from './client.js';
+import {ClusterView} from './cluster.js';
 import * as dialogs from './dialogs.js';
-import { h, replace } from './dom.js';
-import { PhextView } from './phext.js';
-import { format, parse } from './route.js';
-import { SearchView } from './search.js';
-import { StartView } from './start.js';
-import { Watch } from './watch.js';
+import {button, h, replace, tool} from './dom.js';
+import {menu} from './menu.js';
+import {Names} from './names.js';
+import {PhextView} from './phext.js';
+import {format, parse} from './route.js';
+import {SearchView} from './search.js';
+import {remember, resume, signOut, stored} from './session.js';
+import {StartView} from './start.js';
+import {Watch} from './watch.js';
 
-/** @typedef {import('./route.js').Route} Route */
-/**
- * What the views may use.
- * @typedef {object} App
- * @property {Client} client
- * @property {Watch} watch
- * @property {(text: string) => void} say announces something that happened
- * @property {() => void} drafts shows how many texts are not saved
- * @property {(route: Partial<Route>, how?: 'push' | 'replace' | 'step') => void} go
- * @property {() => void} goTo asks where to go
- * @property {() => void} focusSearch
- */
-
-const MESSAGE_MS = 6000;
+const MESSAGE_MS = 10_000;
+const THEME = 'ranch-theme';
 const TYPING_MS = 140;
 
 const client = new Client();
 client.askKey = async () => {
-  await dialogs.askKey(client, false);
+	await dialogs.askKey(client, false);
 };
+client.accepted = remember;
 
-const status = h('p', { role: 'status', class: 'message' });
+/** The paths of phexts, by scope and name. @type {Map<string, Names>} */
+const names = new Map();
+
+const status = h('p', {role: 'status', class: 'message'});
 let silence = 0;
-/** @param {string} text */
-function say(text) {
-  clearTimeout(silence);
-  replace(status, text);
-  silence = window.setTimeout(() => replace(status), MESSAGE_MS);
+/** @type {App['say']} */
+function say(text, action) {
+	clearTimeout(silence);
+	replace(status, text || null, action);
+	silence = window.setTimeout(() => replace(status), MESSAGE_MS);
 }
 
 let route = parse(location.hash);
@@ -45,228 +41,267 @@ let route = parse(location.hash);
 let wasStep = false;
 
 /** @type {App['go']} */
-function go({ p = '', address = '', params = {} }, how = 'push') {
-  const hash = format({ p, address, params: { tenant: client.tenant, ...params } });
-  if (hash === (location.hash || '#')) return show();
-  // Moving from scroll to scroll makes one entry, so that "back" leads to where the way began.
-  const isReplaced = how === 'replace' || (how === 'step' && wasStep);
-  history[isReplaced ? 'replaceState' : 'pushState'](null, '', hash);
-  wasStep = how === 'step' || (how === 'replace' && wasStep);
-  show();
+function go({p = '', address = '', params = {}}, how = 'push') {
+	const hash = format({p, address, params: {tenant: client.tenant, ...params}});
+	if (hash === (location.hash || '#')) return show();
+	// Moving from scroll to scroll makes one entry, so that "back" leads to where the way began.
+	const isReplaced = how === 'replace' || (how === 'step' && wasStep);
+	history[isReplaced ? 'replaceState' : 'pushState'](null, '', hash);
+	wasStep = how === 'step' || (how === 'replace' && wasStep);
+	show();
 }
 
+/** @type {App} */
 const app = {
-  client,
-  say,
-  drafts,
-  go,
-  goTo: () =>
-    dialogs.goTo(route.view === 'phext' ? route.p : '', (p, address) => go({ p, address })),
-  focusSearch: () => field.focus(),
-  watch: new Watch(client, (change) => {
-    live.dataset.state = app.watch.state;
-    live.title = {
-      live: 'Changes appear as they happen',
-      waiting: 'Not connected: trying again',
-      off: '',
-    }[app.watch.state];
-    start.changed();
-    if (change) phext.changed(change);
-  }),
+	client,
+	say,
+	drafts,
+	go,
+	goTo: () => dialogs.goTo(route.view === 'phext' ? route.p : '', (p, address) => go({p, address})),
+	focusSearch: () => field.focus(),
+	href: (p, address, params) => format({p, address, params: {tenant: client.tenant, ...params}}),
+	names: p => {
+		const known = names.get(`${client.scope} ${p}`) ?? new Names(client, p);
+		names.set(`${client.scope} ${p}`, known);
+		return known;
+	},
+	phexts: async () => {
+		if (!start.isLoaded) await start.load().catch(() => {});
+		return start.names;
+	},
+	unsaved: () => phext.reader.unsaved,
+	write: async (p, address) => {
+		go({p, address});
+		await shown;
+		phext.reader.edit();
+	},
+	moved: (p, from, to) => {
+		const {address} = route;
+		const isBelow = address.startsWith(numbers(from) ? `${from}/` : from.replace(/([^/])$/, '$1/'));
+		if (route.p === p && (address === from || isBelow))
+			go({p, address: to + address.slice(from.length)}, 'replace');
+	},
+	watch: new Watch(client, change => {
+		live.dataset.state = app.watch.state;
+		live.title = {
+			live: 'Changes appear as they happen',
+			waiting: 'Not connected: trying again',
+			off: ''
+		}[app.watch.state];
+		start.changed();
+		if (!change) return;
+		names.get(`${client.scope} ${change.p}`)?.set(change.coordinate, change.op !== 'delete');
+		phext.changed(change);
+	})
 };
 const start = new StartView(app);
 const phext = new PhextView(app);
 const search = new SearchView(app);
 const cluster = new ClusterView(app);
-const views = { start, phext, search, cluster };
+const views = {start, phext, search, cluster};
 
 // The header.
-const live = h('span', { class: 'live', 'data-state': 'off', 'aria-hidden': 'true' });
+const live = h('span', {class: 'live', 'data-state': 'off', 'aria-hidden': 'true'});
 const home = h(
-  'a',
-  { href: '#', class: 'home' },
-  h('img', { src: 'icon.svg', alt: '', width: 22, height: 22 }),
-  'Ranch',
+	'a',
+	{href: '#', class: 'home', 'aria-label': 'Ranch'},
+	h('img', {src: 'icon.svg', alt: '', width: 22, height: 22}),
+	h('span', {}, 'Ranch')
 );
-const place = h('span', { class: 'crumb' });
+const place = h('span', {class: 'crumb'});
 const unsaved = h('a', {
-  class: 'unsaved',
-  hidden: true,
-  title: 'Go to the text that is not saved',
+	class: 'unsaved',
+	hidden: true,
+	title: 'Go to the text that is not saved'
 });
 let typing = 0;
 /** Whether the search was begun in this field, so that "back" leads to where that was. */
 let wasLook = false;
 const field = h('input', {
-  type: 'search',
-  'aria-label': 'Search',
-  placeholder: 'Search',
-  autocomplete: 'off',
-  spellcheck: 'false',
-  input: () => {
-    clearTimeout(typing);
-    typing = window.setTimeout(look, TYPING_MS);
-  },
-  keydown: (/** @type {KeyboardEvent} */ event) => {
-    if (event.key === 'Escape' && route.view === 'search') {
-      if (wasLook) history.back();
-      else go({});
-    } else if (event.key === 'Escape') field.blur();
-    else if (event.key === 'ArrowDown' && route.view === 'search') search.focus();
-    else return;
-    event.preventDefault();
-  },
+	type: 'search',
+	'aria-label': 'Search',
+	autocomplete: 'off',
+	spellcheck: 'false',
+	input: () => {
+		clearTimeout(typing);
+		typing = window.setTimeout(look, TYPING_MS);
+	},
+	keydown: event => {
+		if (event.key === 'Escape' && route.view === 'search') {
+			if (wasLook) history.back();
+			else go({});
+		} else if (event.key === 'Escape') field.blur();
+		else if (event.key === 'ArrowDown' && route.view === 'search') search.focus(true);
+		else return;
+		event.preventDefault();
+	}
 });
 
 function look() {
-  clearTimeout(typing);
-  if (route.view === 'cluster') return cluster.filter(field.value);
-  if (!field.value.trim() && route.view !== 'search') return;
-  const params = route.view === 'search' ? route.params : { p: route.p };
-  const how = route.view === 'search' ? 'replace' : 'push';
-  wasLook ||= how === 'push';
-  return go({ params: { ...params, q: field.value } }, how);
+	clearTimeout(typing);
+	if (route.view === 'cluster') return cluster.filter(field.value);
+	if (!field.value.trim() && route.view !== 'search') return;
+	const params = route.view === 'search' ? route.params : {p: route.p};
+	const how = route.view === 'search' ? 'replace' : 'push';
+	wasLook ||= how === 'push';
+	return go({params: {...params, q: field.value}}, how);
 }
 const form = h(
-  'form',
-  {
-    role: 'search',
-    submit: async (/** @type {Event} */ event) => {
-      event.preventDefault();
-      if (route.view === 'cluster') {
-        look();
-        return cluster.focus();
-      }
-      if (route.view !== 'search' || route.params.q !== field.value) look();
-      await shown;
-      search.focus();
-    },
-  },
-  field,
-  h('kbd', { 'aria-hidden': 'true' }, '/'),
+	'form',
+	{
+		role: 'search',
+		submit: async event => {
+			event.preventDefault();
+			if (route.view === 'cluster') {
+				await look();
+				return cluster.focus();
+			}
+			if (route.view !== 'search' || route.params.q !== field.value) look();
+			if (await search.openBest()) return;
+			await shown;
+			search.focus();
+		}
+	},
+	field,
+	h('kbd', {'aria-hidden': 'true'}, '/')
 );
-const admin = h('a', { href: '#?view=cluster', hidden: true }, 'Cluster');
-const keyButton = h(
-  'button',
-  { type: 'button', click: changeKey, title: 'Use another key' },
-  'Key',
-);
-const theme = h('button', { type: 'button', click: turnTheme }, '◐');
-const helpButton = h(
-  'button',
-  { type: 'button', click: dialogs.help, title: 'Keys (?)', 'aria-label': 'Help' },
-  '?',
-);
+const admin = h('a', {href: '#?view=cluster', hidden: true}, 'Console');
+const settings = tool('more', 'Settings', () => {
+	const theme = stored(THEME);
+	const isSignedIn = client.role !== 'open';
+	menu(settings, 'Settings', [
+		theme !== 'light' && ['Light colours', () => setTheme('light')],
+		theme !== 'dark' && ['Dark colours', () => setTheme('dark')],
+		theme !== '' && ['Colours of the system', () => setTheme('')],
+		['Keyboard shortcuts', dialogs.help, '?'],
+		[isSignedIn ? 'Use another key' : 'Sign in', changeKey],
+		isSignedIn && ['Sign out', leave]
+	]);
+});
+const leaveButton = button('Sign out', leave, {class: 'leave', hidden: true});
 const bar = h(
-  'header',
-  { class: 'top' },
-  h('div', {}, home, place),
-  form,
-  h('div', {}, unsaved, admin, live, theme, keyButton, helpButton),
+	'header',
+	{class: 'top'},
+	h('div', {}, home, place),
+	form,
+	h('div', {}, unsaved, admin, live, leaveButton, settings)
 );
 document.body.append(bar, start.element, status);
 
+/** A text must not be lost, or end up with another tenant. */
+function hasDrafts() {
+	if (app.unsaved().length) say('Save or discard your texts first.');
+	return app.unsaved().length > 0;
+}
+
+function leave() {
+	if (!hasDrafts()) signOut();
+}
+
 async function changeKey() {
-  // A text must not end up with another tenant.
-  if (phext.reader.unsaved.length) return say('Save or discard your texts first.');
-  if (!(await dialogs.askKey(client, true))) return;
-  client.logins += 1;
-  client.tenant = '';
-  go({});
+	if (hasDrafts() || !(await dialogs.askKey(client, true))) return;
+	client.logins += 1;
+	client.tenant = '';
+	go({});
 }
 
 function drafts() {
-  const editors = phext.reader.unsaved;
-  const [first] = editors;
-  unsaved.hidden = !first;
-  if (!first) return;
-  const { p, address, tenant } = first.draft;
-  unsaved.href = format({ p, address, params: { tenant } });
-  replace(unsaved, `${editors.length} unsaved`);
+	const editors = app.unsaved();
+	const [first] = editors;
+	unsaved.hidden = !first;
+	if (!first) return;
+	const {p, address, tenant} = first.draft;
+	unsaved.href = format({p, address, params: {tenant}});
+	replace(unsaved, `${editors.length} unsaved`);
 }
 
-// Themes follow the system until one is chosen. Only this choice is stored.
-/** @type {Record<string, string>} */
-const THEMES = { '': 'as the system', light: 'light', dark: 'dark' };
-/** @param {string} name */
+/** @param {string} name '' follows the system */
 function setTheme(name) {
-  document.documentElement.dataset.theme = name;
-  const label = THEMES[name] ?? '';
-  theme.title = `Colours: ${label}`;
-  theme.setAttribute('aria-label', theme.title);
+	document.documentElement.dataset.theme = stored(THEME, name);
 }
-function turnTheme() {
-  const names = Object.keys(THEMES);
-  const now = document.documentElement.dataset.theme ?? '';
-  const name = names[(names.indexOf(now) + 1) % names.length] ?? '';
-  setTheme(name);
-  localStorage.setItem('ranch-theme', name);
-}
-setTheme(localStorage.getItem('ranch-theme') ?? '');
+setTheme(stored(THEME));
 
 /** Ends when the view that was asked for last is complete. */
 let shown = Promise.resolve();
 
 function show() {
-  const wasPhext = route.view === 'phext';
-  route = parse(location.hash);
-  client.tenant = route.params.tenant ?? '';
-  const { view, p, params } = route;
-  const next = views[view];
-  if (view !== 'phext') phext.leave();
-  const current = document.querySelector('body > main');
-  if (current !== next.element) current?.replaceWith(next.element);
-  replace(
-    place,
-    p && h('a', { href: format({ p, params: { tenant: client.tenant } }), title: p }, p),
-  );
-  if (view !== 'search') field.value = '';
-  else if (document.activeElement !== field) field.value = params.q ?? '';
-  field.placeholder = view === 'cluster' ? 'Find a tenant' : 'Search';
-  if (view === 'cluster') cluster.filter('');
-  // The keys of a phext must not end up in the search field.
-  if (view === 'phext' && !wasPhext) field.blur();
-  document.title = [route.address, p || (view === 'search' && params.q), 'Ranch']
-    .filter(Boolean)
-    .join(' · ');
-  shown = Promise.resolve(next.show(route)).then(() => {
-    admin.hidden = client.role !== 'admin';
-    // An administrator has no phexts: the cluster is the start page.
-    if (view !== 'cluster' && client.role === 'admin' && !client.tenant) {
-      return go({ params: { view: 'cluster' } }, 'replace');
-    }
-    // A link into the page may have removed what had the focus.
-    if (view === 'phext' && document.activeElement === document.body) {
-      phext.reader.body.focus({ preventScroll: true });
-    }
-    // Loading the phexts also begins to follow changes.
-    if (view !== 'cluster' && view !== 'start' && !start.isLoaded) start.load().catch(() => {});
-  });
-  if (view === 'start' && !document.querySelector('dialog[open]')) field.focus();
+	const wasPhext = route.view === 'phext';
+	route = parse(location.hash);
+	if (client.tenant !== (route.params.tenant ?? '')) {
+		// These belong to the previous tenant.
+		names.clear();
+		say('');
+		document.querySelector('dialog')?.close();
+	}
+	client.tenant = route.params.tenant ?? '';
+	const {view, p, params} = route;
+	const next = views[view];
+	if (view !== 'phext') phext.leave();
+	const current = document.querySelector('body > main');
+	if (current !== next.element) current?.replaceWith(next.element);
+	replace(
+		place,
+		client.tenant && h('a', {href: app.href('', '')}, client.tenant),
+		p && h('a', {href: app.href(p, ''), title: p}, p)
+	);
+	const typed = {search: params.q, cluster: params.find, start: '', phext: ''}[view] ?? '';
+	if (!typed || document.activeElement !== field) field.value = typed;
+	field.placeholder = view === 'cluster' ? 'Find a tenant' : 'Open a note or search';
+	// The keys of a phext must not end up in the search field.
+	if (view === 'phext' && !wasPhext) field.blur();
+	document.title = [titleOf(route.address), p || (view === 'search' && params.q), 'Ranch']
+		.filter(Boolean)
+		.join(' · ');
+	shown = Promise.resolve(next.show(route)).then(() => {
+		leaveButton.hidden = client.role === 'open';
+		admin.hidden = client.role !== 'admin' || view === 'cluster';
+		// An administrator has no phexts: the cluster is the start page.
+		if (view !== 'cluster' && client.role === 'admin' && !client.tenant) {
+			return go({params: {view: 'cluster'}}, 'replace');
+		}
+		// A link into the page may have removed what had the focus.
+		if (
+			view === 'phext' &&
+			document.activeElement === document.body &&
+			phext.reader.body.isConnected
+		) {
+			phext.reader.body.focus({preventScroll: true});
+		}
+		// Loading the phexts also begins to follow changes.
+		if (view !== 'cluster' && view !== 'start' && !start.isLoaded) start.load().catch(() => {});
+	});
+	if (view === 'start' && !document.querySelector('dialog[open]')) field.focus();
 }
 
 addEventListener('hashchange', () => {
-  wasStep = false;
-  show();
+	wasStep = false;
+	show();
 });
-addEventListener('beforeunload', (event) => {
-  if (phext.reader.unsaved.length) event.preventDefault();
+addEventListener('beforeunload', event => {
+	if (app.unsaved().length) event.preventDefault();
 });
-addEventListener('keydown', (event) => {
-  const target = /** @type {HTMLElement} */ (event.target);
-  const isTyping = target.matches('input:not([type=checkbox]), textarea, select');
-  if (event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey) return;
-  if (isTyping || document.querySelector('dialog[open]')) return;
-  const { key } = event;
-  if (key === '/') {
-    field.focus();
-    field.select();
-  } else if (key === '?') dialogs.help();
-  else if (key === 'g') app.goTo();
-  else if (key === '[') history.back();
-  else if (key === ']') history.forward();
-  else if (route.view !== 'phext' || !phext.key(key)) return;
-  event.preventDefault();
+addEventListener('keydown', event => {
+	const target = /** @type {HTMLElement} */ (event.target);
+	const isTyping = target.matches('input:not([type=checkbox]), textarea, select');
+	const hasControl = event.ctrlKey || event.metaKey;
+	const key = hasControl && /^[ko]$/.test(event.key) ? '/' : event.key;
+	if (event.defaultPrevented || event.altKey || document.querySelector('dialog[open]')) return;
+	if (key === event.key && (hasControl || isTyping)) return;
+	if (key === '/') {
+		field.focus();
+		field.select();
+	} else if (key === '?') dialogs.help();
+	else if (key === 'g') app.goTo();
+	else if (key === '[') history.back();
+	else if (key === ']') history.forward();
+	else if (route.view !== 'phext' || !phext.key(key)) return;
+	event.preventDefault();
 });
 
-show();
+resume(login => {
+	client.adopt(login);
+	if (login)
+		/** @type {HTMLDialogElement | null} */ (document.querySelector('dialog.key'))?.close();
+	// The user may keep the page for the sake of an unsaved text.
+	else say('You have signed out in another tab.');
+}).then(show);

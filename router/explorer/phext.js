@@ -1,240 +1,303 @@
 // The view of one phext: cubes, tree, position and text, all of the same scroll.
 
-import { ancestors, coordinate, numbers, ORIGIN, show } from './address.js';
-import { Refusal } from './client.js';
-import { Contents, isScroll } from './contents.js';
-import { Cubes } from './cubes.js';
-import { h, RETRY_MS, replace } from './dom.js';
-import { Position } from './position.js';
-import { Reader } from './reader.js';
-import { Tree } from './tree.js';
-
-/** @typedef {import('./main.js').App} App */
-/** @typedef {import('./route.js').Route} Route */
-/** @typedef {import('./watch.js').Change} Change */
+import {ancestors, coordinate, folderOf, numbers, ORIGIN, show} from './address.js';
+import {Refusal} from './client.js';
+import {Contents, isScroll} from './contents.js';
+import {Cubes} from './cubes.js';
+import {h, RETRY_MS, replace, tool} from './dom.js';
+import {Files} from './files.js';
+import {menu} from './menu.js';
+import {isNarrow, resizable} from './panes.js';
+import {Position} from './position.js';
+import {Reader} from './reader.js';
+import {Tree} from './tree.js';
+import {drop} from './upload.js';
 
 /** Minimum time between two updates after changes by others, in milliseconds. */
-const REFRESH_MS = 1500;
+const REFRESH_MS = 600;
 /** The same as a multiple of the time that an update takes, which is long for large phexts. */
 const REFRESH_REST = 10;
 /** Moves that may wait for the server. */
 const MOVES_MAX = 8;
 
 export class PhextView {
-  #app;
-  /** @type {Contents | null} */
-  #contents = null;
-  #scope = '';
-  #address = '';
-  /** Numbers the routes, to ignore late responses. */
-  #turn = 0;
-  #refresh = 0;
-  #pause = REFRESH_MS;
-  /** Numbers the jumps, which cancel pending moves. */
-  #jumps = 0;
-  /** Where the newest move leads. @type {string | null} */
-  #target = null;
-  #moving = Promise.resolve();
-  #waiting = 0;
+	#app;
+	/** @type {Contents | null} */
+	#contents = null;
+	#scope = '';
+	#address = '';
+	/** Numbers the routes, to ignore late responses. */
+	#turn = 0;
+	#refresh = 0;
+	#pause = REFRESH_MS;
+	/** Numbers the jumps, which cancel pending moves. */
+	#jumps = 0;
+	/** Where the newest move leads. @type {string | null} */
+	#target = null;
+	#moving = Promise.resolve();
+	#waiting = 0;
 
-  /** @param {App} app */
-  constructor(app) {
-    this.#app = app;
-    const moves = {
-      open: (/** @type {string} */ group) => this.open(group),
-      move: (/** @type {number} */ dimension, /** @type {{ direction?: 1 | -1 }} */ where) =>
-        this.#move((contents) => contents.move(this.#address, dimension, where)),
-      step: (/** @type {1 | -1} */ direction) =>
-        this.#move((contents) => contents.step(this.#address, direction)),
-    };
-    this.moves = moves;
-    this.cubes = new Cubes(moves);
-    this.position = new Position(moves);
-    this.tree = new Tree(moves.open);
-    this.reader = new Reader(app.client, app.say, app.drafts);
-    const side = h('nav', { 'aria-label': 'Contents', class: 'side' }, this.tree.element);
-    // Where there is no room beside the text, the tree is below it, or on request above it.
-    const list = h('button', { type: 'button', class: 'list' }, 'Contents');
-    list.addEventListener('click', () => {
-      replace(list, this.element.classList.toggle('listed') ? 'Cube' : 'Contents');
-    });
-    const map = h('div', { class: 'map' }, this.cubes.element);
-    const text = h('div', { class: 'page' }, list, this.position.element, this.reader.element);
-    this.title = h('h1', { class: 'unseen' });
-    this.element = h('main', { class: 'phext' }, this.title, map, side, text);
-  }
+	/** @param {App} app */
+	constructor(app) {
+		this.#app = app;
+		const moves = {
+			open: (/** @type {string} */ group) => this.open(group),
+			move: (/** @type {number} */ dimension, /** @type {{ direction?: 1 | -1 }} */ where) =>
+				this.#move(contents => contents.move(this.#address, dimension, where)),
+			step: (/** @type {1 | -1} */ direction) =>
+				this.#move(contents => contents.step(this.#address, direction)),
+			menu: (/** @type {Element} */ anchor, /** @type {string} */ folder) =>
+				this.files.menu(anchor, folder)
+		};
+		this.moves = moves;
+		this.cubes = new Cubes(moves);
+		this.position = new Position(moves);
+		const open = (/** @type {string} */ group) => {
+			if ((numbers(group)?.length ?? 9) === 9) this.#list(false);
+			this.open(group);
+		};
+		this.tree = new Tree(open, () => this.files);
+		this.reader = new Reader(app, () => this.files);
+		const upload = tool('upload', 'Upload', () =>
+			menu(upload, 'Upload', this.files.items('').slice(1, 3))
+		);
+		const more = tool('more', 'Actions for this phext', () => this.files.menu(more, ''));
+		const actions = h(
+			'div',
+			{class: 'bar'},
+			tool('plus', 'New note', () => this.files.create(this.#folder), {class: 'named'}),
+			upload,
+			tool('trash', 'Deleted notes', () => this.files.deleted('')),
+			more
+		);
+		const side = h(
+			'nav',
+			{'aria-label': 'Contents', class: 'pane contents'},
+			actions,
+			this.tree.element
+		);
+		const map = h('div', {class: 'pane map'}, this.cubes.element);
+		this.fold = resizable(side, 'Contents', 'panel');
+		this.drawer = tool('panel', 'Contents', () => this.#list(!this.element.matches('.listed')), {
+			class: 'drawer'
+		});
+		const folds = h(
+			'span',
+			{class: 'folds'},
+			resizable(map, 'Cubes', 'cube'),
+			this.fold,
+			this.drawer
+		);
+		const bar = h('div', {class: 'head'}, folds, this.position.element, this.reader.tools);
+		this.title = h('h1', {class: 'unseen'});
+		const page = h('div', {class: 'page'}, bar, this.reader.element);
+		this.element = h('main', {class: 'phext'}, this.title, map, side, page);
+		this.element.ondragover = event => {
+			if (event.dataTransfer?.types.includes('Files')) event.preventDefault();
+		};
+		this.element.ondrop = event => {
+			if (!event.dataTransfer?.files.length) return;
+			event.preventDefault();
+			const row = /** @type {Element} */ (event.target).closest('.named')?.getAttribute('data-key');
+			const folder = row?.endsWith('/') ? row : folderOf(row ?? '');
+			drop(app, this.#contents?.p ?? '', folder, event.dataTransfer).catch(() =>
+				app.say('The files could not be read.')
+			);
+		};
+	}
 
-  /** @param {Route} route */
-  async show(route) {
-    const { p, address, params } = route;
-    this.#turn += 1;
-    const turn = this.#turn;
-    if (address !== this.#target) this.#jumps += 1;
-    const { scope } = this.#app.client;
-    if (!this.#contents || this.#contents.p !== p || this.#scope !== scope) {
-      this.#contents = new Contents(this.#app.client, p, () => this.#draw());
-      this.#scope = scope;
-      this.#address = '';
-    }
-    const contents = this.#contents;
-    const isWhole =
-      address !== '' && !address.endsWith('/') && (numbers(address)?.length ?? 9) === 9;
-    try {
-      if (!isWhole) {
-        // The first level may be on the screen before its first scroll is found.
-        contents.level(address && !numbers(address) ? '' : address).then(
-          () => this.#draw(),
-          () => {},
-        );
-        const { hash } = location;
-        const found = await contents.first(address);
-        // The address bar changes a moment before the page is told.
-        if (turn !== this.#turn || hash !== location.hash) return;
-        const empty = [...(numbers(address) ?? []), ...Array(9).fill(1)].slice(0, 9);
-        return this.#app.go({ p, address: found ?? show(empty), params }, 'replace');
-      }
-      if (address !== this.#address) {
-        // On a phone, the page may be scrolled to the end of another text.
-        this.position.element.scrollIntoView({ block: 'nearest' });
-      }
-      this.#address = address;
-      this.position.show(address, p);
-      replace(this.title, `${p}: ${address}`);
-      const reading = this.reader.show(contents, address, params);
-      await Promise.all(
-        ancestors(address).map(async (prefix) => {
-          await contents.level(prefix);
-          if (turn === this.#turn) this.#draw();
-        }),
-      );
-      await reading;
-      if (turn === this.#turn) await this.#loadTitles();
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      if (turn !== this.#turn) return;
-      this.#app.say(error.message);
-      if (error.isTemporary) setTimeout(() => turn === this.#turn && this.show(route), RETRY_MS);
-    }
-  }
+	get files() {
+		return new Files(this.#app, this.#contents?.p ?? '');
+	}
 
-  /** Cancels pending navigation, which would lead back here. */
-  leave() {
-    this.#turn += 1;
-    this.#jumps += 1;
-  }
+	get #folder() {
+		return coordinate(this.#address) ? '' : folderOf(this.#address);
+	}
 
-  #draw() {
-    const contents = this.#contents;
-    if (!contents) return;
-    const at = coordinate(this.#address);
-    const groups = contents.peek('')?.groups;
-    const hasCubes = groups ? groups.some(({ group }) => numbers(group)) : at !== null;
-    this.element.classList.toggle('flat', !hasCubes);
-    this.element.classList.toggle('bare', groups?.length === 0);
-    if (hasCubes) {
-      const [floor = 1] = numbers(groups?.[0]?.group ?? '') ?? [];
-      const prefixes = at ? ancestors(this.#address) : [''];
-      const levels = prefixes.map((prefix) => contents.peek(prefix));
-      this.cubes.show(levels, at ?? [floor, 0, 0], contents.p);
-    }
-    this.tree.show(contents, this.#address);
-    this.reader.relink();
-  }
+	/**
+	 * In a narrow window, cubes and tree take the place of the text on request.
+	 * @param {boolean} isOpen
+	 */
+	#list(isOpen) {
+		this.element.classList.toggle('listed', isOpen);
+		this.drawer.ariaExpanded = String(isOpen);
+		if (isOpen)
+			this.tree.element.querySelector('[aria-selected=true]')?.scrollIntoView({block: 'nearest'});
+	}
 
-  async #loadTitles() {
-    const contents = this.#contents;
-    const prefix = ancestors(this.#address).at(-1) ?? '';
-    const groups = contents?.peek(prefix)?.groups.filter(isScroll) ?? [];
-    const here = Math.max(
-      0,
-      groups.findIndex(({ group }) => group === this.#address),
-    );
-    const around = groups.slice(Math.max(0, here - 25), here + 35);
-    // First lines are an extra: without them the tree has numbers.
-    if (coordinate(this.#address)) await contents?.loadTitles(around).catch(() => {});
-  }
+	/** @param {Route} route */
+	async show(route) {
+		const {p, address, params} = route;
+		this.#turn += 1;
+		const turn = this.#turn;
+		if (address !== this.#target) this.#jumps += 1;
+		const {scope} = this.#app.client;
+		if (!this.#contents || this.#contents.p !== p || this.#scope !== scope) {
+			this.#contents = new Contents(this.#app.client, p, () => this.#draw());
+			this.#scope = scope;
+			this.#address = '';
+		}
+		const contents = this.#contents;
+		const isWhole =
+			address !== '' && !address.endsWith('/') && (numbers(address)?.length ?? 9) === 9;
+		try {
+			if (!isWhole) {
+				// The first level may be on the screen before its first scroll is found.
+				contents.level(address && !numbers(address) ? '' : address).then(
+					() => this.#draw(),
+					() => {}
+				);
+				const {hash} = location;
+				const found = await contents.first(address);
+				const top = address || coordinate(found ?? ORIGIN) ? [] : (await contents.level('')).groups;
+				const home = top.find(({group}) => /^(home|readme|index)\.md$/i.test(group))?.group;
+				// The address bar changes a moment before the page is told.
+				if (turn !== this.#turn || hash !== location.hash) return;
+				const empty = [...(numbers(address) ?? []), ...Array(9).fill(1)].slice(0, 9);
+				return this.#app.go({p, address: home ?? found ?? show(empty), params}, 'replace');
+			}
+			if (address !== this.#target) this.#list(false);
+			this.#address = address;
+			this.position.show(address, p);
+			replace(this.title, `${p}: ${address}`);
+			const reading = this.reader.show(contents, address, params);
+			await Promise.all(
+				ancestors(address).map(async prefix => {
+					await contents.level(prefix);
+					if (turn === this.#turn) this.#draw();
+				})
+			);
+			await reading;
+			if (turn === this.#turn) await this.#loadTitles();
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			if (turn !== this.#turn) return;
+			this.#app.say(error.message);
+			if (error.isTemporary) setTimeout(() => turn === this.#turn && this.show(route), RETRY_MS);
+		}
+	}
 
-  /**
-   * Goes to a scroll, or to the one in a group that is nearest to the present one.
-   * @param {string} group
-   */
-  open(group) {
-    this.#jumps += 1;
-    this.#go(async (contents) => {
-      if (group && !group.endsWith('/') && (numbers(group)?.length ?? 9) === 9) return group;
-      const at = coordinate(this.#address);
-      return contents.find(group, at && numbers(group) ? at : 'first');
-    });
-  }
+	/** Cancels pending navigation, which would lead back here. */
+	leave() {
+		this.#turn += 1;
+		this.#jumps += 1;
+	}
 
-  /**
-   * Makes one move after the other, so that none is lost while a key repeats.
-   * @param {(contents: Contents) => Promise<string | null>} find
-   */
-  #move(find) {
-    if (!this.#address || this.#waiting >= MOVES_MAX) return;
-    this.#waiting += 1;
-    const jumps = this.#jumps;
-    const move = () => (jumps === this.#jumps ? this.#go(find) : undefined);
-    this.#moving = this.#moving.then(move).finally(() => {
-      this.#waiting -= 1;
-    });
-  }
+	#draw() {
+		const contents = this.#contents;
+		if (!contents) return;
+		const at = coordinate(this.#address);
+		const groups = contents.peek('')?.groups;
+		const hasCubes = groups ? groups.some(({group}) => numbers(group)) : at !== null;
+		this.element.classList.toggle('flat', !hasCubes);
+		if (hasCubes) {
+			const [floor = 1] = numbers(groups?.[0]?.group ?? '') ?? [];
+			const prefixes = at ? ancestors(this.#address) : [''];
+			const levels = prefixes.map(prefix => contents.peek(prefix));
+			this.cubes.show(levels, at ?? [floor, 0, 0], contents.p);
+		}
+		this.tree.show(contents, this.#address);
+		this.reader.relink();
+	}
 
-  /** @param {(contents: Contents) => Promise<string | null>} find */
-  async #go(find) {
-    const contents = this.#contents;
-    if (!contents) return;
-    const jumps = this.#jumps;
-    try {
-      const address = await find(contents);
-      // Meanwhile the reader may have gone elsewhere.
-      if (jumps !== this.#jumps) return;
-      this.#target = address;
-      if (address) this.#app.go({ p: contents.p, address }, 'step');
-      else this.#app.say('There is nothing further that way.');
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      this.#app.say(error.message);
-    }
-  }
+	async #loadTitles() {
+		const contents = this.#contents;
+		const prefix = ancestors(this.#address).at(-1) ?? '';
+		const groups = contents?.peek(prefix)?.groups.filter(isScroll) ?? [];
+		const here = Math.max(
+			0,
+			groups.findIndex(({group}) => group === this.#address)
+		);
+		const around = groups.slice(Math.max(0, here - 25), here + 35);
+		// First lines are an extra: without them the tree has numbers.
+		if (coordinate(this.#address)) await contents?.loadTitles(around).catch(() => {});
+	}
 
-  /** @param {Change} change */
-  changed({ p, coordinate: address, revision }) {
-    const contents = this.#contents;
-    if (!contents || p !== contents.p) return;
-    contents.change(address);
-    if (address === this.#address) this.reader.changed(revision);
-    this.#refreshSoon();
-  }
+	/**
+	 * Goes to a scroll, or to the one in a group that is nearest to the present one.
+	 * @param {string} group
+	 */
+	open(group) {
+		this.#jumps += 1;
+		this.#go(async contents => {
+			if (group && !group.endsWith('/') && (numbers(group)?.length ?? 9) === 9) return group;
+			const at = coordinate(this.#address);
+			return contents.find(group, at && numbers(group) ? at : 'first');
+		});
+	}
 
-  #refreshSoon() {
-    this.#refresh ||= window.setTimeout(async () => {
-      const start = performance.now();
-      const contents = this.#contents;
-      // Without an answer, the old counts stay until the next change.
-      await contents?.refresh().catch(() => {});
-      if (contents === this.#contents) await this.#loadTitles();
-      this.#pause = Math.max(REFRESH_MS, REFRESH_REST * (performance.now() - start));
-      this.#refresh = 0;
-      if (this.#contents?.hasChanged) this.#refreshSoon();
-    }, this.#pause);
-  }
+	/**
+	 * Makes one move after the other, so that none is lost while a key repeats.
+	 * @param {(contents: Contents) => Promise<string | null>} find
+	 */
+	#move(find) {
+		if (!this.#address || this.#waiting >= MOVES_MAX) return;
+		this.#waiting += 1;
+		const jumps = this.#jumps;
+		const move = () => (jumps === this.#jumps ? this.#go(find) : undefined);
+		this.#moving = this.#moving.then(move).finally(() => {
+			this.#waiting -= 1;
+		});
+	}
 
-  /**
-   * @param {string} key
-   * @returns {boolean} whether the key means something here
-   */
-  key(key) {
-    const { moves, position } = this;
-    if (/^[1-9]$/.test(key)) position.choose(Number(key) - 1);
-    else if (key === 'h') moves.move(position.dimension, { direction: -1 });
-    else if (key === 'l') moves.move(position.dimension, { direction: 1 });
-    else if (key === 'j') moves.step(1);
-    else if (key === 'k') moves.step(-1);
-    else if (key === 'e') this.reader.edit();
-    else if (key === 'Home') this.open(ORIGIN);
-    else return false;
-    return true;
-  }
+	/** @param {(contents: Contents) => Promise<string | null>} find */
+	async #go(find) {
+		const contents = this.#contents;
+		if (!contents) return;
+		const jumps = this.#jumps;
+		try {
+			const address = await find(contents);
+			// Meanwhile the reader may have gone elsewhere.
+			if (jumps !== this.#jumps) return;
+			this.#target = address;
+			if (address) this.#app.go({p: contents.p, address}, 'step');
+			else this.#app.say('There is nothing further that way.');
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			this.#app.say(error.message);
+		}
+	}
+
+	/** @param {Change} change */
+	changed({p, coordinate: address, revision}) {
+		const contents = this.#contents;
+		if (!contents || p !== contents.p) return;
+		contents.change(address);
+		if (address === this.#address) this.reader.changed(revision);
+		this.#refreshSoon();
+	}
+
+	#refreshSoon() {
+		this.#refresh ||= window.setTimeout(async () => {
+			const start = performance.now();
+			const contents = this.#contents;
+			// Without an answer, the old counts stay until the next change.
+			await contents?.refresh().catch(() => {});
+			if (contents === this.#contents) await this.#loadTitles();
+			this.reader.document?.resolveLinks();
+			this.#pause = Math.max(REFRESH_MS, REFRESH_REST * (performance.now() - start));
+			this.#refresh = 0;
+			if (this.#contents?.hasChanged) this.#refreshSoon();
+		}, this.#pause);
+	}
+
+	/**
+	 * @param {string} key
+	 * @returns {boolean} whether the key means something here
+	 */
+	key(key) {
+		const {moves, position} = this;
+		if (/^[1-9]$/.test(key)) position.choose(Number(key) - 1);
+		else if (key === 'h') moves.move(position.dimension, {direction: -1});
+		else if (key === 'l') moves.move(position.dimension, {direction: 1});
+		else if (key === 'j') moves.step(1);
+		else if (key === 'k') moves.step(-1);
+		else if (key === 'e') this.reader.edit();
+		else if (key === 's') this.reader.toggleSource();
+		else if (key === '.') this.reader.menu();
+		else if (key === 'b') (isNarrow() ? this.drawer : this.fold).click();
+		else if (key === 'Home') this.open(ORIGIN);
+		else return this.files.key(key, this.#address);
+		return true;
+	}
 }

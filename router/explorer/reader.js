@@ -1,34 +1,32 @@
-// Shows one scroll: its text with links, its earlier versions, and its editor.
+// Shows one scroll: its text with outline and backlinks, its earlier versions, and its editor.
 
-import { coordinate, encode, links } from './address.js';
-import { Refusal } from './client.js';
-import { compared } from './diff.js';
-import { ago, bytes, failed, h, plural, replace, time } from './dom.js';
-import { Editor } from './editor.js';
-import { format } from './route.js';
+import {encode} from './address.js';
+import {backlinks} from './backlinks.js';
+import {Refusal} from './client.js';
+import {compared} from './diff.js';
+import {TextView} from './text.js';
+import {
+	ago,
+	button,
+	bytes,
+	failed,
+	h,
+	note,
+	plural,
+	replace,
+	span,
+	time,
+	tool,
+	update
+} from './dom.js';
+import {Editor} from './editor.js';
+import {isMarkdown} from './markdown.js';
+import {menu} from './menu.js';
 
-/** @typedef {import('./client.js').Client} Client */
-/** @typedef {import('./contents.js').Contents} Contents */
-/**
- * @typedef {object} Version
- * @property {number} revision
- * @property {'write' | 'append' | 'delete'} op
- * @property {number} bytes
- * @property {string} modified
- */
-/**
- * @typedef {object} Scroll
- * @property {string} text
- * @property {boolean} isCut whether there is more than `text`
- * @property {number} size in bytes
- * @property {number} revision 0 when there is no scroll
- * @property {string | null} modified
- */
-
-/** Bytes of a text that are shown, and up to which it can be edited here. */
-const SHOWN_BYTES_MAX = 1 << 20;
+/** Bytes up to which a text is loaded and can be edited, and those that are shown of a longer one. */
+const [WHOLE_BYTES_MAX, CUT_BYTES] = [8 << 20, 1 << 20];
 const VERSIONS_MAX = 200;
-const MARKS_MAX = 500;
+const OUTLINE_MAX = 200;
 /** Time after which a slow answer is announced, in milliseconds. */
 const PATIENCE_MS = 250;
 
@@ -38,391 +36,477 @@ const PATIENCE_MS = 250;
  * @returns {Promise<Scroll>}
  */
 async function beginning(response) {
-  const parts = [];
-  let size = 0;
-  const reader = response.body?.getReader();
-  let isCut = false;
-  while (reader && !isCut) {
-    const { done, value } = await reader.read();
-    if (done) break;
-    parts.push(value.subarray(0, SHOWN_BYTES_MAX - size));
-    size += value.length;
-    isCut = size > SHOWN_BYTES_MAX;
-  }
-  if (isCut) reader?.cancel().catch(() => {});
-  // A byte order mark is a part of the text, and a character at the cut may be incomplete.
-  const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
-  const text = parts.map((part) => decoder.decode(part, { stream: true })).join('');
-  const { headers } = response;
-  const revision = headers.get('x-ranch-revision') ?? headers.get('etag') ?? '';
-  return {
-    text: text + (isCut ? '' : decoder.decode()),
-    isCut,
-    size: Number(headers.get('content-length')) || size,
-    revision: Number(revision.replace(/\D/g, '')),
-    modified: headers.get('last-modified'),
-  };
+	const parts = [];
+	let size = 0;
+	const reader = response.body?.getReader();
+	const length = Number(response.headers.get('content-length'));
+	const limit = length > WHOLE_BYTES_MAX ? CUT_BYTES : WHOLE_BYTES_MAX;
+	let isCut = false;
+	while (reader && !isCut) {
+		const {done, value} = await reader.read();
+		if (done) break;
+		parts.push(value.subarray(0, limit - size));
+		size += value.length;
+		isCut = size > limit;
+	}
+	if (isCut) reader?.cancel().catch(() => {});
+	// A byte order mark is a part of the text, and a character at the cut may be incomplete.
+	const decoder = new TextDecoder('utf-8', {ignoreBOM: true});
+	const text = parts.map(part => decoder.decode(part, {stream: true})).join('');
+	const {headers} = response;
+	const revision = headers.get('x-ranch-revision') ?? headers.get('etag') ?? '';
+	return {
+		text: text + (isCut ? '' : decoder.decode()),
+		isCut,
+		size: length || size,
+		revision: Number(revision.replace(/\D/g, '')),
+		modified: headers.get('last-modified'),
+		ttl: headers.get('x-ranch-ttl')
+	};
+}
+
+/** What a version is, and which key made it. @param {Version} version */
+function what({op, bytes: size, key_id: key, key_label: label, cause, c}) {
+	const causes = {expiry: 'expired', move: 'moved', copy: 'copied', restore: 'restored'};
+	const facts = [
+		op === 'delete' ? 'deleted' : bytes(size),
+		cause && causes[cause],
+		c && `as ${c}`,
+		key && `by ${label ? `${label} (${key})` : key}`
+	];
+	return facts.filter(Boolean).join(', ');
 }
 
 export class Reader {
-  #client;
-  #say;
-  #loading = new AbortController();
-  /** Open editors by scroll. @type {Map<string, Editor>} */
-  #editors = new Map();
-  /** @type {Contents | null} */
-  #contents = null;
-  #p = '';
-  #address = '';
-  #find = '';
-  /** The newest version. @type {Scroll | null} */
-  #scroll = null;
-  /** What the page shows, and the number of known paths when its links were made. */
-  #shown = { scroll: /** @type {Scroll | null} */ (null), isOld: false, known: 0 };
+	#app;
+	#client;
+	#say;
+	#files;
+	#loading = new AbortController();
+	/** Open editors by scroll. @type {Map<string, Editor>} */
+	#editors = new Map();
+	/** @type {Contents | null} */
+	#contents = null;
+	#p = '';
+	#address = '';
+	/** What to show of the text: words to mark, one a line, or a heading. */
+	#wanted = {find: '', heading: ''};
+	/** The user's choice for this scroll; otherwise its name and text decide. @type {boolean | null} */
+	#isRendered = null;
+	/** Tasks that are being saved, one after the other. */
+	#ticking = {count: 0, done: Promise.resolve()};
+	/** @type {TextView | null} */
+	document = null;
+	/** The newest version. @type {Scroll | null} */
+	#scroll = null;
+	/** What the page shows, and the number of known paths when its links were made. */
+	#shown = {scroll: /** @type {Scroll | null} */ (null), isOld: false, known: 0};
 
-  /**
-   * @param {Client} client
-   * @param {(text: string) => void} say announces something that happened
-   * @param {() => void} drafts called when editors open or close
-   */
-  constructor(client, say, drafts) {
-    this.#client = client;
-    this.#say = say;
-    this.drafts = drafts;
-    this.tools = h('div', { class: 'bar tools' });
-    this.history = h('div', { class: 'history', hidden: true });
-    this.body = h('div', { class: 'text', tabindex: 0, role: 'region', 'aria-label': 'Text' });
-    this.element = h('article', {}, this.tools, this.history, this.body);
-  }
+	/** @type {HTMLElement | null} */
+	#backlinks = null;
 
-  get unsaved() {
-    return [...this.#editors.values()].filter((editor) => editor.isChanged);
-  }
+	/** @param {App} app @param {() => Files} files */
+	constructor(app, files) {
+		this.#app = app;
+		this.#client = app.client;
+		this.#say = app.say;
+		this.#files = files;
+		this.tools = h('div', {class: 'tools'});
+		this.facts = h('footer', {class: 'facts'});
+		this.history = h('div', {class: 'history', hidden: true});
+		this.body = h('div', {class: 'text', tabindex: 0, role: 'region', 'aria-label': 'Text'});
+		this.element = h('article', {}, this.history, this.body, this.facts);
+	}
 
-  get #name() {
-    return `${this.#client.tenant}\n${this.#p}\n${this.#address}`;
-  }
+	get unsaved() {
+		return [...this.#editors.values()].filter(editor => editor.isChanged);
+	}
 
-  /**
-   * @param {Contents} contents
-   * @param {string} address
-   * @param {{ at?: string, find?: string }} params an earlier revision; words to mark, one a line
-   */
-  async show(contents, address, { at = '', find = '' }) {
-    const isNew = contents !== this.#contents || address !== this.#address;
-    this.#contents = contents;
-    this.#p = contents.p;
-    this.#address = address;
-    this.#find = find;
-    if (isNew) {
-      this.#scroll = null;
-      this.#shown.scroll = null;
-      this.history.hidden = true;
-      this.body.scrollTop = 0;
-    }
-    const editor = this.#editors.get(this.#name);
-    if (editor) return editor.element.isConnected ? undefined : this.#showEditor(editor);
-    if (!this.body.isConnected) this.#showText();
-    await this.#load(at);
-    if (at && this.history.hidden) await this.openHistory(Number(at));
-  }
+	get #name() {
+		return `${this.#client.tenant}\n${this.#p}\n${this.#address}`;
+	}
 
-  /**
-   * Another writer changed the scroll shown.
-   * @param {number} revision
-   */
-  changed(revision) {
-    if (this.#editors.has(this.#name) || !this.history.hidden) return;
-    if (revision > (this.#scroll?.revision ?? 0)) this.#load('');
-  }
+	/**
+	 * @param {Contents} contents
+	 * @param {string} address
+	 * @param {{ at?: string, find?: string, heading?: string }} params `at` is an earlier revision
+	 */
+	async show(contents, address, {at = '', find = '', heading = ''}) {
+		const isNew = contents !== this.#contents || address !== this.#address;
+		this.#contents = contents;
+		this.#p = contents.p;
+		this.#address = address;
+		this.#wanted = {find, heading};
+		if (isNew) {
+			this.#scroll = null;
+			this.#shown = {scroll: null, isOld: false, known: 0};
+			this.history.hidden = true;
+			this.#isRendered = null;
+			this.#backlinks = null;
+		}
+		const editor = this.#editors.get(this.#name);
+		if (editor) return editor.element.isConnected ? undefined : this.#showEditor(editor);
+		if (!this.body.isConnected) this.#showText();
+		await this.#load(at);
+		if (at && this.history.hidden) await this.openHistory(Number(at));
+	}
 
-  /** Makes the links again when the phext turns out to have more paths than were known. */
-  relink() {
-    const { scroll, isOld, known } = this.#shown;
-    const pre = this.body.querySelector('pre');
-    if (!scroll || !pre || pre.contains(document.activeElement)) return;
-    if (this.#contents?.known.size !== known) this.#render(scroll, isOld);
-  }
+	/** Another writer changed the scroll shown. @param {number} revision */
+	changed(revision) {
+		if (this.#editors.has(this.#name) || !this.history.hidden || this.#ticking.count) return;
+		if (revision > (this.#scroll?.revision ?? 0)) this.#load('');
+	}
 
-  /** @param {string} at */
-  async #load(at) {
-    this.#loading.abort();
-    const loading = new AbortController();
-    this.#loading = loading;
-    const timer = setTimeout(() => this.element.setAttribute('aria-busy', 'true'), PATIENCE_MS);
-    try {
-      const scroll = await this.#read(at, loading.signal);
-      if (loading.signal.aborted) return;
-      if (!at) this.#scroll = scroll;
-      this.#render(scroll, Boolean(at));
-    } catch (error) {
-      if (loading.signal.aborted) return;
-      if (!(error instanceof Refusal)) throw error;
-      replace(this.tools);
-      replace(
-        this.body,
-        failed(error, () => this.#load(at)),
-      );
-    } finally {
-      clearTimeout(timer);
-      if (this.#loading === loading) this.element.removeAttribute('aria-busy');
-    }
-  }
+	/** Makes the links again when the phext turns out to have more paths than were known. */
+	relink() {
+		const {scroll, isOld, known} = this.#shown;
+		const pre = this.body.querySelector('pre.source');
+		if (!scroll || !pre || pre.contains(document.activeElement) || !this.body.isConnected) return;
+		if (this.#contents?.known.size !== known) this.#render(scroll, isOld);
+	}
 
-  /**
-   * @param {string} at
-   * @param {AbortSignal} signal
-   * @returns {Promise<Scroll>}
-   */
-  async #read(at, signal) {
-    const params = { p: this.#p, at };
-    try {
-      return await beginning(
-        await this.#client.request(`read/${encode(this.#address)}`, { params, signal }),
-      );
-    } catch (error) {
-      if (!(error instanceof Refusal) || error.status !== 404) throw error;
-      return { text: '', isCut: false, size: 0, revision: 0, modified: null };
-    }
-  }
+	/** @param {string} at */
+	async #load(at) {
+		this.#loading.abort();
+		const loading = new AbortController();
+		this.#loading = loading;
+		const timer = setTimeout(() => this.element.setAttribute('aria-busy', 'true'), PATIENCE_MS);
+		try {
+			const scroll = await this.#read(at, loading.signal);
+			if (loading.signal.aborted) return;
+			if (!at) this.#scroll = scroll;
+			await this.#render(scroll, Boolean(at));
+		} catch (error) {
+			if (loading.signal.aborted) return;
+			if (!(error instanceof Refusal)) throw error;
+			replace(this.tools);
+			replace(this.facts);
+			replace(
+				this.body,
+				failed(error, () => this.#load(at))
+			);
+		} finally {
+			clearTimeout(timer);
+			if (this.#loading === loading) this.element.removeAttribute('aria-busy');
+		}
+	}
 
-  /**
-   * @param {Scroll} scroll
-   * @param {boolean} isOld
-   */
-  #render(scroll, isOld) {
-    const { text, isCut, size, revision, modified } = scroll;
-    const known = this.#contents?.known ?? new Set();
-    this.#shown = { scroll, isOld, known: known.size };
-    const tool = (
-      /** @type {string} */ name,
-      /** @type {string} */ title,
-      /** @type {() => void} */ click,
-    ) => h('button', { type: 'button', title, click }, name);
-    const facts = h(
-      'span',
-      { class: 'facts' },
-      coordinate(this.#address) && h('code', {}, this.#address),
-      revision > 0 && h('span', {}, bytes(size)),
-      revision > 0 && h('span', {}, `revision ${revision}`),
-      modified && time(modified),
-    );
-    const download = () => this.download(isOld ? revision : null);
-    const buttons = [
-      !isCut && !isOld && tool(revision ? 'Edit' : 'Write', 'Key: e', () => this.edit()),
-      !isCut && revision > 0 && tool('Copy', 'Copy the text', () => this.copy(text)),
-      tool('History', 'Earlier versions', () => this.openHistory()),
-      revision > 0 && tool('Download', 'Save the text as a file', download),
-    ];
-    replace(this.tools, facts, ...buttons);
-    if (!revision) {
-      const hint = isOld ? 'There was no scroll here then.' : 'There is no scroll here.';
-      const more = 'Press e to write one. If there was one, History can bring it back.';
-      replace(this.body, h('div', { class: 'note' }, h('p', {}, hint), !isOld && h('p', {}, more)));
-      return;
-    }
-    const { tenant } = this.#client;
-    const parts = links(text, known).map(({ text: words, address, url }) => {
-      if (url) return h('a', { href: url, rel: 'noopener noreferrer', target: '_blank' }, words);
-      if (!address) return words;
-      return h('a', { href: format({ p: this.#p, address, params: { tenant } }) }, words);
-    });
-    const pre = h('pre', {}, ...parts);
-    const cut = `These are the first ${bytes(SHOWN_BYTES_MAX)} of ${bytes(size)}. `;
-    const whole = tool('Download all of it', '', download);
-    replace(this.body, isCut && h('p', { class: 'cut' }, cut, whole), pre);
-    this.#mark(pre);
-  }
+	/** @param {string} at @param {AbortSignal} signal @returns {Promise<Scroll>} */
+	async #read(at, signal) {
+		const params = {p: this.#p, at};
+		try {
+			return await beginning(
+				await this.#client.request(`read/${encode(this.#address)}`, {params, signal})
+			);
+		} catch (error) {
+			if (!(error instanceof Refusal) || error.status !== 404) throw error;
+			return {text: '', isCut: false, size: 0, revision: 0, modified: null, ttl: null};
+		}
+	}
 
-  /**
-   * Marks what a search found, and brings the first place into view.
-   * @param {HTMLElement} pre
-   */
-  #mark(pre) {
-    if (!('highlights' in CSS)) return;
-    CSS.highlights.delete('found');
-    const terms = this.#find.split('\n').filter(Boolean);
-    if (!terms.length) return;
-    /** @type {Range[]} */
-    const ranges = [];
-    const walker = document.createTreeWalker(pre, NodeFilter.SHOW_TEXT);
-    while (walker.nextNode() && ranges.length < MARKS_MAX) {
-      const node = walker.currentNode;
-      const text = node.textContent ?? '';
-      for (const term of terms) {
-        let from = text.indexOf(term);
-        while (from >= 0 && ranges.length < MARKS_MAX) {
-          const range = new Range();
-          range.setStart(node, from);
-          range.setEnd(node, from + term.length);
-          ranges.push(range);
-          from = text.indexOf(term, from + term.length);
-        }
-      }
-    }
-    CSS.highlights.set('found', new Highlight(...ranges));
-    const [first] = ranges.sort((a, b) => a.compareBoundaryPoints(Range.START_TO_START, b));
-    if (!first) return;
-    const [place, box] = [first.getBoundingClientRect(), this.body.getBoundingClientRect()];
-    if (place.bottom > box.bottom) this.body.scrollTop += place.top - box.top - box.height / 3;
-  }
+	/** @param {Scroll} scroll @param {boolean} isOld */
+	async #render(scroll, isOld) {
+		const {text, isCut, size, revision, modified, ttl} = scroll;
+		const [p, address, known] = [this.#p, this.#address, this.#contents?.known ?? new Set()];
+		const isNew = !this.#shown.scroll;
+		const shown = {scroll, isOld, known: known.size};
+		this.#shown = shown;
+		const isRendered = this.#isRendered ?? isMarkdown(address, text);
+		const view = new TextView(this.#app, {p, address, known}, text, isRendered);
+		if (!isOld && !isCut) view.tick = (index, box) => this.#tick(scroll, view, index, box);
+		const outline = h('div', {class: 'outline'});
+		view.grown = () => {
+			const rows = view.headings.slice(1, OUTLINE_MAX).map((heading, i) =>
+				button(heading.textContent, () => heading.scrollIntoView(), {
+					'--depth': heading.ariaLevel,
+					'data-key': i,
+					dir: 'auto'
+				})
+			);
+			update(outline, ...rows);
+		};
+		// The text on the screen stays until the new one can replace it.
+		await view.showUpTo(isNew ? 0 : (this.document?.shownLength ?? 1) - 1);
+		if (this.#shown !== shown) return;
+		this.document = view;
+		update(
+			this.tools,
+			revision > 0 &&
+				tool('source', 'Source', () => this.toggleSource(), {
+					'aria-pressed': String(!isRendered),
+					class: 'named'
+				}),
+			!isCut &&
+				!isOld &&
+				tool('edit', revision ? 'Edit' : 'Write', () => this.edit(), {class: 'named'}),
+			tool('history', 'History', () => this.openHistory(), {class: 'named'}),
+			revision > 0 && tool('more', 'More actions', () => this.menu())
+		);
+		const facts = [
+			bytes(size),
+			`revision ${revision}`,
+			modified && time(modified),
+			ttl && `expires in ${span(Number(ttl))}`
+		];
+		replace(
+			this.facts,
+			h('bdi', {}, address),
+			...(revision ? facts : []).map(fact => fact && h('span', {}, fact))
+		);
+		const cut = `These are the first ${bytes(CUT_BYTES)} of ${bytes(size)}. `;
+		const whole = button('Download all of it', () => this.download(isOld ? revision : null));
+		if (isCut) view.element.prepend(h('p', {class: 'cut'}, cut, whole));
+		if (!revision)
+			replace(view.element, isOld ? note('There was no scroll here then.') : this.#absent());
+		const section = (/** @type {string} */ name, /** @type {Node} */ content) =>
+			h('details', {open: true}, h('summary', {}, name), content);
+		const aside = h(
+			'div',
+			{class: 'aside'},
+			section('Backlinks', this.#findBacklinks()),
+			view.headings.length > 2 && section('Outline', outline)
+		);
+		const hadFocus = this.body.contains(document.activeElement);
+		replace(this.body, view.element, aside);
+		if (hadFocus) this.body.focus({preventScroll: true});
+		if (isNew) this.body.scrollTop = 0;
+		const {find, heading} = this.#wanted;
+		this.#wanted = {find, heading: ''};
+		if (heading) view.reveal(heading);
+		await view.mark(find.split('\n').filter(Boolean));
+	}
 
-  edit() {
-    const scroll = this.#scroll;
-    if (!scroll || scroll.isCut || this.#editors.has(this.#name)) return;
-    const name = this.#name;
-    const draft = {
-      p: this.#p,
-      address: this.#address,
-      tenant: this.#client.tenant,
-      revision: scroll.revision,
-      base: scroll.text,
-    };
-    const editor = new Editor(this.#client, draft, (revision) => {
-      this.#editors.delete(name);
-      this.drafts();
-      if (revision !== null) this.#say(`Saved ${draft.address}, revision ${revision}.`);
-      if (this.#name !== name) return;
-      this.#showText();
-      this.#load('').then(() => this.body.focus());
-    });
-    editor.area.addEventListener('input', this.drafts);
-    this.#editors.set(name, editor);
-    this.#showEditor(editor);
-  }
+	#absent() {
+		const create = button('Create this note', () => this.edit(), {class: 'primary'});
+		const more =
+			'If there was one, History can bring it back. You can also drop files and folders here.';
+		return note(h('h2', {}, 'There is no scroll here.'), h('p', {}, more), create);
+	}
 
-  /** @param {Editor} editor */
-  #showEditor(editor) {
-    this.#loading.abort();
-    this.element.replaceChildren(editor.element);
-    (editor.conflict.hidden ? editor.area : editor.conflict.querySelector('button'))?.focus();
-  }
+	/** Searches once for each scroll, and not for those that the user only passes. */
+	#findBacklinks() {
+		if (this.#backlinks) return this.#backlinks;
+		const element = h('div', {}, h('p', {class: 'hint'}, 'Searching …'));
+		this.#backlinks = element;
+		setTimeout(async () => {
+			if (this.#backlinks === element)
+				replace(element, await backlinks(this.#app, this.#p, this.#address));
+		}, PATIENCE_MS);
+		return element;
+	}
 
-  #showText() {
-    this.element.replaceChildren(this.tools, this.history, this.body);
-  }
+	toggleSource() {
+		const {scroll, isOld} = this.#shown;
+		if (!scroll || !this.body.isConnected) return;
+		this.#isRendered = !this.document?.content.matches('.markdown');
+		this.#render(scroll, isOld);
+	}
 
-  /** @param {string} text */
-  async copy(text) {
-    try {
-      await navigator.clipboard.writeText(text);
-      this.#say('Copied.');
-    } catch {
-      // Without a secure context there is no clipboard: the selection is one keystroke from it.
-      const pre = this.body.querySelector('pre');
-      if (pre) getSelection()?.selectAllChildren(pre);
-      this.#say('Selected. Press Ctrl+C to copy.');
-    }
-  }
+	menu() {
+		const {scroll, isOld} = this.#shown;
+		if (!scroll?.revision || this.tools.hidden) return;
+		menu(this.tools.lastElementChild ?? this.tools, this.#address, [
+			!scroll.isCut && ['Copy the text', () => this.copy(scroll.text)],
+			['Download', () => this.download(isOld ? scroll.revision : null)],
+			...(isOld ? [] : this.#files().items(this.#address))
+		]);
+	}
 
-  /**
-   * A plain link could not send the key.
-   * @param {number | null} at
-   */
-  async download(at) {
-    const name = `${this.#p}-${this.#address.replace(/[/\\]/g, '-')}`;
-    this.#say('Downloading …');
-    try {
-      const params = { p: this.#p, at };
-      const response = await this.#client.request(`read/${encode(this.#address)}`, { params });
-      const href = URL.createObjectURL(await response.blob());
-      h('a', { href, download: /\.\w+$/.test(name) ? name : `${name}.txt` }).click();
-      setTimeout(() => URL.revokeObjectURL(href), 60_000);
-      this.#say('Downloaded.');
-    } catch (error) {
-      this.#say(error instanceof Refusal ? error.message : 'The download broke off.');
-    }
-  }
+	/**
+	 * Saves the state of a task, unless another writer has changed the note.
+	 * @param {Scroll} scroll
+	 * @param {TextView} view
+	 * @param {number} index of the opening bracket
+	 * @param {HTMLInputElement} box
+	 */
+	#tick(scroll, view, index, box) {
+		const [path, p, mark] = [`write/${encode(this.#address)}`, this.#p, box.checked ? 'x' : ' '];
+		const save = async () => {
+			const at = scroll.text.indexOf('[', index) + 1;
+			const body = scroll.text.slice(0, at) + mark + scroll.text.slice(at + 1);
+			const options = {
+				params: {p, ttl_s: scroll.ttl},
+				headers: {'If-Match': `"${scroll.revision}"`},
+				body
+			};
+			const {revision} = await this.#client.act('PUT', path, options);
+			Object.assign(scroll, {revision, text: body});
+		};
+		this.#ticking.count += 1;
+		this.#ticking.done = this.#ticking.done
+			.then(save)
+			.catch(error => {
+				this.#say(`Not saved. ${error.status === 412 ? 'The note has changed.' : error.message}`);
+				if (this.document === view) this.#load('');
+			})
+			.finally(() => {
+				this.#ticking.count -= 1;
+			});
+	}
 
-  /**
-   * Shows a slider over the versions; closes it when it is open.
-   * @param {number} [revision] to begin with
-   */
-  async openHistory(revision) {
-    if (!this.history.hidden && revision === undefined) {
-      this.history.hidden = true;
-      return this.#load('');
-    }
-    const name = this.#name;
-    try {
-      const { results, next } = await this.#client.json(`history/${encode(this.#address)}`, {
-        params: { p: this.#p, limit: VERSIONS_MAX },
-      });
-      if (name === this.#name) this.#showHistory(results, revision, Boolean(next));
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      this.#say(error.message);
-    }
-  }
+	edit() {
+		const scroll = this.#scroll;
+		if (!scroll || scroll.isCut || this.#editors.has(this.#name)) return;
+		const name = this.#name;
+		const draft = {
+			p: this.#p,
+			address: this.#address,
+			tenant: this.#client.tenant,
+			revision: scroll.revision,
+			base: scroll.text,
+			ttl: scroll.ttl
+		};
+		const editor = new Editor(this.#client, draft, revision => {
+			this.#editors.delete(name);
+			this.#app.drafts();
+			if (revision !== null) this.#say(`Saved ${draft.address}, revision ${revision}.`);
+			if (this.#name !== name) return;
+			this.#showText();
+			this.#load('').then(() => this.body.focus());
+		});
+		editor.area.addEventListener('input', this.#app.drafts);
+		this.#editors.set(name, editor);
+		this.#showEditor(editor);
+	}
 
-  /**
-   * @param {Version[]} versions
-   * @param {number | undefined} revision
-   * @param {boolean} hasMore
-   */
-  #showHistory(versions, revision, hasMore) {
-    this.history.hidden = false;
-    if (!versions.length) {
-      return replace(this.history, h('p', {}, 'There are no earlier versions of this scroll.'));
-    }
-    const last = versions.length - 1;
-    const wanted = versions.findIndex((version) => version.revision === revision);
-    const restore = h('button', { type: 'button', class: 'primary' }, 'Restore this version');
-    const compare = h('input', { type: 'checkbox', change: () => pick() });
-    const slider = h('input', {
-      type: 'range',
-      min: 0,
-      max: last,
-      value: last - Math.max(0, wanted),
-      'aria-label': 'Version',
-      input: () => pick(),
-    });
-    const pick = async () => {
-      const version = versions[last - Number(slider.value)];
-      if (!version) return;
-      const isNewest = version === versions[0];
-      const what = version.op === 'delete' ? 'deleted' : bytes(version.bytes);
-      const words = `revision ${version.revision}, ${what}, ${ago(version.modified)}`;
-      slider.setAttribute('aria-valuetext', words);
-      restore.disabled = isNewest || version.op === 'delete';
-      restore.onclick = () => this.#restore(version.revision);
-      await this.#load(isNewest ? '' : String(version.revision));
-      if (compare.checked && !isNewest) await this.#compare(version.revision);
-    };
-    const close = h('button', { type: 'button', click: () => this.openHistory() }, 'Close');
-    replace(
-      this.history,
-      h('span', {}, plural(versions.length, 'version'), hasMore && ' or more'),
-      slider,
-      h('label', {}, compare, ' Differences to now'),
-      restore,
-      close,
-    );
-    slider.focus();
-    pick();
-  }
+	/** @param {Editor} editor */
+	#showEditor(editor) {
+		this.#loading.abort();
+		this.tools.hidden = true;
+		this.element.replaceChildren(editor.element);
+		(editor.conflict.hidden ? editor.area : editor.conflict.querySelector('button'))?.focus();
+	}
 
-  /** @param {number} revision */
-  async #compare(revision) {
-    const old = this.body.querySelector('pre')?.textContent ?? '';
-    const now = this.#scroll ?? (await this.#read('', this.#loading.signal));
-    replace(this.body, compared(old, now.text, [`Revision ${revision}`, 'Now']));
-  }
+	#showText() {
+		this.tools.hidden = false;
+		this.element.replaceChildren(this.history, this.body, this.facts);
+	}
 
-  /** @param {number} revision */
-  async #restore(revision) {
-    try {
-      await this.#client.request(`restore/${encode(this.#address)}`, {
-        method: 'POST',
-        params: { p: this.#p, at: revision },
-      });
-      this.#say(`Restored revision ${revision}.`);
-      this.history.hidden = true;
-      await this.#load('');
-      this.body.focus();
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      this.#say(`Not restored. ${error.message}`);
-    }
-  }
+	/** @param {string} text */
+	async copy(text) {
+		try {
+			await navigator.clipboard.writeText(text);
+			this.#say('Copied.');
+		} catch {
+			// Without a secure context there is no clipboard: the selection is one keystroke from it.
+			if (this.document) getSelection()?.selectAllChildren(this.document.content);
+			this.#say('Selected. Press Ctrl+C to copy.');
+		}
+	}
+
+	/** A plain link could not send the key. @param {number | null} at */
+	async download(at) {
+		const name = `${this.#p}-${this.#address.replace(/[/\\]/g, '-')}`;
+		this.#say('Downloading …');
+		try {
+			const params = {p: this.#p, at};
+			const response = await this.#client.request(`read/${encode(this.#address)}`, {params});
+			const href = URL.createObjectURL(await response.blob());
+			h('a', {href, download: /\.\w+$/.test(name) ? name : `${name}.txt`}).click();
+			setTimeout(() => URL.revokeObjectURL(href), 60_000);
+			this.#say('Downloaded.');
+		} catch (error) {
+			this.#say(error instanceof Refusal ? error.message : 'The download broke off.');
+		}
+	}
+
+	/**
+	 * Shows a slider over the versions; closes it when it is open.
+	 * @param {number} [revision] to begin with
+	 */
+	async openHistory(revision) {
+		if (!this.history.hidden && revision === undefined) {
+			this.history.hidden = true;
+			return this.#load('');
+		}
+		const name = this.#name;
+		try {
+			const {results, next} = await this.#client.json(`history/${encode(this.#address)}`, {
+				params: {p: this.#p, limit: VERSIONS_MAX}
+			});
+			if (name === this.#name) this.#showHistory(results, revision, Boolean(next));
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			this.#say(error.message);
+		}
+	}
+
+	/** @param {Version[]} versions @param {number | undefined} revision @param {boolean} hasMore */
+	#showHistory(versions, revision, hasMore) {
+		this.history.hidden = false;
+		if (!versions.length) {
+			return replace(this.history, h('p', {}, 'There are no earlier versions of this scroll.'));
+		}
+		const last = versions.length - 1;
+		const wanted = versions.findIndex(version => version.revision === revision);
+		const restore = h('button', {type: 'button', class: 'primary'}, 'Restore this version');
+		const compare = h('input', {type: 'checkbox', change: () => pick()});
+		const slider = h('input', {
+			type: 'range',
+			min: 0,
+			max: last,
+			value: last - Math.max(0, wanted),
+			'aria-label': 'Version',
+			input: () => pick()
+		});
+		const pick = async () => {
+			const version = versions[last - Number(slider.value)];
+			if (!version) return;
+			const isNewest = version === versions[0];
+			slider.setAttribute(
+				'aria-valuetext',
+				`revision ${version.revision}, ${what(version)}, ${ago(version.modified)}`
+			);
+			for (const [i, row] of rows.entries()) row.ariaCurrent = String(versions[i] === version);
+			list.querySelector('[aria-current=true]')?.scrollIntoView({block: 'nearest'});
+			restore.disabled = isNewest || version.op === 'delete';
+			restore.onclick = () => this.#restore(version.revision);
+			await this.#load(isNewest ? '' : String(version.revision));
+			if (compare.checked && !isNewest) await this.#compare(version.revision);
+		};
+		const rows = versions.map((version, i) => {
+			const row = button(`Revision ${version.revision}`, () => {
+				slider.value = String(last - i);
+				pick();
+			});
+			row.append(time(version.modified), h('span', {}, what(version)));
+			return row;
+		});
+		const list = h('div', {class: 'versions'}, ...rows);
+		const close = button('Close', () => this.openHistory().then(() => this.body.focus()));
+		replace(
+			this.history,
+			h('span', {}, plural(versions.length, 'version'), hasMore && ' or more'),
+			slider,
+			h('label', {}, compare, ' Differences to now'),
+			restore,
+			close,
+			list
+		);
+		slider.focus();
+		pick();
+	}
+
+	/** @param {number} revision */
+	async #compare(revision) {
+		const old = this.#shown.scroll?.text ?? '';
+		const now = this.#scroll ?? (await this.#read('', this.#loading.signal));
+		replace(this.body, compared(old, now.text, [`Revision ${revision}`, 'Now']));
+	}
+
+	/** @param {number} revision */
+	async #restore(revision) {
+		try {
+			await this.#client.act('POST', `restore/${encode(this.#address)}`, {
+				params: {p: this.#p, at: revision}
+			});
+			this.#say(`Restored revision ${revision}.`);
+			this.history.hidden = true;
+			await this.#load('');
+			this.body.focus();
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			this.#say(`Not restored. ${error.message}`);
+		}
+	}
 }

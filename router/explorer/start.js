@@ -1,15 +1,9 @@
 // The start page: all phexts, and what changed last.
 
-import { coordinate } from './address.js';
-import { Refusal } from './client.js';
-import { bytes, count, failed, h, plural, replace, time, update } from './dom.js';
-import { format } from './route.js';
-
-/** @typedef {import('./main.js').App} App */
-/** @typedef {import('./watch.js').Change} Change */
-/** @typedef {{ p: string, scrolls: number, bytes: number, revision: number, modified: string }} Phext */
-
-/** @typedef {'name' | 'scrolls' | 'bytes' | 'modified'} Order */
+import {coordinate} from './address.js';
+import {Refusal} from './client.js';
+import {button, bytes, count, failed, h, plural, replace, time, update} from './dom.js';
+import {format} from './route.js';
 
 const PAGE = 300;
 const CHANGES_MAX = 40;
@@ -18,194 +12,191 @@ const REVISIONS_BACK = 200;
 const REFRESH_MS = 4000;
 const BURST_MS = 50;
 
-/**
- * An address with its arms in their colours.
- * @param {string} address
- */
+/** An address with its arms in their colours. @param {string} address */
 export function colored(address) {
-  if (!coordinate(address)) return h('code', {}, address);
-  const arms = address.split('/').map((arm, i) => h('span', { class: `arm${i}` }, arm));
-  return h('code', {}, ...arms.flatMap((arm, i) => (i ? ['/', arm] : [arm])));
+	if (!coordinate(address)) return h('bdi', {}, address);
+	const arms = address.split('/').map((arm, i) => h('span', {class: `arm${i}`}, arm));
+	return h('code', {}, ...arms.flatMap((arm, i) => (i ? ['/', arm] : [arm])));
 }
 
 export class StartView {
-  #app;
-  /** @type {Phext[]} */
-  #phexts = [];
-  #hasMore = false;
-  /** @type {Order} */
-  #order = 'name';
-  #refresh = 0;
-  #drawing = 0;
-  /** The scope whose phexts are shown and whose changes are followed. */
-  #scope = '';
+	#app;
+	/** @type {Phext[]} */
+	#phexts = [];
+	#hasMore = false;
+	/** @type {Order} */
+	#order = 'name';
+	#refresh = 0;
+	#drawing = 0;
+	/** The scope whose phexts are shown and whose changes are followed. */
+	#scope = '';
 
-  /** @param {App} app */
-  constructor(app) {
-    this.#app = app;
-    this.summary = h('p', { class: 'summary' });
-    this.list = h('div', { class: 'phexts' });
-    this.changes = h('ol', { class: 'changes' });
-    const create = h('button', { type: 'button', click: () => app.goTo() }, 'New phext');
-    const head = h('header', {}, h('h1', {}, 'Phexts'), this.summary, create);
-    const recent = h(
-      'section',
-      { 'aria-labelledby': 'recent' },
-      h('h2', { id: 'recent' }, 'Recent changes'),
-      this.changes,
-    );
-    this.element = h('main', { class: 'start' }, h('section', {}, head, this.list), recent);
-  }
+	/** @param {App} app */
+	constructor(app) {
+		this.#app = app;
+		this.summary = h('p', {class: 'summary'});
+		this.list = h('div', {class: 'phexts'});
+		this.changes = h('ol', {class: 'changes'});
+		const create = button('New phext', () => app.goTo(), {class: 'primary'});
+		const head = h('header', {}, h('h1', {}, 'Phexts'), this.summary, create);
+		const recent = h(
+			'section',
+			{'aria-labelledby': 'recent'},
+			h('h2', {id: 'recent'}, 'Recent changes'),
+			this.changes
+		);
+		this.element = h('main', {class: 'start'}, h('section', {}, head, this.list), recent);
+	}
 
-  /** Loads the phexts, and begins to follow the changes of a tenant that was not shown before. */
-  async load() {
-    const { client, watch } = this.#app;
-    const isNew = this.#scope !== client.scope;
-    if (isNew && !this.list.querySelector('.note button')) {
-      replace(this.list, h('p', { class: 'note' }, 'Loading …'));
-    }
-    await this.#load();
-    if (!isNew) return;
-    this.#scope = client.scope;
-    const newest = this.#phexts.reduce((max, { revision }) => Math.max(max, revision ?? 0), 0);
-    watch.start(newest ? Math.max(0, newest - REVISIONS_BACK) : null);
-  }
+	/** Loads the phexts, and begins to follow the changes of a tenant that was not shown before. */
+	async load() {
+		const {client, watch} = this.#app;
+		const isNew = this.#scope !== client.scope;
+		if (isNew && !this.list.querySelector('.note button')) {
+			replace(this.list, h('p', {class: 'note'}, 'Loading …'));
+		}
+		await this.#load();
+		if (!isNew || this.isLoaded) return;
+		this.#scope = client.scope;
+		const newest = this.#phexts.reduce((max, {revision}) => Math.max(max, revision ?? 0), 0);
+		watch.start(newest ? Math.max(0, newest - REVISIONS_BACK) : null);
+	}
 
-  get isLoaded() {
-    return this.#scope === this.#app.client.scope;
-  }
+	get names() {
+		return this.#phexts.map(({p}) => p);
+	}
 
-  async show() {
-    const { client } = this.#app;
-    try {
-      await this.load();
-    } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
-      if (client.role === 'admin' && !client.tenant) return;
-      replace(
-        this.list,
-        failed(error, () => this.show()),
-      );
-    }
-    this.#drawChanges();
-  }
+	get isLoaded() {
+		return this.#scope === this.#app.client.scope;
+	}
 
-  /** @param {string} [after] */
-  async #load(after) {
-    const limit = after ? PAGE : Math.max(PAGE, this.#phexts.length);
-    const answer = await this.#app.client.json('phexts', { params: { limit, after } });
-    this.#phexts = after ? this.#phexts.concat(answer.results) : answer.results;
-    this.#hasMore = Boolean(answer.next);
-    this.#draw();
-  }
+	async show() {
+		const {client} = this.#app;
+		try {
+			await this.load();
+		} catch (error) {
+			if (!(error instanceof Refusal)) throw error;
+			if (client.role === 'admin' && !client.tenant) return;
+			replace(
+				this.list,
+				failed(error, () => this.show())
+			);
+		}
+		this.#drawChanges();
+	}
 
-  #draw() {
-    const phexts = this.#phexts;
-    const scrolls = phexts.reduce((sum, phext) => sum + phext.scrolls, 0);
-    const size = phexts.reduce((sum, phext) => sum + phext.bytes, 0);
-    const { tenant } = this.#app.client;
-    replace(
-      this.summary,
-      tenant && `Tenant ${tenant}: `,
-      `${plural(scrolls, 'scroll')}, ${bytes(size)}${this.#hasMore ? ', and more' : ''}`,
-    );
-    if (!phexts.length) {
-      const hint = 'A phext begins with its first scroll. Choose a name, and write it.';
-      return replace(
-        this.list,
-        h('div', { class: 'note' }, h('p', {}, 'There are no phexts yet.'), h('p', {}, hint)),
-      );
-    }
-    /** @type {Record<string, (a: Phext, b: Phext) => number>} */
-    const orders = {
-      name: (a, b) => a.p.localeCompare(b.p),
-      scrolls: (a, b) => b.scrolls - a.scrolls,
-      bytes: (a, b) => b.bytes - a.bytes,
-      modified: (a, b) => (a.modified < b.modified ? 1 : -1),
-    };
-    const sorted = [...phexts].sort(orders[this.#order]);
-    const largest = phexts.reduce((max, phext) => Math.max(max, phext.bytes), 1);
-    const rows = sorted.map((phext) => {
-      const href = format({ p: phext.p, params: { tenant } });
-      const meter = h('span', { class: 'meter', 'aria-hidden': 'true' });
-      meter.style.setProperty('--part', String(Math.sqrt(phext.bytes / largest)));
-      return h(
-        'tr',
-        {},
-        h('th', { scope: 'row' }, h('a', { href, title: phext.p }, phext.p)),
-        h('td', { class: 'number' }, count(phext.scrolls)),
-        h('td', { class: 'number' }, meter, bytes(phext.bytes)),
-        h('td', {}, time(phext.modified)),
-      );
-    });
-    /** @type {[Order, string][]} */
-    const columns = [
-      ['name', 'Name'],
-      ['scrolls', 'Scrolls'],
-      ['bytes', 'Size'],
-      ['modified', 'Changed'],
-    ];
-    const head = columns.map(([order, name]) => {
-      const isOrder = this.#order === order;
-      const click = () => {
-        this.#order = order;
-        this.#draw();
-        /** @type {HTMLElement | null} */ (this.list.querySelector('[aria-sort] button'))?.focus();
-      };
-      const sort = isOrder ? (order === 'name' ? 'ascending' : 'descending') : null;
-      const button = h('button', { type: 'button', click }, name);
-      return h(
-        'th',
-        { scope: 'col', 'aria-sort': sort, class: order === 'name' ? null : 'number' },
-        button,
-      );
-    });
-    const table = h('table', {}, h('thead', {}, h('tr', {}, ...head)), h('tbody', {}, ...rows));
-    const more = () => this.#load(phexts.at(-1)?.p);
-    update(
-      this.list,
-      table,
-      this.#hasMore && h('button', { type: 'button', click: more }, 'More phexts'),
-    );
-  }
+	/** @param {string} [after] */
+	async #load(after) {
+		const limit = after ? PAGE : Math.max(PAGE, this.#phexts.length);
+		const answer = await this.#app.client.json('phexts', {params: {limit, after}});
+		this.#phexts = after ? this.#phexts.concat(answer.results) : answer.results;
+		this.#hasMore = Boolean(answer.next);
+		this.#draw();
+	}
 
-  #drawChanges() {
-    const { watch, client } = this.#app;
-    const { tenant } = client;
-    const items = watch.recent.slice(0, CHANGES_MAX).map((change) => {
-      const { p, coordinate: address, op } = change;
-      const what = op === 'delete' ? 'deleted' : bytes(change.bytes);
-      const link = h(
-        'a',
-        { href: format({ p, address, params: { tenant } }) },
-        h('b', {}, p),
-        ' ',
-        colored(address),
-      );
-      return h(
-        'li',
-        { 'data-revision': change.revision },
-        link,
-        h('span', {}, what),
-        time(change.modified),
-      );
-    });
-    const hint =
-      watch.state === 'off'
-        ? 'This server does not report changes.'
-        : 'Changes appear here as they happen.';
-    update(this.changes, ...(items.length ? items : [h('li', { class: 'none' }, hint)]));
-  }
+	#draw() {
+		const phexts = this.#phexts;
+		const scrolls = phexts.reduce((sum, phext) => sum + phext.scrolls, 0);
+		const size = phexts.reduce((sum, phext) => sum + phext.bytes, 0);
+		const {tenant} = this.#app.client;
+		replace(
+			this.summary,
+			tenant && `Tenant ${tenant}: `,
+			`${plural(scrolls, 'scroll')}, ${bytes(size)}${this.#hasMore ? ', and more' : ''}`
+		);
+		if (!phexts.length) {
+			const hint =
+				'A phext is a collection of notes. Choose a name, then write a note or upload a folder.';
+			return replace(
+				this.list,
+				h('div', {class: 'note'}, h('p', {}, 'There are no phexts yet.'), h('p', {}, hint))
+			);
+		}
+		/** @type {Record<string, (a: Phext, b: Phext) => number>} */
+		const orders = {
+			name: (a, b) => a.p.localeCompare(b.p),
+			scrolls: (a, b) => b.scrolls - a.scrolls,
+			bytes: (a, b) => b.bytes - a.bytes,
+			modified: (a, b) => (a.modified < b.modified ? 1 : -1)
+		};
+		const sorted = [...phexts].sort(orders[this.#order]);
+		const largest = phexts.reduce((max, phext) => Math.max(max, phext.bytes), 1);
+		const rows = sorted.map(phext => {
+			const href = format({p: phext.p, params: {tenant}});
+			const meter = h('span', {class: 'meter', 'aria-hidden': 'true'});
+			meter.style.setProperty('--part', String(Math.sqrt(phext.bytes / largest)));
+			return h(
+				'tr',
+				{},
+				h('th', {scope: 'row'}, h('a', {href, title: phext.p}, phext.p)),
+				h('td', {class: 'number'}, count(phext.scrolls)),
+				h('td', {class: 'number'}, meter, bytes(phext.bytes)),
+				h('td', {}, time(phext.modified))
+			);
+		});
+		/** @type {[Order, string][]} */
+		const columns = [
+			['name', 'Name'],
+			['scrolls', 'Scrolls'],
+			['bytes', 'Size'],
+			['modified', 'Changed']
+		];
+		const head = columns.map(([order, name]) => {
+			const isOrder = this.#order === order;
+			const click = () => {
+				this.#order = order;
+				this.#draw();
+				/** @type {HTMLElement | null} */ (this.list.querySelector('[aria-sort] button'))?.focus();
+			};
+			const sort = isOrder ? (order === 'name' ? 'ascending' : 'descending') : null;
+			return h(
+				'th',
+				{scope: 'col', 'aria-sort': sort, class: order === 'name' ? null : 'number'},
+				button(name, click)
+			);
+		});
+		const table = h('table', {}, h('thead', {}, h('tr', {}, ...head)), h('tbody', {}, ...rows));
+		const more = () => this.#load(this.#phexts.at(-1)?.p);
+		update(this.list, table, this.#hasMore && button('More phexts', more));
+	}
 
-  changed() {
-    // Changes come in bursts.
-    this.#drawing ||= window.setTimeout(() => {
-      this.#drawing = 0;
-      this.#drawChanges();
-    }, BURST_MS);
-    this.#refresh ||= window.setTimeout(() => {
-      this.#refresh = 0;
-      if (this.element.isConnected) this.#load().catch(() => {});
-    }, REFRESH_MS);
-  }
+	#drawChanges() {
+		const {watch, client} = this.#app;
+		const {tenant} = client;
+		const items = watch.recent.slice(0, CHANGES_MAX).map(change => {
+			const {p, coordinate: address, op} = change;
+			const what = op === 'delete' ? 'deleted' : bytes(change.bytes);
+			const link = h(
+				'a',
+				{href: format({p, address, params: {tenant}})},
+				h('b', {}, p),
+				' ',
+				colored(address)
+			);
+			return h(
+				'li',
+				{'data-revision': change.revision},
+				link,
+				h('span', {}, what),
+				time(change.modified)
+			);
+		});
+		const hint =
+			watch.state === 'off'
+				? 'This server does not report changes.'
+				: 'Changes appear here as they happen.';
+		update(this.changes, ...(items.length ? items : [h('li', {class: 'none'}, hint)]));
+	}
+
+	changed() {
+		// Changes come in bursts.
+		this.#drawing ||= window.setTimeout(() => {
+			this.#drawing = 0;
+			this.#drawChanges();
+		}, BURST_MS);
+		this.#refresh ||= window.setTimeout(() => {
+			this.#refresh = 0;
+			if (this.element.isConnected) this.#load().catch(() => {});
+		}, REFRESH_MS);
+	}
 }

@@ -1,8 +1,9 @@
-// Starts Debian's Chromium, and a mock server with sample phexts.
+// Starts Debian's Chromium and a mock server with sample phexts, and opens and checks pages.
 
 import { execFileSync } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
 import { chromium } from 'playwright-core';
-import { Mock } from './mock.mjs';
+import { FILES, Mock, POLICY } from './mock.mjs';
 import { almanac, Million } from './sample.mjs';
 
 /** The browser in $CHROMIUM, or the one on the PATH. */
@@ -18,6 +19,67 @@ export function launch() {
       '--disable-component-update',
       '--disable-sync',
     ],
+  });
+}
+
+const AXE = await readFile(new URL('node_modules/axe-core/axe.min.js', import.meta.url), 'utf8');
+/** Long enough for a loaded machine. */
+export const TIMEOUT_MS = 40_000;
+
+/**
+ * A window of 1,440 by 900 pixels. With $EXPLORER_CHECKOUT, its pages get the files of this checkout
+ * in place of those in the binary, so that a change needs no build.
+ * @param {import('playwright-core').Browser} browser
+ * @param {string[]} errors receives errors, and breaches of the content security policy
+ * @param {import('playwright-core').BrowserContextOptions} [options]
+ */
+export async function newContext(browser, errors, options = {}) {
+  const viewport = { width: 1440, height: 900 };
+  const context = await browser.newContext({ viewport, reducedMotion: 'reduce', ...options });
+  context.setDefaultTimeout(TIMEOUT_MS);
+  context.on('weberror', (error) => errors.push(String(error.error().stack)));
+  context.on('console', (message) => {
+    if (!message.text().startsWith('Failed to load resource')) errors.push(message.text());
+  });
+  if (process.env.EXPLORER_CHECKOUT) {
+    await context.route(/^http:\/\/[^/]+\/(\w+\.\w+)?$/, (route) => {
+      const name = new URL(route.request().url()).pathname.slice(1) || 'index.html';
+      const headers = { 'content-security-policy': POLICY };
+      return route.fulfill({ path: new URL(name, FILES).pathname, headers });
+    });
+  }
+  return context;
+}
+
+/**
+ * @param {import('playwright-core').Page} page
+ * @param {string} key
+ */
+export async function signIn(page, key) {
+  await page.fill('#key', key);
+  await page.keyboard.press('Enter');
+  await page.locator('dialog.key').waitFor({ state: 'detached' });
+}
+
+/**
+ * What axe reports, and whether anything is wider than the window.
+ * @param {import('playwright-core').Page} page
+ * @returns {Promise<string[]>}
+ */
+export async function violations(page) {
+  // Injected by the debugger, so the content security policy stays as it is.
+  if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(AXE);
+  return page.evaluate(async () => {
+    const { axe } = /** @type {any} */ (window);
+    const { violations: all } = await axe.run(document, { resultTypes: ['violations'] });
+    const found = all.map(
+      (/** @type {any} */ one) => `${one.id}: ${one.nodes[0].html} ${one.nodes[0].failureSummary}`,
+    );
+    for (const box of document.querySelectorAll('html, main, .text, dialog')) {
+      if (box.scrollWidth > box.clientWidth + 1)
+        found.push(`too wide: ${box.tagName} ${box.className}`);
+    }
+    return found;
   });
 }
 

@@ -3,11 +3,10 @@
 import assert from 'node:assert/strict';
 import { readFile, stat } from 'node:fs/promises';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
-import { launch, ranch } from './browser.mjs';
+import { launch, newContext, ranch, signIn, violations } from './browser.mjs';
 
 /** @typedef {import('playwright-core').Page} Page */
 
-const AXE = await readFile(new URL('node_modules/axe-core/axe.min.js', import.meta.url), 'utf8');
 const ORIGIN = '1.1.1/1.1.1/1.1.1';
 
 /** @type {import('playwright-core').Browser} */
@@ -28,8 +27,7 @@ beforeEach(async () => {
 afterEach(async () => {
   for (const context of browser.contexts()) await context.close();
   await mock.stop();
-  const errors = said.filter((text) => !text.startsWith('Failed to load resource'));
-  assert.deepEqual(errors, [], 'errors, or breaches of the content security policy');
+  assert.deepEqual(said, [], 'errors, or breaches of the content security policy');
 });
 
 /**
@@ -37,11 +35,7 @@ afterEach(async () => {
  * @param {import('playwright-core').BrowserContextOptions} [options]
  */
 async function open(hash = '', options = {}) {
-  const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
-  const page = await context.newPage();
-  page.setDefaultTimeout(8000);
-  page.on('console', (message) => said.push(message.text()));
-  page.on('pageerror', (error) => said.push(String(error.stack)));
+  const page = await (await newContext(browser, said, options)).newPage();
   await page.goto(mock.url + hash);
   return page;
 }
@@ -58,19 +52,6 @@ const at = (page, place) => page.waitForURL((url) => decodeURIComponent(url.hash
 
 /** @param {Page} page */
 const text = (page) => page.locator('.text pre');
-
-/** @param {Page} page */
-async function violations(page) {
-  // Injected by the debugger, so the content security policy stays as it is.
-  await page.evaluate(AXE);
-  const found = await page.evaluate(async () => {
-    const { violations: all } = await /** @type {any} */ (window).axe.run(document);
-    return all.map(
-      (/** @type {any} */ one) => `${one.id}: ${one.nodes[0].html} ${one.nodes[0].failureSummary}`,
-    );
-  });
-  return found;
-}
 
 test('from the key to search, link, edit and conflict by keyboard alone', async () => {
   const page = await open();
@@ -109,27 +90,54 @@ test('from the key to search, link, edit and conflict by keyboard alone', async 
     saved,
     'Written first.\nWhere the water comes from\n\nThree springs feed the river field. Two froze.\n',
   );
+});
 
-  // The key is nowhere but in memory.
-  const stored = await page.evaluate(() =>
-    JSON.stringify([
-      { ...localStorage },
-      { ...sessionStorage },
-      document.cookie,
-      document.documentElement.outerHTML,
-      history.state,
-    ]),
-  );
-  const places = [
-    stored,
-    page.url(),
-    ...said,
-    ...mock.requests,
-    JSON.stringify(await page.context().cookies()),
-  ];
-  assert.ok(!places.some((place) => place.includes(mock.keys.rw.slice(7))));
+test('a reload and a new tab stay signed in until the user signs out', async () => {
+  const page = await open();
+  const context = page.context();
+  await signIn(page, mock.keys.rw);
   await page.reload();
-  await page.locator('dialog.key').waitFor();
+  await page.locator('.phexts a').first().waitFor();
+  const tab = await context.newPage();
+  await tab.goto(`${mock.url}#almanac/notes/todo`);
+  await text(tab).getByText('buy hay').waitFor();
+  assert.equal(await tab.locator('dialog').count(), 0);
+
+  const inPage = await tab.evaluate(() => [document.documentElement.outerHTML, history.state]);
+  const places = JSON.stringify([inPage, tab.url(), mock.requests, await context.storageState()]);
+  assert.ok(!places.includes(mock.keys.rw.slice(7)), 'the key is in a URL, cookie or localStorage');
+
+  await tab.getByRole('button', { name: 'Sign out' }).press('Enter');
+  for (const each of [tab, page]) {
+    await each.locator('dialog.key').waitFor();
+    const session = await each.evaluate(() => JSON.stringify({ ...sessionStorage }));
+    assert.ok(!session.includes(mock.keys.rw.slice(7)));
+  }
+  await signIn(page, mock.keys.rw);
+  await page.close();
+  await tab.reload();
+  await tab.locator('dialog.key').waitFor();
+});
+
+test('panes are resized and folded, and stay so', async () => {
+  mock.isOpen = true;
+  const page = await open(`#almanac/${ORIGIN}`);
+  const contents = page.getByRole('navigation', { name: 'Contents' });
+  const width = async () => (await contents.boundingBox())?.width ?? 0;
+  const title = page.locator('.tree .title').getByText('North pasture: footbridge');
+  assert.ok(await title.evaluate((box) => box.scrollHeight <= box.clientHeight + 1));
+  const before = await width();
+  const handle = page.getByRole('separator', { name: 'Width of the contents' });
+  await handle.press('ArrowRight');
+  assert.equal(await width(), before + 24);
+  await handle.dragTo(page.locator('.text'), { targetPosition: { x: 100, y: 100 } });
+  assert.equal(await width(), before + 124);
+  await page.getByRole('button', { name: 'Cubes' }).press('Enter');
+  await page.reload();
+  await title.waitFor();
+  assert.deepEqual([await width(), await page.locator('.map').isVisible()], [before + 124, false]);
+  await page.keyboard.press('b');
+  await contents.waitFor({ state: 'hidden' });
 });
 
 test('a wrong key is refused, an open tenant needs none', async () => {
@@ -206,9 +214,15 @@ test('a phone: taps, swipes, and the contents on request', async () => {
     isMobile: true,
     hasTouch: true,
   });
+  await page.getByRole('button', { name: 'Contents' }).tap();
+  await page.locator('.tree').getByText('How to write an entry').tap();
+  await text(page).getByText('Say what you saw').waitFor();
+  assert.ok(await page.locator('.position').isVisible());
+  const before = hash(page);
+  await page.getByRole('button', { name: 'Contents' }).tap();
   await page.locator('.arm2 .cell:not(.here) .top').first().tap();
-  await page.waitForURL((url) => decodeURIComponent(url.hash) !== `#almanac/${ORIGIN}`);
-  // To the left: the next chapter.
+  await page.waitForURL((url) => decodeURIComponent(url.hash) !== before);
+  // To the left: the next chapter. This comes last, because a tap would only stop its fling.
   const touch = await page.context().newCDPSession(page);
   const send = (/** @type {'touchStart' | 'touchMove' | 'touchEnd'} */ type, x = 0) =>
     touch.send('Input.dispatchTouchEvent', { type, touchPoints: x ? [{ x, y: 200 }] : [] });
@@ -216,10 +230,6 @@ test('a phone: taps, swipes, and the contents on request', async () => {
   for (const x of [220, 180, 120]) await send('touchMove', x);
   await send('touchEnd');
   await page.waitForURL(/#almanac\/1\.1\.1\/1\.1\.1\/2\./);
-  await page.getByRole('button', { name: 'Contents' }).tap();
-  await page.locator('.tree').getByText('How to write an entry').tap();
-  await text(page).getByText('Say what you saw').waitFor();
-  assert.ok(await page.locator('.position').isVisible());
 });
 
 test('markup in texts, names and results is shown as text', async () => {
@@ -294,7 +304,7 @@ test('no typed text is lost while writes fail', async () => {
   await page.getByText('The server does not answer.').waitFor();
   await keyboard.press('Control+Enter');
   await mock.restart();
-  await text(page).getByText('first second buy hay').waitFor({ timeout: 20_000 });
+  await text(page).getByText('first second buy hay').waitFor();
   assert.deepEqual(
     versions?.get('notes/todo')?.map((version) => version.text.slice(0, 12)),
     ['buy hay\nmend', 'first buy ha', 'first second'],
@@ -375,6 +385,7 @@ test('earlier versions come back, also of a deleted scroll', async () => {
   await page.getByRole('slider').press('Home');
   await text(page).getByText('the first text').waitFor();
   const download = page.waitForEvent('download');
+  await page.getByRole('button', { name: 'More actions' }).click();
   await page.getByRole('button', { name: 'Download' }).click();
   assert.equal(await readFile(await (await download).path(), 'utf8'), 'the first text');
   await page.getByRole('button', { name: 'Restore' }).click();
@@ -408,9 +419,9 @@ test('changes by others appear at once', async () => {
   mock.write('almanac', '9.1.1/1.1.1/1.1.1', 'A ninth library');
   const tree = page.locator('.tree');
   await tree.getByText('lambs').waitFor();
-  assert.match(await tree.getByRole('treeitem', { name: 'notes/' }).innerText(), /3$/);
+  assert.match(await tree.getByRole('treeitem', { name: /^notes/ }).innerText(), /3$/);
   await tree.getByText('9.1.1').waitFor();
-  assert.ok(!mock.requests.some((request) => request.includes('list?')));
+  assert.ok(!mock.requests.some((request) => /list\?.*group=/.test(request)));
 });
 
 test('the first view of 1,000,000 scrolls takes less than a second', async () => {
@@ -435,26 +446,9 @@ test('of a text of 64 MiB only the beginning is shown, and all of it can be save
   await page.keyboard.press('Enter');
   await page.getByText('These are the first 1.0 MB of 67 MB.').waitFor();
   assert.ok((await text(page).innerText()).length < 2 << 20);
-  const download = page.waitForEvent('download', { timeout: 20_000 });
+  const download = page.waitForEvent('download');
   await page.getByRole('button', { name: 'Download all of it' }).click();
   assert.equal((await stat(await (await download).path())).size, size);
-});
-
-test('the admin key opens the cluster and its tenants', async () => {
-  const page = await open();
-  await page.fill('#key', mock.keys.admin);
-  await page.keyboard.press('Enter');
-  await page.getByText('node 3 (node3) does not answer').waitFor();
-  await page.getByRole('cell', { name: '1 unavailable, 1,204 behind' }).waitFor();
-  assert.equal(await page.getByText('in step').count(), 0);
-  await page.getByRole('link', { name: 'will' }).waitFor();
-  await page.keyboard.type('ali');
-  await page.getByText('1 of 4 tenants').waitFor();
-  await page.keyboard.press('Enter');
-  await page.keyboard.press('Enter');
-  await page.getByRole('link', { name: 'almanac', exact: true }).click();
-  await text(page).waitFor();
-  assert.match(page.url(), /\?tenant=alice$/);
 });
 
 for (const [colorScheme, width] of /** @type {['light' | 'dark', number][]} */ ([
@@ -472,18 +466,14 @@ for (const [colorScheme, width] of /** @type {['light' | 'dark', number][]} */ (
       assert.deepEqual(await violations(page), [], view);
     await page.locator('dialog.key').waitFor();
     await check('key');
-    await page.fill('#key', mock.keys.admin);
-    await page.keyboard.press('Enter');
-    await page.getByRole('link', { name: 'alice' }).waitFor();
-    await check('cluster');
-    await page.getByRole('link', { name: 'alice' }).click();
+    await signIn(page, mock.keys.rw);
     await page.locator('.changes li[data-revision]').first().waitFor();
     await check('start');
-    await page.goto(`${mock.url}#?q=fence&tenant=alice`);
+    await page.goto(`${mock.url}#?q=fence`);
     await page.locator('.results a').first().waitFor();
     await check('search');
-    await page.goto(`${mock.url}#almanac/${ORIGIN}?tenant=alice`);
-    await page.locator('.tree .title').first().waitFor();
+    await page.goto(`${mock.url}#almanac/${ORIGIN}`);
+    await page.locator('.tree .title').first().waitFor({ state: 'attached' });
     await check('phext');
     await page.getByRole('button', { name: 'History' }).click();
     await page.getByRole('slider').waitFor();
@@ -496,9 +486,8 @@ for (const [colorScheme, width] of /** @type {['light' | 'dark', number][]} */ (
     await page.getByRole('button', { name: 'Save' }).click();
     await page.locator('.conflict .changed').first().waitFor();
     await check('conflict');
-    await page.getByRole('button', { name: 'Help' }).click();
+    await page.keyboard.press('?');
+    await page.locator('dialog.help').waitFor();
     await check('help');
-    // Nothing is wider than the window.
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
   });
 }

@@ -8,7 +8,7 @@ import { compare, numbers } from '../../router/explorer/address.js';
 export const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
   "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-const FILES = new URL('../../router/explorer/', import.meta.url);
+export const FILES = new URL('../../router/explorer/', import.meta.url);
 /** @type {Record<string, string>} */
 const TYPES = {
   html: 'text/html; charset=utf-8',
@@ -157,7 +157,6 @@ export class Mock {
   fault = () => null;
   keys = {
     rw: 'pmb-v1-0123456789abcdef0123456789abcdef',
-    admin: 'pmb-v1-ad314000000000000000000000000000',
   };
   isOpen = false;
 
@@ -285,11 +284,6 @@ export class Mock {
       response.writeHead(401, { 'content-type': 'text/plain' });
       return response.end('Unauthorized');
     }
-    const isAdmin = key === this.keys.admin;
-    if (word === 'admin' && !isAdmin) throw new Problem(403, 'Forbidden: this needs the admin key');
-    if (word !== 'admin' && isAdmin && !query.tenant) {
-      throw new Problem(403, 'Forbidden: with the admin key, name a tenant with ?tenant=ID');
-    }
     const address = decodeURIComponent(rest);
     const json = (/** @type {unknown} */ value) => {
       response.writeHead(200, { 'content-type': 'application/json' });
@@ -302,14 +296,13 @@ export class Mock {
     const allowed = /** @type {Record<string, string>} */ ({
       phexts: 'limit after long',
       list: 'p group limit after long',
-      search: 'q re case in p limit after order',
+      search: 'q re case in p limit after order match prefix',
       watch: 'in p from texts every wait',
       history: 'p limit after',
       read: 'p at',
       write: 'p',
       restore: 'p at',
       batch: '',
-      admin: '',
     })[word];
     if (allowed === undefined) throw new Problem(404, 'Not Found');
     const unknown = Object.keys(query).find(
@@ -318,6 +311,10 @@ export class Mock {
     if (unknown) throw new Problem(400, `unknown parameter "${unknown}"`, { field: unknown });
     const { p = 'main' } = query;
     if (word === 'phexts') return json({ results: this.#phexts(), next: null });
+    if (word === 'list' && !request.headers.accept?.includes('json')) {
+      const paths = this.phexts.get(p)?.order.filter((one) => !numbers(one)) ?? [];
+      return text(paths.map((one) => `${one}\n`).join(''));
+    }
     if (word === 'list') return json(this.#list(p, address, query));
     if (word === 'search') return json(this.#search(query));
     if (word === 'watch') return this.#watch(query, response);
@@ -335,8 +332,7 @@ export class Mock {
         'x-ranch-revision': revision,
       });
     }
-    if (word === 'batch') return json(this.#batch(JSON.parse(body)));
-    return json(admin(address));
+    return json(this.#batch(JSON.parse(body)));
   }
 
   #phexts() {
@@ -537,63 +533,4 @@ export class Mock {
     this.#watchers.add(watcher);
     response.on('close', () => this.#watchers.delete(watcher));
   }
-}
-
-/** @param {string} path */
-function admin(path) {
-  const node = (/** @type {number} */ id, /** @type {string} */ state = 'up') => ({
-    id,
-    name: `node${id}`,
-    addr: `10.0.0.${id}:7000`,
-    pid: 100 + id,
-    state,
-    duty: 'serving',
-    version: '0.3.0',
-  });
-  const shard = (/** @type {number} */ id, /** @type {number | null} */ leader, lag = 0) => ({
-    id,
-    leader,
-    replicas: [1, 2, 3],
-    voters: ['1.1', '2.1', '3.1'],
-    moving: null,
-    term: 4 + id,
-    lag,
-  });
-  if (path === 'cluster') {
-    return {
-      name: 'lower-ranch',
-      status: 'degraded',
-      nodes: [node(1), node(2), node(3, 'down')],
-      meta: shard(0, 1),
-      shards: [shard(1, 1), shard(2, 2), shard(3, 2, 1204), shard(4, 1)],
-      cluster_version: 3,
-      problems: ['node 3 (node3) does not answer', 'a replica of shard 3 is 1204 entries behind'],
-      notes: [],
-    };
-  }
-  const ids = ['alice', 'choir', 'field-office', 'will'];
-  if (path === 'tenants') {
-    return {
-      tenants: ids.map((id, i) => ({
-        tenant_id: id,
-        status: i === 1 ? 'disabled' : 'active',
-        shard: 1 + i,
-        quota_mb: i === 3 ? null : 500,
-        keys: 2,
-      })),
-    };
-  }
-  const [, id = ''] = /^tenants\/([^/]+)\/stats$/.exec(path) ?? [];
-  if (!ids.includes(id)) throw new Problem(404, `no tenant "${id}"`);
-  const i = ids.indexOf(id) + 1;
-  return {
-    tenant_id: id,
-    storage_used_bytes: 3_456_789 * i * i,
-    quota_mb: 500,
-    scrolls: 1204 * i,
-    phexts: 3 * i,
-    api_calls_today: 8_310 * i,
-    last_active: new Date(Date.now() - i * 400_000).toISOString(),
-    shard: i,
-  };
 }

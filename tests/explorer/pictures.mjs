@@ -1,72 +1,60 @@
-// Takes pictures of the main views: `node pictures.mjs [FOLDER]`. The first two are for the README.
+// Takes the pictures for the README from a real ranch: `RANCH_BINARY=FILE node pictures.mjs`.
 
-import { mkdir } from 'node:fs/promises';
-import { launch, ranch } from './browser.mjs';
+import { fileURLToPath } from 'node:url';
+import { launch, newContext, signIn } from './browser.mjs';
+import { Ranch } from './ranch.mjs';
+import { almanac } from './sample.mjs';
+import { VAULT } from './vault.mjs';
 
-const folder = process.argv[2] ?? 'pictures';
-await mkdir(folder, { recursive: true });
-const mock = await ranch();
-mock.isOpen = true;
-const browser = await launch();
+/** Time for which the charts of the console fill, in milliseconds. */
+const LOAD_MS = 40_000;
 
-/** @typedef {import('playwright-core').Page} Page */
-/** @typedef {import('playwright-core').BrowserContextOptions} Options */
+const folder = process.argv[2] ?? fileURLToPath(new URL('../../docs/pictures', import.meta.url));
+const binary = process.env.RANCH_BINARY ?? 'ranch';
+const [ranch, browser] = await Promise.all([Ranch.start(binary, 12), launch()]);
 
 /**
  * @param {string} name
+ * @param {string} key
  * @param {string} hash
- * @param {string} ready what must be visible
- * @param {Options} [options]
- * @param {(page: Page) => Promise<void>} [act]
+ * @param {(page: import('playwright-core').Page) => Promise<unknown>} prepare
  */
-async function picture(name, hash, ready, options = {}, act = async () => {}) {
-  const viewport = { width: 1280, height: 800 };
-  const context = await browser.newContext({ viewport, reducedMotion: 'reduce', ...options });
+async function picture(name, key, hash, prepare) {
+  const context = await newContext(browser, [], { deviceScaleFactor: 1.25 });
   const page = await context.newPage();
-  page.setDefaultTimeout(8000);
-  await page.goto(mock.url + hash);
-  await page.locator(ready).first().waitFor();
-  await act(page);
-  await page.screenshot({ path: `${folder}/${name}.png` });
+  await page.goto(ranch.url + hash);
+  await signIn(page, key);
+  await prepare(page);
+  await page.mouse.click(250, 20);
+  for (const colorScheme of /** @type {const} */ (['light', 'dark'])) {
+    await page.emulateMedia({ colorScheme });
+    await page.screenshot({ path: `${folder}/${name}-${colorScheme}.png` });
+  }
   await context.close();
 }
 
-const origin = '#almanac/1.1.1/1.1.1/1.1.1';
-const titles = '.tree .title';
-const phone = { width: 360, height: 740 };
-for (const colorScheme of /** @type {const} */ (['light', 'dark'])) {
-  await picture(`explorer-${colorScheme}`, origin, titles, { colorScheme, deviceScaleFactor: 1.5 });
+try {
+  await ranch.write('notes', VAULT);
+  await ranch.write('almanac', Object.fromEntries(almanac()));
+  await picture('explorer', ranch.keys.demo, '#notes/Plans/Spring plan.md', async (page) => {
+    for (const name of ['Animals', 'Places']) await page.getByRole('treeitem', { name }).click();
+    await page.getByRole('treeitem', { name: 'Old orchard' }).waitFor();
+    await page.locator('.backlinks').waitFor();
+  });
+  await picture('cubes', ranch.keys.demo, '#almanac', async (page) => {
+    await page.locator('.tree .title').first().waitFor();
+    await page.getByText('No note links here.').waitFor();
+  });
+  await ranch.backUp();
+  await picture('console', ranch.keys.admin, '', async () => {
+    const end = Date.now() + LOAD_MS;
+    while (Date.now() < end) {
+      await ranch.write('log', { 'today/last': String(Date.now()) });
+      await Promise.all(Array.from({ length: 4 }, () => ranch.api('read/Home.md?p=notes')));
+      await new Promise((resolve) => setTimeout(resolve, 40 + 30 * Math.sin(Date.now() / 4000)));
+    }
+  });
+} finally {
+  await browser.close();
+  await ranch.stop();
 }
-await picture('start', '', '.changes [data-revision]');
-await picture('search', '#?q=footbridge', '.results a');
-await picture('million', '#million/5.4.7', titles, { colorScheme: 'dark' });
-await picture('path', '#almanac/notes/todo', '.text pre');
-await picture('phone', origin, titles, { viewport: phone });
-await picture('phone-start', '', '.changes [data-revision]', {
-  viewport: phone,
-  colorScheme: 'dark',
-});
-await picture('4k', origin, titles, { viewport: { width: 3840, height: 2160 } });
-await picture('history', '#almanac/notes/todo', '.text pre', {}, async (page) => {
-  mock.write('almanac', 'notes/todo', 'buy hay and oats\n');
-  await page.getByText('hay and oats').waitFor();
-  await page.getByRole('button', { name: 'History' }).click();
-  await page.getByRole('slider').press('Home');
-  await page.getByText('mend the gate').waitFor();
-});
-await picture('conflict', '#almanac/notes/todo', '.text pre', {}, async (page) => {
-  await page.keyboard.press('e');
-  await page.keyboard.type('call Mara, ');
-  mock.write('almanac', 'notes/todo', 'buy hay and barley\n');
-  await page.keyboard.press('Control+Enter');
-  await page.locator('.conflict .changed').first().waitFor();
-});
-mock.isOpen = false;
-await picture('key', '', 'dialog');
-await picture('cluster', '', 'dialog', {}, async (page) => {
-  await page.fill('#key', mock.keys.admin);
-  await page.keyboard.press('Enter');
-  await page.getByText('33,240').waitFor();
-});
-await browser.close();
-await mock.stop();

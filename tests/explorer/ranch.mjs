@@ -1,12 +1,13 @@
 // Starts a real ranch for the tests: three nodes and a router on this machine.
 
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
 
 const START_MS_MAX = 120_000;
 
@@ -18,6 +19,15 @@ async function port() {
   server.close();
   await once(server, 'close');
   return address && typeof address === 'object' ? address.port : 0;
+}
+
+/** @param {() => Promise<boolean>} condition */
+export async function until(condition) {
+  const deadline = Date.now() + START_MS_MAX;
+  while (!(await condition())) {
+    if (Date.now() > deadline) throw new Error(`timed out: ${condition}`);
+    await new Promise((resolve) => setTimeout(resolve, 100));
+  }
 }
 
 export class Ranch {
@@ -39,8 +49,9 @@ export class Ranch {
 
   /**
    * @param {string} binary
+   * @param {number} [shards]
    */
-  static async start(binary) {
+  static async start(binary, shards = 1) {
     const folder = await mkdtemp(join(tmpdir(), 'explorer-'));
     const listen = await port();
     const nodes = [];
@@ -52,7 +63,7 @@ export class Ranch {
     }
     const config = join(folder, 'ranch.toml');
     const router = `[router]\nlisten = "127.0.0.1:${listen}"\n`;
-    await writeFile(config, `[cluster]\nshards = 1\n${router}${nodes.join('')}`);
+    await writeFile(config, `[cluster]\nshards = ${shards}\n${router}${nodes.join('')}`);
     const child = spawn(binary, ['up', '--config', config, '--data-dir', folder], {
       stdio: ['ignore', 'pipe', 'ignore'],
     });
@@ -96,11 +107,37 @@ export class Ranch {
     return text;
   }
 
-  /** Kills the node that leads the only shard. */
+  /**
+   * @param {string} p
+   * @param {Record<string, string>} texts by address
+   */
+  async write(p, texts) {
+    const ops = Object.entries(texts).map(([c, text]) => ({ op: 'write', p, c, text }));
+    await this.api('batch', { method: 'POST', body: JSON.stringify({ ops }) });
+  }
+
+  /** Waits until all nodes are up, and kills the one that leads the first shard. */
   async killLeader() {
-    const { nodes, shards } = JSON.parse(await this.api('admin/cluster'));
-    const leader = nodes.find((/** @type {{ id: number }} */ node) => node.id === shards[0].leader);
-    process.kill(leader.pid, 'SIGKILL');
-    return leader.id;
+    await until(async () => JSON.parse(await this.api('admin/cluster')).status === 'ok');
+    const { shards } = JSON.parse(await this.api('admin/cluster'));
+    await this.kill(shards[0].leader);
+  }
+
+  /**
+   * Sends a signal to a node, and returns its process id.
+   * @param {number} id
+   */
+  async kill(id, signal = 'SIGKILL') {
+    const { nodes } = JSON.parse(await this.api('admin/cluster'));
+    const { pid } = nodes.find((/** @type {{ id: number }} */ node) => node.id === id);
+    process.kill(pid, signal);
+    return pid;
+  }
+
+  async backUp() {
+    const env = { RANCH_URL: this.url, RANCH_ADMIN_KEY: this.keys.admin };
+    await promisify(execFile)(this.#process.spawnfile, ['backup', join(this.#folder, 'backups')], {
+      env,
+    });
   }
 }

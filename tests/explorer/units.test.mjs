@@ -4,12 +4,15 @@ import assert from 'node:assert/strict';
 import { readdir, stat } from 'node:fs/promises';
 import { test } from 'node:test';
 import { ancestors, compare, coordinate, links, numbers } from '../../router/explorer/address.js';
+import { p99, Traffic } from '../../router/explorer/charts.js';
 import { changes, merge } from '../../router/explorer/diff.js';
+import { pieces } from '../../router/explorer/markdown.js';
+import { Names } from '../../router/explorer/names.js';
 import { format, parse } from '../../router/explorer/route.js';
 import { events } from '../../router/explorer/watch.js';
 
 const FILES = new URL('../../router/explorer/', import.meta.url);
-const BYTES_MAX = 150_000;
+const BYTES_MAX = 250_000;
 
 test('all files together stay small', async () => {
   const names = await readdir(FILES);
@@ -146,4 +149,81 @@ test('events are found wherever the stream is cut', async () => {
       { name: 'message', data: '2', id: '7' },
     ]);
   }
+});
+
+test('links lead to the nearest note of their name', async () => {
+  const paths = [
+    'Hay.md',
+    'a/Hay.md',
+    'a/b/Mill.md',
+    'c/Mill.md',
+    'c/d/Süd.md',
+    'c/v1.2.md',
+    'todo',
+  ];
+  const names = new Names({ request: async () => new Response(paths.join('\n')) }, 'notes');
+  await names.load();
+  for (const [target, from, address, exists] of /** @type {const} */ ([
+    ['Hay', 'a/x.md', 'a/Hay.md', true],
+    ['hay', 'c/x.md', 'Hay.md', true],
+    ['/Hay.md', 'a/x.md', 'Hay.md', true],
+    ['Mill', 'x.md', 'c/Mill.md', true],
+    ['Mill', 'a/b/c/x.md', 'a/b/Mill.md', true],
+    ['b/Mill', 'c/x.md', 'a/b/Mill.md', true],
+    ['../Mill.md', 'c/d/x.md', 'c/Mill.md', true],
+    ['Su\u0308d', 'x.md', 'c/d/Süd.md', true],
+    ['v1.2', 'x.md', 'c/v1.2.md', true],
+    ['todo', '1.1.1/1.1.1/1.1.1', 'todo', true],
+    ['', 'a/x.md', 'a/x.md', true],
+    ['1.1.1;1.1.1;1.1.2', 'x.md', '1.1.1/1.1.1/1.1.2', true],
+    ['./Mill.md', 'a/x.md', 'a/Mill.md', false],
+    ['Barn', 'a/x.md', 'a/Barn.md', false],
+    ['e/Barn', 'a/x.md', 'e/Barn.md', false],
+  ])) {
+    assert.deepEqual(names.resolve(target, from), { address, exists }, target);
+  }
+});
+
+test('the pieces of a long note cover it, and keep code blocks apart from prose', () => {
+  const code = `\`\`\`\n${'# code\n\n'.repeat(20_000)}\`\`\`\n`;
+  for (const text of [`${'prose\n\n'.repeat(9000)}${code}\nend`, `x${'😀'.repeat(70_000)}`]) {
+    let done = 0;
+    for (const piece of pieces(text)) {
+      assert.equal(piece.text.slice(done - piece.start), text.slice(done, piece.end));
+      assert.ok(piece.text.isWellFormed() && piece.text.length < 61_000);
+      assert.doesNotMatch(piece.text.split('```')[0] ?? '', /# code/);
+      done = piece.end;
+    }
+    assert.equal(done, text.length);
+  }
+});
+
+test('rates add up the routers behind one address, and keep peaks', () => {
+  assert.equal(p99([0.01, 0.02], [0, 100, 0])?.toFixed(1), '19.9');
+  assert.equal(p99([0.01], [0, 0]), null);
+  const traffic = new Traffic();
+  /** @type {(router: number, seconds: number, total: number) => void} */
+  const add = (router, seconds, total) => {
+    const errors = { client_errors: 0, server_errors: 0 };
+    const requests = {
+      router,
+      uptime_s: seconds,
+      total,
+      bounds_s: [1],
+      counts: [total, 0],
+      ...errors,
+    };
+    traffic.add(/** @type {any} */ ({ requests, resources: {} }), seconds * 1000);
+  };
+  add(1, 0, 9000);
+  add(2, 2, 0);
+  add(1, 4, 9400);
+  add(2, 6, 40);
+  assert.deepEqual(
+    traffic.points.map((point) => point.requests),
+    [100, 110],
+  );
+  for (let i = 0; i < 2000; i += 1) add(1, 8 + 2 * i, i < 500 ? 9400 : 19_400);
+  assert.deepEqual([traffic.points.length, traffic.points[0]?.time], [600, 4000]);
+  assert.equal(Math.max(...traffic.points.map((point) => point.requests)), 5000);
 });

@@ -42,11 +42,13 @@ macro_rules! files {
 
 static FILES: &[File] = files! {
     HTML: "index.html";
-    STYLE: "style.css";
+    STYLE: "console.css" "cubes.css" "phext.css" "style.css";
     IMAGE: "icon.svg";
-    SCRIPT: "address.js" "client.js" "cluster.js" "contents.js" "cubes.js" "dialogs.js" "diff.js"
-        "dom.js" "editor.js" "main.js" "phext.js" "position.js" "reader.js" "route.js" "search.js"
-        "start.js" "tree.js" "watch.js";
+    SCRIPT: "address.js" "backlinks.js" "charts.js" "client.js" "cluster.js" "contents.js"
+        "cubes.js" "dialogs.js" "diff.js" "dom.js" "editor.js" "files.js" "main.js" "markdown.js"
+        "menu.js" "names.js" "overview.js" "panes.js" "phext.js" "position.js" "reader.js"
+        "route.js" "search.js" "session.js" "shards.js" "start.js" "tenant.js" "tenants.js"
+        "text.js" "tree.js" "upload.js" "watch.js";
 };
 
 impl File {

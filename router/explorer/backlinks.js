@@ -1,0 +1,77 @@
+// The notes that link to a scroll. A search finds links with its name, and the page keeps those
+// that lead to this scroll and not to another of the same name.
+
+import {coordinate, folderOf, titleOf} from './address.js';
+import {Refusal} from './client.js';
+import {failed, h} from './dom.js';
+import {splitTarget} from './names.js';
+
+const PAGES_MAX = 5;
+
+/** @param {string} text */
+const quote = text => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
+
+/**
+ * A regular expression for the beginning of links to an address, up to the end of their path.
+ * @param {string} address
+ */
+export function linkPattern(address) {
+	if (coordinate(address)) return `\\b${quote(address).replaceAll('/', '[/;]')}\\b`;
+	const words = titleOf(address).split(' ');
+	const name = words.map(word => {
+		const encoded = encodeURIComponent(word);
+		return encoded === word || address.length > 100
+			? quote(word)
+			: `(?:${quote(word)}|${quote(encoded)})`;
+	});
+	const opening = '(?:\\[\\[|\\]\\(<?|\\]: <?)(?:[^\\]\\[)\\n]*/)?';
+	const folder = folderOf(address);
+	const start = folder ? `(?:${opening}|${quote(folder)})` : opening;
+	return `${start}${name.join('(?: |%20)')}(?:\\.md)?(?:[\\]|#\\\\)>,;]|\\.?\\s|\\.?$)`;
+}
+
+/** @param {App} app @param {string} p @param {string} address @returns {Promise<HTMLElement>} */
+export async function backlinks(app, p, address) {
+	const names = app.names(p);
+	const leadsHere = (/** @type {string} */ match, /** @type {string} */ from) => {
+		const [, opening, target = ''] =
+			/^(\[\[|\]\(<?|\]: <?)?(.*?)([\]|#\\)>,;]|\.?\s|\.)?$/s.exec(match) ?? [];
+		if (!opening) return Boolean(coordinate(address)) || target === address;
+		// A wiki link may go on after a space: [[Hay store]] is no link to Hay.
+		if (opening === '[[' && !/[\]|#\\]$/.test(match)) return false;
+		return names.resolve(splitTarget(target, opening === '[[').path, from).address === address;
+	};
+	const list = h('ul', {class: 'backlinks'});
+	try {
+		if (!coordinate(address)) await names.load();
+		const params = {p, re: linkPattern(address), order: 'coordinate', limit: 100, after: ''};
+		for (let page = 0; page < PAGES_MAX && params.after !== null; page += 1) {
+			/** @type {{ results: Result[], next: string }} */
+			const {results, next} = await app.client.json('search', {params});
+			params.after = next;
+			for (const {coordinate: from, parts} of results) {
+				const matches = parts.filter((_, i) => i % 2);
+				if (from === address || !matches.some(m => leadsHere(m, from))) continue;
+				const link = h('a', {href: app.href(p, from), title: from, dir: 'auto'}, titleOf(from));
+				list.append(h('li', {}, link, h('p', {dir: 'auto'}, readable(parts))));
+			}
+		}
+		if (params.after) list.append(h('li', {}, 'There may be more.'));
+	} catch (error) {
+		if (!(error instanceof Refusal)) return list;
+		const element = failed(error, async () =>
+			element.replaceWith(await backlinks(app, p, address))
+		);
+		return element;
+	}
+	return list.firstChild ? list : h('p', {class: 'hint'}, 'No note links here.');
+}
+
+/** The line with the first link, without most of the markup. @param {string[]} parts */
+function readable([before = '', ...rest]) {
+	const line = `${before
+		.split('\n')
+		.at(-1)
+		?.replace(/^.+ (?=.{24})/, '… ')}${rest.join('')}`;
+	return line.replace(/\[\[(?:[^\]|]*\|)?|\]\]|\]\([^)]*\)|[[*`>|]|\n.*/gs, '');
+}

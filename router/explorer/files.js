@@ -1,0 +1,324 @@
+// What the user does with notes and folders: create, rename, move, delete, and bring back.
+
+import {coordinate, encode, folderOf, nameOf, numbers, titleOf} from './address.js';
+import {Refusal} from './client.js';
+import {ask} from './dialogs.js';
+import {button, bytes, count, h, note, plural, replace, time} from './dom.js';
+import {menu} from './menu.js';
+import {withEnding} from './names.js';
+import {choose} from './upload.js';
+
+const DELETED_PAGE = 200;
+const AGES = {'10m': '10 minutes ago', '1h': '1 hour ago', '1d': '1 day ago', '7d': '1 week ago'};
+
+/** @param {string} address '' is the whole phext */
+const isFolder = address =>
+	!address || address.endsWith('/') || (numbers(address)?.length ?? 9) < 9;
+/** @param {string} folder */
+const asFolder = folder => `${folder.trim()}/`.replace(/\/+/g, '/').replace(/^\//, '');
+
+/**
+ * @param {PlannedChange[]} changes the first ones
+ * @param {number} total
+ * @param {Record<string, string>} words for each kind of change
+ */
+function preview(changes, total, words) {
+	const rows = changes.map(({c, change}) =>
+		h('li', {}, h('bdi', {}, c), h('span', {class: `tag ${change}`}, words[change]))
+	);
+	const rest = total > rows.length && h('li', {}, `and ${count(total - rows.length)} more`);
+	return h('ul', {class: 'rows', tabindex: 0, 'aria-label': 'Preview'}, ...rows, rest);
+}
+
+export class Files {
+	#app;
+	#p;
+
+	/** @param {App} app @param {string} p */
+	constructor(app, p) {
+		this.#app = app;
+		this.#p = p;
+	}
+
+	/**
+	 * @param {string} address of a scroll or a folder
+	 * @returns {MenuItem[]}
+	 */
+	items(address) {
+		const hasPaths = isFolder(address) && !numbers(address);
+		const kind = address ? 'folder' : 'phext';
+		return [
+			hasPaths && ['New note', () => this.create(address), 'n'],
+			hasPaths && ['Upload files', () => choose(this.#app, this.#p, address, false)],
+			hasPaths && ['Upload a folder', () => choose(this.#app, this.#p, address, true)],
+			!!address && !numbers(address) && ['Rename', () => this.rename(address), 'F2'],
+			!!address && ['Move', () => this.move(address), 'm'],
+			isFolder(address) && ['Deleted notes', () => this.deleted(address)],
+			isFolder(address) && [`Put this ${kind} back to…`, () => this.putBack(address)],
+			[address ? 'Delete' : 'Delete this phext', () => this.delete(address), address && 'Del']
+		];
+	}
+
+	/** @param {Element} anchor @param {string} address */
+	menu(anchor, address) {
+		menu(anchor, address || this.#p, this.items(address));
+	}
+
+	/** @param {string} key @param {string} address */
+	key(key, address) {
+		if (key === 'F2' && !numbers(address)) this.rename(address);
+		else if (key === 'm' || key === 'F2') this.move(address);
+		else if (key === 'Delete') this.delete(address);
+		else if (key === 'n')
+			this.create(numbers(address) ? '' : isFolder(address) ? address : folderOf(address));
+		else return false;
+		return true;
+	}
+
+	/**
+	 * Runs an operation on many scrolls to its end.
+	 * @param {string} method
+	 * @param {string} path
+	 * @param {Record<string, any>} params
+	 * @param {Progress} [progress] without it, nothing is changed
+	 */
+	async #range(method, path, params, progress) {
+		const {client} = this.#app;
+		const all = {p: this.#p, ...params, [progress ? 'progress' : 'dry_run']: true};
+		const options = client.once({params: all});
+		for (;;) {
+			const result = await client.act(method, path, options);
+			if (result.done || !progress) return result;
+			progress(`${count(result.scrolls)} of ${plural(result.total, 'note')} …`);
+		}
+	}
+
+	/**
+	 * The path of an operation on all that is in a folder.
+	 * @param {string} verb
+	 * @param {string} folder
+	 */
+	#below(verb, folder) {
+		if (!folder.includes('*')) return `${verb}/${encode(folder) || '*'}`;
+		throw new Refusal(
+			400,
+			'A * in the name would also match other folders. Rename the folder first.'
+		);
+	}
+
+	/** @param {string} folder */
+	create(folder) {
+		const hint = 'A name such as Ideas or Plans/Spring, or a coordinate.';
+		ask({
+			title: folder ? `New note in ${folder}` : 'New note',
+			fields: [{name: 'name', label: 'Name', required: true, hint}],
+			action: 'Create',
+			run: async ({name = ''}) => {
+				const address = coordinate(name) ? name : withEnding(folder + name.replace(/^\/+/, ''));
+				const options = {params: {p: this.#p}};
+				try {
+					await (await this.#app.client.request(`read/${encode(address)}`, options)).body?.cancel();
+				} catch (error) {
+					if (!(error instanceof Refusal) || error.status !== 404) throw error;
+					return () => this.#app.write(this.#p, address);
+				}
+				throw new Refusal(409, `${address} already exists.`);
+			}
+		});
+	}
+
+	/** @param {string} from */
+	rename(from) {
+		const ending = isFolder(from) ? '/' : nameOf(from).slice(titleOf(from).length);
+		const field = {
+			name: 'to',
+			label: 'Name',
+			value: isFolder(from) ? nameOf(from) : titleOf(from),
+			required: true
+		};
+		this.#move('Rename', from, field, name => {
+			const path = folderOf(from) + name.replace(/^\/+|\/+$/g, '');
+			return path.endsWith(ending) ? path : path + ending;
+		});
+	}
+
+	/** @param {string} from */
+	move(from) {
+		if (numbers(from)) {
+			const field = {name: 'to', label: 'Coordinate or path', value: from, required: true};
+			return this.#move('Move', from, field, to => to);
+		}
+		const hint = 'An existing or a new folder. Leave it empty for the top.';
+		const field = {
+			name: 'to',
+			label: 'Folder',
+			value: folderOf(from),
+			hint,
+			suggestions: this.#app.names(this.#p).folders()
+		};
+		this.#move('Move', from, field, folder => asFolder(folder) + from.slice(folderOf(from).length));
+	}
+
+	/**
+	 * @param {string} action
+	 * @param {string} from
+	 * @param {Field} field
+	 * @param {(typed: string) => string} target
+	 */
+	#move(action, from, field, target) {
+		if (this.#hasDraft(from)) return;
+		ask({
+			title: `${action} ${from}`,
+			text: 'The history moves along. Links in other notes stay as they are.',
+			fields: [field],
+			action,
+			run: async ({to: typed = ''}, progress) => {
+				const to = target(typed);
+				if (to === from) return;
+				const {scrolls} = await this.#range('POST', 'move', {from, to}, progress);
+				this.#app.say(`Moved ${scrolls === 1 ? from : plural(scrolls, 'note')} to ${to}`);
+				return () => this.#app.moved(this.#p, from, to);
+			}
+		});
+	}
+
+	/** @param {string} address */
+	#hasDraft(address) {
+		const has = this.#app
+			.unsaved()
+			.some(({draft}) => draft.p === this.#p && draft.address.startsWith(address));
+		if (has) this.#app.say('Save or discard your changes first.');
+		return has;
+	}
+
+	/** @param {string} address */
+	delete(address) {
+		if (this.#hasDraft(address)) return;
+		const {client, say} = this.#app;
+		const params = {p: this.#p};
+		ask({
+			title: `Delete ${address || this.#p}`,
+			text: 'You can bring it back from the deleted notes as long as the history keeps it.',
+			// The history may be too short for a whole phext.
+			confirm: address ? '' : this.#p,
+			action: 'Delete',
+			isDangerous: true,
+			preview: async () => {
+				if (!isFolder(address)) return null;
+				const {changes, total} = await this.#range('DELETE', this.#below('delete', address), {
+					recursive: true
+				});
+				return preview(changes, total, {deleted: 'deleted'});
+			},
+			run: async (_, progress) => {
+				if (isFolder(address)) {
+					const {scrolls} = await this.#range(
+						'DELETE',
+						this.#below('delete', address),
+						{recursive: true},
+						progress
+					);
+					return say(`Deleted ${plural(scrolls, 'note')}.`);
+				}
+				const {revision} = await client.act('DELETE', `delete/${encode(address)}`, {params});
+				const undo = () =>
+					this.#restore(address, revision - 1).then(say, error => say(error.message));
+				say(`Deleted ${address}.`, button('Undo', undo));
+			}
+		});
+	}
+
+	/**
+	 * Brings a deleted scroll back, unless another one has its address by now.
+	 * @param {string} address
+	 * @param {number} at
+	 */
+	async #restore(address, at) {
+		const options = {params: {p: this.#p, at}, headers: {'If-None-Match': '*'}};
+		await this.#app.client.act('POST', `restore/${encode(address)}`, options);
+		return `Restored ${address}.`;
+	}
+
+	/** @param {string} folder */
+	deleted(folder) {
+		const list = h('ul', {class: 'rows'});
+		/** @type {(after: string, more?: HTMLElement) => Promise<void>} */
+		const load = async (after, more) => {
+			const params = {p: this.#p, deleted: true, limit: DELETED_PAGE, after};
+			const {results, next} = await this.#app.client.json(`list/${encode(folder)}`, {params});
+			more?.parentElement?.remove();
+			for (const {coordinate: address, size, revision, modified} of results) {
+				const status = h('span', {role: 'status'}, `${bytes(size)}, deleted `, time(modified));
+				const click = async () => {
+					replace(status, await this.#restore(address, revision).catch(error => error.message));
+				};
+				const href = this.#app.href(this.#p, address, {at: String(revision)});
+				const link = h(
+					'a',
+					{href, dir: 'auto', click: () => list.closest('dialog')?.close()},
+					address
+				);
+				list.append(
+					h('li', {}, link, status, button('Restore', click, {'aria-label': `Restore ${address}`}))
+				);
+			}
+			const another = button('More', () =>
+				load(next, another).catch(error => replace(another, error.message))
+			);
+			if (next) list.append(h('li', {}, another));
+		};
+		ask({
+			title: `Deleted notes in ${folder || this.#p}`,
+			preview: async () => {
+				await load('');
+				return list.firstChild ? list : note('The history has no deleted notes here.');
+			}
+		});
+	}
+
+	/** @param {string} folder */
+	putBack(folder) {
+		const words = {created: 'comes back', replaced: 'gets its old text', deleted: 'is deleted'};
+		/** The moment of the preview. An age would mean a later one when the user confirms. */
+		let at = '';
+		const path = () => this.#below('restore', folder);
+		ask({
+			title: `Put ${folder || this.#p} back to…`,
+			text: 'The result is a new change, which you can undo in the same way.',
+			fields: [
+				{
+					name: 'at',
+					label: 'Time',
+					value: '10m',
+					required: true,
+					suggestions: AGES,
+					hint: 'An age such as 90s, 10m, 2h or 3d, a local time such as 2030-01-31 14:00, or a revision.'
+				}
+			],
+			action: 'Put back',
+			preview: async ({at: typed = ''}, isCurrent) => {
+				const local = new Date(
+					typed.replace(' ', 'T') + (/^[\d-]{10}$/.test(typed) ? 'T00:00' : '')
+				);
+				const moment = /^\d{4}-/.test(typed) && local.getTime() ? local.toISOString() : typed;
+				const params = {p: this.#p, at: moment, limit: 1};
+				const listing = await this.#app.client.request(`list/${encode(folder)}`, {params});
+				const revision = listing.headers.get('x-ranch-revision') ?? moment;
+				const {changes, total, ...counts} = await this.#range('POST', path(), {
+					recursive: true,
+					at: revision
+				});
+				if (isCurrent()) at = revision;
+				if (!total) throw new Refusal(400, 'Nothing has changed here since then.');
+				const summary = `${count(counts.created)} to bring back, ${count(counts.replaced)} to revert, ${count(counts.deleted)} to delete`;
+				return h('div', {}, h('p', {}, summary), preview(changes, total, words));
+			},
+			run: async (_, progress) => {
+				const result = await this.#range('POST', path(), {recursive: true, at}, progress);
+				this.#app.say(
+					`Put ${plural(result.scrolls, 'note')} back. Revision ${result.undo_at} has the state before.`
+				);
+			}
+		});
+	}
+}

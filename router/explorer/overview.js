@@ -1,0 +1,317 @@
+// The first tab of the console: whether the cluster is well, and what to do if it is not.
+
+import {chart, rounded} from './charts.js';
+import {ask} from './dialogs.js';
+import {button, bytes, count, h, plural, sentence, span, table} from './dom.js';
+
+/** The same limits as in deploy/ranch-alerts.yml, in seconds. */
+const [BACKUP_AGE_MAX, CERTIFICATE_LEFT_MIN] = [36 * 3600, 14 * 86_400];
+
+/** Remedies for the problems that do not name one. @type {[RegExp, string][]} */
+const REMEDIES = [
+	[
+		/does not answer/,
+		'Start the node, or repair its network; `ranch doctor` on its machine finds the cause. If the machine is lost, add another and run `ranch node remove`.'
+	],
+	[
+		/no leader|is not served/,
+		'Start the nodes that do not answer. If a majority of them is lost, see `ranch recover`.'
+	],
+	[/is full/, 'Free space on that disk, delete scrolls, or add a node.'],
+	[
+		/behind|catching up/,
+		'This ends by itself while the node runs. Otherwise check it with `ranch doctor`.'
+	],
+	[/waits for/, 'Another node uses the same name or address. Change one of them in `ranch.toml`.'],
+	[
+		/differs from the majority/,
+		'Ranch replaces the replica. Check the disk and memory of its machine.'
+	],
+	[/are not used/, 'Correct the files of the certificate. The process reads them again by itself.']
+];
+
+/** @param {string} text with commands between backticks */
+const withCode = text => text.split('`').map((part, i) => (i % 2 ? h('code', {}, part) : part));
+
+/**
+ * The problems, with those that differ only in their shard as one.
+ * @param {string[]} problems
+ * @returns {Finding[]}
+ */
+export function diagnose(problems) {
+	/** @type {Map<string, string[]>} */
+	const kinds = new Map();
+	for (const problem of problems) {
+		const kind = problem.replace(/shard \d+|the meta group|\d+ (entries|s\b)/g, '');
+		kinds.set(kind, [...(kinds.get(kind) ?? []), problem]);
+	}
+	return [...kinds.values()].map(([first = '', ...others]) => {
+		const [, what = first, own] =
+			/^(.+)[;:] ((?:check|see|begin|replace|create|run|upgrade) .+)$/.exec(first) ?? [];
+		const more = others.length ? `; the same for ${plural(others.length, 'more shard')}` : '';
+		const remedy = own ? sentence(own) : REMEDIES.find(([pattern]) => pattern.test(first))?.[1];
+		return [
+			sentence(what + more),
+			remedy ?? 'Run `ranch status`, and `ranch doctor` on the machine concerned.'
+		];
+	});
+}
+
+/**
+ * What does not disturb the service yet.
+ * @param {Overview} status
+ * @returns {Finding[]}
+ */
+function warnings({cluster: {backup, nodes, notes}, resources}) {
+	const run = 'Run `ranch backup DIRECTORY` regularly, for example with the timer in deploy/.';
+	const age = backup?.age_s ?? 0;
+	const all = [
+		backup?.age_s === null && ['No backup has been stored.', run],
+		age > BACKUP_AGE_MAX && [`The last backup is ${span(age)} old.`, run],
+		backup?.failure && [
+			sentence(`the last backup failed: ${backup.failure}`),
+			'Correct this, and run `ranch backup` again.'
+		],
+		backup?.damaged_chunks && [
+			'Stored backups are damaged.',
+			'Check their disk, and take a backup into another directory.'
+		],
+		...nodes.map(({id, name}) => {
+			const {disk_free_bytes: free = 0, disk_reserve_bytes: reserve = 0} = resources[id] ?? {};
+			return (
+				free > reserve &&
+				free < 2 * reserve && [
+					`The disk of ${name} is nearly full.`,
+					'Free space on it, or add a node.'
+				]
+			);
+		}),
+		...notes.map(text => [sentence(text)])
+	];
+	return /** @type {Finding[]} */ (all.filter(Boolean));
+}
+
+/** @param {string} title @param {...Child} children */
+export const card = (title, ...children) =>
+	h('section', {class: 'card'}, h('h2', {}, title), ...children);
+
+/** @param {number} part from 0 to 1 @param {string} text @param {boolean} [isLimit] */
+export const meter = (part, text, isLimit) =>
+	h(
+		'span',
+		{class: 'gauge'},
+		h('span', {
+			class: isLimit && part > 0.9 && 'high',
+			'--part': Math.min(1, part || 0).toFixed(3)
+		}),
+		text
+	);
+
+/** @param {string} name @param {string} value @param {string} detail @param {boolean} [isBad] */
+export const figure = (name, value, detail, isBad) =>
+	h(
+		'section',
+		{class: 'card figure'},
+		h('h2', {}, name),
+		h('b', {class: isBad && 'bad'}, value),
+		h('small', {}, detail)
+	);
+
+/** @param {number | null} seconds */
+const left = seconds => (seconds === null ? '' : `, about ${span(seconds)} left`);
+
+/** @param {any} move of a tenant */
+export function moveProgress({
+	tenant,
+	from,
+	to,
+	phase,
+	copied_bytes: copied,
+	total_bytes: total,
+	remaining_s: rest,
+	error
+}) {
+	const text = `Tenant ${tenant} moves from shard ${from} to ${to}: ${phase.replace('_', ' ')}, ${bytes(copied)} of ${bytes(total)}`;
+	return meter(copied / total, `${text}${left(rest)}${error ? `; ${error}` : ''}`);
+}
+
+/** @param {Overview['cluster']} cluster */
+function progress({
+	moves,
+	growth,
+	tenant_moves: tenants = [],
+	nodes,
+	cluster_version: version,
+	next_version: next
+}) {
+	/** @type {Map<string, number>} */
+	const builds = new Map();
+	for (const node of nodes) {
+		const build = node.version + (node.commit ? `+${node.commit}` : '');
+		builds.set(build, (builds.get(build) ?? 0) + 1);
+	}
+	const mixed = [...builds].map(([build, n]) => `${plural(n, 'node')} on ${build}`).join(', ');
+	const all = [
+		builds.size > 1 && h('span', {}, `Upgrade: ${mixed}.`),
+		next &&
+			h('span', {}, `Upgrade: the cluster version is ${version}, and all nodes support ${next}.`),
+		moves &&
+			meter(
+				moves.placed / moves.wanted,
+				`Replicas: ${moves.running} moving, ${moves.waiting} waiting, ${bytes(moves.bytes_left)} to copy${left(moves.eta_s)}`
+			),
+		growth &&
+			meter(
+				growth.tenants_moved / (growth.tenants_moved + growth.tenants_left),
+				`From ${growth.from_shards} to ${growth.to_shards} shards: ${plural(growth.tenants_left, 'tenant')} to move${left(growth.remaining_s)}`
+			),
+		...tenants.slice(0, 20).map(moveProgress)
+	].filter(Boolean);
+	const element = card(
+		'In progress',
+		h('ul', {class: 'progress'}, ...all.map(one => h('li', {}, one)))
+	);
+	element.hidden = !all.length;
+	return element;
+}
+
+/** @param {ClusterView} view @param {ClusterNode} node */
+function drainButton(view, {id, name, duty}) {
+	const verb = duty === 'draining' ? 'Undrain' : 'Drain';
+	const text = {
+		Drain:
+			'Other nodes take over the shards that it leads. It keeps its replicas, and you can then stop it without failed requests.',
+		Undrain: 'The node may lead shards again.'
+	}[verb];
+	const run = async () => {
+		const {leads} = await view.client.act(
+			'POST',
+			`admin/cluster/nodes/${id}/${verb.toLowerCase()}`,
+			{isRepeatable: true}
+		);
+		view.say(
+			verb === 'Undrain'
+				? `${name} may lead again.`
+				: leads
+					? `${name} still leads ${plural(leads, 'group')}.`
+					: `${name} is drained.`
+		);
+		await view.refresh();
+	};
+	const click = () => ask({title: `${verb} ${name}`, text, action: verb, run});
+	return button(verb, click, {
+		'aria-label': `${verb} ${name}`,
+		'data-key': `drain ${id}`,
+		disabled: !/serving|draining/.test(duty)
+	});
+}
+
+/** @param {ClusterView} view @param {Traffic} traffic */
+function nodeTable(view, traffic) {
+	const {cluster, resources} = view.status;
+	const rows = cluster.nodes.map(node => {
+		const own = resources[node.id];
+		const shards = cluster.shards.filter(shard => shard.replicas.includes(node.id));
+		const backlogs = shards.flatMap(shard => shard.backlog).filter(one => one.node === node.id);
+		const load = traffic.cpu.get(String(node.id))?.load ?? null;
+		const state = node.state === 'up' && node.duty !== 'serving' ? node.duty : node.state;
+		return [
+			h('span', {}, node.name, h('small', {}, `${node.addr}, ${node.version}`)),
+			h('span', {class: `tag ${state}`}, state),
+			own &&
+				meter(
+					own.data_bytes / (own.data_bytes + own.disk_free_bytes),
+					`${bytes(own.data_bytes)}, ${bytes(own.disk_free_bytes ?? 0)} free`,
+					true
+				),
+			own && bytes(own.memory_bytes),
+			own && load !== null ? `${Math.round(100 * load)} %` : null,
+			own && count(backlogs.reduce((sum, one) => sum + one.entries, 0)),
+			`${shards.filter(shard => shard.leader === node.id).length} of ${shards.length}`,
+			own && span(own.uptime_s),
+			drainButton(view, node)
+		];
+	});
+	return table(
+		'Nodes',
+		['Node', 'State', 'Disk', '#Memory', '#CPU', '#Backlog', '#Leads', '#Uptime', '#Action'],
+		rows
+	);
+}
+
+/** @param {ClusterView} view @param {Traffic} traffic */
+export function overview(view, traffic) {
+	const {status, cluster, tenants, certificates} = view.status;
+	const {nodes, shards, backup} = cluster;
+	const up = nodes.filter(node => node.state === 'up').length;
+	const served = shards.filter(shard => shard.leader).length;
+	const [problems, others] = [diagnose(cluster.problems), warnings(view.status)];
+	const verdict = {
+		ok: 'The cluster is healthy',
+		degraded: 'All tenants are served, but the cluster needs attention',
+		down: `${count(shards.length - served)} of ${plural(shards.length, 'shard')} cannot serve requests`
+	}[/** @type {'ok'} */ (status)];
+	const finding =
+		(/** @type {string} */ kind) =>
+		(/** @type {Finding} */ [problem, remedy]) =>
+			h(
+				'li',
+				{class: kind},
+				h('b', {}, ...withCode(problem)),
+				remedy && h('p', {}, ...withCode(remedy))
+			);
+	const health = card(
+		verdict,
+		h(
+			'ul',
+			{class: 'findings'},
+			...problems.map(finding('problem')),
+			...others.map(finding('warning'))
+		)
+	);
+	health.classList.add('verdict', status);
+	const [first] = certificates.toSorted((a, b) => a.expires_in_s - b.expires_in_s);
+	const owner = nodes.find(node => node.id === first?.node)?.name ?? 'this router';
+	const expiry = !first ? 'No TLS' : first.expires_in_s > 0 ? span(first.expires_in_s) : 'Expired';
+	const age = backup?.age_s ?? null;
+	const {points} = traffic;
+	return [
+		health,
+		progress(cluster),
+		h(
+			'div',
+			{class: 'row'},
+			figure('Nodes', `${up} of ${nodes.length}`, 'are up', up < nodes.length),
+			figure('Shards', `${served} of ${shards.length}`, 'have a leader', served < shards.length),
+			figure('Tenants', count(tenants), `cluster version ${cluster.cluster_version}`),
+			figure(
+				'Last backup',
+				age === null ? 'None' : `${span(age)} ago`,
+				backup?.failure
+					? 'the last run failed'
+					: (backup?.stored_at?.slice(0, 16).replace('T', ' ').concat(' UTC') ?? ''),
+				Number(age) > BACKUP_AGE_MAX || !!backup?.failure
+			),
+			figure(
+				'Certificates',
+				expiry,
+				first ? `first to expire: ${first.kind} of ${owner}` : '',
+				first && first.expires_in_s < CERTIFICATE_LEFT_MIN
+			)
+		),
+		h(
+			'div',
+			{class: 'row charts'},
+			chart('Requests', 'per s', points, 'requests', 'at this address'),
+			chart(
+				'Errors',
+				'per s',
+				points,
+				'errors',
+				`5xx; ${rounded(points.at(-1)?.rejected ?? 0)} per s with 4xx`
+			),
+			chart('Latency, p99', 'ms', points, 'p99')
+		),
+		card('Nodes', nodeTable(view, traffic))
+	];
+}

@@ -1,0 +1,201 @@
+// One text on the screen, as Markdown or as its source, with its links. A long text is shown piece
+// by piece as the user scrolls.
+
+import {links, titleOf} from './address.js';
+import {Refusal} from './client.js';
+import {button, failed, h, replace} from './dom.js';
+import {build, pieces} from './markdown.js';
+import {splitTarget} from './names.js';
+
+/** Characters of the source that are added at once. */
+const SOURCE_PIECE_LENGTH = 200_000;
+const MARKS_MAX = 500;
+/** Links of a note that are looked up in a phext whose paths are not all known. */
+const LOOKUPS_MAX = 30;
+
+/** @param {string} heading */
+const slug = heading => heading.toLowerCase().replace(/[^\p{L}\p{N}]+/gu, '');
+
+export class TextView {
+	#app;
+	#place;
+	#pieces;
+	/** The piece that is being parsed. @type {Piece | undefined} */
+	#piece;
+	shownLength = 0;
+	#observer = new IntersectionObserver(([entry]) => {
+		if (entry?.isIntersecting) this.showUpTo(this.shownLength);
+	});
+	#adding = Promise.resolve();
+	/** @type {{ link: HTMLAnchorElement, path: string, heading: string }[]} */
+	#links = [];
+	/** The levels of the headings that enclose the end of the text. @type {number[]} */
+	#levels = [];
+	/** @type {HTMLElement[]} */
+	headings = [];
+	/** Called when a piece was added. */
+	grown = () => {};
+	/** Saves a task. @type {((index: number, box: HTMLInputElement) => void) | null} */
+	tick = null;
+
+	/**
+	 * @param {App} app
+	 * @param {{ p: string, address: string, known: Set<string> }} place
+	 * @param {string} text
+	 * @param {boolean} isRendered
+	 */
+	constructor(app, place, text, isRendered) {
+		this.#app = app;
+		this.#place = place;
+		this.text = text;
+		this.#pieces = isRendered ? pieces(text) : null;
+		this.content = isRendered ? h('div', {class: 'markdown'}) : h('pre', {class: 'source'});
+		this.more = h('div', {class: 'bar rest'});
+		this.element = h('div', {class: 'document'}, this.content, this.more);
+	}
+
+	/** Shows the text at least up to an index. @param {number} index */
+	showUpTo(index) {
+		this.#adding = this.#adding.then(async () => {
+			const {length} = this.text;
+			try {
+				while (this.shownLength <= Math.max(index, 0) && this.shownLength < length) {
+					if (this.shownLength && index === length && !this.element.isConnected) return;
+					await (this.#pieces ? this.#addMarkdown() : this.#addSource());
+					const rest = `${Math.floor((100 * this.shownLength) / length)} % of the text is shown.`;
+					const all = button('Show all', () => this.showUpTo(length));
+					replace(this.more, ...(this.shownLength < length ? [rest, all] : []));
+					this.grown();
+				}
+				this.#observer.disconnect();
+				if (this.shownLength < length) this.#observer.observe(this.more);
+			} catch (error) {
+				if (!(error instanceof Refusal)) throw error;
+				replace(
+					this.more,
+					failed(error, () => this.showUpTo(index))
+				);
+			}
+		});
+		return this.#adding;
+	}
+
+	async #addSource() {
+		const from = this.shownLength;
+		const limit = from + SOURCE_PIECE_LENGTH;
+		const lineEnd = this.text.lastIndexOf('\n', limit) + 1;
+		this.shownLength = limit < this.text.length && lineEnd > from ? lineEnd : limit;
+		const piece = h('span', {class: from ? 'piece' : null});
+		for (const part of this.#linked(this.text.slice(from, this.shownLength))) piece.append(part);
+		this.content.append(piece);
+	}
+
+	async #addMarkdown() {
+		this.#piece ??= this.#pieces?.next().value;
+		if (!this.#piece) return;
+		const {text, start, end} = this.#piece;
+		const {nodes} = await this.#app.client.json('markdown', {method: 'POST', body: text});
+		/** @type {Hooks} */
+		const hooks = {
+			text: words => this.#linked(words),
+			link: (link, target, isWiki) => this.#links.push({link, ...splitTarget(target, isWiki)}),
+			task: (box, offset) => {
+				box.disabled = !this.tick;
+				box.onchange = () => {
+					const before = new TextEncoder().encode(text).subarray(0, offset);
+					this.tick?.(
+						start + new TextDecoder('utf-8', {ignoreBOM: true}).decode(before).length,
+						box
+					);
+				};
+			}
+		};
+		const piece = h('div', {class: this.shownLength ? 'piece' : null});
+		for (const node of nodes) piece.append(...build(node, hooks));
+		const hasTitle = piece.querySelector(':scope > h1:is(:first-child, .properties + *)');
+		if (!this.shownLength && !hasTitle && /\.md$/i.test(this.#place.address)) {
+			piece.prepend(h('h1', {dir: 'auto'}, titleOf(this.#place.address)));
+		}
+		for (const box of piece.querySelectorAll('input')) {
+			box.ariaLabel = box.parentElement?.textContent.trim().slice(0, 100) || 'Task';
+		}
+		for (const heading of piece.querySelectorAll('h1, h2, h3, h4, h5, h6')) {
+			// Notes skip levels, which confuses screen readers.
+			const level = Number(heading.tagName[1]);
+			this.#levels = [...this.#levels.filter(outer => outer < level), level];
+			heading.ariaLevel = String(this.#levels.length);
+			this.headings.push(/** @type {HTMLElement} */ (heading));
+		}
+		this.content.append(piece);
+		[this.shownLength, this.#piece] = [end, undefined];
+		this.resolveLinks();
+	}
+
+	/** @param {string} text */
+	#linked(text) {
+		const {p, known} = this.#place;
+		return links(text, known).map(({text: words, address, url}) => {
+			if (url) return h('a', {href: url, rel: 'noopener noreferrer', target: '_blank'}, words);
+			return address ? h('a', {href: this.#app.href(p, address)}, words) : words;
+		});
+	}
+
+	/** Points the links at their scrolls, as far as the paths of the phext are known. */
+	async resolveLinks() {
+		if (!this.#links.length) return;
+		const {p, address: from} = this.#place;
+		const names = this.#app.names(p);
+		const point = (/** @type {boolean} */ isKnown) =>
+			this.#links.filter(({link, path, heading}) => {
+				const {address, exists} = names.resolve(path, from);
+				link.href = this.#app.href(p, address, {heading});
+				link.classList.toggle('missing', isKnown && !exists);
+				link.title = isKnown && !exists ? `${address} does not exist yet` : address;
+				return !exists;
+			});
+		if (!names.isComplete) point(false);
+		try {
+			await names.load();
+			if (!names.isComplete) {
+				const missing = [...new Set(point(false).map(({path}) => path))];
+				for (const path of missing.slice(0, LOOKUPS_MAX)) await names.lookUp(path);
+			}
+			point(true);
+		} catch {
+			// The links lead to the most likely addresses.
+		}
+	}
+
+	/** @param {string} name */
+	reveal(name) {
+		this.headings.find(heading => slug(heading.textContent) === slug(name))?.scrollIntoView();
+	}
+
+	/** Marks what a search found, and brings the first place into view. @param {string[]} terms */
+	async mark(terms) {
+		if (!('highlights' in CSS)) return;
+		CSS.highlights.delete('found');
+		if (!terms.length) return;
+		await this.showUpTo(this.text.indexOf(terms[0] ?? ''));
+		const ranges = [];
+		const walker = document.createTreeWalker(this.content, NodeFilter.SHOW_TEXT);
+		while (walker.nextNode() && ranges.length < MARKS_MAX) {
+			const node = walker.currentNode;
+			const text = node.textContent ?? '';
+			for (const term of terms) {
+				let from = text.indexOf(term);
+				while (from >= 0 && ranges.length < MARKS_MAX) {
+					const range = new Range();
+					range.setStart(node, from);
+					range.setEnd(node, from + term.length);
+					ranges.push(range);
+					from = text.indexOf(term, from + term.length);
+				}
+			}
+		}
+		CSS.highlights.set('found', new Highlight(...ranges));
+		const [first] = ranges.sort((a, b) => a.compareBoundaryPoints(Range.START_TO_START, b));
+		const top = first?.getBoundingClientRect().top ?? 0;
+		if (top > innerHeight - 60) this.element.closest('.text')?.scrollBy(0, top - innerHeight / 3);
+	}
+}

@@ -1,0 +1,153 @@
+// Uploads files and folders that the user chooses or drops. Only texts can become scrolls.
+
+import {encode} from './address.js';
+import {Refusal} from './client.js';
+import {ask} from './dialogs.js';
+import {bytes, count, h, plural} from './dom.js';
+
+/** Limits of one batch. A larger file has a request of its own. */
+const [BATCH_FILES, BATCH_BYTES] = [200, 1 << 20];
+const FILE_BYTES_MAX = 64 << 20;
+
+/**
+ * @param {App} app
+ * @param {string} p
+ * @param {string} folder
+ * @param {boolean} webkitdirectory whether to choose a folder
+ */
+export function choose(app, p, folder, webkitdirectory) {
+	const input = h('input', {type: 'file', multiple: true, webkitdirectory});
+	input.onchange = () => {
+		const files = [...(input.files ?? [])];
+		upload(
+			app,
+			p,
+			folder,
+			files.map(file => [file.webkitRelativePath || file.name, file])
+		);
+	};
+	input.click();
+}
+
+/** @param {App} app @param {string} p @param {string} folder @param {DataTransfer} dropped */
+export async function drop(app, p, folder, dropped) {
+	/** @type {Upload[]} */
+	const files = [];
+	/** @type {any[]} */
+	const entries = [...dropped.items].flatMap(item => item.webkitGetAsEntry() ?? []);
+	if (!entries.length)
+		files.push(...[...dropped.files].map(file => /** @type {Upload} */ ([file.name, file])));
+	for (const entry of entries) {
+		if (entry.isFile) {
+			files.push([
+				entry.fullPath.slice(1),
+				await new Promise((done, fail) => entry.file(done, fail))
+			]);
+		} else if (!entry.name.startsWith('.')) {
+			// A reader returns a folder in parts.
+			const reader = entry.createReader();
+			const read = () => new Promise((done, fail) => reader.readEntries(done, fail));
+			for (let part = await read(); part.length; part = await read()) entries.push(...part);
+		}
+	}
+	upload(app, p, folder, files);
+}
+
+/** @param {App} app @param {string} p @param {string} folder @param {Upload[]} chosen */
+function upload(app, p, folder, chosen) {
+	const files = chosen.filter(([path]) => !/(^|\/)\.[^/]*\//.test(path));
+	const size = files.reduce((sum, [, file]) => sum + file.size, 0);
+	/** Reasons by path. @type {Map<string, string>} */
+	const skipped = new Map();
+	/** Files that an earlier attempt has dealt with. */
+	let done = 0;
+	const {scope} = app.client;
+	ask({
+		title: `Upload ${plural(files.length, 'file')}, ${bytes(size)}`,
+		text: files.length < chosen.length ? 'Hidden folders such as .git are left out.' : '',
+		fields: [
+			{
+				name: 'folder',
+				label: 'Into the folder',
+				value: folder,
+				hint: 'Leave it empty for the top.'
+			},
+			{name: 'overwrite', label: 'Replace notes that exist', type: 'checkbox'}
+		],
+		action: 'Upload',
+		run: async ({folder: typed = '', overwrite}, progress) => {
+			const into = typed.replace(/^\/+/, '').replace(/([^/])$/, '$1/');
+			while (done < files.length) {
+				if (scope !== app.client.scope) return app.say('The upload was stopped.');
+				progress(`${count(done)} of ${plural(files.length, 'file')} …`);
+				let total = 0;
+				const batch = files.slice(done, done + BATCH_FILES).filter(([, file], i) => {
+					total += file.size;
+					return !i || total <= BATCH_BYTES;
+				});
+				await send(
+					app,
+					p,
+					batch.map(([path, file]) => [into + path, file]),
+					!!overwrite,
+					skipped
+				);
+				done += batch.length;
+			}
+			const title = `Uploaded ${count(files.length - skipped.size)} of ${plural(files.length, 'file')}`;
+			if (!skipped.size) return app.say(`${title}.`);
+			const rows = [...skipped]
+				.slice(0, 500)
+				.map(([path, why]) => h('li', {}, h('bdi', {}, path), h('span', {}, why)));
+			const list = h('ul', {class: 'rows', tabindex: 0, 'aria-label': 'Skipped files'}, ...rows);
+			return () => ask({title, text: 'These files were skipped:', preview: async () => list});
+		}
+	});
+}
+
+/**
+ * @param {App} app
+ * @param {string} p
+ * @param {Upload[]} files
+ * @param {boolean} overwrite
+ * @param {Map<string, string>} skipped
+ */
+async function send({client}, p, files, overwrite, skipped) {
+	const decoder = new TextDecoder('utf-8', {fatal: true, ignoreBOM: true});
+	const ops = [];
+	const params = {tenant: client.tenant};
+	for (const [c, file] of files) {
+		try {
+			// Writing an empty text would delete the scroll.
+			if (!file.size) skipped.set(c, 'empty');
+			else if (file.size > FILE_BYTES_MAX) skipped.set(c, 'too large');
+			else
+				ops.push({
+					op: 'write',
+					p,
+					c,
+					text: decoder.decode(await file.arrayBuffer()),
+					if_rev: overwrite ? undefined : 0
+				});
+		} catch {
+			skipped.set(c, 'not a readable text in UTF-8');
+		}
+	}
+	/** @type {(c: string, status: number, error: string) => unknown} */
+	const skip = (c, status, error) => skipped.set(c, status === 412 ? 'already exists' : error);
+	const [first] = ops;
+	if (first && first.text.length > BATCH_BYTES) {
+		const headers = overwrite ? undefined : {'If-None-Match': '*'};
+		await client
+			.act('PUT', `write/${encode(first.c)}`, {params: {...params, p}, headers, body: first.text})
+			.catch(error => {
+				if (!(error instanceof Refusal) || error.isTemporary) throw error;
+				skip(first.c, error.status, error.message);
+			});
+	} else if (first) {
+		const {results} = await client.act('POST', 'batch', {params, json: {atomic: false, ops}});
+		for (const [i, {c}] of ops.entries()) {
+			if (results[i].status >= 300) skip(c, results[i].status, results[i].error);
+		}
+	}
+}

@@ -1,0 +1,57 @@
+// The response of `admin/overview` for a cluster that is too large to start in a test.
+
+/**
+ * 15 nodes and 256 shards. A node is down, a shard has no leader, and an upgrade and moves run.
+ * @param {Overview} real the response of a real cluster
+ * @returns {Overview}
+ */
+export function enlarged(real) {
+  const [template] = real.cluster.nodes;
+  const [usage] = Object.values(real.resources);
+  if (!template || !usage) throw new Error('the cluster has no node');
+  const nodes = Array.from({ length: 15 }, (_, i) => ({
+    ...template,
+    id: i + 1,
+    name: `node${i + 1}`,
+    state: i === 6 ? 'down' : 'up',
+    version: i < 11 ? template.version : '0.2.0',
+  }));
+  const moving = { from: 7, to: 2, sent_bytes: 3e8, total_bytes: 9e8 };
+  const shards = Array.from({ length: 256 }, (_, i) => {
+    const replicas = [0, 1 + (i % 7), 8 + (i % 5)].map((step) => 1 + ((i + step) % 15));
+    const leader = i === 99 ? null : (replicas.find((node) => node !== 7) ?? null);
+    const lag = leader && 0;
+    return {
+      id: i + 1,
+      leader,
+      replicas,
+      term: 3,
+      lag,
+      moving: i === 6 ? moving : null,
+      backlog: [],
+    };
+  });
+  const move = { tenant: 'demo', from: 3, to: 9, phase: 'catching_up', error: null };
+  return {
+    ...real,
+    status: 'down',
+    tenants: 100_000,
+    resources: Object.fromEntries(nodes.flatMap(({ id }) => (id === 7 ? [] : [[id, usage]]))),
+    certificates: [{ node: 2, kind: 'links', expires_in_s: 5 * 86_400 }],
+    cluster: {
+      ...real.cluster,
+      nodes,
+      shards,
+      problems: [
+        'node 7 (node7) does not answer',
+        'node 2 (node2): the certificate expires in 5 days: create a new one with `ranch certs rotate`',
+        'shard 100 has no leader',
+        ...shards
+          .slice(0, 40)
+          .map(({ id }) => `a replica of shard ${id} is ${id}999 entries behind`),
+      ],
+      moves: { running: 1, waiting: 50, wanted: 768, placed: 717, bytes_left: 4e10, eta_s: 900 },
+      tenant_moves: [{ ...move, copied_bytes: 6e8, total_bytes: 1e9, remaining_s: 12 }],
+    },
+  };
+}

@@ -1,0 +1,388 @@
+// Notes in the explorer, as a real ranch of three nodes serves it. Each test has its own phext.
+
+import assert from 'node:assert/strict';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { violations } from './browser.mjs';
+import { POLICY } from './mock.mjs';
+import { until } from './ranch.mjs';
+import { answer, open, PHONE, press, ranch, setUp, skip, tabTo, told } from './real.mjs';
+import { VAULT } from './vault.mjs';
+
+/** @typedef {import('playwright-core').Page} Page */
+
+setUp(1);
+
+/** @type {(p: string, address: string) => Promise<string>} */
+const read = (p, address) => ranch.api(`read/${encodeURI(address)}?p=${p}`);
+/** @param {string} p */
+const list = async (p) => (await ranch.api(`list?p=${p}`)).split('\n').filter(Boolean).sort();
+/** @type {(page: Page, address: string) => Promise<void>} */
+const shows = (page, address) =>
+  page.locator('footer bdi').getByText(address, { exact: true }).waitFor();
+/** @type {(page: Page, name: string) => Promise<void>} */
+async function follow(page, name) {
+  await tabTo(page.locator('.text').getByRole('link', { name, exact: true }).first());
+  await page.keyboard.press('Enter');
+}
+
+test('Markdown, links and backlinks, by keyboard', { skip }, async () => {
+  const namesake = { 'Archive/Spring plan.md': 'Old.', 'Archive/Index.md': '[[Spring plan]]' };
+  const named = { 'agent.1.1/notes.x.1/1.1.1': 'A named coordinate' };
+  await ranch.write('read', { ...VAULT, ...namesake, ...named, '1.1.1/1.1.1/1.1.1': 'Origin' });
+  const page = await open('#read/Home.md');
+  const { keyboard } = page;
+  const response = await page.request.get(ranch.url, { headers: { accept: 'text/html' } });
+  assert.equal(response.headers()['content-security-policy'], POLICY);
+  await follow(page, '1.1.1/1.1.1/1.1.1');
+  await page.locator('pre').getByText('Origin').waitFor();
+  await page.locator('.cell').first().waitFor();
+  await follow(page, 'Home');
+  await follow(page, 'herd');
+  await shows(page, 'Animals/Herd.md');
+  await follow(page, 'plan');
+  await shows(page, 'Plans/Spring plan.md');
+
+  const note = page.locator('.markdown');
+  assert.deepEqual(await note.locator('dd .tag').allInnerTexts(), ['pasture', 'spring']);
+  assert.equal(await note.getByRole('row').nth(1).innerText(), 'River field\t12.5\t14 April\t21');
+  assert.equal(await note.locator('pre code').textContent(), 'ranch search "hay mill"\n');
+  await page.locator('.backlinks').waitFor();
+  // Archive/Index links to the other note of this name.
+  const sources = await page.locator('.backlinks a').allInnerTexts();
+  assert.deepEqual(sources.sort(), ['2026-03-09', 'Herd', 'Home', 'River field', 'Winter review']);
+  assert.deepEqual(await violations(page), []);
+
+  await tabTo(note.getByRole('checkbox', { name: /Mend the gate/ }));
+  await keyboard.press('Space');
+  const ticked = VAULT['Plans/Spring plan.md']?.replace('[ ] Mend', '[x] Mend');
+  await until(async () => (await read('read', 'Plans/Spring plan.md')) === ticked);
+  await keyboard.press('s');
+  assert.equal(await page.locator('pre.source').textContent(), ticked);
+  await keyboard.press('s');
+
+  await note.locator('.missing').waitFor();
+  await follow(page, 'Seed order');
+  await press(page, 'Create this note');
+  await keyboard.type('Oats for the [[Horses]].');
+  await keyboard.press('Control+Enter');
+  await note.getByText('Oats').waitFor();
+  assert.equal(await read('read', 'Plans/Seed order.md'), 'Oats for the [[Horses]].');
+  await follow(page, 'Horses');
+  await shows(page, 'Animals/Horses.md');
+
+  await page.locator('.tree').getByText('agent.1.1').click();
+  await page.locator('.tree').getByText('notes.x.1').click();
+  await page.locator('.tree [aria-level="3"]').click();
+  await page.locator('pre').getByText('A named coordinate').waitFor();
+});
+
+test('one field opens notes by name and answers questions', { skip }, async () => {
+  await ranch.write('find', VAULT);
+  const page = await open('#find');
+  const { keyboard } = page;
+  await shows(page, 'Home.md');
+  await keyboard.press('Control+k');
+  await keyboard.type('long mea');
+  await keyboard.press('Enter');
+  await shows(page, 'Places/Long meadow.md');
+  await keyboard.press('/');
+  await keyboard.type('Where do we buy our hay?');
+  await page.locator('.results li:first-child').getByText('from the mill').waitFor();
+  await page.locator('.results .tag').first().waitFor();
+  assert.deepEqual(await violations(page), []);
+  // Texts with all words come first, and an open quote is no error.
+  await keyboard.press('Control+a');
+  await keyboard.type('"quinces');
+  await page.locator('.results li:first-child').getByText('Apples').waitFor();
+  await keyboard.press('Enter');
+  await page.locator('.results a:focus').waitFor();
+  await keyboard.press('Enter');
+  await shows(page, 'Places/Old orchard.md');
+});
+
+test('create, rename, move, delete and bring back, by keyboard', { skip }, async () => {
+  await ranch.write('files', VAULT);
+  const label = '<b>Mara</b>';
+  const body = JSON.stringify({ label });
+  const key = JSON.parse(await ranch.api('admin/tenants/demo/keys', { method: 'POST', body }));
+  const page = await open('#files/Animals/Herd.md', key.api_key);
+  const { keyboard } = page;
+  await shows(page, 'Animals/Herd.md');
+  await keyboard.press('n');
+  await answer(page, 'Horses');
+  await page.getByText('Animals/Horses.md already exists.').waitFor();
+  assert.deepEqual(await violations(page), []);
+  await keyboard.press('Control+a');
+  await answer(page, 'Hens');
+  await page.locator('textarea:focus').waitFor();
+  await keyboard.type('Nine hens.');
+  await keyboard.press('Control+Enter');
+  await page.locator('.text:focus').getByText('Nine hens.').waitFor();
+
+  await keyboard.press('F2');
+  await answer(page, 'Herd');
+  await page.locator('dialog .bad').waitFor();
+  await keyboard.press('Control+a');
+  await answer(page, 'Geese');
+  await shows(page, 'Animals/Geese.md');
+  await keyboard.press('m');
+  await answer(page, 'Birds');
+  await shows(page, 'Birds/Geese.md');
+  await press(page, 'History');
+  const first = page.locator('.versions button').last();
+  assert.match(await first.innerText(), RegExp(`as Animals/Hens.md, by ${label} .${key.key_id}`));
+  assert.deepEqual(await violations(page), []);
+  await press(page, 'Close');
+
+  await keyboard.press('Delete');
+  await answer(page, '');
+  await told(page, 'Deleted Birds/Geese.md');
+  await press(page, 'Undo');
+  await page.locator('.text').getByText('Nine hens.').waitFor();
+
+  const row = (/** @type {string} */ name) => page.getByRole('treeitem', { name });
+  await tabTo(page.locator('.tree [tabindex="0"]'));
+  await keyboard.press('Home');
+  await keyboard.press('F2');
+  await answer(page, '1');
+  await told(page, 'Moved 2 notes to 1/');
+  assert.equal(await read('files', '1/Horses.md'), VAULT['Animals/Horses.md']);
+
+  // The folder 1/ is not library 1.
+  await ranch.write('files', { '1.1.1/1.1.1/1.1.1': 'stays' });
+  await row('1.1.1').waitFor();
+  await page.locator('[data-key="1/"]').press('.');
+  assert.deepEqual(await violations(page), []);
+  await press(page, 'Delete');
+  await page.locator('.preview').getByText('1/Herd.md').waitFor();
+  await answer(page, '');
+  await told(page, 'Deleted 2 notes.');
+  assert.equal(await read('files', '1.1.1/1.1.1/1.1.1'), 'stays');
+  await press(page, 'Deleted notes');
+  await press(page, 'Restore 1/Herd.md');
+  await page.getByText('Restored 1/Herd.md.').waitFor();
+  assert.deepEqual(await violations(page), []);
+  assert.equal(await read('files', '1/Herd.md'), VAULT['Animals/Herd.md']);
+  await keyboard.press('Escape');
+
+  await press(page, 'Actions for this phext');
+  await press(page, 'Delete this phext');
+  await answer(page, 'file');
+  await page.getByText('The name is not files.').waitFor();
+  await answer(page, 's');
+  await told(page, /Deleted \d+ notes/);
+  assert.deepEqual(await list('files'), []);
+});
+
+test('a folder is put back after a preview', { skip }, async () => {
+  await ranch.write('back', VAULT);
+  const { results } = JSON.parse(await ranch.api('history/Journal/2026-03-09.md?p=back'));
+  const changes = { 'Places/Hay store.md': 'Empty.', 'Places/New.md': 'x', 'Home.md': 'Stays.' };
+  await ranch.write('back', changes);
+  await ranch.api('delete/Places/Long%20meadow.md?p=back', { method: 'DELETE' });
+  const page = await open('#back/Places/Hay store.md');
+  await shows(page, 'Places/Hay store.md');
+  await press(page, 'Places');
+  await press(page, 'Put this folder back to…');
+  await page.locator('dialog input:focus').waitFor();
+  await page.keyboard.type('yesterday');
+  await page.locator('dialog .bad').waitFor();
+  await page.keyboard.press('Control+a');
+  await page.keyboard.type(String(results[0].revision));
+  await page.getByText('1 to bring back, 1 to revert, 1 to delete').waitFor();
+  assert.deepEqual(await violations(page), []);
+  assert.equal(await read('back', 'Places/Hay store.md'), 'Empty.');
+  await answer(page, '');
+  await told(page, 'Put 3 notes back.');
+  await page.getByText('We buy hay').waitFor();
+  assert.deepEqual(await list('back'), Object.keys(VAULT).sort());
+  assert.equal(await read('back', 'Home.md'), 'Stays.');
+});
+
+test('files and folders are uploaded as people save them', { skip }, async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'upload-'));
+  t.after(() => rm(folder, { recursive: true }));
+  const files = {
+    'Windows.md': '\ufeff# Tea\r\n',
+    'deep/Süd.md': 'large '.repeat(200_000),
+    'Old.md': 'theirs',
+    'empty.md': '',
+    'photo.jpg': Buffer.from([0xff, 0xd8]),
+    '.git/config': 'secret',
+  };
+  for (const [name, content] of Object.entries(files)) {
+    await mkdir(join(folder, 'vault', name, '..'), { recursive: true });
+    await writeFile(join(folder, 'vault', name), content);
+  }
+  await ranch.write('up', { 'vault/Old.md': 'mine' });
+  const page = await open('#up');
+  /** @type {(item: string, path: string) => Promise<void>} */
+  const choose = async (item, path) => {
+    await press(page, 'Upload');
+    const chooser = page.waitForEvent('filechooser');
+    await press(page, item);
+    await (await chooser).setFiles(join(folder, path));
+  };
+  await choose('Upload a folder', 'vault');
+  await answer(page, '');
+  await page.getByText('Uploaded 2 of 5 files').waitFor();
+  assert.match(await page.locator('.rows').innerText(), /Old.md\s+already exists/);
+  assert.deepEqual(await list('up'), ['vault/Old.md', 'vault/Windows.md', 'vault/deep/Süd.md']);
+  assert.equal(await read('up', 'vault/deep/Süd.md'), files['deep/Süd.md']);
+  assert.match(await ranch.api('list/vault/Windows.md?p=up&long=true'), /\t10\t/);
+  await page.keyboard.press('Escape');
+  await choose('Upload files', 'vault/Old.md');
+  await page.locator('dialog input:focus').waitFor();
+  await page.keyboard.type('vault');
+  await page.keyboard.press('Tab');
+  await answer(page, ' ');
+  await page.locator('.text').getByText('theirs').waitFor();
+});
+
+test('markup, scripts and remote images in notes and names stay text', { skip }, async () => {
+  const name = '<img src=x onerror=alert(1)>';
+  const text = `---\n${name}: ${name}\n---\n<script>window.hit=1</script>\n\n${name} *a*
+
+[one](javascript:window.hit=1) [two](JaVa&#115;cript:1) [three](data:text/html,x) [four](//a.invalid)
+<vbscript:x> ![remote](https://a.invalid/x.png) [safe](https://a.invalid/) [[${name}]]
+
+[out](../../../admin/tenants)
+
+\`\`\`"><b>\n${name}\n\`\`\`\n\n| ${name} |\n|-|\n| <iframe> |\n`;
+  await ranch.write('markup', { [`${name}/${name}.md`]: text });
+  const page = await open('#?view=none');
+  /** @type {string[]} */
+  const requests = [];
+  page.on('request', (request) => requests.push(request.url()));
+  await page.getByRole('link', { name: 'markup', exact: true }).click();
+  await page.locator('.missing').waitFor();
+  await page.getByText('<script>window.hit=1</script>').waitFor();
+  const targets = await page
+    .locator('.markdown a')
+    .evaluateAll((all) => all.map((link) => link.getAttribute('href')?.replace(/\/%3C.*/, '')));
+  const safe = ['https://a.invalid/x.png', 'https://a.invalid/', '#markup'];
+  assert.deepEqual(targets, [...safe, '#markup/admin/tenants.md']);
+  await page.keyboard.press('F2');
+  await page.locator('dialog').waitFor();
+  assert.equal(await page.locator(':is(main, dialog) :is(img, script, iframe)').count(), 0);
+  assert.equal(await page.evaluate(() => 'hit' in window), false);
+  await page.goto(`${ranch.url}#markup/../admin/keys`);
+  await page.locator('.text').getByText('A path cannot contain').waitFor();
+  assert.deepEqual(
+    requests.filter((url) => !url.startsWith(ranch.url) || url.includes('v2/admin')),
+    [],
+  );
+});
+
+test('a note of 5 MB, and deeply nested Markdown', { skip }, async () => {
+  const section = (/** @type {number} */ i) =>
+    `## Day ${i}\n\n${'Fed the *herd* – all well. '.repeat(36)}\n\n- [ ] task ${i}\n\n`;
+  const large = Array.from({ length: 5000 }, (_, i) => section(i)).join('');
+  assert.ok(large.length > 5e6);
+  await ranch.write('large', {
+    'Large.md': large,
+    'Quotes.md': `${'>'.repeat(20_000)} bottom`,
+    'Lists.md': Array.from({ length: 200 }, (_, i) => `${'  '.repeat(i)}- level ${i}`).join('\n'),
+    'Marks.md': `${'*a **b '.repeat(3000)}bottom${' b** a*'.repeat(3000)}\n\n${'['.repeat(90_000)}`,
+  });
+  const page = await open('#large/Large.md', ranch.keys.demo, PHONE);
+  await page.getByRole('heading', { name: 'Day 0', exact: true }).waitFor();
+  assert.ok((await page.locator('.markdown h2').count()) < 200);
+  await page.locator('.rest').scrollIntoViewIfNeeded();
+  await page.locator('[aria-label="task 70"]').check();
+  await until(async () => (await read('large', 'Large.md')) !== large);
+  assert.ok((await read('large', 'Large.md')) === large.replace('[ ] task 70\n', '[x] task 70\n'));
+  await page.locator('.rest button').dispatchEvent('click');
+  await page.locator('.rest:empty').waitFor({ state: 'attached', timeout: 120_000 });
+  assert.equal(await page.locator('.markdown h2').count(), 5000);
+  for (const [name, end] of Object.entries({
+    Quotes: 'bottom',
+    Lists: 'level 199',
+    Marks: 'bottom',
+  })) {
+    await page.goto(`${ranch.url}#large/${name}.md`);
+    await shows(page, `${name}.md`);
+    assert.ok((await page.locator('.markdown').innerText()).includes(end), name);
+    assert.ok(await page.locator('.text').evaluate((box) => box.scrollWidth <= box.clientWidth));
+  }
+});
+
+test('a phone shows the text at once, in its direction, with large buttons', { skip }, async () => {
+  const long = `${'Unbroken'.repeat(25)}.md`;
+  const arabic = 'Ranch مرحبا بكم في المزرعة اليوم';
+  await ranch.write('phone', { ...VAULT, [long]: `${arabic}\n\nhay ${'x'.repeat(300)}` });
+  const page = await open(`#phone/${long}`, ranch.keys.demo, { ...PHONE, colorScheme: 'dark' });
+  const paragraphs = page.locator('.markdown p');
+  await paragraphs.first().waitFor();
+  const directions = await paragraphs.evaluateAll((all) =>
+    all.map((p) => getComputedStyle(p).direction),
+  );
+  assert.deepEqual(directions, ['rtl', 'ltr']);
+  assert.ok(((await page.locator('.markdown').boundingBox())?.y ?? 844) < 130);
+  const heights = await page
+    .locator('button:visible')
+    .evaluateAll((all) => all.map((button) => button.getBoundingClientRect().height));
+  assert.ok(Math.min(...heights) >= 44, String(heights));
+  await page.getByRole('button', { name: 'Contents' }).tap();
+  await page.getByRole('treeitem', { name: 'Plans' }).tap();
+  await page.getByRole('treeitem', { name: 'Spring plan' }).tap();
+  await page.locator('.backlinks').waitFor();
+  assert.deepEqual(await violations(page), []);
+  await page.getByRole('searchbox').fill('unbroken');
+  await page.locator('.results a').first().waitFor();
+  assert.deepEqual(await violations(page), []);
+});
+
+test('an edit keeps the expiry of a note', { skip }, async () => {
+  await ranch.api('write/claim?p=expiry&ttl_s=7200', { method: 'PUT', body: 'mine' });
+  const page = await open('#expiry/claim');
+  await page.getByText('expires in 2 h').waitFor();
+  await page.keyboard.press('e');
+  await page.keyboard.type('still ');
+  await page.keyboard.press('Control+Enter');
+  await page.locator('pre').getByText('still mine').waitFor();
+  await page.getByText('expires in 2 h').waitFor();
+});
+
+test('a rename applies once if the leader dies and the response is lost', { skip }, async () => {
+  await ranch.write('failover', VAULT);
+  const page = await open('#failover/Home.md');
+  await shows(page, 'Home.md');
+  let attempts = 0;
+  await page.route('**/v2/move?*', async (route) => {
+    attempts += 1;
+    if (attempts > 1) return route.continue();
+    await route.fetch();
+    await ranch.killLeader();
+    await route.abort();
+  });
+  await page.keyboard.press('F2');
+  await answer(page, 'Start');
+  await told(page, 'Moved Home.md to Start.md');
+  await shows(page, 'Start.md');
+  assert.ok(attempts > 1);
+  assert.equal(await read('failover', 'Start.md'), VAULT['Home.md']);
+});
+
+test('no typed text is lost when the leader is killed during an edit', { skip }, async () => {
+  await ranch.write('farm', { '2.1.1/1.1.1/1.1.1': 'Second library' });
+  const page = await open('#farm/2.1.1/1.1.1/1.1.1');
+  const text = page.locator('.text pre');
+  await text.getByText('Second library').waitFor();
+  await page.keyboard.press('e');
+  await page.keyboard.type('Typed before. ');
+  await ranch.killLeader();
+  await page.keyboard.press('Control+Enter');
+  await page.keyboard.type('Typed while it was saved. ');
+  await page.keyboard.press('Control+Enter');
+  await text.getByText('Typed while it was saved.').waitFor();
+  const expected = 'Typed before. Typed while it was saved. Second library';
+  assert.equal(await text.innerText(), expected);
+  assert.equal(await ranch.api('read/2.1.1/1.1.1/1.1.1?p=farm'), expected);
+  // Both saves applied once.
+  const { results } = JSON.parse(await ranch.api('history/2.1.1/1.1.1/1.1.1?p=farm'));
+  assert.equal(results.length, 3);
+});

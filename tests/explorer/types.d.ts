@@ -1,0 +1,275 @@
+// The types that the modules of the explorer share. They are here and not in comments of the
+// modules, which browsers would have to load.
+
+type Client = import('../../router/explorer/client.js').Client;
+type ClusterView = import('../../router/explorer/cluster.js').ClusterView;
+type Contents = import('../../router/explorer/contents.js').Contents;
+type Editor = import('../../router/explorer/editor.js').Editor;
+type Files = import('../../router/explorer/files.js').Files;
+type Names = import('../../router/explorer/names.js').Names;
+type Traffic = import('../../router/explorer/charts.js').Traffic;
+
+/** What the views may use. */
+interface App {
+  client: Client;
+  watch: import('../../router/explorer/watch.js').Watch;
+  /** Announces something that happened. */
+  say(text: string, action?: Node): void;
+  /** Shows how many texts are not saved. */
+  drafts(): void;
+  go(route: Partial<Route>, how?: 'push' | 'replace' | 'step'): void;
+  /** Asks where to go. */
+  goTo(): void;
+  focusSearch(): void;
+  href(p: string, address: string, params?: Record<string, string>): string;
+  names(p: string): Names;
+  phexts(): Promise<string[]>;
+  unsaved(): Editor[];
+  /** Opens a scroll in the editor. */
+  write(p: string, address: string): void;
+  /** Follows the scroll on the screen if it has moved. */
+  moved(p: string, from: string, to: string): void;
+}
+
+interface Route {
+  view: 'start' | 'phext' | 'search' | 'cluster';
+  /** The phext, '' outside of one. */
+  p: string;
+  /** A scroll, a prefix, or '' for the first scroll. */
+  address: string;
+  /** `tenant`, `at`, `find`, `heading`, and those of a search or of the console. */
+  params: Record<string, string>;
+}
+
+// Requests.
+
+type Login = { key: string; role: 'tenant' | 'admin' };
+
+interface RequestOptions {
+  /** Without `tenant`, an administrator's request is about the tenant on the screen. */
+  params?: Record<string, string | number | boolean | null | undefined>;
+  method?: string;
+  headers?: Record<string, string>;
+  body?: string;
+  signal?: AbortSignal;
+}
+
+// Elements and dialogs.
+
+type Child = Node | string | number | null | undefined | false;
+// biome-ignore lint/suspicious/noExplicitAny: each listener names the type of its event.
+type Prop = string | number | boolean | null | undefined | ((event: any) => unknown);
+type Props = Record<string, Prop> & {
+  [Name in 'keydown' | 'pointerdown' | 'pointermove' | 'submit' | 'change']?: (
+    event: HTMLElementEventMap[Name],
+  ) => unknown;
+};
+type MenuItem = [name: string, action: () => unknown, key?: string] | false;
+type Values = Record<string, string | undefined>;
+type Progress = (text: string) => void;
+
+interface Field {
+  name: string;
+  label: string;
+  /** The type of the input. */
+  type?: string;
+  value?: string | number | null;
+  required?: boolean;
+  hint?: string;
+  /** The values to choose from, with their labels. */
+  options?: Record<string, string>;
+  suggestions?: Record<string, string>;
+}
+
+interface Question {
+  title: string;
+  text?: string;
+  fields?: (Field | HTMLElement)[];
+  /** A name that the user has to type, for an action that cannot be undone. */
+  confirm?: string;
+  /** The label of the button. Without it, the dialog only informs. */
+  action?: string;
+  isDangerous?: boolean;
+  /** Follows the fields. The action is only possible while the preview succeeds. */
+  preview?(values: Values, isCurrent: () => boolean): Promise<Node | null>;
+  /** May return a function, which is called after the dialog has closed. */
+  run?(values: Values, progress: Progress): Promise<unknown>;
+}
+
+// Phexts.
+
+type Phext = { p: string; scrolls: number; bytes: number; revision: number; modified: string };
+type Order = 'name' | 'scrolls' | 'bytes' | 'modified';
+type Result = { p: string; coordinate: string; parts: string[]; match?: string };
+type PlannedChange = { c: string; change: 'created' | 'replaced' | 'deleted' };
+type Upload = [path: string, file: File];
+/** Items `a0` to `a1` of the first list became `b0` to `b1` of the second. */
+type Hunk = { a0: number; a1: number; b0: number; b1: number };
+type Cell = { group: Group; place: number[]; weight: number };
+
+interface Group {
+  /** The prefix or address. */
+  group: string;
+  scrolls: number;
+  bytes: number;
+  folder?: boolean;
+}
+
+interface Level {
+  /** As far as loaded. */
+  groups: Group[];
+  /** Whether there are others. */
+  more: boolean;
+  /** Ends when everything is loaded, or `GROUPS_MAX` of it. */
+  all: Promise<void>;
+}
+
+interface Moves {
+  /** Goes into a group, or to a scroll. */
+  open(group: string): void;
+  move(dimension: number, where: { direction?: 1 | -1; value?: number }): void;
+  step(direction: 1 | -1): void;
+  menu(anchor: Element, folder: string): void;
+}
+
+interface Change {
+  revision: number;
+  op: 'write' | 'delete';
+  p: string;
+  coordinate: string;
+  bytes: number;
+  modified: string;
+}
+
+interface Version {
+  revision: number;
+  op: 'write' | 'append' | 'delete';
+  bytes: number;
+  modified: string;
+  /** The id of the key that made it. */
+  key_id?: string;
+  key_label?: string;
+  cause?: 'expiry' | 'move' | 'copy' | 'restore';
+  /** Its address before a move. */
+  c?: string;
+}
+
+interface Scroll {
+  text: string;
+  /** Whether there is more than `text`. */
+  isCut: boolean;
+  /** In bytes. */
+  size: number;
+  /** 0 if there is no scroll. */
+  revision: number;
+  modified: string | null;
+  /** Seconds until it expires. */
+  ttl: string | null;
+}
+
+interface Draft {
+  p: string;
+  address: string;
+  tenant: string;
+  /** The revision that the text is based on, 0 for none. */
+  revision: number;
+  /** The text of that revision. */
+  base: string;
+  /** The seconds that the scroll had left. A write without them would clear its expiry. */
+  ttl: string | null;
+}
+
+/** A text, or [kind, attributes?, ...children]. */
+// biome-ignore lint/suspicious/noExplicitAny: the attributes depend on the kind.
+type TreeNode = string | any[];
+/** `start` is the index that the first character of `text` would have in the whole note. */
+type Piece = { text: string; start: number; end: number };
+
+interface Hooks {
+  /** Links the addresses in plain text. */
+  text(text: string): (Node | string)[];
+  link(link: HTMLAnchorElement, target: string, isWiki: boolean): void;
+  task(box: HTMLInputElement, offset: number): void;
+}
+
+// The console.
+
+type Finding = [problem: string, remedy?: string];
+type Point = {
+  time: number;
+  requests: number;
+  errors: number;
+  rejected: number;
+  p99: number | null;
+};
+type Figures<Name extends string> = Record<Name, number>;
+
+interface ClusterNode {
+  id: number;
+  name: string;
+  addr: string;
+  state: string;
+  duty: string;
+  version: string;
+  commit?: string;
+}
+
+interface Shard {
+  id: number;
+  leader: number | null;
+  replicas: number[];
+  term: number;
+  lag: number | null;
+  moving: Figures<'from' | 'to' | 'sent_bytes' | 'total_bytes'> | null;
+  backlog: Figures<'node' | 'entries'>[];
+}
+
+type TenantMove = Figures<'from' | 'to' | 'copied_bytes' | 'total_bytes'> & {
+  tenant: string;
+  phase: string;
+  remaining_s: number | null;
+  error: string | null;
+};
+
+/** The response of `admin/overview`. */
+interface Overview {
+  status: 'ok' | 'degraded' | 'down';
+  tenants: number;
+  cluster: {
+    name: string | null;
+    nodes: ClusterNode[];
+    meta: Shard | null;
+    shards: Shard[];
+    cluster_version: number;
+    next_version: number | null;
+    problems: string[];
+    notes: string[];
+    backup: {
+      stored_at: string | null;
+      age_s: number | null;
+      failure: string | null;
+      damaged_chunks: number;
+    } | null;
+    moves: Figures<'running' | 'waiting' | 'wanted' | 'placed' | 'bytes_left' | 'eta_s'> | null;
+    tenant_moves?: TenantMove[];
+    growth?: Figures<
+      'from_shards' | 'to_shards' | 'tenants_left' | 'tenants_moved' | 'remaining_s'
+    > | null;
+  };
+  resources: Record<
+    string,
+    Figures<
+      | 'disk_free_bytes'
+      | 'disk_reserve_bytes'
+      | 'data_bytes'
+      | 'memory_bytes'
+      | 'cpu_s'
+      | 'uptime_s'
+    >
+  >;
+  certificates: { node: number | null; kind: string; expires_in_s: number }[];
+  requests: Figures<'router' | 'uptime_s' | 'total' | 'client_errors' | 'server_errors'> & {
+    bounds_s: number[];
+    counts: number[];
+  };
+}
