@@ -199,7 +199,7 @@ enum Command {
     Import(import::ImportArgs),
     /// Write a phext to a file or to standard output.
     Export(export::ExportArgs),
-    /// Back up all tenants to a directory, while the ranch serves.
+    /// Back up all tenants to a directory or to S3, while the ranch serves.
     Backup(backup::BackupArgs),
     /// Check the integrity of backups.
     Verify(backup::VerifyArgs),
@@ -326,7 +326,7 @@ impl Command {
             Self::Import(args) => import::run(args).await,
             Self::Export(args) => export::run(args).await,
             Self::Backup(args) => backup::backup(args).await,
-            Self::Verify(args) => backup::verify(args),
+            Self::Verify(args) => backup::verify(args).await,
             Self::Restore(args) => backup::restore(args).await,
             Self::Bench(args) => bench::run(args).await,
             Self::Completions(args) => completions::run(&args, Cli::command()),

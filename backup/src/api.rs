@@ -8,11 +8,12 @@ use http::{Method, StatusCode};
 use prost::Message;
 use ranch_api::admin::{
     BackupInfo, BackupResult, BeginRestoreResponse, ExistingTenants, ExpectedTotals, ExportPiece,
-    FinishRestoreResponse, ShardExport,
+    ExportedTenant, ExportedTenants, FinishRestoreResponse, ShardExport,
 };
-use ranch_http_client::{Call, ClientError, Http};
+use ranch_http_client::{Call, ClientError, Http, percent_encode, with_idempotency_key};
 use ranch_proto::schema::RestoreTenant;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::console::Console;
 
@@ -20,6 +21,29 @@ use crate::console::Console;
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// Retries that last longer than this are reported.
 const NOTICE_MIN: Duration = Duration::from_secs(3);
+
+/// An operation of a batch, with the field names of the HTTP API.
+#[derive(Serialize)]
+pub(crate) struct BatchOp {
+    pub op: &'static str,
+    pub p: String,
+    pub c: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl_s: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct BatchResults {
+    results: Vec<BatchResult>,
+}
+
+#[derive(Deserialize)]
+struct BatchResult {
+    status: u16,
+    error: Option<String>,
+}
 
 /// Client with an admin key.
 pub struct Api {
@@ -44,6 +68,58 @@ impl Api {
     pub(crate) async fn open(&self, shard: u32) -> Result<ShardExport, ClientError> {
         let what = format!("opening an export of shard {shard}");
         self.request_json(&call(Method::POST, &format!("backup/copies?shard={shard}"), &what)).await
+    }
+
+    /// Lists the tenants of an export; `None` if the router or node is of version 0.2.0 or earlier.
+    pub(crate) async fn exported_tenants(
+        &self,
+        export: &ShardExport,
+    ) -> Result<Option<Vec<ExportedTenant>>, ClientError> {
+        let what = format!("listing the tenants of shard {}", export.shard);
+        let mut all = Vec::new();
+        loop {
+            let path = format!("backup/copies/{}/tenants?offset={}", export.name, all.len());
+            let page = self.http.ask_json(&call(Method::GET, &path, &what)).await;
+            let Some(ExportedTenants { tenants, more }) = if_supported(page)? else {
+                return Ok(None);
+            };
+            all.extend(tenants);
+            if !more {
+                return Ok(Some(all));
+            }
+        }
+    }
+
+    /// Limits an export to the listed tenants at these positions. Returns whether the ranch could.
+    pub(crate) async fn select(
+        &self,
+        export: &ShardExport,
+        positions: &[usize],
+    ) -> Result<bool, ClientError> {
+        let mut bits = vec![0_u8; positions.iter().max().map_or(0, |last| last / 8 + 1)];
+        for position in positions {
+            bits[position / 8] |= 1 << (position % 8);
+        }
+        let what = format!("selecting tenants of shard {}", export.shard);
+        let mut call = call(Method::POST, &format!("backup/copies/{}/tenants", export.name), &what);
+        call.body = bits.into();
+        Ok(if_supported(self.http.ask_bytes(&call).await)?.is_some())
+    }
+
+    /// Reads one piece of an export, and its bytes if it is a chunk.
+    pub(crate) async fn piece_with_bytes(
+        &self,
+        export: &ShardExport,
+        number: u64,
+    ) -> Result<(ExportPiece, Bytes), ClientError> {
+        self.with_retries(async || {
+            let piece = self.read_piece(export, number).await?;
+            let is_chunk = matches!(piece, ExportPiece::Chunk { .. });
+            let bytes =
+                if is_chunk { self.bytes(export, number, None).await? } else { Bytes::new() };
+            Ok((piece, bytes))
+        })
+        .await
     }
 
     /// Reads one piece of an export, without retries.
@@ -155,6 +231,41 @@ impl Api {
         self.request_json(&call).await
     }
 
+    /// Executes operations for a tenant, independently of each other. Fails if any of them does.
+    pub(crate) async fn batch(&self, tenant: &str, ops: &[BatchOp]) -> Result<(), ClientError> {
+        let what = format!("changing scrolls of tenant {tenant}");
+        let mut call = Call::new(Method::POST, format!("/api/v2/batch?tenant={tenant}"), what);
+        call.headers.push(("content-type", "application/json".to_owned()));
+        call.body = serde_json::json!({"atomic": false, "ops": ops}).to_string().into();
+        let BatchResults { results } = self.request_json(&with_idempotency_key(&call)).await?;
+        for (op, BatchResult { status, error }) in ops.iter().zip(results) {
+            let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
+            // The scroll may have expired or been deleted since the comparison.
+            let is_gone = status == StatusCode::NOT_FOUND && op.op == "delete";
+            if !status.is_success() && !is_gone {
+                let what = format!("changing {} in phext {}", op.c, op.p);
+                return Err(ClientError::Refused {
+                    what,
+                    status,
+                    detail: error.unwrap_or_default(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a scroll of a tenant that is too large for a batch.
+    pub(crate) async fn write(&self, tenant: &str, op: BatchOp) -> Result<(), ClientError> {
+        let words: Vec<_> = op.c.split('/').map(percent_encode).collect();
+        let (at, phext) = (words.join("/"), percent_encode(&op.p));
+        let ttl = op.ttl_s.map(|ttl_s| format!("&ttl_s={ttl_s}")).unwrap_or_default();
+        let path = format!("/api/v2/write/{at}?tenant={tenant}&p={phext}{ttl}");
+        let mut call = Call::new(Method::PUT, path, format!("writing {} in phext {}", op.c, op.p));
+        call.headers.push(("content-type", "text/plain; charset=utf-8".to_owned()));
+        call.body = op.text.unwrap_or_default().into();
+        self.request_bytes(&with_idempotency_key(&call)).await.map(drop)
+    }
+
     async fn request_json<T: DeserializeOwned>(&self, call: &Call) -> Result<T, ClientError> {
         let body = self.request_bytes(call).await?;
         serde_json::from_slice(&body).map_err(|error| self.http.unexpected(&call.what, &error))
@@ -162,10 +273,17 @@ impl Api {
 
     /// Returns the body of a successful response, with retries. All these requests may be repeated.
     async fn request_bytes(&self, call: &Call) -> Result<Bytes, ClientError> {
+        self.with_retries(async || self.http.ask_bytes(call).await).await
+    }
+
+    async fn with_retries<T>(
+        &self,
+        request: impl AsyncFn() -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
         let started = Instant::now();
         let (mut pause, mut reported) = (PAUSE.0, false);
         loop {
-            match self.http.ask_bytes(call).await {
+            match request().await {
                 Err(error) if error.is_transient() && started.elapsed() < self.wait_max => {
                     if !reported && started.elapsed() > NOTICE_MIN {
                         self.console.notice(&format!("{error}; retrying"));
@@ -177,6 +295,18 @@ impl Api {
                 answer => return answer,
             }
         }
+    }
+}
+
+/// `None` if the ranch does not know the request, or it is too large.
+fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match response {
+        Err(ClientError::Refused { status, .. })
+            if matches!(status.as_u16(), 400 | 404 | 405 | 413) =>
+        {
+            Ok(None)
+        }
+        response => response.map(Some),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The order of the backups in a directory, and the clusters that they belong to. Pure.
+//! The order of the backups in a repository, and the clusters that they belong to. Pure.
 //!
 //! A backup is named after the cluster's clock, which may be wrong, so names do not determine the
 //! order. Each backup has a sequence number instead. Backups of versions up to 0.2.0 lack it, and
@@ -11,35 +11,51 @@ use crate::manifest::Manifest;
 /// The beginning of each name that `ranch backup` chooses; `0` stands for any digit.
 const NAME_FORM: &str = "0000-00-00T00-00-00Z";
 
-/// One backup of a directory.
+/// One backup of a repository.
 #[derive(Clone, Debug)]
 pub struct CatalogEntry {
     pub name: String,
-    /// Higher than that of every backup that the directory had before.
+    /// Higher than that of every backup that the repository had before.
     pub sequence: Option<u64>,
     /// `None` if the manifest cannot be read.
     pub origin: Option<Origin>,
 }
 
-/// What a manifest says about the cluster.
-#[derive(Clone, Debug, Default)]
+/// Summary of a manifest, as the index stores it.
+#[derive(Clone, PartialEq, prost::Message)]
 pub struct Origin {
+    #[prost(string, tag = "1")]
     pub cluster_id: String,
+    #[prost(string, tag = "2")]
     pub cluster_name: String,
     /// Sum of the log indexes of all shards, which never falls within a cluster.
+    #[prost(uint64, tag = "3")]
     pub applied: u64,
-    pub tenants: usize,
+    #[prost(uint64, tag = "4")]
+    pub tenants: u64,
+    #[prost(uint64, tag = "5")]
     pub scrolls: u64,
+    #[prost(uint64, tag = "6")]
+    pub storage_bytes: u64,
+    #[prost(uint64, tag = "7")]
+    pub chunks: u64,
+    /// Ids of the tenants that the backup lacks.
+    #[prost(string, repeated, tag = "8")]
+    pub missing: Vec<String>,
 }
 
 impl From<&Manifest> for Origin {
     fn from(manifest: &Manifest) -> Self {
+        let (scrolls, storage_bytes) = manifest.totals();
         Self {
             cluster_id: manifest.cluster_id.clone(),
             cluster_name: manifest.cluster_name.clone(),
             applied: manifest.shards.iter().map(|shard| shard.applied).sum(),
-            tenants: manifest.tenants.len(),
-            scrolls: manifest.totals().0,
+            tenants: manifest.tenants.len() as u64,
+            scrolls,
+            storage_bytes,
+            chunks: manifest.chunks().count() as u64,
+            missing: manifest.missing.iter().map(|tenant| tenant.tenant_id.clone()).collect(),
         }
     }
 }
@@ -48,11 +64,30 @@ impl CatalogEntry {
     pub fn is_of(&self, cluster_id: &str) -> bool {
         self.origin.as_ref().is_some_and(|origin| origin.cluster_id == cluster_id)
     }
+
+    pub fn missing(&self) -> &[String] {
+        self.origin.as_ref().map_or(&[], |origin| &origin.missing)
+    }
 }
 
 /// Name of a backup that was begun at `moment`, which is in RFC 3339 format.
 pub fn name_of(moment: &str) -> String {
     format!("{}Z", moment.chars().take(19).collect::<String>().replace(':', "-"))
+}
+
+/// A name for a backup that was begun at `moment`, which no other backup has.
+pub fn unused_name(catalog: &[CatalogEntry], moment: &str) -> String {
+    let wanted = name_of(moment);
+    let (mut name, mut number) = (wanted.clone(), 1);
+    while catalog.iter().any(|entry| entry.name == name) {
+        number += 1;
+        name = format!("{wanted}-{number}");
+    }
+    name
+}
+
+pub fn next_sequence(catalog: &[CatalogEntry]) -> u64 {
+    catalog.iter().filter_map(|entry| entry.sequence).max().unwrap_or(0).saturating_add(1)
 }
 
 /// Whether `ranch backup` may have chosen this name. Backups of the same second end with `-N`.

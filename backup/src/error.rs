@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use http::StatusCode;
 use ranch_http_client::ClientError;
 use ranch_proto::backup;
 
@@ -18,6 +19,46 @@ pub enum BackupError {
         path: PathBuf,
         source: io::Error,
     },
+    #[error("cannot {action} {}: {reason}", path.display())]
+    S3 {
+        action: &'static str,
+        path: PathBuf,
+        reason: String,
+        /// The status with which the server rejected the request for good.
+        status: Option<StatusCode>,
+    },
+    #[error("cannot use {url}: {reason}")]
+    S3Settings { url: String, reason: String },
+    #[error(
+        "the lock on {} has expired, because the server did not respond in time", path.display()
+    )]
+    LockExpired { path: PathBuf },
+    #[error(
+        "{} already exists, and may be the only key to backups: choose another name",
+        path.display()
+    )]
+    KeyFileExists { path: PathBuf },
+    #[error(
+        "{} is not an encryption key, which has 64 hex digits: `ranch backup --new-key FILE` \
+         creates one",
+        path.display()
+    )]
+    KeyFileMalformed { path: PathBuf },
+    #[error("{} is encrypted: pass its key with --encryption-key-file", path.display())]
+    Encrypted { path: PathBuf },
+    #[error(
+        "{} is not encrypted: omit --encryption-key-file, or choose a new place for encrypted \
+         backups",
+        path.display()
+    )]
+    NotEncrypted { path: PathBuf },
+    #[error(
+        "wrong encryption key: {} was encrypted with another key than the one in {}",
+        path.display(), file.display()
+    )]
+    WrongKey { path: PathBuf, file: PathBuf },
+    #[error("cannot encrypt, because the system provides no random numbers")]
+    Encryption,
     #[error(
         "{} contains other files: choose a directory that is empty or does not exist",
         path.display()
@@ -26,7 +67,7 @@ pub enum BackupError {
     #[error("{} is not a backup directory: choose one that `ranch backup` created", path.display())]
     NoDirectory { path: PathBuf },
     #[error(
-        "{} has format {found:?}, but this version supports only format 1: use the version that \
+        "{} has format {found:?}, which this version does not support: use the version that \
          wrote it",
         path.display()
     )]
@@ -53,6 +94,10 @@ pub enum BackupError {
          directory from a copy of it"
     )]
     Manifest { name: String, fault: String },
+    #[error("{} is damaged: delete it; the backup can still be restored", path.display())]
+    Sequence { path: PathBuf },
+    #[error("{} is damaged: no backup needs it, and `ranch backup` rebuilds it", path.display())]
+    DamagedIndex { path: PathBuf },
     #[error("{} is missing: {CHUNK_REMEDY}", path.display())]
     MissingChunk { path: PathBuf },
     #[error(
@@ -66,7 +111,18 @@ pub enum BackupError {
     OfTenant { tenant: String, source: Box<BackupError> },
     #[error("{source}; a restore uses its second copy")]
     Records { source: Box<BackupError> },
-    #[error("{} not restored, because chunks of the backup are damaged: see above", list(tenants))]
+    #[error("{source}; a restore uses its first copy")]
+    RecordsCopy { source: Box<BackupError> },
+    #[error(
+        "backup {name} is partial: {} missing. See `ranch status`, then run this command again; \
+         the last copy of each tenant is kept",
+        list(tenants)
+    )]
+    Partial { name: String, tenants: Vec<String> },
+    #[error(
+        "{} not restored, because chunks of the backup are damaged or missing: see above",
+        list(tenants)
+    )]
     NotRestored { tenants: Vec<String> },
     #[error(
         "backup {name} was stored, but reading it back found damaged chunks: check the disk, then \
@@ -88,25 +144,56 @@ pub enum BackupError {
     )]
     NotEmpty { tenants: String },
     #[error(
-        "tenant {tenant} already exists: restore it under another id with --as NEW, or delete the \
-         existing one first with `ranch tenant purge {tenant}`"
+        "tenant {tenant} already exists: restore it under another id with --as NEW, write the \
+         differences with --in-place, or delete the existing one first with `ranch tenant purge \
+         {tenant}`"
     )]
     TenantExists { tenant: String },
-    #[error("backup {name} has no tenant {tenant}")]
-    NoTenant { name: String, tenant: String },
+    #[error(
+        "backup {name} has no tenant {tenant}{}",
+        newest.as_ref().map(|other| format!(": use --backup {other}")).unwrap_or_default()
+    )]
+    NoTenant {
+        name: String,
+        tenant: String,
+        /// The newest backup that has the tenant.
+        newest: Option<String>,
+    },
+    #[error("this ranch has no tenant {tenant}: restore it without --in-place")]
+    NotInRanch { tenant: String },
+    #[error("tenant {tenant} has just been moved or deleted: run this command again")]
+    TenantMoved { tenant: String },
+    #[error("--in-place needs nodes and routers of this version: upgrade them, see `ranch status`")]
+    OldRanch,
+    #[error(
+        "the backup has {bytes} bytes, but the quota of tenant {tenant} is {quota}: raise it with \
+         `ranch tenant quota`; nothing was changed"
+    )]
+    Quota { tenant: String, bytes: u64, quota: u64 },
+    #[error(
+        "{source}. Tenant {tenant} may be partly restored: run this command again to finish. Its \
+         revision before was {undo_at}"
+    )]
+    InPlace { tenant: String, undo_at: u64, source: Box<BackupError> },
     #[error("tenant {tenant} is still being deleted: run this command again in a moment")]
     StillThere { tenant: String },
     #[error("tenant {tenant} of the backup {fault}: use another backup")]
     Tenant { tenant: String, fault: String },
 }
 
+/// Maximum tenants that a message names.
+const TENANTS_NAMED: usize = 10;
 const CHUNK_REMEDY: &str =
     "use another backup; the next `ranch backup` stores it again if the ranch still has the data";
 
 fn list(tenants: &[String]) -> String {
     match tenants {
         [one] => format!("tenant {one} is"),
-        all => format!("tenants {} are", all.join(", ")),
+        all if all.len() <= TENANTS_NAMED => format!("tenants {} are", all.join(", ")),
+        all => {
+            let (named, others) = all.split_at(TENANTS_NAMED);
+            format!("tenants {} and {} others are", named.join(", "), others.len())
+        }
     }
 }
 
@@ -120,12 +207,16 @@ fn remedy(source: &io::Error) -> &'static str {
 }
 
 impl BackupError {
-    /// Whether a chunk is missing, changed or unreadable.
+    /// Whether an object is missing, changed or unreadable. An outage of S3 is no damage.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,
             Self::MissingChunk { .. }
                 | Self::DamagedChunk { .. }
+                | Self::Contents { .. }
+                | Self::Manifest { .. }
+                | Self::Sequence { .. }
+                | Self::DamagedIndex { .. }
                 | Self::File { action: "read", .. }
         )
     }

@@ -1,26 +1,40 @@
 //! Takes, prunes, verifies and restores backups of a running ranch, through its HTTP API. All
-//! backups in a directory share their chunks, and each can be restored into any ranch.
+//! backups in a repository share their chunks, and each can be restored into any ranch.
 
 mod api;
 mod catalog;
 mod console;
-mod dir;
+mod encryption;
 mod error;
+mod in_place;
+mod index;
+mod list;
 mod manifest;
-mod platform;
+mod prune;
 mod rate_limiter;
+mod repository;
 mod restore;
+mod retention;
 mod run;
 mod scrub;
+mod source;
+mod storage;
 mod take;
 mod verify;
 
 pub use api::Api;
+pub use catalog::Origin;
 pub use console::Console;
-pub use dir::{BackupDir, PruneResult, StoredBackup};
+pub use encryption::EncryptionKey;
 pub use error::BackupError;
+pub use in_place::{InPlaceOptions, InPlaceSummary, restore_in_place};
+pub use list::list;
+pub use prune::PruneResult;
 pub use rate_limiter::parse_rate;
-pub use restore::{DamagedTenant, Restore, RestoreSummary, TenantSelection};
-pub use run::{BackupOptions, RunResult, back_up};
-pub use take::BackupSummary;
-pub use verify::Verifier;
+pub use repository::RepositoryOptions;
+pub use restore::{RestoreOptions, RestoreSummary, TenantSelection, restore};
+pub use retention::Retention;
+pub use run::{BackupOptions, BackupSummary, RunResult, back_up};
+pub use source::DamagedTenant;
+pub use storage::{Location, S3Location};
+pub use verify::{VerifiedBackup, verify};

@@ -5,6 +5,8 @@
 //! {"begun":…,"cluster_id":…,"records":…,"shards":[…],"tenants":[…]}
 //! ```
 
+use std::num::NonZeroU64;
+
 use ranch_api::admin::ExportedTenant;
 use ranch_proto::backup::{DIGEST_BYTES, Digest, digest};
 use ranch_proto::hex;
@@ -27,10 +29,21 @@ pub struct Manifest {
     pub cluster_name: String,
     /// Chunk with the records of all tenants and keys.
     pub records: ChunkRef,
-    /// Log index of each shard's export.
+    /// Log index of each shard's export. A shard that was not read has that of the previous backup.
     pub shards: Vec<StoredShard>,
     /// Tenants in the order of their ids.
     pub tenants: Vec<StoredTenant>,
+    /// Tenants of the records whose data the backup lacks, because their shard was unavailable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingTenant>,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct MissingTenant {
+    pub tenant_id: String,
+    #[serde(rename = "life")]
+    pub generation: u64,
 }
 
 /// A chunk, by its digest.
@@ -69,6 +82,12 @@ pub struct StoredTenant {
     pub revision: u64,
     /// Time of the last write in milliseconds.
     pub last_write_ms: u64,
+    /// Time on the clock by which its scrolls expire.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry_clock_ms: Option<u64>,
+    /// Grows whenever the expiry of a scroll is set, also without a new revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry_changes: Option<NonZeroU64>,
     /// Chunks with its scrolls, in the order of their keys.
     #[serde(default)]
     pub chunks: Vec<ChunkRef>,
@@ -85,8 +104,30 @@ impl StoredTenant {
             phexts: exported.phexts,
             revision: exported.revision,
             last_write_ms: exported.last_write_ms,
+            expiry_clock_ms: exported.expiry_clock_ms,
+            expiry_changes: NonZeroU64::new(exported.expiry_changes),
             chunks,
         }
+    }
+
+    /// Whether an exported tenant of the same cluster has not changed since this backup.
+    pub fn has_same_scrolls(&self, exported: &ExportedTenant) -> bool {
+        // Without `..`, so that a new field cannot be forgotten here.
+        let ExportedTenant {
+            tenant_id: _,
+            expiry_clock_ms: _,
+            generation,
+            revision,
+            last_write_ms,
+            expiry_changes,
+            scrolls,
+            storage_bytes,
+            phexts,
+        } = *exported;
+        (generation, revision, last_write_ms)
+            == (self.generation, self.revision, self.last_write_ms)
+            && NonZeroU64::new(expiry_changes) == self.expiry_changes
+            && (scrolls, storage_bytes, phexts) == (self.scrolls, self.storage_bytes, self.phexts)
     }
 }
 
@@ -95,13 +136,12 @@ impl ChunkRef {
     pub fn new(digest: &Digest, bytes: u64) -> Self {
         Self { digest: hex::encode(digest), bytes }
     }
+}
 
-    /// The digest as bytes; `None` if it is malformed.
-    pub fn bytes_of_digest(&self) -> Option<Digest> {
-        let bytes = hex::decode(&self.digest)?;
-        (bytes.len() == DIGEST_BYTES && self.digest == hex::encode(&bytes))
-            .then(|| bytes.try_into().ok())?
-    }
+/// Whether a text is a digest in lower-case hex.
+pub fn is_digest(text: &str) -> bool {
+    let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    text.len() == 2 * DIGEST_BYTES && text.bytes().all(is_digit)
 }
 
 impl Manifest {
@@ -109,6 +149,11 @@ impl Manifest {
     pub fn chunks(&self) -> impl Iterator<Item = &ChunkRef> {
         let tenants = self.tenants.iter().flat_map(|tenant| &tenant.chunks);
         std::iter::once(&self.records).chain(tenants)
+    }
+
+    pub fn tenant(&self, id: &str) -> Option<&StoredTenant> {
+        let at = self.tenants.binary_search_by(|tenant| tenant.tenant_id.as_str().cmp(id));
+        at.ok().map(|at| &self.tenants[at])
     }
 
     /// Number of scrolls of all tenants, and the bytes that count against their quotas.
@@ -145,7 +190,7 @@ impl Manifest {
             return Err("its contents do not match its digest".to_owned());
         }
         let manifest: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        if manifest.chunks().any(|chunk| chunk.bytes_of_digest().is_none()) {
+        if manifest.chunks().any(|chunk| !is_digest(&chunk.digest)) {
             return Err("it contains an invalid chunk digest".to_owned());
         }
         Ok((manifest, found))
@@ -172,6 +217,22 @@ mod tests {
                 chunks: vec![chunk],
                 ..StoredTenant::default()
             }],
+            missing: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn only_the_expiry_clock_may_differ_in_an_unchanged_tenant() {
+        let json = serde_json::json!({
+            "tenant_id": "will", "life": 1, "scrolls": 1, "storage_bytes": 1, "phexts": 1,
+            "revision": 1, "last_write_ms": 1, "expiry_clock_ms": 1, "expiry_changes": 1,
+        });
+        let stored = StoredTenant::new(serde_json::from_value(json.clone()).unwrap(), Vec::new());
+        for field in json.as_object().unwrap().keys().filter(|field| *field != "tenant_id") {
+            let mut changed = json.clone();
+            changed[field] = 2.into();
+            let is_same = stored.has_same_scrolls(&serde_json::from_value(changed).unwrap());
+            assert_eq!(is_same, field == "expiry_clock_ms", "{field}");
         }
     }
 

@@ -10,11 +10,12 @@ use ranch_proto::hex;
 use ranch_proto::schema::{KeyRecord, RestoreTenant, RestoredFrom, TenantRecord};
 
 use crate::api::Api;
-use crate::dir::{BackupDir, StoredBackup};
 use crate::error::BackupError;
 use crate::manifest::StoredTenant;
 use crate::rate_limiter::RateLimiter;
-use crate::verify::{BackupRecords, Verifier};
+use crate::repository::{Repository, RepositoryOptions, StoredBackup};
+use crate::source::{DamagedTenant, Source};
+use crate::verify::BackupRecords;
 
 /// Maximum concurrent chunks of one tenant.
 const AT_ONCE: usize = 2;
@@ -24,6 +25,16 @@ const TENANTS_AT_ONCE: usize = 4;
 const NAMED: usize = 5;
 /// The tenant that is created with a ranch.
 const DEMO: &str = "demo";
+
+pub struct RestoreOptions {
+    pub repository: RepositoryOptions,
+    /// Name of the backup; `None` for the newest.
+    pub backup: Option<String>,
+    /// The only tenant to restore; `None` for all.
+    pub selection: Option<TenantSelection>,
+    /// Maximum write rate; 0 for no limit.
+    pub rate_mb_s: f64,
+}
 
 /// A tenant to restore under a given id.
 pub struct TenantSelection {
@@ -61,44 +72,46 @@ pub struct RestoreSummary {
     pub damaged: Vec<DamagedTenant>,
 }
 
-/// A tenant that cannot be restored from this backup.
-#[derive(Debug, serde::Serialize)]
-pub struct DamagedTenant {
-    pub tenant: String,
-    /// The first damage that was found.
-    pub fault: String,
-    /// The newest backup in which the tenant is intact.
-    pub whole_in: Option<String>,
+pub async fn restore(api: &Api, options: &RestoreOptions) -> Result<RestoreSummary, BackupError> {
+    Repository::read_with(&options.repository, async |repository| {
+        Box::pin(restore_from(api, repository, options)).await
+    })
+    .await
 }
 
-/// Restores one backup.
-pub struct Restore<'a> {
+async fn restore_from(
+    api: &Api,
+    repository: &Repository,
+    options: &RestoreOptions,
+) -> Result<RestoreSummary, BackupError> {
+    let name = options.backup.as_deref();
+    let source = match &options.selection {
+        Some(one) => Source::of_tenant(repository, name, &one.tenant).await?,
+        None => Source::of_all_tenants(repository, name).await?,
+    };
+    let limiter = RateLimiter::new(options.rate_mb_s);
+    let restore =
+        Restore { api, repository, stored: &source.backup, records: &source.records, limiter };
+    let done = match &options.selection {
+        Some(one) => restore.one(source.tenant(&one.tenant)?, &one.name).await?,
+        None => restore.all().await?,
+    };
+    Ok(RestoreSummary { damaged: source.damaged, ..done })
+}
+
+/// Restores the verified tenants of one backup.
+struct Restore<'a> {
     api: &'a Api,
-    dir: &'a BackupDir,
+    repository: &'a Repository,
     stored: &'a StoredBackup,
-    records: BackupRecords,
+    records: &'a BackupRecords,
     limiter: RateLimiter,
 }
 
-impl<'a> Restore<'a> {
-    /// Reads the records of the backup.
-    pub fn new(
-        api: &'a Api,
-        dir: &'a BackupDir,
-        stored: &'a StoredBackup,
-        mb_per_s: f64,
-    ) -> Result<Self, BackupError> {
-        let records = BackupRecords::read(dir, &stored.manifest.records)?;
-        Ok(Self { api, dir, stored, records, limiter: RateLimiter::new(mb_per_s) })
-    }
-
-    /// Restores all intact tenants into an empty ranch.
-    pub async fn all(&self) -> Result<RestoreSummary, BackupError> {
-        let tenants: Vec<&StoredTenant> = self.stored.manifest.tenants.iter().collect();
-        let (tenants, mut damaged) = self.verify(tenants);
-        if tenants.is_empty() && !damaged.is_empty() {
-            return Err(damaged.remove(0).1);
-        }
+impl Restore<'_> {
+    /// Restores all tenants into an empty ranch.
+    async fn all(&self) -> Result<RestoreSummary, BackupError> {
+        let tenants = &self.stored.manifest.tenants;
         let there = self.api.tenants().await?;
         let others = self.other_tenants(&there);
         if !others.is_empty() {
@@ -113,7 +126,7 @@ impl<'a> Restore<'a> {
         }
         let bytes = tenants.iter().flat_map(|tenant| &tenant.chunks).map(|chunk| chunk.bytes);
         let bar = self.api.console.progress(bytes.sum(), "restore");
-        let jobs = tenants.into_iter().map(|tenant| {
+        let jobs = tenants.iter().map(|tenant| {
             self.tenant(TenantRestore { tenant, name: &tenant.tenant_id, is_single: false }, &bar)
         });
         let done: Vec<RestoreSummary> =
@@ -124,37 +137,21 @@ impl<'a> Restore<'a> {
             restored: sum(|one| one.restored),
             already: sum(|one| one.already),
             scrolls: done.iter().map(|one| one.scrolls).sum(),
-            damaged: damaged.iter().map(|(tenant, fault)| self.damaged(tenant, fault)).collect(),
             ..self.empty_summary()
         })
     }
 
     /// Restores one tenant into a ranch that may have others.
-    pub async fn one(&self, one: &TenantSelection) -> Result<RestoreSummary, BackupError> {
-        let tenants = &self.stored.manifest.tenants;
-        let tenant = tenants.iter().find(|tenant| tenant.tenant_id == one.tenant);
-        let tenant = tenant.ok_or_else(|| BackupError::NoTenant {
-            name: self.stored.name.clone(),
-            tenant: one.tenant.clone(),
-        })?;
-        if let Some((tenant, fault)) = self.verify(vec![tenant]).1.pop() {
-            if let Some(backup) = self.damaged(tenant, &fault).whole_in {
-                self.api
-                    .console
-                    .notice(&format!("tenant {} is intact in backup {backup}", one.tenant));
-            }
-            return Err(fault);
-        }
+    async fn one(&self, tenant: &StoredTenant, name: &str) -> Result<RestoreSummary, BackupError> {
         let there = self.api.tenants().await?;
-        let known = there.tenants.iter().find(|known| known.tenant_id == one.name);
+        let known = there.tenants.iter().find(|known| known.tenant_id == name);
         let mine = hex::encode(&self.stored.digest);
         if known.is_some_and(|known| known.whole || known.backup.as_ref() != Some(&mine)) {
-            return Err(BackupError::TenantExists { tenant: one.name.clone() });
+            return Err(BackupError::TenantExists { tenant: name.to_owned() });
         }
         let bytes = tenant.chunks.iter().map(|chunk| chunk.bytes).sum();
         let bar = self.api.console.progress(bytes, "restore");
-        let done =
-            self.tenant(TenantRestore { tenant, name: &one.name, is_single: true }, &bar).await?;
+        let done = self.tenant(TenantRestore { tenant, name, is_single: true }, &bar).await?;
         bar.finish_and_clear();
         Ok(done)
     }
@@ -169,47 +166,6 @@ impl<'a> Restore<'a> {
             api_key: None,
             keys: 0,
             damaged: Vec::new(),
-        }
-    }
-
-    /// Verifies the data of tenants. Returns the intact ones, and the others with their first
-    /// damage.
-    fn verify<'t>(
-        &self,
-        tenants: Vec<&'t StoredTenant>,
-    ) -> (Vec<&'t StoredTenant>, Vec<(&'t StoredTenant, BackupError)>) {
-        let bytes = tenants.iter().flat_map(|tenant| &tenant.chunks).map(|chunk| chunk.bytes);
-        let bar = self.api.console.progress(bytes.sum(), "verify");
-        let mut verifier = Verifier::new(self.dir, &bar);
-        let (mut whole, mut damaged) = (Vec::new(), Vec::new());
-        for tenant in tenants {
-            match verifier.faults_of(tenant, &self.records).into_iter().next() {
-                None => whole.push(tenant),
-                Some(fault) => damaged.push((tenant, fault)),
-            }
-        }
-        bar.finish_and_clear();
-        (whole, damaged)
-    }
-
-    /// Describes a damaged tenant, and finds the newest backup in which it is intact.
-    fn damaged(&self, tenant: &StoredTenant, fault: &BackupError) -> DamagedTenant {
-        let bar = ProgressBar::hidden();
-        let mut verifier = Verifier::new(self.dir, &bar);
-        let mut has_it = |name: &String| {
-            let Ok(StoredBackup { manifest, .. }) = self.dir.read(name) else { return false };
-            let Ok(records) = BackupRecords::read(self.dir, &manifest.records) else {
-                return false;
-            };
-            let there = manifest.tenants.iter().find(|there| there.tenant_id == tenant.tenant_id);
-            there.is_some_and(|there| verifier.faults_of(there, &records).is_empty())
-        };
-        let mut names = self.dir.names().unwrap_or_default();
-        names.retain(|name| *name != self.stored.name);
-        DamagedTenant {
-            tenant: tenant.tenant_id.clone(),
-            fault: fault.to_string(),
-            whole_in: names.into_iter().rev().find(|name| has_it(name)),
         }
     }
 
@@ -235,7 +191,7 @@ impl<'a> Restore<'a> {
             return Ok(RestoreSummary { already: 1, ..none });
         }
         let chunks = stream::iter(&tenant.chunks).map(|chunk| async move {
-            let bytes = Bytes::from(self.dir.chunk(chunk)?);
+            let bytes = self.repository.chunk(chunk).await?;
             self.limiter.wait(chunk.bytes).await;
             self.api.put(name, bytes, self.records.shared_paths).await?;
             bar.inc(chunk.bytes);
@@ -248,7 +204,7 @@ impl<'a> Restore<'a> {
             phexts: tenant.phexts,
             revision: tenant.revision,
             last_write_ms: tenant.last_write_ms,
-            expiry_clock_ms: None,
+            expiry_clock_ms: tenant.expiry_clock_ms,
             new_key: is_single,
         };
         let finished = self.api.finish(name, &expected).await?;
@@ -278,7 +234,7 @@ impl<'a> Restore<'a> {
             enabled: record.enabled,
             complete: false,
         };
-        let keys = self.records.keys.iter().filter(|key| key.tenant == tenant.tenant_id);
+        let keys = self.records.keys.get(&tenant.tenant_id).into_iter().flatten();
         let keys = keys.map(|key| KeyRecord { tenant: name.to_owned(), ..key.clone() });
         Ok(RestoreTenant {
             tenant: Some(TenantRecord {

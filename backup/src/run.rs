@@ -1,23 +1,30 @@
-//! One run of `ranch backup`, from the check of stored chunks to the report.
+//! One run of `ranch backup`: check stored chunks, take a backup, remove old ones, and report the
+//! result to the ranch.
 
 use std::collections::HashSet;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Instant;
 
 use ranch_api::admin::BackupResult;
+use serde::Serialize;
 
 use crate::api::Api;
-use crate::dir::{BackupDir, PruneResult};
+use crate::catalog::{self, CatalogEntry};
 use crate::error::BackupError;
+use crate::index::{Index, unless_damaged};
+use crate::manifest::Manifest;
+use crate::prune::{PruneResult, prune};
 use crate::rate_limiter::RateLimiter;
-use crate::scrub::{self, Scrubber};
-use crate::take::{self, BackupSummary};
+use crate::repository::{Repository, RepositoryOptions};
+use crate::retention::Retention;
+use crate::scrub::{self, Loss, Scrubber};
+use crate::take::{Base, Taken, take};
+
+/// Maximum attempts if the lock in object storage expires. Each reuses the chunks of those before.
+const ATTEMPTS_MAX: u32 = 3;
 
 pub struct BackupOptions {
-    pub dir: PathBuf,
-    /// Number of backups to keep; `None` keeps all.
-    pub keep: Option<u32>,
+    pub repository: RepositoryOptions,
+    pub retention: Retention,
     /// Maximum read rate; 0 for no limit.
     pub rate_mb_s: f64,
 }
@@ -25,36 +32,157 @@ pub struct BackupOptions {
 /// A run that stored a backup.
 pub struct RunResult {
     pub taken: BackupSummary,
-    /// Result of removing old backups, if `--keep` is given.
+    /// Result of removing old backups; `None` if that was not attempted.
     pub pruned: Result<Option<PruneResult>, BackupError>,
 }
 
-/// Checks stored chunks, takes a backup, removes old ones, and reports the result to the ranch.
-pub async fn back_up(api: &Api, options: &BackupOptions) -> Result<RunResult, BackupError> {
-    let run = run(api, options).await;
-    report(api, &run).await;
-    run
+#[derive(Debug, Serialize)]
+pub struct BackupSummary {
+    pub name: String,
+    pub tenants: usize,
+    /// Number of tenants that were not read, because they are as in the previous backup.
+    pub unchanged_tenants: usize,
+    /// Tenants that the backup lacks, because their shard was unavailable.
+    pub missing_tenants: Vec<String>,
+    pub scrolls: u64,
+    /// Bytes that count against the quotas of all tenants.
+    pub storage_bytes: u64,
+    /// Number of chunks.
+    pub chunks: u64,
+    /// Total bytes of all chunks.
+    pub bytes: u64,
+    /// Number of chunks that were not stored before.
+    pub new_chunks: u64,
+    /// Total bytes of the new chunks.
+    pub new_bytes: u64,
+    pub seconds: f64,
+    /// Number of damaged chunks that were fetched again.
+    pub repaired_chunks: usize,
+    /// Damaged chunks whose data the ranch no longer has.
+    pub lost: Vec<Loss>,
+    /// Whether this backup could not be read back.
+    pub is_damaged: bool,
 }
 
-async fn run(api: &Api, options: &BackupOptions) -> Result<RunResult, BackupError> {
-    let started = Instant::now();
-    let dir = Arc::new(BackupDir::open_or_create(&options.dir)?);
-    let limiter = RateLimiter::new(options.rate_mb_s);
-    let mut scrubber = Scrubber::open(&dir, options.keep)?;
-    scrubber.read_part(&limiter, api.console).await?;
-    let before = scrubber.damaged();
-    let (mut taken, manifest) = take::take(api, &dir, scrubber.intact(), &limiter).await?;
-    scrubber.add(&manifest, &limiter).await?;
-    let damaged = scrubber.damaged();
-    taken.repaired_chunks = before.difference(&damaged).count();
-    taken.is_damaged = manifest.chunks().any(|chunk| damaged.contains(&chunk.digest));
-    let prune = |keep| dir.prune(&manifest.cluster_id, keep as usize, &damaged);
-    let pruned = options.keep.map(prune).transpose();
-    if !damaged.is_empty() {
-        taken.lost = scrub::losses(&dir, &damaged)?;
+impl BackupSummary {
+    /// Why the stored backup does not count as a success.
+    pub fn failure(&self) -> Option<BackupError> {
+        let name = self.name.clone();
+        if self.is_damaged {
+            return Some(BackupError::NotReadBack { name });
+        }
+        let tenants = self.missing_tenants.clone();
+        (!tenants.is_empty()).then_some(BackupError::Partial { name, tenants })
     }
-    taken.seconds = started.elapsed().as_secs_f64();
-    Ok(RunResult { taken, pruned })
+}
+
+/// Takes a backup, with all steps before and after.
+pub async fn back_up(api: &Api, options: &BackupOptions) -> Result<RunResult, BackupError> {
+    let mut attempts = 1;
+    let result = loop {
+        match Box::pin(attempt(api, options)).await {
+            Err(error @ BackupError::LockExpired { .. }) if attempts < ATTEMPTS_MAX => {
+                api.console.notice(&format!("{error}; starting again"));
+                attempts += 1;
+            }
+            result => break result,
+        }
+    };
+    report(api, &result).await;
+    result
+}
+
+async fn attempt(api: &Api, options: &BackupOptions) -> Result<RunResult, BackupError> {
+    let started = Instant::now();
+    let repository = Repository::open_or_create(&options.repository).await?;
+    let result = run(api, &repository, options).await;
+    repository.close().await;
+    let mut result = result?;
+    result.taken.seconds = started.elapsed().as_secs_f64();
+    Ok(result)
+}
+
+async fn run(
+    api: &Api,
+    repository: &Repository,
+    options: &BackupOptions,
+) -> Result<RunResult, BackupError> {
+    let limiter = RateLimiter::new(options.rate_mb_s);
+    let (mut index, chunks) = tokio::try_join!(Index::open(repository), repository.list_chunks())?;
+    let scrubber = Scrubber::new(repository, &chunks, &limiter, options.retention.only_last());
+    scrubber.read_part(&mut index).await?;
+    let damaged_before = index.damaged_chunks();
+
+    let info = api.info().await?;
+    let catalog = index.catalog();
+    let previous = match catalog.iter().rfind(|entry| entry.is_of(&info.cluster_id)) {
+        Some(entry) => read_again(repository, &mut index, entry).await?,
+        None => None,
+    };
+    let base = Base { previous: previous.as_ref(), intact: scrub::intact(&index), chunks: &chunks };
+    let taken = take(api, repository, &limiter, info, base).await?;
+    let name = catalog::unused_name(&catalog, &taken.manifest.begun);
+    repository.add_backup(&name, catalog::next_sequence(&catalog), &taken.manifest).await?;
+
+    if !options.retention.keeps_all() && !catalog.is_empty() {
+        // The index hides silent damage to manifests, so each run reads another one.
+        let entry = &catalog[index.contents.run as usize % catalog.len()];
+        read_again(repository, &mut index, entry).await?;
+    }
+    // This reads the new manifest back. An operator may also have renamed backups meanwhile.
+    index.refresh(repository).await?;
+    scrubber.add(&mut index, &taken.stamps).await?;
+    let mut summary = summarize(name, &taken);
+    summary.repaired_chunks = damaged_before.difference(&index.damaged_chunks()).count();
+    let is_readable = |entry: &CatalogEntry| entry.name == summary.name && entry.origin.is_some();
+    summary.is_damaged =
+        index.damaged_backups().contains(&summary.name) || !index.catalog().iter().any(is_readable);
+
+    let mut pruned = Ok(None);
+    if !options.retention.keeps_all() {
+        let cluster_id = &taken.manifest.cluster_id;
+        pruned = prune(repository, &mut index, &chunks, cluster_id, options.retention).await;
+        if matches!(pruned, Ok(None)) {
+            api.console.notice("removed no old backups, because another process is reading them");
+        }
+    }
+    summary.lost = scrub::losses(repository, &index).await?;
+    let saved = index.save(repository).await;
+    Ok(RunResult { taken: summary, pruned: pruned.and_then(|pruned| saved.map(|()| pruned)) })
+}
+
+/// Reads the manifest of an indexed backup. If it is damaged, the index learns that.
+async fn read_again(
+    repository: &Repository,
+    index: &mut Index,
+    entry: &CatalogEntry,
+) -> Result<Option<Manifest>, BackupError> {
+    let stored = unless_damaged(repository.read(&entry.name).await)?;
+    if stored.is_none() {
+        index.invalidate(&entry.name);
+    }
+    Ok(stored.map(|stored| stored.manifest))
+}
+
+fn summarize(name: String, taken: &Taken) -> BackupSummary {
+    let manifest = &taken.manifest;
+    let (scrolls, storage_bytes) = manifest.totals();
+    BackupSummary {
+        name,
+        tenants: manifest.tenants.len(),
+        unchanged_tenants: taken.unchanged_tenants,
+        missing_tenants: manifest.missing.iter().map(|tenant| tenant.tenant_id.clone()).collect(),
+        scrolls,
+        storage_bytes,
+        chunks: manifest.chunks().count() as u64,
+        bytes: manifest.chunks().map(|chunk| chunk.bytes).sum(),
+        new_chunks: taken.new_chunks,
+        new_bytes: taken.new_bytes,
+        seconds: 0.0,
+        repaired_chunks: 0,
+        lost: Vec::new(),
+        is_damaged: false,
+    }
 }
 
 /// Reports the result of a run, for `ranch status` and alerts.
@@ -66,11 +194,10 @@ async fn report(api: &Api, run: &Result<RunResult, BackupError>) {
             BackupResult { stored: false, failure: Some(error.to_string()), damaged_chunks: 0 }
         }
         Ok(RunResult { taken, pruned }) => {
-            let unreadable = || BackupError::NotReadBack { name: taken.name.clone() }.to_string();
-            let failure = taken.is_damaged.then(unreadable);
+            let failure = taken.failure().map(|error| error.to_string());
             let chunks: HashSet<_> = taken.lost.iter().map(|loss| &loss.chunk).collect();
             BackupResult {
-                stored: !taken.is_damaged,
+                stored: failure.is_none(),
                 failure: failure.or_else(|| pruned.as_ref().err().map(ToString::to_string)),
                 damaged_chunks: chunks.len() as u64,
             }

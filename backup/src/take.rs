@@ -1,353 +1,259 @@
-//! Takes a backup. It opens an export of each shard, then reads one chunk of each in turn, so that
-//! no export is idle for long. The list of tenants is read last. Chunks that are stored already are
-//! not fetched. The manifest is written at the very end and completes the backup.
+//! Takes a backup: reads the tenants from exports of their shards, and stores their chunks.
+//!
+//! The records of tenants are read before the exports are opened, and again afterwards. A tenant's
+//! data counts only if both place it on the exported shard. Tenants that were moved or restored in
+//! between are read in a further round. The last records are those of the backup.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+mod shards;
+mod uploads;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use indicatif::ProgressBar;
-use ranch_api::admin::{ExportPiece, ShardExport};
-use ranch_http_client::ClientError;
+use ranch_api::admin::BackupInfo;
 use ranch_proto::backup::{self, digest};
-use ranch_proto::hex;
-use ranch_proto::schema::{Record, record::Entity};
+use ranch_proto::schema::{TenantRecord, record::Entity};
 
 use crate::api::Api;
-use crate::catalog::name_of;
-use crate::dir::BackupDir;
 use crate::error::BackupError;
-use crate::manifest::{ChunkRef, Manifest, StoredShard, StoredTenant};
+use crate::manifest::{ChunkRef, Manifest, MissingTenant, StoredShard, StoredTenant};
 use crate::rate_limiter::RateLimiter;
-use crate::scrub::Loss;
+use crate::repository::{ChunkListing, Repository};
+use shards::{ShardData, ShardReader};
+use uploads::Uploads;
 
-/// Maximum shards that are read concurrently, so that requests and disk writes overlap.
-const CONCURRENT_SHARDS: usize = 4;
-/// How long a failing export is retried before another one is opened.
-const RETRY_MAX: Duration = Duration::from_secs(4);
-/// Pause between attempts.
-const PAUSE: Duration = Duration::from_millis(200);
-/// Maximum exports that are opened of one shard.
-const EXPORTS_MAX: u32 = 8;
+/// Maximum rounds. A tenant that moves during each of them is missing from the backup.
+const ROUNDS_MAX: u32 = 8;
 
-/// Summary of a new backup.
-#[derive(Debug, serde::Serialize)]
-pub struct BackupSummary {
-    pub name: String,
-    pub tenants: usize,
-    pub scrolls: u64,
-    /// Bytes that count against the quotas of all tenants.
-    pub storage_bytes: u64,
-    /// Number of chunks.
-    pub chunks: u64,
-    /// Total bytes of all chunks.
-    pub bytes: u64,
-    /// Number of chunks that were not stored before.
-    pub new_chunks: u64,
-    /// Total bytes of the new chunks.
-    pub new_bytes: u64,
-    pub seconds: f64,
-    /// Number of damaged chunks that were fetched again.
-    pub repaired_chunks: usize,
-    /// Damaged chunks whose data the ranch no longer has.
-    pub lost: Vec<Loss>,
-    /// Whether this backup could not be read back.
-    pub is_damaged: bool,
-}
-
-/// State of one run.
-struct BackupRun<'a> {
-    api: &'a Api,
-    dir: &'a Arc<BackupDir>,
-    limiter: &'a RateLimiter,
-    bar: ProgressBar,
+/// What the repository already has.
+pub struct Base<'a> {
+    /// The newest backup of the same cluster.
+    pub previous: Option<&'a Manifest>,
     /// Digests of chunks that are stored and intact.
-    known: RefCell<HashSet<String>>,
-    new_chunks: Cell<u64>,
-    new_bytes: Cell<u64>,
+    pub intact: HashSet<String>,
+    pub chunks: &'a ChunkListing,
 }
 
-/// Progress of one shard.
-struct ShardProgress {
-    export: ShardExport,
-    number: u64,
-    /// Chunks of the tenant that is being read.
-    chunks: Vec<ChunkRef>,
-    tenants: Vec<StoredTenant>,
-    ended: bool,
-    exports_opened: u32,
+/// A backup whose chunks are stored, but not its manifest.
+pub struct Taken {
+    pub manifest: Manifest,
+    /// Stamps of the chunks that this run stored or verified, by digest.
+    pub stamps: HashMap<String, u64>,
+    pub new_chunks: u64,
+    pub new_bytes: u64,
+    pub unchanged_tenants: usize,
 }
 
-/// Takes one backup. The `known` chunks are stored and intact.
-pub async fn take(
-    api: &Api,
-    dir: &Arc<BackupDir>,
-    known: HashSet<String>,
-    limiter: &RateLimiter,
-) -> Result<(BackupSummary, Manifest), BackupError> {
-    let started = Instant::now();
-    let info = api.info().await?;
-    let bar = api.console.progress(0, "backup");
-    let run = BackupRun {
-        api,
-        dir,
-        limiter,
-        bar,
-        known: RefCell::new(known),
-        new_chunks: Cell::new(0),
-        new_bytes: Cell::new(0),
-    };
-    let opening = info.shards.iter().map(|shard| run.open(*shard));
-    let mut shards = try_join_all(opening).await?;
-    run.bar.set_length(shards.iter().map(|shard| shard.export.stored_bytes).sum());
-    let at_once = run.limiter.concurrency(CONCURRENT_SHARDS);
-    loop {
-        let left = shards.iter_mut().filter(|shard| !shard.ended);
-        let steps = stream::iter(left).map(|shard| run.step(shard)).buffer_unordered(at_once);
-        if steps.try_fold(0, async |steps, ()| Ok(steps + 1)).await? == 0 {
-            break;
+/// The records of a ranch at one moment.
+pub struct Records {
+    bytes: Bytes,
+    pub tenants: BTreeMap<String, TenantRecord>,
+}
+
+impl Records {
+    pub fn decode(bytes: Bytes) -> Result<Self, BackupError> {
+        let records = backup::decode_records(bytes.clone()).map_err(|_| BackupError::Transfer)?;
+        let tenants = records.into_iter().filter_map(|record| match record.entity {
+            Some(Entity::Tenant(tenant)) => Some((tenant.id.clone(), tenant)),
+            _ => None,
+        });
+        Ok(Self { bytes, tenants: tenants.collect() })
+    }
+
+    /// Whether a tenant is still where its earlier record places it, and has not left in between.
+    pub fn confirm(&self, earlier: &TenantRecord) -> bool {
+        let place = |tenant: &TenantRecord| (tenant.generation, tenant.shard, tenant.arrived);
+        self.tenants.get(&earlier.id).is_some_and(|now| place(now) == place(earlier))
+    }
+}
+
+/// The tenants that were read so far, by id. Those of unavailable shards are `None`.
+#[derive(Default)]
+struct Collected(HashMap<String, (u64, Option<StoredTenant>)>);
+
+impl Collected {
+    fn has(&self, record: &TenantRecord) -> bool {
+        self.0.get(&record.id).is_some_and(|(generation, _)| *generation == record.generation)
+    }
+
+    /// The tenants that are still to be read, by shard.
+    fn wanted<'a>(&self, records: &'a Records) -> BTreeMap<u32, Vec<&'a TenantRecord>> {
+        let mut wanted: BTreeMap<u32, Vec<_>> = BTreeMap::new();
+        for record in records.tenants.values().filter(|record| !self.has(record)) {
+            wanted.entry(record.shard).or_default().push(record);
+        }
+        wanted
+    }
+
+    /// Adds the results of a round between two readings of the records.
+    fn add(&mut self, before: &Records, after: &Records, mut shards: HashMap<u32, ShardData>) {
+        for record in after.tenants.values() {
+            if self.has(record) {
+                continue;
+            }
+            let (tenant_id, generation) = (record.id.clone(), record.generation);
+            let empty = || StoredTenant { tenant_id, generation, ..StoredTenant::default() };
+            let earlier = before.tenants.get(&record.id).filter(|old| old.generation == generation);
+            let tenant = match earlier {
+                Some(earlier) if after.confirm(earlier) => {
+                    shards.get_mut(&record.shard).map(|shard| {
+                        // A tenant that never wrote has no rows, or those of its predecessor.
+                        let exported = shard.tenants.remove(&record.id);
+                        exported.filter(|data| data.generation == generation).unwrap_or_else(empty)
+                    })
+                }
+                // It was created after the backup began.
+                None if record.restored.is_none() => Some(empty()),
+                _ => continue,
+            };
+            self.0.insert(record.id.clone(), (generation, tenant));
         }
     }
-    let records = api.records().await?;
-    let records_ref = ChunkRef::new(&digest(&records), records.len() as u64);
-    run.store_or_repair(&records_ref, async || Ok(records.clone())).await?;
-    dir.store_copy(&records_ref, &records)?;
-    let records = backup::decode_records(records).map_err(|_| BackupError::Transfer)?;
-    run.bar.finish_and_clear();
-    let stored_shards = shards.iter().map(|shard| StoredShard {
-        shard: shard.export.shard,
-        node: shard.export.node,
-        applied: shard.export.applied,
-    });
-    let manifest = Manifest {
-        begun: info.now.clone(),
+
+    /// The stored and the missing tenants of the final records, in the order of their ids.
+    fn finish(mut self, records: &Records) -> (Vec<StoredTenant>, Vec<MissingTenant>) {
+        let (mut stored, mut missing) = (Vec::new(), Vec::new());
+        for TenantRecord { id, generation, .. } in records.tenants.values() {
+            match self.0.remove(id) {
+                Some((_, Some(tenant))) if tenant.generation == *generation => stored.push(tenant),
+                _ => missing.push(MissingTenant { tenant_id: id.clone(), generation: *generation }),
+            }
+        }
+        (stored, missing)
+    }
+}
+
+pub async fn take(
+    api: &Api,
+    repository: &Repository,
+    limiter: &RateLimiter,
+    info: BackupInfo,
+    base: Base<'_>,
+) -> Result<Taken, BackupError> {
+    let (uploads, uploading) = Uploads::start(repository, base.chunks, base.intact);
+    let reading = async {
+        let reader = ShardReader::new(api, limiter, &uploads, base.previous);
+        let manifest = read_tenants(api, &reader, &uploads, info, base.previous).await?;
+        let unchanged_tenants = reader.finish();
+        Ok::<_, BackupError>((manifest, unchanged_tenants, uploads.finish()))
+    };
+    let ((manifest, unchanged_tenants, mut stamps), uploaded) =
+        tokio::try_join!(reading, uploading)?;
+    let new_bytes = uploaded.iter().map(|(chunk, _)| chunk.bytes).sum();
+    let new_chunks = uploaded.len() as u64;
+    stamps.extend(uploaded.into_iter().map(|(chunk, stamp)| (chunk.digest, stamp)));
+    Ok(Taken { manifest, stamps, new_chunks, new_bytes, unchanged_tenants })
+}
+
+async fn read_tenants(
+    api: &Api,
+    reader: &ShardReader<'_>,
+    uploads: &Uploads<'_>,
+    info: BackupInfo,
+    previous: Option<&Manifest>,
+) -> Result<Manifest, BackupError> {
+    let earlier = previous.iter().flat_map(|previous| &previous.shards);
+    let mut positions: BTreeMap<u32, StoredShard> =
+        earlier.map(|shard| (shard.shard, shard.clone())).collect();
+    let mut records = Records::decode(api.records().await?)?;
+    let (mut collected, mut outage) = (Collected::default(), None);
+    for _ in 0..ROUNDS_MAX {
+        let wanted = collected.wanted(&records);
+        if wanted.is_empty() {
+            break;
+        }
+        let mut shards = HashMap::new();
+        for (shard, result) in reader.read(wanted).await? {
+            match result {
+                Ok(data) => {
+                    positions.insert(shard, data.position.clone());
+                    shards.insert(shard, data);
+                }
+                Err(error) => outage = Some(error),
+            }
+        }
+        let bytes = api.records().await?;
+        let after = (bytes != records.bytes).then(|| Records::decode(bytes)).transpose()?;
+        collected.add(&records, after.as_ref().unwrap_or(&records), shards);
+        records = after.unwrap_or(records);
+    }
+    let (tenants, missing) = collected.finish(&records);
+    if let Some(error) = outage.filter(|_| tenants.is_empty() && !missing.is_empty()) {
+        return Err(error);
+    }
+    let chunk = ChunkRef::new(&digest(&records.bytes), records.bytes.len() as u64);
+    uploads.store_records(&chunk, records.bytes).await?;
+    Ok(Manifest {
+        begun: info.now,
         version: info.version,
         cluster_id: info.cluster_id,
         cluster_name: info.cluster_name,
-        records: records_ref,
-        shards: stored_shards.collect(),
-        tenants: tenants(&records, shards),
-    };
-    let name = dir.finish(&name_of(&info.now), &manifest)?;
-    Ok((run.summary(name, &manifest, started), manifest))
-}
-
-/// Combines the current tenants with their exported data. It leaves out data of tenants that were
-/// deleted meanwhile, or had the same id earlier.
-fn tenants(records: &[Record], shards: Vec<ShardProgress>) -> Vec<StoredTenant> {
-    let stored = shards.into_iter().flat_map(|shard| shard.tenants);
-    let mut by_generation: BTreeMap<(String, u64), StoredTenant> =
-        stored.map(|tenant| ((tenant.tenant_id.clone(), tenant.generation), tenant)).collect();
-    let mut tenants = Vec::new();
-    for record in records {
-        let Some(Entity::Tenant(known)) = &record.entity else { continue };
-        let (tenant_id, generation) = (known.id.clone(), known.generation);
-        let nothing =
-            || StoredTenant { tenant_id: known.id.clone(), generation, ..StoredTenant::default() };
-        tenants.push(by_generation.remove(&(tenant_id, generation)).unwrap_or_else(nothing));
-    }
-    tenants.sort_by(|a, b| a.tenant_id.cmp(&b.tenant_id));
-    tenants
-}
-
-impl BackupRun<'_> {
-    async fn open(&self, shard: u32) -> Result<ShardProgress, BackupError> {
-        let export =
-            self.api.open(shard).await.map_err(|source| self.unavailable(shard, source))?;
-        Ok(ShardProgress {
-            export,
-            number: 0,
-            chunks: Vec::new(),
-            tenants: Vec::new(),
-            ended: false,
-            exports_opened: 1,
-        })
-    }
-
-    fn unavailable(&self, shard: u32, source: ClientError) -> BackupError {
-        if !source.is_transient() {
-            return source.into();
-        }
-        let seconds = self.api.wait_max.as_secs();
-        BackupError::ShardUnavailable { shard, seconds, source: Box::new(source) }
-    }
-
-    /// Reads the next piece of a shard. If its export is lost, usually with its node, it opens
-    /// another one. Stored chunks need not be fetched again.
-    async fn step(&self, shard: &mut ShardProgress) -> Result<(), BackupError> {
-        let started = Instant::now();
-        loop {
-            match self.read_piece(shard).await {
-                Ok(()) => return Ok(()),
-                Err(BackupError::Client(error)) if error.is_conflict() => {
-                    return self.restart(shard, error).await;
-                }
-                Err(BackupError::Client(error)) if error.is_transient() => {
-                    if started.elapsed() > RETRY_MAX {
-                        return self.restart(shard, error).await;
-                    }
-                    tokio::time::sleep(PAUSE).await;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    async fn restart(
-        &self,
-        progress: &mut ShardProgress,
-        why: ClientError,
-    ) -> Result<(), BackupError> {
-        let shard = progress.export.shard;
-        if progress.exports_opened >= EXPORTS_MAX {
-            return Err(self.unavailable(shard, why));
-        }
-        self.api
-            .console
-            .notice(&format!("lost the export of shard {shard} ({why}): starting it again"));
-        *progress = ShardProgress {
-            exports_opened: progress.exports_opened + 1,
-            ..self.open(shard).await?
-        };
-        Ok(())
-    }
-
-    async fn read_piece(&self, shard: &mut ShardProgress) -> Result<(), BackupError> {
-        let number = shard.number;
-        match self.api.read_piece(&shard.export, number).await? {
-            ExportPiece::Chunk { digest, bytes } => {
-                let chunk = ChunkRef { digest, bytes };
-                chunk.bytes_of_digest().ok_or(BackupError::Transfer)?;
-                let fetch = async || self.fetch(&shard.export, number, bytes).await;
-                if !self.store_or_repair(&chunk, fetch).await? {
-                    // The ranch has read the chunk all the same.
-                    self.limiter.wait(bytes).await;
-                }
-                self.bar.inc(bytes);
-                shard.chunks.push(chunk);
-            }
-            ExportPiece::Tenant(tenant) => {
-                let chunks = std::mem::take(&mut shard.chunks);
-                shard.tenants.push(StoredTenant::new(tenant, chunks));
-            }
-            ExportPiece::End(ended) => {
-                self.api.close(&shard.export).await;
-                shard.ended = ended;
-            }
-        }
-        shard.number += 1;
-        Ok(())
-    }
-
-    /// Fetches a chunk: in one request without a limit, otherwise in parts.
-    async fn fetch(
-        &self,
-        export: &ShardExport,
-        number: u64,
-        bytes: u64,
-    ) -> Result<Bytes, BackupError> {
-        let Some(most) = self.limiter.part_bytes() else {
-            return Ok(self.api.bytes(export, number, None).await?);
-        };
-        let mut whole = Vec::new();
-        while (whole.len() as u64) < bytes {
-            let offset = whole.len() as u64;
-            let length = most.min(bytes - offset);
-            self.limiter.wait(length).await;
-            let part = self.api.bytes(export, number, Some((offset, length))).await?;
-            if part.is_empty() {
-                return Err(BackupError::Transfer);
-            }
-            // Routers of earlier versions return the whole chunk.
-            whole.extend_from_slice(&part);
-        }
-        Ok(whole.into())
-    }
-
-    /// Makes sure that a chunk is stored. Returns whether it had to be fetched.
-    async fn store_or_repair(
-        &self,
-        chunk: &ChunkRef,
-        fetch: impl AsyncFnOnce() -> Result<Bytes, BackupError>,
-    ) -> Result<bool, BackupError> {
-        // A chunk that is not in a backup may have been damaged by a crash.
-        let here = self.dir.has(chunk)
-            && (self.known.borrow().contains(&chunk.digest) || self.dir.chunk(chunk).is_ok());
-        if !here {
-            store(Arc::clone(self.dir), chunk.clone(), fetch().await?).await?;
-            self.new_chunks.set(self.new_chunks.get() + 1);
-            self.new_bytes.set(self.new_bytes.get() + chunk.bytes);
-        }
-        self.known.borrow_mut().insert(chunk.digest.clone());
-        Ok(!here)
-    }
-
-    fn summary(&self, name: String, manifest: &Manifest, started: Instant) -> BackupSummary {
-        let (scrolls, storage_bytes) = manifest.totals();
-        BackupSummary {
-            name,
-            tenants: manifest.tenants.len(),
-            scrolls,
-            storage_bytes,
-            chunks: manifest.chunks().count() as u64,
-            bytes: manifest.chunks().map(|chunk| chunk.bytes).sum(),
-            new_chunks: self.new_chunks.get(),
-            new_bytes: self.new_bytes.get(),
-            seconds: started.elapsed().as_secs_f64(),
-            repaired_chunks: 0,
-            lost: Vec::new(),
-            is_damaged: false,
-        }
-    }
-}
-
-/// Verifies and stores a chunk on a blocking thread, because that takes longer than fetching it.
-async fn store(dir: Arc<BackupDir>, chunk: ChunkRef, bytes: Bytes) -> Result<(), BackupError> {
-    let storing = tokio::task::spawn_blocking(move || {
-        if hex::encode(&digest(&bytes)) != chunk.digest {
-            return Err(BackupError::Transfer);
-        }
-        dir.store(&chunk, &bytes)
-    });
-    storing.await.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))
+        records: chunk,
+        shards: positions.into_values().collect(),
+        tenants,
+        missing,
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use ranch_proto::schema::RestoredFrom;
+
     use super::*;
-    use ranch_proto::schema::TenantRecord;
+
+    fn record(id: &str, generation: u64, shard: u32) -> TenantRecord {
+        TenantRecord { id: id.into(), generation, shard, ..TenantRecord::default() }
+    }
+
+    fn records(tenants: &[TenantRecord]) -> Records {
+        let tenants = tenants.iter().map(|tenant| (tenant.id.clone(), tenant.clone()));
+        Records { bytes: Bytes::new(), tenants: tenants.collect() }
+    }
 
     fn copied(id: &str, generation: u64, scrolls: u64) -> StoredTenant {
         StoredTenant { tenant_id: id.into(), generation, scrolls, ..StoredTenant::default() }
     }
 
+    fn export(shard: u32, tenants: &[StoredTenant]) -> (u32, ShardData) {
+        let tenants = tenants.iter().map(|tenant| (tenant.tenant_id.clone(), tenant.clone()));
+        let position = StoredShard { shard, node: 1, applied: 1 };
+        (shard, ShardData { position, tenants: tenants.collect() })
+    }
+
     #[test]
     fn exported_data_is_assigned_by_id_and_generation() {
-        let record = |id: &str, generation| Record {
-            entity: Some(Entity::Tenant(TenantRecord {
-                id: id.into(),
-                generation,
-                ..Default::default()
-            })),
-            removed: false,
-        };
-        let records = [record("new", 9), record("again", 8), record("a", 3)];
-        let export =
-            ShardExport { name: "x".into(), shard: 1, node: 1, applied: 1, stored_bytes: 0 };
-        let tenants_copied = vec![copied("a", 3, 5), copied("again", 4, 7), copied("purged", 2, 1)];
-        let shard = ShardProgress {
-            export,
-            number: 0,
-            chunks: Vec::new(),
-            tenants: tenants_copied,
-            ended: true,
-            exports_opened: 1,
-        };
-        let tenants = tenants(&records, vec![shard]);
-        assert_eq!(tenants, [copied("a", 3, 5), copied("again", 8, 0), copied("new", 9, 0)]);
+        let (a, down, quiet) = (record("a", 3, 1), record("down", 1, 2), record("quiet", 6, 1));
+        let gone = [record("again", 4, 1), record("purged", 2, 1)];
+        let new = [record("again", 8, 1), record("new", 9, 1)];
+        let staying = [a, down, quiet];
+        let before = records(&[&staying[..], &gone].concat());
+        let after = records(&[&staying[..], &new].concat());
+        let data = [("a", 3), ("again", 4), ("purged", 2), ("quiet", 5)];
+        let data = data.map(|(id, generation)| copied(id, generation, 7));
+        let mut collected = Collected::default();
+        collected.add(&before, &after, [export(1, &data)].into());
+        assert!(collected.wanted(&after).is_empty());
+        let (stored, missing) = collected.finish(&after);
+        let empty = [copied("again", 8, 0), copied("new", 9, 0), copied("quiet", 6, 0)];
+        assert_eq!(stored, [&data[..1], &empty].concat());
+        assert_eq!(missing, [MissingTenant { tenant_id: "down".into(), generation: 1 }]);
+    }
+
+    #[test]
+    fn tenants_that_were_moved_or_restored_meanwhile_are_read_again() {
+        let before = records(&[record("back", 1, 1), record("moved", 2, 1)]);
+        let after = records(&[
+            TenantRecord { arrived: 7, ..record("back", 1, 1) },
+            TenantRecord { arrived: 8, ..record("moved", 2, 2) },
+            TenantRecord { restored: Some(RestoredFrom::default()), ..record("restored", 3, 1) },
+        ]);
+        let mut collected = Collected::default();
+        collected.add(&before, &after, [export(1, &[copied("restored", 3, 1)])].into());
+        let counts: Vec<_> = collected.wanted(&after).values().map(Vec::len).collect();
+        assert_eq!(counts, [2, 1]);
+        let data = [copied("back", 1, 5), copied("moved", 2, 6), copied("restored", 3, 7)];
+        let stale = [data[0].clone(), copied("moved", 2, 1), data[2].clone()];
+        collected.add(&after, &after, [export(1, &stale), export(2, &data[1..2])].into());
+        assert_eq!(collected.finish(&after), (data.to_vec(), Vec::new()));
     }
 }

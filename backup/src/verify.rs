@@ -1,20 +1,69 @@
 //! Verifies backups: the digest of every chunk, the encoding of every scroll, and the totals of
 //! every tenant.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_proto::backup;
-use ranch_proto::schema::{KeyRecord, Record, TenantRecord, record::Entity};
+use ranch_proto::schema::{BackupScroll, KeyRecord, Record, TenantRecord, record::Entity};
 use ranch_proto::versions::Feature;
 
-use crate::dir::{BackupDir, StoredBackup};
 use crate::error::BackupError;
+use crate::index::{Index, unless_damaged};
 use crate::manifest::{ChunkRef, Manifest, StoredTenant};
+use crate::repository::{CONCURRENT_OBJECTS, Repository, RepositoryOptions, StoredBackup};
+
+pub struct VerifiedBackup {
+    pub name: String,
+    pub scrolls: u64,
+    pub storage_bytes: u64,
+    /// Tenants that it lacks, because their shard was unavailable. This is no damage.
+    pub missing_tenants: Vec<String>,
+    pub faults: Vec<BackupError>,
+}
+
+/// Verifies one backup or all, and calls `report` after each. Fails if anything is damaged.
+pub async fn verify<E: From<BackupError>>(
+    options: &RepositoryOptions,
+    only: Option<&str>,
+    mut report: impl FnMut(VerifiedBackup) -> Result<(), E>,
+) -> Result<(), E> {
+    Repository::read_with(options, async |repository| {
+        let catalog = Index::open(repository).await?.catalog();
+        let mut names: Vec<_> = catalog.into_iter().map(|entry| entry.name).collect();
+        names.retain(|name| only.is_none_or(|only| only == name));
+        if names.is_empty() {
+            let path = repository.path();
+            return Err(E::from(match only {
+                Some(name) => BackupError::NoBackup { name: name.to_owned(), path },
+                None => BackupError::NoCompleteBackup { path },
+            }));
+        }
+        let bar = repository.console.progress(0, "verify");
+        let mut verifier = Verifier::new(repository, &bar);
+        let mut damaged = 0;
+        for name in &names {
+            let result = Box::pin(verifier.backup(name)).await?;
+            damaged += usize::from(!result.faults.is_empty());
+            bar.suspend(|| report(result))?;
+        }
+        bar.finish_and_clear();
+        if damaged > 0 {
+            return Err(BackupError::Damaged { found: damaged, checked: names.len() }.into());
+        }
+        // A damaged cache is harmless, but in an encrypted repository it may show tampering.
+        if options.key.is_some() {
+            Index::load(repository).await?;
+        }
+        Ok(())
+    })
+    .await
+}
 
 /// Totals of a chunk. It is read once, even if several backups need it.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct ChunkTotals {
     scrolls: u64,
     storage_bytes: u64,
@@ -22,9 +71,9 @@ struct ChunkTotals {
     revision: u64,
 }
 
-/// Verifies backups of one directory.
+/// Verifies backups of one repository.
 pub struct Verifier<'a> {
-    dir: &'a BackupDir,
+    repository: &'a Repository,
     bar: &'a ProgressBar,
     /// Totals of the intact chunks that were read, by digest.
     intact: HashMap<String, ChunkTotals>,
@@ -36,8 +85,8 @@ pub struct BackupRecords {
     pub salts: Vec<Bytes>,
     /// Tenants by id.
     pub tenants: HashMap<String, TenantRecord>,
-    /// Keys of all tenants.
-    pub keys: Vec<KeyRecord>,
+    /// Keys by the id of their tenant.
+    pub keys: HashMap<String, Vec<KeyRecord>>,
     /// Whether the ranch still stored several paths, such as `issue/7` and `issue/07`, in one
     /// scroll.
     pub shared_paths: bool,
@@ -45,9 +94,9 @@ pub struct BackupRecords {
 
 impl BackupRecords {
     /// Reads the records of a backup.
-    pub fn read(dir: &BackupDir, chunk: &ChunkRef) -> Result<Self, BackupError> {
-        let contents = |source| BackupError::Contents { path: dir.path_of(&chunk.digest), source };
-        let records = backup::decode_records(dir.records(chunk)?.into()).map_err(contents)?;
+    pub async fn read(repository: &Repository, chunk: &ChunkRef) -> Result<Self, BackupError> {
+        let records = backup::decode_records(repository.records(chunk).await?);
+        let records = records.map_err(|source| malformed(repository, chunk, source))?;
         Ok(Self::of(records))
     }
 
@@ -55,7 +104,7 @@ impl BackupRecords {
         let mut read = Self {
             salts: Vec::new(),
             tenants: HashMap::new(),
-            keys: Vec::new(),
+            keys: HashMap::new(),
             shared_paths: true,
         };
         for record in records {
@@ -67,7 +116,9 @@ impl BackupRecords {
                 Some(Entity::Tenant(tenant)) => {
                     read.tenants.insert(tenant.id.clone(), tenant);
                 }
-                Some(Entity::Key(key)) => read.keys.push(key),
+                Some(Entity::Key(key)) => {
+                    read.keys.entry(key.tenant.clone()).or_default().push(key);
+                }
                 _ => {}
             }
         }
@@ -77,99 +128,151 @@ impl BackupRecords {
 
 impl<'a> Verifier<'a> {
     /// Creates a verifier that shows its progress on `bar`.
-    pub fn new(dir: &'a BackupDir, bar: &'a ProgressBar) -> Self {
-        Self { dir, bar, intact: HashMap::new() }
+    pub fn new(repository: &'a Repository, bar: &'a ProgressBar) -> Self {
+        Self { repository, bar, intact: HashMap::new() }
     }
 
-    /// Finds all damage in a backup.
-    pub fn faults(&mut self, stored: &StoredBackup) -> Vec<BackupError> {
-        let Manifest { records: chunk, tenants, .. } = &stored.manifest;
+    async fn backup(&mut self, name: &str) -> Result<VerifiedBackup, BackupError> {
         let mut faults = Vec::new();
-        match BackupRecords::read(self.dir, chunk) {
-            Ok(records) => {
-                let first = self.dir.chunk(chunk).err().map(Box::new);
-                faults.extend(first.map(|source| BackupError::Records { source }));
-                for tenant in tenants {
-                    faults.extend(self.faults_of(tenant, &records));
-                }
-            }
-            Err(error) => {
-                faults.push(error);
-                for tenant in tenants {
-                    self.scrolls(tenant, &mut faults);
-                }
-            }
+        let stored = note_damage(self.repository.read(name).await, &mut faults)?;
+        note_damage(self.repository.sequence(name).await, &mut faults)?;
+        let (mut totals, mut missing_tenants) = ((0, 0), Vec::new());
+        if let Some(StoredBackup { manifest, .. }) = stored {
+            self.contents(&manifest, &mut faults).await?;
+            totals = manifest.totals();
+            missing_tenants.extend(manifest.missing.into_iter().map(|tenant| tenant.tenant_id));
         }
-        faults
+        let (name, (scrolls, storage_bytes)) = (name.to_owned(), totals);
+        Ok(VerifiedBackup { name, scrolls, storage_bytes, missing_tenants, faults })
     }
 
-    /// Finds all damage in one tenant of a backup with these records.
-    pub fn faults_of(
+    async fn contents(
+        &mut self,
+        manifest: &Manifest,
+        faults: &mut Vec<BackupError>,
+    ) -> Result<(), BackupError> {
+        let (repository, chunk) = (self.repository, &manifest.records);
+        let records = note_damage(BackupRecords::read(repository, chunk).await, faults)?;
+        if records.is_some() {
+            let mut damage = Vec::new();
+            note_damage(repository.chunk(chunk).await, &mut damage)?;
+            faults.extend(damage.pop().map(|first| BackupError::Records { source: first.into() }));
+            note_damage(repository.copy(chunk).await, &mut damage)?;
+            // Backups of version 0.1.0 have no second copy.
+            let copy =
+                damage.pop().filter(|copy| !matches!(copy, BackupError::MissingChunk { .. }));
+            faults.extend(copy.map(|copy| BackupError::RecordsCopy { source: copy.into() }));
+        }
+        self.read_ahead(&manifest.tenants).await?;
+        for tenant in &manifest.tenants {
+            faults.extend(self.faults_of(tenant, records.as_ref()).await?);
+        }
+        Ok(())
+    }
+
+    /// Reads the chunks of tenants concurrently, so that [`Verifier::faults_of`] need not.
+    pub async fn read_ahead(&mut self, tenants: &[StoredTenant]) -> Result<(), BackupError> {
+        let mut seen = HashSet::new();
+        let chunks = tenants.iter().flat_map(|tenant| &tenant.chunks);
+        let unknown = chunks.filter(|chunk| !self.intact.contains_key(&chunk.digest));
+        let unknown: Vec<_> = unknown.filter(|&chunk| seen.insert(&chunk.digest)).collect();
+        self.bar.inc_length(unknown.iter().map(|chunk| chunk.bytes).sum());
+        let repository = self.repository;
+        let reading = stream::iter(unknown).map(|chunk| async move {
+            unless_damaged(read_totals(repository, chunk).await).map(|totals| (chunk, totals))
+        });
+        let mut reading = reading.buffer_unordered(CONCURRENT_OBJECTS);
+        while let Some((chunk, totals)) = reading.try_next().await? {
+            self.bar.inc(chunk.bytes);
+            self.intact.extend(totals.map(|totals| (chunk.digest.clone(), totals)));
+        }
+        Ok(())
+    }
+
+    /// Finds all damage in one tenant of a backup with these records, if they are readable. Intact
+    /// chunks are read only once, damaged ones each time.
+    pub async fn faults_of(
         &mut self,
         tenant: &StoredTenant,
-        records: &BackupRecords,
-    ) -> Vec<BackupError> {
-        let mut faults = Vec::new();
-        let known = records.tenants.get(&tenant.tenant_id);
-        if known.is_none_or(|known| known.generation != tenant.generation) {
-            faults.push(fault(tenant, "has no record".to_owned()));
-        }
-        self.scrolls(tenant, &mut faults);
-        faults
-    }
-
-    fn scrolls(&mut self, tenant: &StoredTenant, faults: &mut Vec<BackupError>) {
-        let before = faults.len();
+        records: Option<&BackupRecords>,
+    ) -> Result<Vec<BackupError>, BackupError> {
+        let mut damage = Vec::new();
         let mut found = ChunkTotals::default();
         for chunk in &tenant.chunks {
-            match self.chunk(chunk) {
-                Ok(contents) => {
-                    found.scrolls += contents.scrolls;
-                    found.storage_bytes += contents.storage_bytes;
-                    found.revision = found.revision.max(contents.revision);
-                    found.phexts.extend(contents.phexts);
-                }
-                Err(source) => faults.push(BackupError::OfTenant {
-                    tenant: tenant.tenant_id.clone(),
-                    source: Box::new(source),
-                }),
+            if !self.intact.contains_key(&chunk.digest) {
+                let totals = note_damage(read_totals(self.repository, chunk).await, &mut damage)?;
+                self.intact.extend(totals.map(|totals| (chunk.digest.clone(), totals)));
+            }
+            if let Some(totals) = self.intact.get(&chunk.digest) {
+                found.scrolls += totals.scrolls;
+                found.storage_bytes += totals.storage_bytes;
+                found.revision = found.revision.max(totals.revision);
+                found.phexts.extend(totals.phexts.iter().cloned());
             }
         }
+        let of_tenant = |source| BackupError::OfTenant {
+            tenant: tenant.tenant_id.clone(),
+            source: Box::new(source),
+        };
+        let mut faults: Vec<_> = damage.into_iter().map(of_tenant).collect();
         let phexts = found.phexts.len() as u64;
         let counts = (found.scrolls, found.storage_bytes, phexts);
         let promised = (tenant.scrolls, tenant.storage_bytes, tenant.phexts);
         let agrees = counts == promised && found.revision <= tenant.revision;
-        if faults.len() == before && !agrees {
+        if faults.is_empty() && !agrees {
             let found = format!("has {counts:?} scrolls, bytes and phexts instead of {promised:?}");
             faults.push(fault(tenant, found));
         }
-    }
-
-    /// Returns the totals of a chunk. Intact chunks are read only once, damaged ones each time.
-    fn chunk(&mut self, chunk: &ChunkRef) -> Result<ChunkTotals, BackupError> {
-        if let Some(intact) = self.intact.get(&chunk.digest) {
-            return Ok(intact.clone());
+        let known = records.map(|records| records.tenants.get(&tenant.tenant_id));
+        if known.is_some_and(|known| known.map(|known| known.generation) != Some(tenant.generation))
+        {
+            faults.insert(0, fault(tenant, "has no record".to_owned()));
         }
-        self.bar.inc(chunk.bytes);
-        let contents = self.read(chunk)?;
-        self.intact.insert(chunk.digest.clone(), contents.clone());
-        Ok(contents)
+        Ok(faults)
     }
+}
 
-    fn read(&self, chunk: &ChunkRef) -> Result<ChunkTotals, BackupError> {
-        let path = || self.dir.path_of(&chunk.digest);
-        let scrolls = backup::decode(self.dir.chunk(chunk)?.into())
-            .map_err(|source| BackupError::Contents { path: path(), source })?;
-        let mut contents = ChunkTotals::default();
-        for scroll in scrolls {
-            contents.scrolls += 1;
-            contents.storage_bytes += backup::cost(&scroll);
-            contents.revision = contents.revision.max(scroll.revision);
-            if !contents.phexts.contains(&scroll.phext) {
-                contents.phexts.insert(scroll.phext);
-            }
+async fn read_totals(
+    repository: &Repository,
+    chunk: &ChunkRef,
+) -> Result<ChunkTotals, BackupError> {
+    let mut totals = ChunkTotals::default();
+    for scroll in read_scrolls(repository, chunk).await? {
+        totals.scrolls += 1;
+        totals.storage_bytes += backup::cost(&scroll);
+        totals.revision = totals.revision.max(scroll.revision);
+        totals.phexts.insert(scroll.phext);
+    }
+    Ok(totals)
+}
+
+pub async fn read_scrolls(
+    repository: &Repository,
+    chunk: &ChunkRef,
+) -> Result<Vec<BackupScroll>, BackupError> {
+    backup::decode(repository.chunk(chunk).await?)
+        .map_err(|source| malformed(repository, chunk, source))
+}
+
+fn malformed(
+    repository: &Repository,
+    chunk: &ChunkRef,
+    source: backup::BackupError,
+) -> BackupError {
+    BackupError::Contents { path: repository.path_of(&chunk.digest), source }
+}
+
+/// Adds damage to `faults`. Other errors end the verification.
+fn note_damage<T>(
+    result: Result<T, BackupError>,
+    faults: &mut Vec<BackupError>,
+) -> Result<Option<T>, BackupError> {
+    match result {
+        Err(error) if error.is_damage() => {
+            faults.push(error);
+            Ok(None)
         }
-        Ok(contents)
+        result => result.map(Some),
     }
 }
 

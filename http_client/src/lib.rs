@@ -23,10 +23,11 @@ use ranch_proto::api_key::Secret;
 use ranch_proto::config::is_loopback;
 
 pub use error::ClientError;
+pub use retry::with_idempotency_key;
 pub use trust::Trust;
 
 /// Maximum time until a response begins. A router answers or gives up well before.
-const ANSWER_MAX: Duration = Duration::from_mins(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum size of a response that is read as a whole.
 const WHOLE_MAX: usize = 256 << 20;
 /// Maximum size of an error response.
@@ -125,6 +126,15 @@ impl Http {
     /// # Errors
     /// When there is no response.
     pub async fn send(&self, call: &Call) -> Result<Response<Incoming>, ClientError> {
+        self.send_within(call, RESPONSE_TIMEOUT).await
+    }
+
+    /// Like [`Http::send`], with another limit for the time until the response begins.
+    pub async fn send_within(
+        &self,
+        call: &Call,
+        timeout: Duration,
+    ) -> Result<Response<Incoming>, ClientError> {
         let uri = format!("{}{}", self.base, call.path);
         let mut request = Request::builder().method(&call.method).uri(uri);
         if let Some(key) = &self.authorization {
@@ -137,7 +147,7 @@ impl Http {
             url: format!("{}{}", self.base, call.path),
             reason: "it is malformed",
         })?;
-        match tokio::time::timeout(ANSWER_MAX, self.client.request(request)).await {
+        match tokio::time::timeout(timeout, self.client.request(request)).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) if error.is_connect() => {
                 if let Some(reason) = trust::tls_error(&error) {
@@ -146,7 +156,7 @@ impl Http {
                 Err(ClientError::Unreachable { url: self.base.clone(), reason: root_cause(&error) })
             }
             Ok(Err(error)) => Err(self.broken(&call.what, &error)),
-            Err(_) => Err(self.timed_out(&call.what)),
+            Err(_) => Err(self.timed_out(&call.what, timeout)),
         }
     }
 
@@ -197,10 +207,10 @@ impl Http {
     ) -> Result<Bytes, ClientError> {
         let body = self.check_status(call, response).await?.into_body();
         let reading = Limited::new(body, WHOLE_MAX).collect();
-        match tokio::time::timeout(ANSWER_MAX, reading).await {
+        match tokio::time::timeout(RESPONSE_TIMEOUT, reading).await {
             Ok(Ok(body)) => Ok(body.to_bytes()),
             Ok(Err(error)) => Err(self.broken(&call.what, &*error)),
-            Err(_) => Err(self.timed_out(&call.what)),
+            Err(_) => Err(self.timed_out(&call.what, RESPONSE_TIMEOUT)),
         }
     }
 
@@ -258,7 +268,7 @@ impl Http {
         what: &str,
     ) -> Result<Option<Bytes>, ClientError> {
         loop {
-            match tokio::time::timeout(ANSWER_MAX, body.frame()).await {
+            match tokio::time::timeout(RESPONSE_TIMEOUT, body.frame()).await {
                 Ok(None) => return Ok(None),
                 Ok(Some(Ok(frame))) => {
                     // Trailers are ignored.
@@ -267,16 +277,16 @@ impl Http {
                     }
                 }
                 Ok(Some(Err(error))) => return Err(self.broken(what, &error)),
-                Err(_) => return Err(self.timed_out(what)),
+                Err(_) => return Err(self.timed_out(what, RESPONSE_TIMEOUT)),
             }
         }
     }
 
-    fn timed_out(&self, what: &str) -> ClientError {
+    fn timed_out(&self, what: &str, timeout: Duration) -> ClientError {
         ClientError::TimedOut {
             url: self.base.clone(),
             what: what.to_owned(),
-            seconds: ANSWER_MAX.as_secs(),
+            seconds: timeout.as_secs(),
         }
     }
 }

@@ -83,7 +83,7 @@ impl Http {
 }
 
 /// Adds an `Idempotency-Key` to a request that may change something.
-fn with_idempotency_key(call: &Call) -> Call {
+pub fn with_idempotency_key(call: &Call) -> Call {
     const KEY: &str = "idempotency-key";
     let mut call = call.clone();
     if call.method != Method::GET && !call.headers.iter().any(|(name, _)| *name == KEY) {

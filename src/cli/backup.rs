@@ -1,23 +1,24 @@
-//! `ranch backup`, `verify` and `restore`: arguments and output. The crate `backup` does the work.
+//! `ranch backup` and `ranch verify`: arguments and output. The crate `backup` does the work.
+
+mod repository;
+mod restore;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, value_parser};
 use ranch_backup::{
-    Api, BackupDir, BackupError, BackupOptions, BackupSummary, Console, DamagedTenant, PruneResult,
-    Restore, RestoreSummary, RunResult, StoredBackup, TenantSelection, Verifier, parse_rate,
+    Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, PruneResult,
+    RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
 };
 use serde_json::json;
 
+pub use restore::{RestoreArgs, restore};
+
 use super::error::{CliError, CommandError};
-use super::options::{AdminArgs, local_path};
+use super::options::AdminArgs;
 use super::output::{self, human_bytes};
 use super::platform;
-use super::tenant::parse_tenant_id;
-
-const CONSOLE: Console =
-    Console { print_notice: output::notice, create_bar: output::progress_bytes };
+use repository::{CONSOLE, RepositoryArgs, location};
 
 impl CommandError for BackupError {}
 
@@ -26,25 +27,42 @@ impl CommandError for BackupError {}
 #[command(after_help = "Examples:
   ranch backup /mnt/backups              store what has changed since the last backup
   ranch backup /mnt/backups --keep 30    and remove all but the newest 30
-  ranch backup /mnt/backups --list")]
+  ranch backup /mnt/backups --keep 60 --keep-hourly 24 --keep-daily 30 --keep-monthly 12
+  ranch backup /mnt/backups --list
+  ranch backup --new-key backup.key      create an encryption key
+  ranch backup s3://bucket/ranch --encryption-key-file backup.key
+
+For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and AWS_ENDPOINT_URL for
+another server than Amazon's. The --keep options remove older backups of this ranch afterwards, but
+never the newest intact one or the last copy of a tenant whose shard is down.")]
 pub struct BackupArgs {
-    /// Directory of the backups, created if it does not exist.
-    #[arg(value_parser = local_path())]
-    dir: PathBuf,
+    /// Directory of the backups, created if it does not exist, or `s3://BUCKET/PREFIX`.
+    #[arg(value_parser = location(), required_unless_present = "new_key")]
+    dir: Option<Location>,
+    /// Write a new encryption key to this file instead of taking a backup.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "list", "encryption_key_file"])]
+    new_key: Option<PathBuf>,
     /// List the backups instead of taking one.
     #[arg(long)]
     list: bool,
-    /// Number of backups of this ranch to keep: older ones are removed afterwards, except the
-    /// newest intact one. Backups of other ranches are never removed.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    /// Keep the newest N backups.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     keep: Option<u32>,
+    /// Keep the last backup of each of the newest N hours that have one.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_hourly: Option<u32>,
+    /// Keep the last backup of each of the newest N days (UTC) that have one.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_daily: Option<u32>,
+    /// Keep the last backup of each of the newest N months that have one.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    keep_monthly: Option<u32>,
     /// Maximum read rate in MB (2^20 bytes) per second. The command then also gives way to other
     /// processes on its machine; 0 turns both off.
     #[arg(long, value_name = "MB", default_value = "32", value_parser = parse_rate)]
     rate_mb_s: f64,
-    /// Seconds to wait for a shard that is unavailable.
-    #[arg(long, value_name = "S", default_value_t = 60)]
-    patience_s: u64,
+    #[command(flatten)]
+    repository: RepositoryArgs,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -56,62 +74,48 @@ pub struct BackupArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch verify /mnt/backups
-  ranch verify /mnt/backups --backup 2026-11-26T22-49-11Z")]
+  ranch verify /mnt/backups --backup 2026-11-26T22-49-11Z
+  ranch verify s3://bucket/ranch --encryption-key-file backup.key")]
 pub struct VerifyArgs {
-    /// Directory of the backups.
-    #[arg(value_parser = local_path())]
-    dir: PathBuf,
+    /// Directory of the backups, or `s3://BUCKET/PREFIX`.
+    #[arg(value_parser = location())]
+    dir: Location,
     /// Check only this backup.
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
-}
-
-/// Arguments of `ranch restore`.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  ranch restore /mnt/backups                          the newest backup, into an empty ranch
-  ranch restore /mnt/backups --tenant will            one tenant that was deleted
-  ranch restore /mnt/backups --tenant will --as old   a copy of a tenant that still exists")]
-pub struct RestoreArgs {
-    /// Directory of the backups.
-    #[arg(value_parser = local_path())]
-    dir: PathBuf,
-    /// Name of the backup [default: the newest, if all are of one ranch].
-    #[arg(long, value_name = "NAME")]
-    backup: Option<String>,
-    /// Restore only this tenant; the ranch may have others.
-    #[arg(long, value_name = "ID", value_parser = parse_tenant_id)]
-    tenant: Option<String>,
-    /// New id for the tenant [default: its id in the backup].
-    #[arg(long = "as", value_name = "NEW", requires = "tenant", value_parser = parse_tenant_id)]
-    new: Option<String>,
-    /// Maximum write rate in MB (2^20 bytes) per second; 0 for no limit.
-    #[arg(long, value_name = "MB", default_value = "0", value_parser = parse_rate)]
-    rate_mb_s: f64,
-    /// Seconds to retry a request that the ranch cannot serve yet.
-    #[arg(long, value_name = "S", default_value_t = 60)]
-    patience_s: u64,
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    admin: AdminArgs,
+    repository: RepositoryArgs,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
 }
 
-/// Takes a backup, or lists the existing ones.
+/// Takes a backup, lists the existing ones, or creates a key.
 pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
+    if let Some(path) = &args.new_key {
+        EncryptionKey::create_file(path)?;
+        output::notice(&format!(
+            "created {}: keep a copy in a safe place, because encrypted backups cannot be restored \
+             without it",
+            path.display()
+        ));
+    }
+    let Some(location) = args.dir else { return Ok(()) };
+    let repository = args.repository.options(location)?;
     if args.list {
-        return list(&args);
+        return list(&repository, args.json).await;
     }
     if args.rate_mb_s > 0.0 {
         platform::lower_priority();
     }
-    let (http, _) = args.admin.http()?;
-    let api = Api::new(http, Duration::from_secs(args.patience_s), CONSOLE);
-    let options = BackupOptions { dir: args.dir, keep: args.keep, rate_mb_s: args.rate_mb_s };
+    let api = Api::new(args.admin.http()?.0, repository.patience, CONSOLE);
+    let retention = Retention {
+        last: args.keep,
+        hourly: args.keep_hourly,
+        daily: args.keep_daily,
+        monthly: args.keep_monthly,
+    };
+    let options = BackupOptions { repository, retention, rate_mb_s: args.rate_mb_s };
     let RunResult { taken, pruned } = ranch_backup::back_up(&api, &options).await?;
     if args.json {
         output::json(&taken)?;
@@ -119,23 +123,10 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
         output::line(&taken.name)?;
         report_backup(&taken);
     }
-    if let Some(PruneResult { backups, chunks, spared, of_other_clusters }) = pruned? {
-        if !args.json {
-            output::notice(&format!("removed {backups} old backups and {chunks} chunks"));
-        }
-        if let Some(name) = spared {
-            output::notice(&format!("kept {name}, because no newer backup is intact"));
-        }
-        if of_other_clusters > 0 {
-            output::notice(&format!(
-                "kept {of_other_clusters} backups of other ranches, which --list shows"
-            ));
-        }
+    if let Some(pruned) = pruned? {
+        report_pruning(&pruned, args.json);
     }
-    if taken.is_damaged {
-        return Err(BackupError::NotReadBack { name: taken.name }.into());
-    }
-    Ok(())
+    taken.failure().map_or(Ok(()), |error| Err(error.into()))
 }
 
 fn report_backup(taken: &BackupSummary) {
@@ -156,26 +147,49 @@ fn report_backup(taken: &BackupSummary) {
     for loss in &taken.lost {
         output::notice(&loss.to_string());
     }
+    if !taken.missing_tenants.is_empty() {
+        output::notice(&format!("missing tenants: {}", taken.missing_tenants.join(", ")));
+    }
 }
 
-fn list(args: &BackupArgs) -> Result<(), CliError> {
-    let dir = BackupDir::open(&args.dir)?;
+fn report_pruning(pruned: &PruneResult, is_json: bool) {
+    let PruneResult { backups, chunks, spared, last_copies, of_other_clusters } = pruned;
+    if !is_json {
+        output::notice(&format!("removed {backups} old backups and {chunks} chunks"));
+    }
+    if let Some(name) = spared {
+        output::notice(&format!("kept {name}, because no newer backup is intact"));
+    }
+    for name in last_copies {
+        output::notice(&format!("kept {name}, because it has the last copy of missing tenants"));
+    }
+    if *of_other_clusters > 0 {
+        output::notice(&format!(
+            "kept {of_other_clusters} backups of other ranches, which --list shows"
+        ));
+    }
+}
+
+async fn list(repository: &RepositoryOptions, is_json: bool) -> Result<(), CliError> {
     let heading = ["BACKUP", "RANCH", "TENANTS", "SCROLLS", "BYTES", "CHUNKS", "RANCH ID"];
     let (mut rows, mut listed) = (vec![heading.map(str::to_owned).to_vec()], Vec::new());
-    for name in dir.names()? {
-        match dir.read(&name) {
-            Ok(StoredBackup { manifest, .. }) => {
-                let (scrolls, bytes) = manifest.totals();
-                let (tenants, chunks) = (manifest.tenants.len(), manifest.chunks().count());
+    for (name, origin) in ranch_backup::list(repository).await? {
+        match origin {
+            Ok(origin) => {
                 listed.push(json!({
-                    "backup": name, "ranch": manifest.cluster_name, "tenants": tenants,
-                    "scrolls": scrolls, "storage_bytes": bytes, "chunks": chunks,
-                    "cluster_id": manifest.cluster_id,
+                    "backup": name, "ranch": origin.cluster_name, "tenants": origin.tenants,
+                    "scrolls": origin.scrolls, "storage_bytes": origin.storage_bytes,
+                    "chunks": origin.chunks, "cluster_id": origin.cluster_id,
+                    "missing_tenants": origin.missing,
                 }));
-                let numbers = [tenants as u64, scrolls, bytes, chunks as u64];
-                let cells = [name, manifest.cluster_name].into_iter();
-                let cells = cells.chain(numbers.map(|number| number.to_string()));
-                rows.push(cells.chain([manifest.cluster_id]).collect());
+                let numbers = [origin.tenants, origin.scrolls, origin.storage_bytes, origin.chunks];
+                let mut cells = vec![name, origin.cluster_name];
+                cells.extend(numbers.map(|number| number.to_string()));
+                cells.push(origin.cluster_id);
+                if !origin.missing.is_empty() {
+                    cells.push(format!("partial: lacks {} tenants", origin.missing.len()));
+                }
+                rows.push(cells);
             }
             Err(error) => {
                 output::notice(&format!("ranch: {error}"));
@@ -184,123 +198,34 @@ fn list(args: &BackupArgs) -> Result<(), CliError> {
             }
         }
     }
-    if args.json { output::json(&listed) } else { output::line(&output::table(&rows)) }
+    if is_json { output::json(&listed) } else { output::line(&output::table(&rows)) }
 }
 
 /// Checks the integrity of backups.
-pub fn verify(args: VerifyArgs) -> Result<(), CliError> {
-    let dir = BackupDir::open(&args.dir)?;
-    let names = match &args.backup {
-        Some(name) => vec![name.clone()],
-        None => dir.names()?,
-    };
-    if names.is_empty() {
-        return Err(BackupError::NoCompleteBackup { path: args.dir }.into());
-    }
-    let bar = output::progress_bytes(0, "verify");
-    let mut verifier = Verifier::new(&dir, &bar);
-    let (mut damaged, mut results) = (0, Vec::new());
-    for name in &names {
-        let stored = match &args.backup {
-            Some(_) => dir.backup(Some(name)),
-            None => dir.read(name),
-        };
-        let (faults, totals) = match stored {
-            Ok(stored) => {
-                bar.inc_length(stored.manifest.chunks().map(|chunk| chunk.bytes).sum());
-                (verifier.faults(&stored), stored.manifest.totals())
-            }
-            Err(error @ BackupError::NoBackup { .. }) => return Err(error.into()),
-            Err(error) => (vec![error], (0, 0)),
-        };
-        damaged += usize::from(!faults.is_empty());
+pub async fn verify(args: VerifyArgs) -> Result<(), CliError> {
+    let repository = args.repository.options(args.dir)?;
+    let mut results = Vec::new();
+    let report = |backup: VerifiedBackup| -> Result<(), CliError> {
+        let VerifiedBackup { name, scrolls, storage_bytes, missing_tenants, faults } = backup;
+        let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
         for fault in &faults {
-            bar.suspend(|| output::notice(&format!("{name}: {fault}")));
+            output::notice(&format!("{name}: {fault}"));
         }
         if faults.is_empty() && !args.json {
-            let (scrolls, bytes) = totals;
-            output::line(&format!("{name} is intact: {scrolls} scrolls, {bytes} bytes"))?;
+            output::line(&format!("{name} is intact: {scrolls} scrolls, {storage_bytes} bytes"))?;
         }
-        let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
-        results.push(json!({"backup": name, "scrolls": totals.0, "faults": faults}));
-    }
-    bar.finish_and_clear();
-    if args.json {
+        if !missing_tenants.is_empty() {
+            output::notice(&format!("{name} is partial, without: {}", missing_tenants.join(", ")));
+        }
+        results.push(json!({
+            "backup": name, "scrolls": scrolls, "faults": faults,
+            "missing_tenants": missing_tenants,
+        }));
+        Ok(())
+    };
+    let verdict = ranch_backup::verify(&repository, args.backup.as_deref(), report).await;
+    if args.json && !results.is_empty() {
         output::json(&results)?;
     }
-    if damaged > 0 {
-        return Err(BackupError::Damaged { found: damaged, checked: names.len() }.into());
-    }
-    Ok(())
-}
-
-/// Restores a backup, or one tenant of it.
-pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
-    let (http, _) = args.admin.http()?;
-    let api = Api::new(http, Duration::from_secs(args.patience_s), CONSOLE);
-    let dir = BackupDir::open(&args.dir)?;
-    let stored = dir.backup(args.backup.as_deref())?;
-    let restore = Restore::new(&api, &dir, &stored, args.rate_mb_s)?;
-    let done = match args.tenant {
-        None => restore.all().await?,
-        Some(tenant) => {
-            let one = TenantSelection { name: args.new.unwrap_or_else(|| tenant.clone()), tenant };
-            let done = restore.one(&one).await?;
-            if !args.json {
-                return report_tenant(&one, &done);
-            }
-            done
-        }
-    };
-    if args.json {
-        output::json(&done)?;
-        return report_damaged(&done);
-    }
-    let again = match done.already {
-        0 => String::new(),
-        already => format!("; {already} were already restored"),
-    };
-    output::line(&format!(
-        "restored {} tenants with {} scrolls from {}{again}",
-        done.restored, done.scrolls, done.backup
-    ))?;
-    output::notice("the tenants' keys work as before; the admin key of this ranch has not changed");
-    report_damaged(&done)
-}
-
-/// Reports the tenants that were not restored, and the newest backup that has each of them intact.
-fn report_damaged(done: &RestoreSummary) -> Result<(), CliError> {
-    if done.damaged.is_empty() {
-        return Ok(());
-    }
-    for DamagedTenant { tenant, fault, whole_in } in &done.damaged {
-        output::notice(fault);
-        if let Some(backup) = whole_in {
-            output::notice(&format!(
-                "tenant {tenant} is intact in backup {backup}: restore it with --backup {backup} \
-                 --tenant {tenant}"
-            ));
-        }
-    }
-    let tenants = done.damaged.iter().map(|one| one.tenant.clone()).collect();
-    Err(BackupError::NotRestored { tenants }.into())
-}
-
-fn report_tenant(one: &TenantSelection, done: &RestoreSummary) -> Result<(), CliError> {
-    let (name, backup, scrolls) = (&one.name, &done.backup, done.scrolls);
-    if let Some(key) = &done.api_key {
-        output::line(key)?;
-        output::notice(&format!(
-            "restored tenant {name} with {scrolls} scrolls from {backup}; its new key is shown \
-             only once"
-        ));
-        return Ok(());
-    }
-    let keys = if done.keys > 0 {
-        "its keys work as before".to_owned()
-    } else {
-        format!("it has no usable key: create one with `ranch tenant key add {name}`")
-    };
-    output::notice(&format!("restored tenant {name} with {scrolls} scrolls from {backup}; {keys}"));
-    Ok(())
+    verdict
 }

@@ -178,17 +178,21 @@ pub fn parse_secret(text: &str) -> Result<Secret, &'static str> {
 /// such as `s3:`.
 pub fn local_path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| {
-        let is_url = path.to_string_lossy().split_once(':').is_some_and(|(scheme, rest)| {
-            // A single letter is a drive of Windows.
-            let is_name = scheme.len() > 1 && !scheme.contains(['/', '\\']);
-            is_name && rest.starts_with('/') || REMOTE_PREFIXES.contains(&scheme)
-        });
-        if is_url {
+        if is_url(&path) {
             return Err(
                 "URLs are not supported: mount the storage, or copy the files with another \
                         program. For a local path of this name, begin with ./",
             );
         }
         Ok(path)
+    })
+}
+
+/// Whether a path looks like a URL, or like remote storage in the notation of other programs.
+pub fn is_url(path: &Path) -> bool {
+    path.to_string_lossy().split_once(':').is_some_and(|(scheme, rest)| {
+        // A single letter is a drive of Windows.
+        let is_name = scheme.len() > 1 && !scheme.contains(['/', '\\']);
+        is_name && rest.starts_with('/') || REMOTE_PREFIXES.contains(&scheme)
     })
 }

@@ -20,18 +20,6 @@ pub fn create_private_dir(dir: &Path) -> io::Result<()> {
     builder.recursive(true).create(dir)
 }
 
-/// Makes new and renamed entries of a directory durable.
-#[cfg(unix)]
-pub fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
-}
-
-/// Windows does not sync directories.
-#[cfg(windows)]
-pub fn sync_dir(_: &Path) -> io::Result<()> {
-    Ok(())
-}
-
 /// Starts to write a file back to the disk; [`finish_sync`] waits for it.
 pub fn begin_sync(file: &File) -> io::Result<()> {
     if cfg!(target_os = "linux") {

@@ -1,0 +1,96 @@
+//! Removes the backups that the retention rules do not keep, and then the chunks that no backup
+//! needs any more.
+
+use std::collections::HashSet;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use crate::catalog;
+use crate::error::BackupError;
+use crate::index::Index;
+use crate::repository::{CONCURRENT_OBJECTS, ChunkListing, Repository};
+use crate::retention::{Candidate, Decision, Retention};
+
+#[derive(Debug, Default, PartialEq)]
+pub struct PruneResult {
+    /// Number of removed backups.
+    pub backups: usize,
+    /// Number of removed chunks.
+    pub chunks: usize,
+    /// An old backup that was kept, because no newer one is intact.
+    pub spared: Option<String>,
+    /// Old backups that were kept, because they have the last copies of missing tenants.
+    pub last_copies: Vec<String>,
+    /// Number of backups that were kept because they belong to other clusters.
+    pub of_other_clusters: usize,
+}
+
+/// Prunes the backups of one cluster; those that an operator has renamed stay. `None` if another
+/// process is reading the repository. `index` must be up to date.
+pub async fn prune(
+    repository: &Repository,
+    index: &mut Index,
+    chunks: &ChunkListing,
+    cluster_id: &str,
+    retention: Retention,
+) -> Result<Option<PruneResult>, BackupError> {
+    let catalog = index.catalog();
+    if let Some(unreadable) = catalog.iter().find(|entry| entry.origin.is_none()) {
+        return Err(BackupError::NotPruned { path: repository.path_of_backup(&unreadable.name) });
+    }
+    let (mut own, others): (Vec<_>, Vec<_>) =
+        catalog.into_iter().partition(|entry| entry.is_of(cluster_id));
+    // The backup just taken stays, even if one without a sequence number seems to be newer.
+    let last = own.iter().filter_map(|entry| entry.sequence).max();
+    own.sort_by_key(|entry| entry.sequence == last);
+    let damaged = index.damaged_backups();
+    let generated = own.iter().rev().filter(|entry| catalog::is_generated(&entry.name));
+    let candidates = generated.map(|entry| Candidate {
+        name: &entry.name,
+        is_intact: !damaged.contains(&entry.name),
+        missing: entry.missing(),
+    });
+    let Decision { remove, spared, last_copies } =
+        retention.decide(&candidates.collect::<Vec<_>>());
+
+    let lock = match repository.lock_for_pruning().await {
+        Err(BackupError::InUse { .. }) => return Ok(None),
+        lock => lock?,
+    };
+    let removed = remove_objects(repository, index, chunks, &remove).await;
+    lock.release().await;
+    Ok(Some(PruneResult {
+        backups: remove.len(),
+        chunks: removed?,
+        spared,
+        last_copies,
+        of_other_clusters: others.len(),
+    }))
+}
+
+/// Returns the number of removed chunks.
+async fn remove_objects(
+    repository: &Repository,
+    index: &mut Index,
+    chunks: &ChunkListing,
+    backups: &[String],
+) -> Result<usize, BackupError> {
+    // Chunks go last, so that an interruption leaves no backup without its chunks.
+    for_each(backups, |name| repository.remove_backup(name)).await?;
+    index.remove(backups);
+    let leftovers = index.leftovers.iter().chain(&chunks.leftovers);
+    for_each(leftovers, |key| repository.remove_leftover(key)).await?;
+    let needed = index.contents.chunks.keys().map(|digest| repository.name_of(digest));
+    let needed: HashSet<String> = needed.collect();
+    let unneeded = chunks.entries.iter().filter(|(name, _)| !needed.contains(*name));
+    let count = unneeded.clone().count();
+    for_each(unneeded, |(name, chunk)| repository.remove_chunk(name, chunk.has_copy)).await?;
+    Ok(count)
+}
+
+async fn for_each<T, F: Future<Output = Result<(), BackupError>>>(
+    items: impl IntoIterator<Item = T>,
+    action: impl FnMut(T) -> F,
+) -> Result<(), BackupError> {
+    stream::iter(items).map(action).buffer_unordered(CONCURRENT_OBJECTS).try_collect().await
+}

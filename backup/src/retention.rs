@@ -1,0 +1,171 @@
+//! Decides which backups of a cluster are kept. Pure.
+
+use std::collections::{BTreeSet, HashMap};
+
+/// Lengths of the beginnings of a backup's name that identify its hour, day and month in UTC.
+const HOUR: usize = "0000-00-00T00".len();
+const DAY: usize = "0000-00-00".len();
+const MONTH: usize = "0000-00".len();
+
+/// A backup is kept if any rule keeps it. Hours, days and months without backups do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    pub last: Option<u32>,
+    pub hourly: Option<u32>,
+    pub daily: Option<u32>,
+    pub monthly: Option<u32>,
+}
+
+/// A backup with a name that `ranch backup` chose.
+pub struct Candidate<'a> {
+    pub name: &'a str,
+    /// Whether none of its chunks is known to be damaged.
+    pub is_intact: bool,
+    /// Tenants that it lacks, because their shard was unavailable.
+    pub missing: &'a [String],
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// Oldest first.
+    pub remove: Vec<String>,
+    /// Kept only because no newer backup is intact.
+    pub spared: Option<String>,
+    /// Kept only because they have the last copies of tenants that the newest backup lacks.
+    pub last_copies: Vec<String>,
+}
+
+impl Retention {
+    /// Whether there is no rule, so that all backups are kept.
+    pub(crate) fn keeps_all(self) -> bool {
+        self == Self::default()
+    }
+
+    /// The number of backups to keep, if that is the only rule.
+    pub(crate) fn only_last(self) -> Option<u32> {
+        self.last.filter(|_| self == Self { last: self.last, ..Self::default() })
+    }
+
+    /// Decides about backups, which are sorted newest first. The newest one always stays.
+    pub(crate) fn decide(self, backups: &[Candidate<'_>]) -> Decision {
+        let mut kept: BTreeSet<usize> =
+            (0..backups.len()).take(self.last.unwrap_or(1) as usize).collect();
+        for (count, length) in [(self.hourly, HOUR), (self.daily, DAY), (self.monthly, MONTH)] {
+            kept.extend(best_of_periods(backups, count.unwrap_or(0) as usize, length));
+        }
+        let name = |at: usize| backups[at].name.to_owned();
+        let spared = backups.iter().position(|backup| backup.is_intact);
+        let spared = spared.filter(|at| kept.insert(*at)).map(name);
+        let mut last_copies = Vec::new();
+        for only_intact in [false, true] {
+            let missing = backups.first().map(|newest| newest.missing).unwrap_or_default();
+            let mut missing: BTreeSet<&String> = missing.iter().collect();
+            for (at, backup) in backups.iter().enumerate() {
+                if missing.is_empty() || only_intact && !backup.is_intact {
+                    continue;
+                }
+                let rest = backup.missing.iter().filter(|tenant| missing.contains(tenant));
+                let rest: BTreeSet<&String> = rest.collect();
+                if rest.len() < missing.len() && kept.insert(at) {
+                    last_copies.push(name(at));
+                }
+                missing = rest;
+            }
+        }
+        let remove = (0..backups.len()).rev().filter(|at| !kept.contains(at)).map(name).collect();
+        Decision { remove, spared, last_copies }
+    }
+}
+
+/// The position of one backup in each of the newest `count` periods: the newest that is intact and
+/// complete, or else the newest.
+fn best_of_periods(backups: &[Candidate<'_>], count: usize, length: usize) -> Vec<usize> {
+    let is_good = |backup: &Candidate<'_>| backup.is_intact && backup.missing.is_empty();
+    let mut best: HashMap<&str, usize> = HashMap::new();
+    for (at, backup) in backups.iter().enumerate() {
+        let period = backup.name.get(..length).unwrap_or(backup.name);
+        let is_better = match best.get(period) {
+            Some(&chosen) => is_good(backup) && !is_good(&backups[chosen]),
+            None => best.len() < count,
+        };
+        if is_better {
+            best.insert(period, at);
+        }
+    }
+    best.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn complete(name: &str) -> Candidate<'_> {
+        Candidate { name, is_intact: true, missing: &[] }
+    }
+
+    fn last(count: u32) -> Retention {
+        Retention { last: Some(count), ..Retention::default() }
+    }
+
+    #[test]
+    fn a_backup_every_twenty_minutes_is_thinned_out() {
+        let retention =
+            Retention { last: Some(2), hourly: Some(3), daily: Some(2), monthly: Some(3) };
+        let mut names: Vec<String> = Vec::new();
+        for (month, day) in [(1, 9), (2, 9), (4, 8), (4, 9), (5, 1), (5, 2), (5, 4)] {
+            for minutes in (0..24 * 60).step_by(20) {
+                let (hour, minute) = (minutes / 60, minutes % 60);
+                names.insert(0, format!("2026-{month:02}-{day:02}T{hour:02}-{minute:02}-00Z"));
+                let backups: Vec<_> = names.iter().map(|name| complete(name)).collect();
+                let remove = retention.decide(&backups).remove;
+                names.retain(|name| !remove.contains(name));
+            }
+        }
+        let kept: Vec<_> = names.iter().map(|name| &name[5..16]).collect();
+        let newest = ["05-04T23-40", "05-04T23-20", "05-04T22-40", "05-04T21-40"];
+        assert_eq!(kept, [&newest[..], &["05-02T23-40", "04-09T23-40", "02-09T23-40"]].concat());
+    }
+
+    #[test]
+    fn a_period_keeps_its_newest_complete_backup() {
+        let missing = ["ann".to_owned()];
+        let backups = [
+            complete("2026-01-02T00-00-00Z"),
+            Candidate { missing: &missing, ..complete("2026-01-01T03-00-00Z") },
+            Candidate { is_intact: false, ..complete("2026-01-01T02-00-00Z") },
+            complete("2026-01-01T01-00-00Z"),
+            complete("2026-01-01T00-00-00Z"),
+        ];
+        let daily = Retention { daily: Some(2), ..Retention::default() };
+        assert_eq!(daily.decide(&backups).remove, [4, 2, 1].map(|at| backups[at].name));
+        assert_eq!((daily.only_last(), last(2).only_last()), (None, Some(2)));
+    }
+
+    #[test]
+    fn the_newest_intact_backup_is_never_removed() {
+        let damaged = |name| Candidate { is_intact: false, ..complete(name) };
+        let decision = last(1).decide(&[damaged("d"), damaged("c"), complete("b"), complete("a")]);
+        assert_eq!(decision.remove, ["a", "c"]);
+        assert_eq!(decision.spared.as_deref(), Some("b"));
+        let decision = last(2).decide(&[complete("e"), damaged("d"), complete("b")]);
+        assert_eq!(decision, Decision { remove: vec!["b".to_owned()], ..Decision::default() });
+    }
+
+    #[test]
+    fn the_last_copy_of_each_missing_tenant_is_kept() {
+        let both = ["ann", "will"].map(str::to_owned);
+        let backups = [
+            Candidate { missing: &both, ..complete("g") },
+            Candidate { missing: &both, ..complete("f") },
+            Candidate { missing: &both[..1], ..complete("e") },
+            Candidate { missing: &both[..1], ..complete("d") },
+            Candidate { is_intact: false, ..complete("c") },
+            complete("b"),
+            complete("a"),
+        ];
+        let decision = last(1).decide(&backups);
+        assert_eq!(decision.last_copies, ["e", "c", "b"]);
+        assert_eq!(decision.remove, ["a", "d", "f"]);
+        assert_eq!(last(1).decide(&[complete("h"), complete("b")]).remove, ["b"]);
+    }
+}

@@ -1,0 +1,205 @@
+//! Where backups are stored: objects with keys such as `chunks/ab/cdef`, in a directory or in S3.
+//! An object appears completely or not at all.
+
+mod directory;
+mod platform;
+mod s3;
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+pub use s3::S3Location;
+
+use crate::console::Console;
+use crate::error::BackupError;
+use directory::Directory;
+use s3::{Lease, S3};
+
+/// Suffix of incomplete files.
+pub const PART: &str = ".part";
+/// Entries that systems create in an empty directory, besides those that begin with one of `.@#$`.
+const SYSTEM_ENTRIES: [&str; 4] =
+    ["lost+found", "System Volume Information", "Thumbs.db", "desktop.ini"];
+/// Maximum wait of a reader for the end of pruning.
+const READER_TIMEOUT: Duration = Duration::from_mins(2);
+
+#[derive(Clone, Debug)]
+pub enum Location {
+    Directory(PathBuf),
+    S3(S3Location),
+}
+
+/// An entry of a listing.
+pub struct Object {
+    pub key: String,
+    pub bytes: u64,
+    /// Changes when the object is replaced.
+    pub stamp: u64,
+}
+
+/// Whether a read may be served from the page cache, which can be intact although the disk is not.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Cache {
+    Use,
+    Bypass,
+}
+
+/// What a lock permits. Writers exclude each other, and pruning excludes readers. Readers do not
+/// exclude a writer, so a long restore does not stop backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Read,
+    Write,
+    /// Needs the lock for [`Access::Write`], too.
+    Prune,
+}
+
+pub enum Lock {
+    /// The operating system releases it when the file is closed.
+    File {
+        _file: File,
+    },
+    Lease(Lease),
+    /// A reader cannot lock read-only storage.
+    None,
+}
+
+pub enum Storage {
+    Directory(Directory),
+    S3(Arc<S3>),
+}
+
+impl Storage {
+    /// `patience` limits the retries of each request to object storage.
+    pub fn new(
+        location: &Location,
+        patience: Duration,
+        console: Console,
+    ) -> Result<Self, BackupError> {
+        Ok(match location {
+            Location::Directory(root) => Self::Directory(Directory::new(root.clone())),
+            Location::S3(location) => Self::S3(Arc::new(S3::new(location, patience, console)?)),
+        })
+    }
+
+    /// Path or URL of an object for messages; that of the whole storage for an empty key.
+    pub fn path_of(&self, key: &str) -> PathBuf {
+        match self {
+            Self::Directory(directory) => directory.path_of(key),
+            Self::S3(s3) => s3.path_of(key),
+        }
+    }
+
+    /// Reads an object; `None` if it does not exist.
+    pub async fn get(&self, key: &str, cache: Cache) -> Result<Option<Vec<u8>>, BackupError> {
+        match self {
+            Self::Directory(directory) => directory.get(key, cache).await,
+            Self::S3(s3) => s3.get(key).await,
+        }
+    }
+
+    /// Creates or replaces an object durably.
+    pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), BackupError> {
+        match self {
+            Self::Directory(directory) => directory.put(key, bytes).await,
+            Self::S3(s3) => s3.put(key, bytes).await.map(drop),
+        }
+    }
+
+    /// Creates or replaces an object, which is durable after [`Storage::sync`]. Returns its stamp.
+    pub async fn put_unsynced(&self, key: &str, bytes: Bytes) -> Result<u64, BackupError> {
+        match self {
+            Self::Directory(directory) => directory.put_unsynced(key, bytes).await,
+            Self::S3(s3) => s3.put(key, bytes).await,
+        }
+    }
+
+    pub async fn sync(&self) -> Result<(), BackupError> {
+        match self {
+            Self::Directory(directory) => directory.sync().await,
+            Self::S3(_) => Ok(()),
+        }
+    }
+
+    /// Creates an object durably, unless it exists. Returns whether it did. Some servers ignore the
+    /// condition, so the caller must also have the lock for [`Access::Write`].
+    pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, BackupError> {
+        match self {
+            Self::Directory(directory) if directory.path_of(key).exists() => Ok(false),
+            Self::Directory(directory) => directory.put(key, bytes).await.map(|()| true),
+            Self::S3(s3) => s3.create(key, bytes).await,
+        }
+    }
+
+    /// Removes an object durably if it exists.
+    pub async fn remove(&self, key: &str) -> Result<(), BackupError> {
+        match self {
+            Self::Directory(directory) => directory.remove(key, true).await,
+            Self::S3(s3) => s3.remove(key).await,
+        }
+    }
+
+    /// Removes an object if it exists. It may return after a power failure.
+    pub async fn remove_unsynced(&self, key: &str) -> Result<(), BackupError> {
+        match self {
+            Self::Directory(directory) => directory.remove(key, false).await,
+            Self::S3(s3) => s3.remove(key).await,
+        }
+    }
+
+    /// Lists at least the objects with keys of the form `folder/*/*`.
+    pub async fn list(&self, folder: &str) -> Result<Vec<Object>, BackupError> {
+        match self {
+            Self::Directory(directory) => directory.list(folder).await,
+            Self::S3(s3) => s3.list(folder).await,
+        }
+    }
+
+    /// Names of the objects and folders at the top level, without locks and entries of systems.
+    pub async fn top_level(&self) -> Result<Vec<String>, BackupError> {
+        let (mut names, locks): (_, &[&str]) = match self {
+            Self::Directory(directory) => (directory.top_level()?, &directory::LOCK_FILES),
+            Self::S3(s3) => (s3.top_level().await?, &[s3::LOCKS]),
+        };
+        names.retain(|name| !is_system_entry(name) && !locks.contains(&name.as_str()));
+        Ok(names)
+    }
+
+    /// Fails with [`BackupError::InUse`] if another process has a lock that excludes this one. A
+    /// reader first waits for [`READER_TIMEOUT`].
+    pub async fn lock(&self, access: Access) -> Result<Lock, BackupError> {
+        match self {
+            Self::Directory(directory) => directory.lock(access).await,
+            Self::S3(s3) => Lease::acquire(s3, access).await,
+        }
+    }
+}
+
+impl Lock {
+    /// Does work that is safe only under this lock. It is abandoned if the lock expires.
+    pub async fn guard<T>(
+        &self,
+        work: impl Future<Output = Result<T, BackupError>>,
+    ) -> Result<T, BackupError> {
+        let Self::Lease(lease) = self else { return work.await };
+        tokio::select! {
+            biased;
+            error = lease.expired() => Err(error),
+            result = work => result,
+        }
+    }
+
+    pub async fn release(self) {
+        if let Self::Lease(lease) = self {
+            lease.release().await;
+        }
+    }
+}
+
+fn is_system_entry(name: &str) -> bool {
+    name.starts_with(['.', '@', '#', '$']) || SYSTEM_ENTRIES.contains(&name)
+}

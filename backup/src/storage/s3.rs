@@ -1,0 +1,373 @@
+//! Objects in a bucket of Amazon S3 or a compatible server. `rusty-s3` signs the requests and
+//! parses listings. This module sends the requests, with exponential backoff and jitter.
+
+mod lease;
+mod settings;
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, StatusCode};
+use ranch_http_client::{Call, ClientError, Http};
+use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
+use rusty_s3::{Bucket, Credentials, S3Action};
+
+pub use lease::{LOCKS, Lease};
+pub use settings::S3Location;
+
+use super::Object;
+use crate::console::Console;
+use crate::error::BackupError;
+use settings::Settings;
+
+/// Validity of a signature. S3 allows the same difference between clocks.
+const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
+/// Upper bound of the pause between attempts: the first and the longest one. It doubles in between.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// Maximum time for retries until the server has responded once. The address is probably wrong.
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time until a response begins, besides the time for the upload.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The slowest upload that does not time out, in bytes per second.
+const UPLOAD_RATE_MIN: u64 = 16 << 10;
+/// Retries that last longer than this are reported.
+const NOTICE_AFTER: Duration = Duration::from_secs(3);
+/// Maximum size of an object, in bytes.
+const OBJECT_BYTES_MAX: usize = 2 << 30;
+/// Maximum characters of a server's text in an error message.
+const MESSAGE_CHARS_MAX: usize = 300;
+
+pub struct S3 {
+    location: S3Location,
+    bucket: Bucket,
+    credentials: Credentials,
+    http: Http,
+    /// How long a request is retried.
+    patience: Duration,
+    has_responded: AtomicBool,
+    is_retry_reported: AtomicBool,
+    console: Console,
+}
+
+struct Response {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Vec<u8>,
+}
+
+impl S3 {
+    pub fn new(
+        location: &S3Location,
+        patience: Duration,
+        console: Console,
+    ) -> Result<Self, BackupError> {
+        let settings = Settings::new(location, |name| std::env::var(name).ok())?;
+        Self::with_settings(location, settings, patience, console)
+    }
+
+    fn with_settings(
+        location: &S3Location,
+        Settings { bucket, credentials, trust }: Settings,
+        patience: Duration,
+        console: Console,
+    ) -> Result<Self, BackupError> {
+        let http = Http::new(&bucket.base_url().origin().ascii_serialization(), &trust, None)?;
+        Ok(Self {
+            location: location.clone(),
+            bucket,
+            credentials,
+            http,
+            patience,
+            has_responded: AtomicBool::new(false),
+            is_retry_reported: AtomicBool::new(false),
+            console,
+        })
+    }
+
+    pub fn path_of(&self, key: &str) -> PathBuf {
+        format!("{}{key}", self.location).trim_end_matches('/').into()
+    }
+
+    pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, BackupError> {
+        let object = self.object(key);
+        let action = self.bucket.get_object(Some(&self.credentials), &object);
+        let response = self.send("read", key, || signed(Method::GET, &action)).await?;
+        if response.is_missing_key() {
+            return Ok(None);
+        }
+        Ok(Some(self.successful("read", key, response)?.body))
+    }
+
+    /// Returns the stamp of the new object.
+    pub async fn put(&self, key: &str, bytes: Bytes) -> Result<u64, BackupError> {
+        let response = self.send("write", key, || self.put_call(key, &bytes, false)).await?;
+        let response = self.successful("write", key, response)?;
+        Ok(stamp(response.header("etag").unwrap_or_default(), bytes.len() as u64))
+    }
+
+    pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, BackupError> {
+        let response = self.send("write", key, || self.put_call(key, &bytes, true)).await?;
+        match response.status {
+            // The object may be that of an earlier attempt, whose response was lost.
+            StatusCode::PRECONDITION_FAILED => {
+                Ok(self.get(key).await?.is_some_and(|found| found == bytes))
+            }
+            StatusCode::NOT_IMPLEMENTED => self.put(key, bytes).await.map(|_| true),
+            _ => self.successful("write", key, response).map(|_| true),
+        }
+    }
+
+    pub async fn remove(&self, key: &str) -> Result<(), BackupError> {
+        let response = self.send("remove", key, || self.remove_call(key)).await?;
+        if response.is_missing_key() {
+            return Ok(());
+        }
+        self.successful("remove", key, response).map(drop)
+    }
+
+    pub async fn list(&self, folder: &str) -> Result<Vec<Object>, BackupError> {
+        let pages = self.pages(&format!("{folder}/"), false).await?;
+        let objects = pages.into_iter().flat_map(|page| page.contents).filter_map(|listed| {
+            let key = listed.key.strip_prefix(&self.location.prefix)?.to_owned();
+            let bytes = listed.size.unwrap_or(0);
+            let version = listed.etag.or(listed.last_modified).unwrap_or_default();
+            Some(Object { key, bytes, stamp: stamp(&version, bytes) })
+        });
+        Ok(objects.collect())
+    }
+
+    pub async fn top_level(&self) -> Result<Vec<String>, BackupError> {
+        let keys = self.pages("", true).await?.into_iter().flat_map(|page| {
+            let folders = page.common_prefixes.into_iter().map(|folder| folder.prefix);
+            page.contents.into_iter().map(|listed| listed.key).chain(folders)
+        });
+        let names = keys.filter_map(|key| {
+            Some(key.strip_prefix(&self.location.prefix)?.trim_end_matches('/').to_owned())
+        });
+        // Consoles create a folder as an empty object with the key of the prefix.
+        Ok(names.filter(|name| !name.is_empty()).collect())
+    }
+
+    /// All pages of a listing. A page may be short or empty although more follow.
+    async fn pages(
+        &self,
+        folder: &str,
+        one_level: bool,
+    ) -> Result<Vec<ListObjectsV2Response>, BackupError> {
+        let (mut pages, mut token) = (Vec::new(), None::<String>);
+        loop {
+            let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+            action.with_prefix(self.object(folder));
+            if one_level {
+                action.with_delimiter("/");
+            }
+            if let Some(token) = token.clone() {
+                action.with_continuation_token(token);
+            }
+            let response = self.send("list", folder, || signed(Method::GET, &action)).await?;
+            let body = self.successful("list", folder, response)?.body;
+            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&body));
+            let mut page = page.map_err(|error| {
+                self.error("list", folder, format!("the response is not a listing of S3 ({error})"))
+            })?;
+            let next = page.next_continuation_token.take();
+            pages.push(page);
+            if next.is_none() {
+                return Ok(pages);
+            }
+            if next == token {
+                return Err(self.error("list", folder, "the server repeats a page".to_owned()));
+            }
+            token = next;
+        }
+    }
+
+    fn object(&self, key: &str) -> String {
+        format!("{}{key}", self.location.prefix)
+    }
+
+    fn put_call(&self, key: &str, bytes: &Bytes, only_if_absent: bool) -> Call {
+        let object = self.object(key);
+        let mut action = self.bucket.put_object(Some(&self.credentials), &object);
+        let mut headers = Vec::new();
+        if only_if_absent {
+            action.headers_mut().insert("if-none-match", "*");
+            headers.push(("if-none-match", "*".to_owned()));
+        }
+        Call { headers, body: bytes.clone(), ..signed(Method::PUT, &action) }
+    }
+
+    fn remove_call(&self, key: &str) -> Call {
+        let object = self.object(key);
+        signed(Method::DELETE, &self.bucket.delete_object(Some(&self.credentials), &object))
+    }
+
+    /// Sends a request until it gets a response that a retry would not change. `sign` creates the
+    /// request for each attempt, because signatures expire.
+    async fn send(
+        &self,
+        action: &'static str,
+        key: &str,
+        sign: impl Fn() -> Call,
+    ) -> Result<Response, BackupError> {
+        let (started, mut pause) = (Instant::now(), PAUSE.0);
+        loop {
+            let (reason, requested_pause) = match self.attempt(&sign()).await {
+                Ok(response) if response.is_transient() => {
+                    (response.describe(), response.retry_after())
+                }
+                Ok(response) => return Ok(response),
+                Err(error) if error.is_transient() => (self.describe(error), Duration::ZERO),
+                Err(error) => return Err(self.error(action, key, self.describe(error))),
+            };
+            let error = self.error(action, key, reason);
+            let mut patience = self.patience;
+            if !self.has_responded.load(Relaxed) {
+                patience = patience.min(FIRST_CONTACT_TIMEOUT);
+            }
+            let left = patience.saturating_sub(started.elapsed());
+            if left <= requested_pause {
+                return Err(error);
+            }
+            if started.elapsed() > NOTICE_AFTER && !self.is_retry_reported.swap(true, Relaxed) {
+                self.console.notice(&format!("{error}; retrying"));
+            }
+            let jittered = pause.mul_f64(0.5 + fastrand::f64() / 2.0);
+            tokio::time::sleep(jittered.max(requested_pause).min(left)).await;
+            pause = (pause * 2).min(PAUSE.1);
+        }
+    }
+
+    async fn attempt(&self, call: &Call) -> Result<Response, ClientError> {
+        let upload = Duration::from_secs(call.body.len() as u64 / UPLOAD_RATE_MIN);
+        let response = self.http.send_within(call, RESPONSE_TIMEOUT + upload).await?;
+        self.has_responded.store(true, Relaxed);
+        let (head, mut incoming) = response.into_parts();
+        let mut body = Vec::new();
+        while let Some(piece) = self.http.piece(&mut incoming, "").await? {
+            if body.len() + piece.len() > OBJECT_BYTES_MAX {
+                let (what, url) = (String::new(), String::new());
+                let reason = format!("more than {OBJECT_BYTES_MAX} bytes");
+                return Err(ClientError::Unexpected { what, reason, url });
+            }
+            body.extend_from_slice(&piece);
+        }
+        Ok(Response { status: head.status, headers: head.headers, body })
+    }
+
+    fn successful(
+        &self,
+        action: &'static str,
+        key: &str,
+        response: Response,
+    ) -> Result<Response, BackupError> {
+        if response.status.is_success() {
+            return Ok(response);
+        }
+        let (path, reason) = (self.path_of(key), response.describe());
+        Err(BackupError::S3 { action, path, reason, status: Some(response.status) })
+    }
+
+    fn error(&self, action: &'static str, key: &str, reason: String) -> BackupError {
+        BackupError::S3 { action, path: self.path_of(key), reason, status: None }
+    }
+
+    /// The messages of [`ClientError`] are about routers, and may contain a signed URL.
+    fn describe(&self, error: ClientError) -> String {
+        let server = self.http.base();
+        match error {
+            ClientError::Unreachable { reason, .. } => format!(
+                "cannot connect to {server} ({reason}); check the server and AWS_ENDPOINT_URL"
+            ),
+            ClientError::Broken { reason, .. } => {
+                format!("lost the connection to {server} ({reason})")
+            }
+            ClientError::TimedOut { seconds, .. } => {
+                format!("{server} did not respond within {seconds} s")
+            }
+            ClientError::Untrusted { reason, .. } => {
+                let (cause, _) = reason.split_once(": ").unwrap_or((&reason, ""));
+                format!(
+                    "{server} is not trusted: {cause}; check AWS_ENDPOINT_URL and AWS_CA_BUNDLE"
+                )
+            }
+            ClientError::Unexpected { reason, .. } => format!("{server} sent {reason}"),
+            _ => format!("{server} is not a valid address; check AWS_ENDPOINT_URL"),
+        }
+    }
+}
+
+impl Response {
+    fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// The text of an element of an error document.
+    fn element(&self, name: &str) -> Option<&str> {
+        let (_, rest) = str::from_utf8(&self.body).ok()?.split_once(&format!("<{name}>"))?;
+        rest.split('<').next()
+    }
+
+    /// Whether the object does not exist. Other responses with 404, such as those of a proxy, must
+    /// not make a chunk count as lost.
+    fn is_missing_key(&self) -> bool {
+        self.status == StatusCode::NOT_FOUND && self.element("Code") == Some("NoSuchKey")
+    }
+
+    fn is_transient(&self) -> bool {
+        match self.status.as_u16() {
+            408 | 429 | 500 | 502 | 503 | 504 => true,
+            400 => matches!(self.element("Code"), Some("RequestTimeout" | "IncompleteBody")),
+            409 => matches!(
+                self.element("Code"),
+                Some("ConditionalRequestConflict" | "OperationAborted")
+            ),
+            _ => false,
+        }
+    }
+
+    fn retry_after(&self) -> Duration {
+        let seconds = self.header("retry-after").and_then(|seconds| seconds.parse().ok());
+        Duration::from_secs(seconds.unwrap_or(0))
+    }
+
+    fn describe(&self) -> String {
+        let code = self.element("Code").or(self.status.canonical_reason()).unwrap_or_default();
+        let message = self.element("Message").map(|message| format!(" ({message})"));
+        let text = format!("{} {code}{}", self.status.as_u16(), message.unwrap_or_default());
+        let text: String = text.chars().take(MESSAGE_CHARS_MAX).collect();
+        let is_malformed = code.starts_with("Authorization");
+        let region = self.header("x-amz-bucket-region").or_else(|| self.element("Region"));
+        match (self.status.as_u16(), region) {
+            _ if code == "NoSuchBucket" => format!("{text}; create the bucket first"),
+            (301 | 307 | 400, Some(region)) if is_malformed || self.status.is_redirection() => {
+                format!("{text}; set AWS_REGION={region}")
+            }
+            _ if is_malformed || self.status.is_redirection() => {
+                format!("{text}; check AWS_REGION")
+            }
+            (401 | 403, _) => format!(
+                "{text}; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, their permissions, and \
+                 this machine's clock"
+            ),
+            _ => text,
+        }
+    }
+}
+
+fn signed<'a>(method: Method, action: &impl S3Action<'a>) -> Call {
+    let url = action.sign(SIGNATURE_LIFETIME);
+    let path = format!("{}?{}", url.path(), url.query().unwrap_or_default());
+    Call::new(method, path, String::new())
+}
+
+/// `version` is an entity tag, which servers send with or without quotes.
+fn stamp(version: &str, bytes: u64) -> u64 {
+    let hash = blake3::hash(version.trim_matches('"').as_bytes());
+    hash.as_bytes().first_chunk().copied().map_or(0, u64::from_le_bytes) ^ bytes
+}
+
+#[cfg(test)]
+mod tests;

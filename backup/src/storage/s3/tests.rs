@@ -1,0 +1,111 @@
+//! Responses of S3 that real servers rarely send, from a scripted server on loopback.
+
+use indicatif::ProgressBar;
+use ranch_http_client::test_server;
+
+use super::*;
+use crate::storage::{Access, Lock};
+
+fn response(status: u16, headers: &str, body: &str) -> &'static str {
+    let head = format!("HTTP/1.1 {status} X\r\nconnection: close\r\n{headers}");
+    format!("{head}content-length: {}\r\n\r\n{body}", body.len()).leak()
+}
+
+fn ok(body: &str) -> &'static str {
+    response(200, "", body)
+}
+
+fn failure(status: u16, code: &str) -> &'static str {
+    response(status, "", &format!("<Error><Code>{code}</Code><Message>why</Message></Error>"))
+}
+
+fn page(keys: &[&str], next: Option<&str>) -> &'static str {
+    let objects = keys.iter().map(|key| {
+        format!("<Contents><Key>p/{key}</Key><ETag>&quot;e&quot;</ETag><Size>3</Size></Contents>")
+    });
+    let next = next.map(|token| format!("<NextContinuationToken>{token}</NextContinuationToken>"));
+    ok(&format!(
+        "<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+         <IsTruncated>{}</IsTruncated>{}{}</ListBucketResult>",
+        next.is_some(),
+        next.clone().unwrap_or_default(),
+        objects.collect::<Vec<_>>().concat()
+    ))
+}
+
+/// A client of a server that sends these responses in turn.
+async fn client(responses: &[&'static str], patience_s: u64) -> S3 {
+    let server = test_server::start(responses.to_vec()).await;
+    let variable = |name: &str| match name {
+        "AWS_ENDPOINT_URL" => Some(server.base().to_owned()),
+        "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" => Some("test".to_owned()),
+        _ => None,
+    };
+    let location = S3Location::parse("barn/p").unwrap();
+    let settings = Settings::new(&location, variable).unwrap();
+    let console = Console { print_notice: |_| {}, create_bar: |_, _| ProgressBar::hidden() };
+    S3::with_settings(&location, settings, Duration::from_secs(patience_s), console).unwrap()
+}
+
+#[tokio::test]
+async fn throttling_failures_and_truncated_bodies_are_retried() {
+    let truncated = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 3\r\n\r\nh";
+    let responses =
+        [failure(503, "SlowDown"), failure(400, "RequestTimeout"), truncated, ok("hay")];
+    assert_eq!(client(&responses, 60).await.get("a").await.unwrap().unwrap(), b"hay");
+    let later = response(429, "retry-after: 3600\r\n", "");
+    let error = client(&[later, ok("")], 60).await.get("a").await.unwrap_err();
+    assert!(error.to_string().contains("429"), "the requested pause exceeds the patience: {error}");
+}
+
+#[tokio::test]
+async fn only_a_missing_key_counts_as_a_missing_object() {
+    assert_eq!(client(&[failure(404, "NoSuchKey")], 0).await.get("a").await.unwrap(), None);
+    for (sent, expected) in [
+        (failure(404, "NoSuchBucket"), "create the bucket"),
+        (response(404, "", "not found"), "404 Not Found"),
+        (failure(403, "SignatureDoesNotMatch"), "AWS_SECRET_ACCESS_KEY"),
+        (response(301, "x-amz-bucket-region: eu-west-1\r\n", ""), "AWS_REGION=eu-west-1"),
+        (failure(500, "InternalError"), "500 InternalError (why)"),
+    ] {
+        let error = client(&[sent], 0).await.get("a").await.unwrap_err();
+        let message = error.to_string();
+        assert!(message.starts_with("cannot read s3://barn/p/a: "), "{message}");
+        assert!(message.contains(expected) && !message.contains("X-Amz"), "{message}");
+        assert!(!error.is_damage(), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn listings_continue_after_short_and_empty_pages() {
+    let pages = [page(&["c/1"], Some("a")), page(&[], Some("b")), page(&["c/2", "c/3"], None)];
+    let listed = client(&pages, 0).await.list("c").await.unwrap();
+    let keys: Vec<_> = listed.iter().map(|object| object.key.as_str()).collect();
+    assert_eq!(keys, ["c/1", "c/2", "c/3"]);
+    let stored = client(&[response(200, "etag: \"e\"\r\n", "")], 0).await;
+    assert_eq!(stored.put("c/1", "hay".into()).await.unwrap(), listed[0].stamp);
+    for broken in [&[pages[0], pages[0]][..], &[ok("<html></html>")]] {
+        assert!(client(broken, 0).await.list("c").await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_conditional_write_recognizes_its_own_earlier_attempt() {
+    let exists = failure(412, "PreconditionFailed");
+    for (responses, is_created) in [
+        (vec![failure(500, "InternalError"), exists, ok("mine")], true),
+        (vec![failure(409, "ConditionalRequestConflict"), exists, ok("theirs")], false),
+        (vec![failure(501, "NotImplemented"), ok("")], true),
+    ] {
+        let created = client(&responses, 60).await.create("a", "mine".into()).await;
+        assert_eq!(created.unwrap(), is_created, "{responses:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_reader_goes_on_without_permission_to_lock() {
+    let denied = [failure(403, "AccessDenied"); 2];
+    let s3 = std::sync::Arc::new(client(&denied, 0).await);
+    assert!(matches!(Lease::acquire(&s3, Access::Read).await, Ok(Lock::None)));
+    assert!(matches!(Lease::acquire(&s3, Access::Write).await, Err(BackupError::S3 { .. })));
+}

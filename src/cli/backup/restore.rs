@@ -1,0 +1,142 @@
+//! `ranch restore`: arguments and output.
+
+use clap::Args;
+use ranch_backup::{
+    Api, BackupError, DamagedTenant, InPlaceOptions, InPlaceSummary, Location, RestoreOptions,
+    RestoreSummary, TenantSelection, parse_rate,
+};
+
+use super::repository::{CONSOLE, RepositoryArgs, location};
+use crate::cli::error::CliError;
+use crate::cli::options::AdminArgs;
+use crate::cli::output;
+use crate::cli::tenant::parse_tenant_id;
+
+/// Arguments of `ranch restore`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch restore /mnt/backups                            the newest backup, into an empty ranch
+  ranch restore /mnt/backups --tenant will              one tenant that was deleted
+  ranch restore /mnt/backups --tenant will --as old     a copy of a tenant that still exists
+  ranch restore /mnt/backups --tenant will --in-place   the scrolls of a tenant that still exists
+  ranch restore s3://bucket/ranch --encryption-key-file backup.key")]
+pub struct RestoreArgs {
+    /// Directory of the backups, or `s3://BUCKET/PREFIX`.
+    #[arg(value_parser = location())]
+    dir: Location,
+    /// Name of the backup [default: the newest, if all are of one ranch].
+    #[arg(long, value_name = "NAME")]
+    backup: Option<String>,
+    /// Restore only this tenant; the ranch may have others.
+    #[arg(long, value_name = "ID", value_parser = parse_tenant_id)]
+    tenant: Option<String>,
+    /// Id of the tenant in this ranch [default: its id in the backup].
+    #[arg(long = "as", value_name = "NEW", requires = "tenant", value_parser = parse_tenant_id)]
+    new: Option<String>,
+    /// Write and delete scrolls of the existing tenant until they are as in the backup. Its keys,
+    /// settings, history and watchers stay.
+    #[arg(long, requires = "tenant")]
+    in_place: bool,
+    /// Count the changes of --in-place without making them.
+    #[arg(long, requires = "in_place")]
+    dry_run: bool,
+    /// Maximum write rate in MB (2^20 bytes) per second; 0 for no limit.
+    #[arg(long, value_name = "MB", default_value = "0", value_parser = parse_rate)]
+    rate_mb_s: f64,
+    #[command(flatten)]
+    repository: RepositoryArgs,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Restores a backup, or one tenant of it.
+pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
+    let RestoreArgs { backup, rate_mb_s, dry_run, .. } = args;
+    let repository = args.repository.options(args.dir)?;
+    let api = Api::new(args.admin.http()?.0, repository.patience, CONSOLE);
+    let name = args.new.or_else(|| args.tenant.clone());
+    let selection = args.tenant.zip(name).map(|(tenant, name)| TenantSelection { tenant, name });
+    let options = match selection {
+        Some(selection) if args.in_place => {
+            let options = InPlaceOptions { repository, backup, selection, dry_run, rate_mb_s };
+            let done = ranch_backup::restore_in_place(&api, &options).await?;
+            return if args.json { output::json(&done) } else { report_in_place(&done) };
+        }
+        selection => RestoreOptions { repository, backup, selection, rate_mb_s },
+    };
+    let done = ranch_backup::restore(&api, &options).await?;
+    if args.json {
+        output::json(&done)?;
+        return report_damaged(&done);
+    }
+    if let Some(one) = &options.selection {
+        return report_tenant(one, &done);
+    }
+    let again = match done.already {
+        0 => String::new(),
+        already => format!("; {already} were already restored"),
+    };
+    output::line(&format!(
+        "restored {} tenants with {} scrolls from {}{again}",
+        done.restored, done.scrolls, done.backup
+    ))?;
+    output::notice("the tenants' keys work as before; the admin key of this ranch has not changed");
+    report_damaged(&done)
+}
+
+fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
+    let InPlaceSummary { backup, tenant, created, replaced, deleted, unchanged, undo_at, .. } =
+        done;
+    let changes = created + replaced + deleted;
+    let verb = if done.dry_run { "would restore" } else { "restored" };
+    output::line(&format!(
+        "{verb} tenant {tenant} from {backup} with {changes} changes: {created} created, \
+         {replaced} replaced, {deleted} deleted; {unchanged} scrolls unchanged"
+    ))?;
+    if changes > 0 && !done.dry_run {
+        output::notice(&format!(
+            "to undo this, run with a key of the tenant: ranch revert -r --all --at {undo_at}"
+        ));
+    }
+    Ok(())
+}
+
+/// Reports the tenants that were not restored, and the newest backup that has each of them intact.
+fn report_damaged(done: &RestoreSummary) -> Result<(), CliError> {
+    if done.damaged.is_empty() {
+        return Ok(());
+    }
+    for DamagedTenant { tenant, fault, whole_in } in &done.damaged {
+        output::notice(fault);
+        if let Some(backup) = whole_in {
+            output::notice(&format!(
+                "tenant {tenant} is intact in backup {backup}: restore it with --backup {backup} \
+                 --tenant {tenant}"
+            ));
+        }
+    }
+    let tenants = done.damaged.iter().map(|one| one.tenant.clone()).collect();
+    Err(BackupError::NotRestored { tenants }.into())
+}
+
+fn report_tenant(one: &TenantSelection, done: &RestoreSummary) -> Result<(), CliError> {
+    let (name, backup, scrolls) = (&one.name, &done.backup, done.scrolls);
+    if let Some(key) = &done.api_key {
+        output::line(key)?;
+        output::notice(&format!(
+            "restored tenant {name} with {scrolls} scrolls from {backup}; its new key is shown \
+             only once"
+        ));
+        return Ok(());
+    }
+    let keys = if done.keys > 0 {
+        "its keys work as before".to_owned()
+    } else {
+        format!("it has no usable key: create one with `ranch tenant key add {name}`")
+    };
+    output::notice(&format!("restored tenant {name} with {scrolls} scrolls from {backup}; {keys}"));
+    Ok(())
+}
