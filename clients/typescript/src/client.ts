@@ -2,6 +2,7 @@
 
 import { ChangedError, RanchError } from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
+import { type Key, type KeyJson, type KeyOptions, keyOf, keyRequest, keysPath } from './keys.js';
 import { Lease, type Lock, type LockOptions } from './lock.js';
 import { encode } from './paths.js';
 import type {
@@ -356,6 +357,8 @@ export class Ranch {
       size: item.bytes,
       modified: new Date(item.modified),
       ...(item.cause && { cause: item.cause }),
+      ...(item.key_id && { keyId: item.key_id }),
+      ...(item.key_label && { keyLabel: item.key_label }),
     });
     return this.#pages(request, SEARCH_PAGE, options, convert);
   }
@@ -377,6 +380,38 @@ export class Ranch {
       modified: new Date(item.modified),
     });
     return this.#pages({ method: 'GET', path: 'phexts' }, LIST_PAGE, options, convert);
+  }
+
+  /** Creates a key of a tenant, and returns it with its secret. The client needs an admin key. */
+  async addKey(
+    tenant: string,
+    options: KeyOptions & Pick<Options, 'signal'> = {},
+  ): Promise<Key & { secret: string }> {
+    const request = { method: 'POST', path: keysPath(tenant), body: keyRequest(options) };
+    const answer = await this.#transport.success(request, options.signal);
+    const key: KeyJson & { api_key: string } = JSON.parse(answer.text);
+    return { ...keyOf(key), secret: key.api_key };
+  }
+
+  /** Lists the keys of a tenant. The client needs an admin key. */
+  async keys(tenant: string, { signal }: Pick<Options, 'signal'> = {}): Promise<Key[]> {
+    const answer = await this.#transport.success({ method: 'GET', path: keysPath(tenant) }, signal);
+    const keys: KeyJson[] = JSON.parse(answer.text).keys;
+    return keys.map(keyOf);
+  }
+
+  /** Revokes a key, and returns whether the tenant had it. The client needs an admin key. */
+  async revokeKey(
+    tenant: string,
+    keyId: string,
+    { signal }: Pick<Options, 'signal'> = {},
+  ): Promise<boolean> {
+    const path = `${keysPath(tenant)}/${encodeURIComponent(keyId)}`;
+    const answer = await this.#transport.exchange({ method: 'DELETE', path }, signal);
+    if (answer.status < 400) return true;
+    const error = refused(answer);
+    if (error.kind === 'no-key') return false;
+    throw error;
   }
 
   #p(options: Options): string | undefined {
@@ -466,5 +501,6 @@ function toChange({ p, coordinate, bytes, modified, text, ...change }: WatchChan
     ...(text !== undefined && { text }),
     ...(change.cursor !== undefined && { cursor: change.cursor }),
     ...(change.cause && { cause: change.cause }),
+    ...(change.key_id && { keyId: change.key_id }),
   };
 }

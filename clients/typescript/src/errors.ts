@@ -44,6 +44,11 @@ export class GoneError extends RanchError {
   override name = 'GoneError';
 }
 
+/** The scope of the key does not allow the request (403). */
+export class OutOfScopeError extends RanchError {
+  override name = 'OutOfScopeError';
+}
+
 /** There was no success in time: no answer, an overloaded server, or a limit on calls. */
 export class UnavailableError extends RanchError {
   override name = 'UnavailableError';
@@ -78,6 +83,7 @@ export function refusal(status: number, contentType: string, text: string): Ranc
   if (status === 401) {
     message = 'the server does not know the key; pass a valid `key` or set $RANCH_KEY';
   } else if (!message || /^[<{]/.test(message)) message = 'the server gave no reason';
-  const Kind = status === 410 ? GoneError : status === 412 ? ChangedError : RanchError;
+  let Kind = status === 410 ? GoneError : status === 412 ? ChangedError : RanchError;
+  if (problem.type === 'urn:ranch:error:out-of-scope') Kind = OutOfScopeError;
   return new Kind(`${message} (HTTP ${status})`, status, problem);
 }

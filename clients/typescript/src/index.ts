@@ -6,10 +6,12 @@ export {
   GoneError,
   LockLostError,
   LockTimeoutError,
+  OutOfScopeError,
   type Problem,
   RanchError,
   UnavailableError,
 } from './errors.js';
+export type { Key, KeyOptions, Rule } from './keys.js';
 export type { Lock, LockOptions } from './lock.js';
 export { canonical } from './paths.js';
 export type {

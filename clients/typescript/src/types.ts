@@ -62,6 +62,9 @@ export interface Version {
   size: number;
   modified: Date;
   cause?: Cause;
+  /** The key that made the change. */
+  keyId?: string;
+  keyLabel?: string;
 }
 
 /** A change of a scroll. */
@@ -77,6 +80,8 @@ export interface Change {
   /** A new watch continues after this change with `since: change.cursor ?? change.revision`. */
   cursor?: string;
   cause?: Cause;
+  /** The key that made the change. */
+  keyId?: string;
 }
 
 interface Target {

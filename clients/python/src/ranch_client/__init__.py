@@ -10,9 +10,11 @@ from ._errors import (
     GoneError,
     LockLostError,
     LockTimeoutError,
+    OutOfScopeError,
     RanchError,
     UnavailableError,
 )
+from ._keys import Key, Rule
 from ._lock import Lock
 from ._paths import canonical
 from ._sync import Ranch
@@ -41,15 +43,18 @@ __all__ = [
     "Entry",
     "GoneError",
     "Hit",
+    "Key",
     "Lock",
     "LockLostError",
     "LockTimeoutError",
     "Op",
+    "OutOfScopeError",
     "Phext",
     "Ranch",
     "RanchError",
     "Read",
     "Result",
+    "Rule",
     "Scroll",
     "Touch",
     "UnavailableError",

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import anyio
 import httpx
 
-from . import _operations
+from . import _keys, _operations
 from ._events import SILENCE_MAX_S, Follower
 from ._lock import Lease
 from ._operations import Operations, Pages
@@ -19,9 +19,11 @@ if TYPE_CHECKING:
     import builtins
     import ssl
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+    from datetime import datetime
 
     from typing_extensions import Self
 
+    from ._keys import Key, Role, Rule
     from ._lock import Lock
     from ._operations import At, Match, Order
     from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
@@ -226,6 +228,34 @@ class AsyncRanch:
     def phexts(self) -> AsyncIterator[Phext]:
         """See `Ranch.phexts`."""
         return self._each(self._operations.phexts())
+
+    async def add_key(
+        self,
+        tenant: str,
+        *,
+        role: Role = "rw",
+        scope: Iterable[Rule] | None = None,
+        label: str | None = None,
+        expires_at: datetime | None = None,
+    ) -> Key:
+        """See `Ranch.add_key`."""
+        steps = _keys.add(
+            tenant,
+            role=role,
+            scope=scope,
+            label=label,
+            expires_at=expires_at,
+            patience=self._operations.patience,
+        )
+        return await self._run(steps)
+
+    async def keys(self, tenant: str) -> builtins.list[Key]:
+        """See `Ranch.keys`."""
+        return await self._run(_keys.list_all(tenant, self._operations.patience))
+
+    async def revoke_key(self, tenant: str, key_id: str) -> bool:
+        """See `Ranch.revoke_key`."""
+        return await self._run(_keys.revoke(tenant, key_id, self._operations.patience))
 
     def _stream(self, request: Request) -> Any:
         timeout = httpx.Timeout(self._http.timeout.connect, read=SILENCE_MAX_S)

@@ -38,6 +38,10 @@ class GoneError(RanchError):
     """The server no longer has what is asked for: changes or texts that are too old (410)."""
 
 
+class OutOfScopeError(RanchError):
+    """The scope of the key does not allow the request (403)."""
+
+
 class UnavailableError(RanchError):
     """There was no success in time: no answer, an overloaded server, or a limit on calls.
 
@@ -73,5 +77,7 @@ def refusal(response: httpx.Response) -> RanchError:
         message = "the server gave no reason"
     kinds = {410: GoneError, 412: ChangedError}
     kind = kinds.get(response.status_code, RanchError)
+    if problem.get("type") == "urn:ranch:error:out-of-scope":
+        kind = OutOfScopeError
     text = f"{message} (HTTP {response.status_code})"
     return kind(text, status=response.status_code, problem=problem)

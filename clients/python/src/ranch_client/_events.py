@@ -102,4 +102,5 @@ class Follower:
             text=change.get("text"),
             cursor=change.get("cursor"),
             cause=change.get("cause"),
+            key_id=change.get("key_id"),
         )

@@ -302,7 +302,15 @@ class Operations:
 
         def version(item: schema.HistoryResult) -> Version:
             modified = parse_time(item["modified"])
-            return Version(item["revision"], item["op"], item["bytes"], modified, item.get("cause"))
+            return Version(
+                item["revision"],
+                item["op"],
+                item["bytes"],
+                modified,
+                item.get("cause"),
+                key_id=item.get("key_id"),
+                key_label=item.get("key_label"),
+            )
 
         request = Request("GET", f"history/{encode(path)}", self.params(phext))
         return self._pages(request, version, page=_SEARCH_PAGE, limit=limit)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import httpx
 
-from . import _operations
+from . import _keys, _operations
 from ._events import SILENCE_MAX_S, Follower
 from ._lock import Lease
 from ._operations import Operations, Pages
@@ -19,9 +19,11 @@ if TYPE_CHECKING:
     import builtins
     import ssl
     from collections.abc import Callable, Iterable, Iterator
+    from datetime import datetime
 
     from typing_extensions import Self
 
+    from ._keys import Key, Role, Rule
     from ._lock import Lock
     from ._operations import At, Match, Order
     from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
@@ -264,6 +266,37 @@ class Ranch:
     def phexts(self) -> Iterator[Phext]:
         """List the phexts of the tenant."""
         return self._each(self._operations.phexts())
+
+    def add_key(
+        self,
+        tenant: str,
+        *,
+        role: Role = "rw",
+        scope: Iterable[Rule] | None = None,
+        label: str | None = None,
+        expires_at: datetime | None = None,
+    ) -> Key:
+        """Create a key of a tenant. The client needs an admin key.
+
+        With `scope`, the key may only do what one of these rules allows.
+        """
+        steps = _keys.add(
+            tenant,
+            role=role,
+            scope=scope,
+            label=label,
+            expires_at=expires_at,
+            patience=self._operations.patience,
+        )
+        return self._run(steps)
+
+    def keys(self, tenant: str) -> builtins.list[Key]:
+        """List the keys of a tenant. The client needs an admin key."""
+        return self._run(_keys.list_all(tenant, self._operations.patience))
+
+    def revoke_key(self, tenant: str, key_id: str) -> bool:
+        """Revoke a key, and return whether the tenant had it. The client needs an admin key."""
+        return self._run(_keys.revoke(tenant, key_id, self._operations.patience))
 
     def _stream(self, request: Request) -> Any:
         timeout = httpx.Timeout(self._http.timeout.connect, read=SILENCE_MAX_S)

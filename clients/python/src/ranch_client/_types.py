@@ -78,6 +78,9 @@ class Version:
     size: int
     modified: datetime
     cause: Cause | None = None
+    # The key that made the change.
+    key_id: str | None = None
+    key_label: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +99,8 @@ class Change:
     text: str | None = None
     cursor: str | None = None
     cause: Cause | None = None
+    # The key that made the change.
+    key_id: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

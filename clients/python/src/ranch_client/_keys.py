@@ -1,0 +1,102 @@
+"""The keys of tenants. These requests need an admin key."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from datetime import timezone
+from typing import TYPE_CHECKING, Any, Literal
+from urllib.parse import quote
+
+from ._errors import refusal
+from ._events import parse_time
+from ._steps import Request, Steps, exchange, success
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from datetime import datetime
+
+Role = Literal["rw", "ro", "metrics"]
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """Allows access to the scrolls that `pattern` selects in `phext`. `None` stands for all.
+
+    Without `role`, the rule has that of its key.
+    """
+
+    pattern: str | None = None
+    phext: str | None = None
+    role: Literal["rw", "ro"] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """A key of a tenant. Only `add_key` returns its `secret`."""
+
+    id: str
+    role: Role
+    scope: tuple[Rule, ...] | None
+    label: str | None
+    expires_at: datetime | None
+    created: datetime
+    secret: str = field(default="", repr=False)
+
+
+def add(
+    tenant: str,
+    *,
+    role: Role,
+    scope: Iterable[Rule] | None,
+    label: str | None,
+    expires_at: datetime | None,
+    patience: float,
+) -> Steps[Key]:
+    """Create a key."""
+    body: dict[str, Any] = {"role": role, "label": label}
+    if scope is not None:
+        rules = ({"p": rule.phext, "in": rule.pattern, "role": rule.role} for rule in scope)
+        body["scope"] = [
+            {name: value for name, value in rule.items() if value is not None} for rule in rules
+        ]
+    if expires_at is not None:
+        body["expires_at"] = expires_at.astimezone(timezone.utc).isoformat()
+    request = Request("POST", _path(tenant), content=json.dumps(body).encode())
+    response = yield from success(request, patience)
+    return _key(response.json())
+
+
+def list_all(tenant: str, patience: float) -> Steps[list[Key]]:
+    """List the keys that are not revoked."""
+    response = yield from success(Request("GET", _path(tenant)), patience)
+    return [_key(key) for key in response.json()["keys"]]
+
+
+def revoke(tenant: str, key_id: str, patience: float) -> Steps[bool]:
+    """Revoke a key."""
+    request = Request("DELETE", f"{_path(tenant)}/{quote(key_id, safe='')}")
+    response = yield from exchange(request, patience)
+    if response.is_success:
+        return True
+    error = refusal(response)
+    if error.kind == "no-key":
+        return False
+    raise error
+
+
+def _path(tenant: str) -> str:
+    return f"admin/tenants/{quote(tenant, safe='')}/keys"
+
+
+def _key(key: dict[str, Any]) -> Key:
+    rules = [Rule(rule.get("in"), rule.get("p"), rule.get("role")) for rule in key.get("scope", ())]
+    return Key(
+        id=key["key_id"],
+        role=key["role"],
+        scope=tuple(rules) or None,
+        label=key["label"],
+        expires_at=parse_time(key["expires_at"]) if key["expires_at"] else None,
+        created=parse_time(key["created"]),
+        secret=key.get("api_key", ""),
+    )

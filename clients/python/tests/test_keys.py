@@ -1,0 +1,47 @@
+"""Keys with a scope, in a real ranch."""
+
+from __future__ import annotations
+
+import os
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+from ranch_client import AsyncRanch, OutOfScopeError, Ranch, RanchError, Rule, Write
+
+
+def test_a_key_is_limited_to_its_scope(ranch: Ranch, phext: str) -> None:
+    for path in ("agents/bob/plan", "shared/rules"):
+        ranch.write(path, "hay")
+    scope = (Rule("agents/anna/", phext), Rule("shared/", phext, "ro"))
+    with Ranch(key=os.environ["RANCH_ADMIN_KEY"]) as admin:
+        key = admin.add_key("demo", scope=scope, label="anna")
+        assert key.secret not in repr(key)
+        with Ranch(key=key.secret, phext=phext) as anna:
+            anna.write("agents/anna/plan", "oats")
+            assert [entry.path for entry in anna.list()] == ["agents/anna/plan", "shared/rules"]
+            assert [hit.path for hit in anna.search("hay")] == ["shared/rules"]
+            assert next(anna.watch("agents/", since=0)).key_id == key.id
+            with pytest.raises(OutOfScopeError):
+                anna.read("agents/bob/plan")
+            with pytest.raises(OutOfScopeError) as refused:
+                anna.batch([Write("agents/anna/x", "x"), Write("shared/rules", "x")])
+            assert refused.value.failed == 1
+        (version,) = ranch.history("agents/anna/plan")
+        assert (version.key_id, version.key_label) == (key.id, "anna")
+        assert [one.scope for one in admin.keys("demo") if one.id == key.id] == [scope]
+        assert admin.revoke_key("demo", key.id)
+        assert not admin.revoke_key("demo", key.id)
+
+
+@pytest.mark.anyio
+async def test_an_empty_scope_is_not_the_whole_tenant() -> None:
+    async with AsyncRanch(key=os.environ["RANCH_ADMIN_KEY"]) as admin:
+        for scope in ([], [Rule()], [Rule("")]):
+            with pytest.raises(RanchError, match="is empty"):
+                await admin.add_key("demo", scope=scope)
+        end = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(hours=1)
+        key = await admin.add_key("demo", role="ro", expires_at=end)
+        assert (key.role, key.scope, key.expires_at) == ("ro", None, end)
+        assert key.id in [one.id for one in await admin.keys("demo")]
+        assert await admin.revoke_key("demo", key.id)

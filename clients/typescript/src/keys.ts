@@ -1,0 +1,63 @@
+// The keys of tenants, and their JSON.
+
+/** Allows access to the scrolls that `pattern` selects in `phext`. Without either, to all. */
+export interface Rule {
+  pattern?: string;
+  phext?: string;
+  /** By default the role of the key. */
+  role?: 'rw' | 'ro';
+}
+
+/** The properties of a new key. */
+export interface KeyOptions {
+  /** `rw` by default. */
+  role?: 'rw' | 'ro' | 'metrics';
+  /** The key may do what any of these rules allows. By default, it has the whole tenant. */
+  scope?: Rule[];
+  label?: string;
+  expiresAt?: Date;
+}
+
+/** A key of a tenant, without its secret. */
+export interface Key extends KeyOptions {
+  id: string;
+  role: 'rw' | 'ro' | 'metrics';
+  created: Date;
+}
+
+export interface KeyJson {
+  key_id: string;
+  role: Key['role'];
+  scope?: { p?: string; in?: string; role?: Rule['role'] }[];
+  label: string | null;
+  expires_at: string | null;
+  created: string;
+}
+
+export function keysPath(tenant: string): string {
+  return `admin/tenants/${encodeURIComponent(tenant)}/keys`;
+}
+
+export function keyRequest({ role, scope, label, expiresAt }: KeyOptions): string {
+  // The server refuses null, which must not become a key without a scope.
+  const rules = scope
+    ? scope.map((rule) => ({ p: rule.phext, in: rule.pattern, role: rule.role }))
+    : scope;
+  return JSON.stringify({ role, scope: rules, label, expires_at: expiresAt?.toISOString() });
+}
+
+export function keyOf(key: KeyJson): Key {
+  const scope = key.scope?.map((rule) => ({
+    ...(rule.in && { pattern: rule.in }),
+    ...(rule.p && { phext: rule.p }),
+    ...(rule.role && { role: rule.role }),
+  }));
+  return {
+    id: key.key_id,
+    role: key.role,
+    created: new Date(key.created),
+    ...(scope && { scope }),
+    ...(key.label && { label: key.label }),
+    ...(key.expires_at && { expiresAt: new Date(key.expires_at) }),
+  };
+}

@@ -1,0 +1,41 @@
+// Keys with a scope, in a real ranch.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { OutOfScopeError, Ranch, type Rule } from 'ranch-client';
+
+const admin = new Ranch({ key: process.env.RANCH_ADMIN_KEY });
+
+async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const found: T[] = [];
+  for await (const item of items) found.push(item);
+  return found;
+}
+
+test('a key is limited to its scope', async () => {
+  const phext = `typescript-${crypto.randomUUID()}`;
+  const ranch = new Ranch({ phext });
+  for (const path of ['agents/bob/plan', 'shared/rules']) await ranch.write(path, 'hay');
+  const scope: Rule[] = [
+    { pattern: 'agents/anna/', phext },
+    { pattern: 'shared/', phext, role: 'ro' },
+  ];
+  const key = await admin.addKey('demo', { scope, label: 'anna' });
+  const anna = new Ranch({ key: key.secret, phext });
+  await anna.write('agents/anna/plan', 'oats');
+  const paths = (await all(anna.list())).map((entry) => entry.path);
+  assert.deepEqual(paths, ['agents/anna/plan', 'shared/rules']);
+  await assert.rejects(anna.read('agents/bob/plan'), OutOfScopeError);
+  await assert.rejects(anna.write('shared/rules', 'x'), OutOfScopeError);
+  const [version] = await all(ranch.history('agents/anna/plan'));
+  assert.deepEqual([version?.keyId, version?.keyLabel], [key.id, 'anna']);
+  assert.deepEqual((await admin.keys('demo')).find((one) => one.id === key.id)?.scope, scope);
+  assert.equal(await admin.revokeKey('demo', key.id), true);
+  assert.equal(await admin.revokeKey('demo', key.id), false);
+});
+
+test('an empty scope is not the whole tenant', async () => {
+  for (const scope of [[], [{}], [{ pattern: '' }]]) {
+    await assert.rejects(admin.addKey('demo', { scope }), /is empty/);
+  }
+});
