@@ -118,6 +118,37 @@ impl Pattern {
         by_arms || self.words.as_deref().is_some_and(by_words)
     }
 
+    /// Whether a coordinate may match both patterns. If not, none does.
+    #[must_use]
+    pub fn may_overlap(&self, other: &Self) -> bool {
+        let is_common = |one: &[Part], other: &[Part]| {
+            let mut pairs = one.iter().zip(other);
+            pairs.all(|(one, other)| one == other || *one == Part::Any || *other == Part::Any)
+        };
+        let has_paths_by_arms = |pattern: &Self| match &pattern.form {
+            Some(Form::Arms(arms)) => {
+                let root = PATH_ROOT.map(Part::One);
+                pattern.can_match_arms_of_paths(arms)
+                    && arms.first().is_none_or(|arm| arm.len() <= 2 && is_common(arm, &root))
+            }
+            _ => *pattern == Self::ALL,
+        };
+        let by_arms = match (&self.form, &other.form) {
+            (Some(Form::Arms(one)), Some(Form::Arms(other))) => {
+                one.iter().zip(other).all(|(one, other)| is_common(one, other))
+            }
+            _ => *self == Self::ALL || *other == Self::ALL,
+        };
+        let by_words = match (&self.words, &other.words) {
+            (Some(one), Some(other)) => words::may_overlap(one, other),
+            _ => false,
+        };
+        by_arms
+            || by_words
+            || (has_paths_by_arms(self) && other.words.is_some())
+            || (has_paths_by_arms(other) && self.words.is_some())
+    }
+
     /// Whether arms apply to coordinates that represent paths, whose first arm is `1.1`. This is
     /// the case for `1`, `1.1` and `1.1/notes`, but not for `1/notes`, which is a path itself.
     fn can_match_arms_of_paths(&self, arms: &[Vec<Part>]) -> bool {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::coordinate::Coordinate;
 use crate::pattern::{KeyRange, Pattern, PatternError};
 use crate::schema::scope_rule::Access;
-use crate::schema::{Change, KeyRecord, Role, ScopeRule};
+use crate::schema::{Change, KeyRecord, RangeOp, Role, ScopeRule};
 
 /// Maximum rules of a scope. They are parsed for every request.
 pub const RULES_MAX: usize = 64;
@@ -51,6 +51,16 @@ impl Change {
     }
 }
 
+impl RangeOp {
+    /// The scrolls that the operation may read, and those that it may change.
+    pub fn scopes(&self) -> Result<(Scope, Scope), PatternError> {
+        if self.read_scope.is_empty() {
+            return Ok((Scope::ALL, Scope::ALL));
+        }
+        Ok((Scope::new(&self.read_scope)?, Scope::new(&self.write_scope)?))
+    }
+}
+
 impl Scope {
     pub const ALL: Self = Self { rules: None };
 
@@ -83,6 +93,21 @@ impl Scope {
     /// Whether all scrolls of a phext are in the scope.
     pub fn contains_phext(&self, phext: &str) -> bool {
         self.is_all() || self.patterns(phext).any(|pattern| *pattern == Pattern::ALL)
+    }
+
+    /// Whether a path may lead to a scroll that it shares with others, and that is outside the
+    /// scope.
+    pub fn excludes_shared(&self, phext: &str, coordinate: &[u8]) -> bool {
+        !self.is_all()
+            && Coordinate::legacy_key(coordinate).is_some_and(|old| !self.contains(phext, &old))
+    }
+
+    /// Whether a pattern may select a scroll of the scope: in a phext, or in any if that is empty.
+    pub fn may_overlap(&self, phext: &str, pattern: &Pattern) -> bool {
+        let Some(rules) = &self.rules else { return true };
+        let is_about =
+            |rule: &Rule| phext.is_empty() || rule.phext.is_empty() || rule.phext == phext;
+        rules.iter().any(|rule| is_about(rule) && rule.pattern.may_overlap(pattern))
     }
 
     /// The parts of `ranges` that may contain scrolls of the scope. Both lists are in key order and
@@ -152,6 +177,28 @@ mod tests {
         }
         assert!(scope.contains_phext("own") && !scope.contains_phext("index"));
         assert!(!scope.contains("index", b"\xff"));
+    }
+
+    #[test]
+    fn a_pattern_overlaps_unless_a_word_or_component_differs() {
+        for (rule, pattern, expected) in [
+            ("agents/anna/", "agents/anna/old/", true),
+            ("agents/anna/", "agents", true),
+            ("agents/anna/", "*", true),
+            ("agents/anna/", "**/*.md", true),
+            ("agents/anna/", "agents/a*", true),
+            ("agents/anna/", "agents/b*", false),
+            ("agents/anna/", "agents/bob/", false),
+            ("agents/anna/", "2.1", false),
+            ("1.1", "agents/bob/", true),
+            ("2.1", "2.*.5/3", true),
+            ("2.1", "2.2", false),
+        ] {
+            let (scope, parsed) = (scope(&[("index", rule)]), Pattern::parse(pattern).unwrap());
+            assert_eq!(scope.may_overlap("index", &parsed), expected, "{rule} {pattern}");
+            assert_eq!(scope.may_overlap("", &parsed), expected, "{rule} {pattern}");
+            assert!(!scope.may_overlap("other", &parsed));
+        }
     }
 
     #[test]

@@ -79,6 +79,17 @@ pub(super) fn begin(words: &[Word], path: &str) -> bool {
     true
 }
 
+/// Whether a path may begin with both lists of words.
+pub(super) fn may_overlap(one: &[Word], other: &[Word]) -> bool {
+    let pairs = one.iter().zip(other);
+    let mut aligned =
+        pairs.take_while(|pair| !matches!(pair, (Word::Folders, _) | (_, Word::Folders)));
+    aligned.all(|pair| match pair {
+        (Word::Literal(word), other) | (other, Word::Literal(word)) => other.matches(word),
+        _ => true,
+    })
+}
+
 /// What the last `*` of a glob matches; `None` if the word does not match.
 fn last_star<'a>(glob: &str, word: &'a str) -> Option<&'a str> {
     let mut pieces = glob.split('*');

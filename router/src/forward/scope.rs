@@ -9,11 +9,13 @@ use std::mem::take;
 
 use bytes::Bytes;
 use ranch_proto::api_key::KeyHash;
+use ranch_proto::range::Prefix;
 use ranch_proto::schema::{
-    Change, Command, KeyRecord, ReadReply, ReadRequest, ScopeRule, op, read_reply, read_request,
+    Change, Command, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule, op, range_op,
+    read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::{Coordinate, Shards};
+use ranch_proto::{Pattern, Shards, keys};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation};
 use crate::api::scrolls::hash;
@@ -43,6 +45,7 @@ impl TenantLocation {
 #[derive(Clone, Debug)]
 pub struct Permissions {
     rules: Vec<ScopeRule>,
+    write_rules: Vec<ScopeRule>,
     read: Scope,
     write: Scope,
 }
@@ -107,8 +110,9 @@ impl<S: Shards> Forward<S> {
 impl Permissions {
     /// `None` if the scope is empty or malformed.
     fn of(key: KeyRecord) -> Option<Self> {
-        let (read, write) = (Scope::new(&key.scope).ok()?, Scope::new(key.write_rules()).ok()?);
-        (!key.scope.is_empty()).then_some(Self { rules: key.scope, read, write })
+        let write_rules: Vec<_> = key.write_rules().cloned().collect();
+        let (read, write) = (Scope::new(&key.scope).ok()?, Scope::new(&write_rules).ok()?);
+        (!key.scope.is_empty()).then_some(Self { rules: key.scope, write_rules, read, write })
     }
 
     /// The scrolls on which an operation is allowed.
@@ -117,15 +121,15 @@ impl Permissions {
     }
 
     fn restrict_command(&self, command: &mut Command) -> Result<(), ForwardError> {
-        let mut ops = take(&mut command.ops);
-        let only_ops = Command {
+        let (mut ops, mut range) = (take(&mut command.ops), command.range.take());
+        let rest = Command {
             request_id: command.request_id.clone(),
             tenant: command.tenant.clone(),
             independent: command.independent,
             idempotency: command.idempotency.clone(),
             ..Command::default()
         };
-        if *command != only_ops {
+        if *command != rest {
             return Err(ForwardError::OutOfScope);
         }
         for op in &mut ops {
@@ -133,11 +137,32 @@ impl Permissions {
             if !scope.contains(&op.phext, &op.coordinate) {
                 return Err(ForwardError::OutOfScope);
             }
-            let shared = Coordinate::legacy_key(&op.coordinate);
-            op.own_scroll_only = shared.is_some_and(|shared| !scope.contains(&op.phext, &shared));
+            op.own_scroll_only = scope.excludes_shared(&op.phext, &op.coordinate);
         }
-        command.ops = ops;
+        if let Some(range) = &mut range {
+            if !self.may_begin(range) {
+                return Err(ForwardError::OutOfScope);
+            }
+            range.read_scope.clone_from(&self.rules);
+            range.write_scope.clone_from(&self.write_rules);
+        }
+        (command.ops, command.range) = (ops, range);
         Ok(())
+    }
+
+    /// Whether an operation on many scrolls may select any that it can change. The shard checks
+    /// each scroll.
+    fn may_begin(&self, range: &RangeOp) -> bool {
+        use range_op::Kind;
+        let of_prefix = || Prefix::parse(&range.from)?.pattern();
+        let (scope, sources) = match range.kind() {
+            Kind::Copy => (&self.read, of_prefix()),
+            Kind::Move => (&self.write, of_prefix()),
+            Kind::Delete | Kind::Restore => (&self.write, Pattern::parse(&range.from)),
+            // The owner of the tenant must be able to see and undo what such a key has done.
+            Kind::EraseHistory | Kind::Unspecified => return false,
+        };
+        sources.is_ok_and(|sources| scope.may_overlap(&range.phext, &sources))
     }
 
     fn may_request(&self, read: &ReadRequest) -> bool {
@@ -156,7 +181,9 @@ impl Permissions {
                 | Kind::Counts(_)
                 | Kind::Phexts(_)
                 | Kind::Changes(_)
-                | Kind::Search(_),
+                | Kind::Search(_)
+                | Kind::Differences(_)
+                | Kind::Moment(_),
             ) => true,
             _ => false,
         }
@@ -167,15 +194,19 @@ impl Permissions {
     fn may_receive(&self, phext: &str, reply: &mut ReadReply) -> bool {
         use read_reply::Kind;
         let has = |phext: &str, coordinate: &Bytes| self.read.contains(phext, coordinate);
+        let is_hidden = |origin: &Origin| !has(&origin.phext, &origin.coordinate);
         let hide_origin = |change: &mut Change| {
             if let Some(details) = &mut change.details {
-                details.origin.take_if(|origin| !has(&origin.phext, &origin.coordinate));
+                details.origin.take_if(|origin| is_hidden(origin));
             }
         };
         match &mut reply.kind {
-            Some(Kind::Get(_) | Kind::Many(_) | Kind::Part(_)) => true,
+            Some(
+                Kind::Get(_) | Kind::Many(_) | Kind::Part(_) | Kind::Revision(_) | Kind::Dropped(_),
+            ) => true,
             Some(Kind::Versions(page)) => {
                 page.versions.iter_mut().for_each(hide_origin);
+                page.origin.take_if(|origin| is_hidden(origin));
                 true
             }
             Some(Kind::Version(reply)) => {
@@ -194,6 +225,18 @@ impl Permissions {
             }
             Some(Kind::Search(page)) => {
                 page.hits.iter().all(|hit| has(&hit.phext, &hit.coordinate))
+            }
+            Some(Kind::Differences(page)) => {
+                // Clients see `next`, which may be the address of a scroll that was passed over.
+                let is_visible = keys::split_scroll_part(&page.next)
+                    .is_ok_and(|(phext, coordinate)| self.read.contains(phext, coordinate));
+                if let Some(last) = page.differences.last()
+                    && !page.next.is_empty()
+                    && !is_visible
+                {
+                    page.next = [last.phext.as_bytes(), &[0], &last.coordinate].concat().into();
+                }
+                page.differences.iter().all(|one| has(&one.phext, &one.coordinate))
             }
             _ => false,
         }

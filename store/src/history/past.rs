@@ -10,6 +10,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::VersionInfo;
+use ranch_proto::scope::Scope;
 use ranch_proto::value::{ScrollHeader, parts_of};
 use rocksdb::{DB, DBRawIteratorWithThreadMode};
 
@@ -81,6 +82,8 @@ pub(crate) struct Past<'a> {
     pub(crate) tenant: &'a str,
     pub(crate) usage: UsageRow,
     pub(crate) changes: &'a ChangeLog<'a>,
+    /// No pattern matches a scroll outside it.
+    pub(crate) scope: &'a Scope,
 }
 
 impl Past<'_> {
@@ -137,8 +140,19 @@ impl Past<'_> {
             .map_err(|source| StateError::Key { what: "scroll", source })
     }
 
+    pub(crate) fn is_in_scope(&self, key: &[u8]) -> Result<bool, StateError> {
+        if self.scope.is_all() {
+            return Ok(true);
+        }
+        let (phext, coordinate) = self.split(key)?;
+        Ok(self.scope.contains(phext, coordinate))
+    }
+
     /// Whether a pattern matches an address, as in a list.
     pub(crate) fn matches(&self, pattern: &Pattern, at: &Address<'_>) -> Result<bool, StateError> {
+        if !self.is_in_scope(at.key)? {
+            return Ok(false);
+        }
         if *pattern == Pattern::ALL {
             return Ok(true);
         }
@@ -240,7 +254,8 @@ impl Past<'_> {
             let (phext, end) =
                 keys::phext_bounds(Kind::Header, self.group, self.tenant, selection.phext);
             let key = |coordinate: Vec<u8>| [&phext[..], &coordinate].concat();
-            let in_phext = selection.pattern.key_ranges().into_iter();
+            let in_phext =
+                self.scope.narrow(selection.phext, selection.pattern.key_ranges()).into_iter();
             ranges =
                 in_phext.map(|(low, high)| (key(low), high.map_or(end.clone(), key))).collect();
         }

@@ -165,7 +165,8 @@ pub(crate) fn phexts(past: &Past<'_>, list: &ListPhexts) -> Result<Reply, ReadEr
     for kind in [Kind::Header, Kind::Version] {
         let (tenant, end) = keys::tenant_bounds(kind, past.group, past.tenant);
         let mut after = list.after.clone();
-        for _ in 0..=limit {
+        let mut found = 0;
+        while found <= limit {
             // Names end with a zero byte in keys.
             let low = [&tenant[..], after.as_bytes(), &[1]].concat();
             let mut next = None;
@@ -175,7 +176,10 @@ pub(crate) fn phexts(past: &Past<'_>, list: &ListPhexts) -> Result<Reply, ReadEr
             })?;
             let Some(next) = next else { break };
             after.clone_from(&next);
-            names.insert(next);
+            if has_addresses(past, &next)? {
+                names.insert(next);
+                found += 1;
+            }
         }
     }
     let more = names.len() > limit;
@@ -184,6 +188,15 @@ pub(crate) fn phexts(past: &Past<'_>, list: &ListPhexts) -> Result<Reply, ReadEr
         phexts: names.into_iter().take(limit).map(info).collect(),
         more,
     }))
+}
+
+/// Whether a phext has or had a scroll in the scope.
+fn has_addresses(past: &Past<'_>, phext: &str) -> Result<bool, StateError> {
+    if past.scope.contains_phext(phext) {
+        return Ok(true);
+    }
+    let selection = Selection { phext, pattern: &Pattern::ALL, after: &[], with_deleted: true };
+    Ok(!past.walk(selection, |at| Ok(!past.is_in_scope(at.key)?))?)
 }
 
 /// A version without its coordinate. Without its text, the caller reads it in parts.

@@ -215,7 +215,7 @@ impl ShardReader {
         let (view, group) = (&View::snapshot(&self.store), self.group());
         let (usage, changes) =
             (usage_row(view, group, tenant)?, &ChangeLog::new(view, group, tenant));
-        read(&Past { view, group, tenant, usage, changes })
+        read(&Past { view, group, tenant, usage, changes, scope: &self.scope })
     }
 
     /// A scroll with its whole text, however large. `coordinate` is encoded.

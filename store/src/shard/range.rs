@@ -23,6 +23,7 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     Command, CommandResult, OpResult, OpStatus, RangeCounts, RangeOp, RangeProgress,
 };
+use ranch_proto::scope::Scope;
 
 use super::idempotency_keys::{KeyRow, Lookup};
 use super::outcome::Outcome;
@@ -67,6 +68,8 @@ struct Step<'a> {
     command: &'a Command,
     op: &'a RangeOp,
     past: &'a Past<'a>,
+    /// The scrolls that the operation may change.
+    writable: &'a Scope,
     time: EntryTime,
 }
 
@@ -150,7 +153,12 @@ impl ShardMachine {
         let (store, group, tenant) = (self.executor.store(), self.group, command.tenant.as_str());
         let view = &View::Latest(&store);
         let (changes, usage) = (&ChangeLog::new(view, group, tenant), self.executor.usage(tenant)?);
-        let step = Step { command, op, past: &Past { view, group, tenant, usage, changes }, time };
+        let Ok((scope, writable)) = &op.scopes() else {
+            let state = State::OutOfScope.into();
+            return Ok(Some(RangeProgress { state, ..RangeProgress::default() }));
+        };
+        let past = &Past { view, group, tenant, usage, changes, scope };
+        let step = Step { command, op, past, writable, time };
         let is_first = stored.is_none();
         let mut progress = stored.unwrap_or(RangeProgress {
             state: State::Checking.into(),
@@ -179,9 +187,9 @@ impl ShardMachine {
         is_first: bool,
         batch: &mut ApplyBatch,
     ) -> Result<bool, StateError> {
-        let Step { command, op, past, time } = *step;
+        let Step { command, op, past, writable, time } = *step;
         let expiry_ms = self.executor.expiry_time(past.tenant)?;
-        let plan = match Planner::new(past, op, progress, expiry_ms).plan()? {
+        let plan = match Planner::new(past, writable, op, progress, expiry_ms).plan()? {
             Ok(plan) => plan,
             Err((state, scroll)) => {
                 progress.set_state(state);

@@ -219,6 +219,7 @@ impl Operation {
             State::HistoryDropped if scroll.is_some() => ApiError::TextLost { coordinate: to },
             State::HistoryDropped => ForwardError::HistoryDropped.into(),
             State::QuotaExceeded => ApiError::QuotaExceeded,
+            State::OutOfScope => ForwardError::OutOfScope.into(),
             _ => ApiError::InvalidReply,
         })
     }

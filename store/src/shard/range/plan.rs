@@ -8,6 +8,7 @@ use ranch_proto::range::Prefix;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Difference, RangeCounts, RangeOp, RangeProgress, VersionInfo};
+use ranch_proto::scope::Scope;
 use ranch_proto::value::{name_cost, scroll_cost};
 
 use crate::error::StateError;
@@ -49,6 +50,7 @@ enum Decision {
 
 pub(super) struct Planner<'a> {
     past: &'a Past<'a>,
+    writable: &'a Scope,
     op: &'a RangeOp,
     progress: &'a RangeProgress,
     /// The time on the tenant's expiry clock, if it has one.
@@ -59,11 +61,12 @@ pub(super) struct Planner<'a> {
 impl<'a> Planner<'a> {
     pub(super) fn new(
         past: &'a Past<'a>,
+        writable: &'a Scope,
         op: &'a RangeOp,
         progress: &'a RangeProgress,
         expiry_ms: Option<u64>,
     ) -> Self {
-        Self { past, op, progress, expiry_ms, compared_bytes: 0 }
+        Self { past, writable, op, progress, expiry_ms, compared_bytes: 0 }
     }
 
     pub(super) fn plan(mut self) -> Result<Result<Plan, Refusal>, StateError> {
@@ -87,6 +90,7 @@ impl<'a> Planner<'a> {
                 return Ok(false);
             }
             let decision = match &prefixes {
+                Some(_) if !past.is_in_scope(at.key)? => Decision::Skip,
                 Some((from, to)) => self.transfer(&at, from, to)?,
                 None if !past.matches(&pattern, &at)? => Decision::Skip,
                 None if is_restore => self.restore(&at)?,
@@ -94,6 +98,10 @@ impl<'a> Planner<'a> {
             };
             match decision {
                 Decision::Skip => {}
+                Decision::Change(item) if !self.may_make(&item.change) => {
+                    refusal = Some((State::OutOfScope, None));
+                    return Ok(false);
+                }
                 Decision::Change(_) if plan.items.len() == op.limit as usize => return Ok(false),
                 Decision::Change(item) => self.add(item, &mut plan),
                 Decision::Refuse(state, scroll) => {
@@ -136,6 +144,10 @@ impl<'a> Planner<'a> {
         if op.phext == op.to_phext && from.strip_from(&target).is_some() {
             return Ok(Decision::Refuse(State::IntoItself, change));
         }
+        // Before the target is read, which may be outside the scope.
+        if !self.may_make(&change) {
+            return Ok(Decision::Refuse(State::OutOfScope, change));
+        }
         let key = keys::header(past.group, past.tenant, &op.to_phext, &change.coordinate);
         change.before = past.versions(&key).current()?.map(|it| Version::Current(it).info());
         if change.before.is_some() && !op.overwrite {
@@ -143,6 +155,13 @@ impl<'a> Planner<'a> {
         }
         let source = Some((at.key.to_vec(), version));
         Ok(Decision::Change(Item { change, source, expires_ms: header.expires_ms }))
+    }
+
+    /// Whether the scope allows a change, including the deletion of the source of a move.
+    fn may_make(&self, change: &Difference) -> bool {
+        self.writable.contains(&change.phext, &change.coordinate)
+            && (self.op.kind() != Kind::Move
+                || self.writable.contains(&self.op.phext, &change.source))
     }
 
     /// Makes a scroll what it was.

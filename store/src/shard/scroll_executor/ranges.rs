@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::schema::{Cause, Command, Op, OpStatus, Origin, op, range_op};
+use ranch_proto::scope::Scope;
 use ranch_proto::value::{INLINE_MAX, SCROLL_MAX};
 
 use super::{ENTRY_LOAD_BYTES_MAX, Run, ScrollExecutor};
@@ -47,7 +48,13 @@ impl ScrollExecutor {
             _ => Cause::Unspecified,
         };
         let ops_per_item = if cause == Cause::Move { 2 } else { 1 };
-        let ops = plan.items.iter().flat_map(|item| ops_of(item, &range.phext, cause)).collect();
+        let writable = range.scopes().map_or(Scope::ALL, |(_, writable)| writable);
+        let ops = plan.items.iter().flat_map(|item| ops_of(item, &range.phext, cause));
+        let limited = |op: Op| Op {
+            own_scroll_only: writable.excludes_shared(&op.phext, &op.coordinate),
+            ..op
+        };
+        let ops = ops.map(limited).collect();
         // A scroll that exists may be moved and restored even if the limit is lower now.
         let (quota_bytes, scroll_max_bytes) = (None, Some(SCROLL_MAX));
         let mut whole =
