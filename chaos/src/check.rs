@@ -39,6 +39,7 @@ mod late;
 mod order;
 mod past;
 mod quota;
+pub mod recovery;
 mod replay;
 pub mod search;
 mod swaps;

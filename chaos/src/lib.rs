@@ -9,6 +9,7 @@ pub mod bugs;
 pub mod check;
 pub mod client;
 pub mod cluster;
+pub mod disaster;
 pub mod error;
 pub mod fault;
 pub mod footprint;

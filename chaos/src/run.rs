@@ -6,7 +6,8 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use crate::check::search::{Sample, Sampling, search};
-use crate::check::{SCROLL_COST, check};
+use crate::check::{SCROLL_COST, Violation, check, recovery};
+use crate::disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, Need};
 use crate::footprint::Footprint;
@@ -19,7 +20,7 @@ use crate::ranch::{ADMIN_KEY, OLD_BACKUP, Ranch};
 use crate::scenario::{Promise, RanchShape, Scenario};
 use crate::states::States;
 use crate::verdict::{Evidence, FaultRecord, Times, Verdict};
-use crate::workload::{RunningWorkload, Workload};
+use crate::workload::{Mix, RunningWorkload, Workload};
 use crate::world::World;
 
 /// Number of writes that must succeed before the first fault.
@@ -113,7 +114,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         scrolls: load.scrolls,
         circle: load.circle,
         seed: plan.seed,
-        mix: load.mix,
+        mix: if plan.scenario.disasters.is_empty() { load.mix } else { Mix::APPENDS },
         keyed_percent: load.keyed_percent,
         large_bytes: load.large_bytes,
         rate_per_s: load.rate_per_s.map(f64::from),
@@ -133,21 +134,26 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         let quiet = (&running, first_key.as_str());
         turns = neighbour::run(neighbour, &mut ranch, quiet, plan.duration, &say).await?;
     }
+    let (mut faults, recoveries) = disaster::run(plan, &mut ranch, &running, &say).await?;
     let rng = Rng::with_seed(plan.seed);
     let mut nemesis = Nemesis::new(ranch, running, rng, first_tenant);
     nemesis.run(plan, say).await?;
-    let (mut ranch, running, faults) = nemesis.into_parts();
+    let (mut ranch, running, injected) = nemesis.into_parts();
+    faults.extend(injected);
     let locks = match lockers {
         Some(lockers) => Some(lockers.finish().await?),
         None => None,
     };
-    let history = running.finish().await?;
+    let (mut history, mut violations) = (running.finish().await?, Vec::new());
+    if !recoveries.is_empty() {
+        history = recovery::surviving(&history, &recoveries, &mut violations);
+    }
     let states = States::compare(&mut ranch, plan.scenario.needs(Need::Disks, plan.world)).await?;
     let after = Footprint::of(ranch.node_pids());
     let (snapshots, backups_detected) = (ranch.snapshots_sent(), ranch.restarted_empty(OLD_BACKUP));
     let logs = ranch.logs();
     drop(ranch);
-    let mut outcome = judge(plan, history, faults, turns, backups_detected, states);
+    let mut outcome = judge(plan, history, violations, faults, turns, backups_detected, states);
     outcome.logs = logs;
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
@@ -233,12 +239,13 @@ fn layout(plan: &Plan) -> Layout {
 fn judge(
     plan: &Plan,
     history: Vec<Operation>,
+    mut violations: Vec<Violation>,
     faults: Vec<FaultRecord>,
     turns: Vec<Turn>,
     backups_detected: usize,
     states: States,
 ) -> Outcome {
-    let mut violations = check(&history).err().unwrap_or_default();
+    violations.extend(check(&history).err().unwrap_or_default());
     let sampling = Sampling { seed: plan.seed, ..Sampling::default() };
     let searched = search(&history, sampling);
     let sample = searched.as_ref().copied().unwrap_or_default();

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::disaster::Disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, FaultSpec, Need, Target, clock};
 use crate::neighbour::Neighbour;
@@ -15,11 +16,13 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 39] = [
+const CATALOG: [(&str, &str); 41] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
     ("majority-gone", include_str!("../scenarios/majority-gone.toml")),
+    ("majority-lost", include_str!("../scenarios/majority-lost.toml")),
+    ("majority-lost-of-five", include_str!("../scenarios/majority-lost-of-five.toml")),
     ("pause-leader", include_str!("../scenarios/pause-leader.toml")),
     ("partition-leader", include_str!("../scenarios/partition-leader.toml")),
     ("one-way", include_str!("../scenarios/one-way.toml")),
@@ -135,6 +138,9 @@ pub struct Scenario {
     pub faults: Vec<FaultSpec>,
     /// A loud tenant, instead of faults.
     pub neighbour: Option<Neighbour>,
+    /// Losses of a majority, instead of faults. The load then has only appends and reads.
+    #[serde(default, rename = "disaster")]
+    pub disasters: Vec<Disaster>,
     /// The names given to [`Self::restrict`].
     #[serde(skip)]
     pub only: Vec<String>,
@@ -332,8 +338,14 @@ impl Scenario {
             return Err(wrong("hold_ms and pause_ms are [shortest, longest]".to_owned()));
         }
         let has_faults = scenario.faults.iter().any(|fault| fault.weight > 0);
+        let has_disasters = !scenario.disasters.is_empty();
+        if has_disasters && (has_faults || scenario.neighbour.is_some()) {
+            return Err(wrong("[[disaster]] excludes faults and [neighbour]".to_owned()));
+        }
         match &scenario.neighbour {
-            None if !has_faults => return Err(wrong("it has no fault".to_owned())),
+            None if !has_faults && !has_disasters => {
+                return Err(wrong("it has no fault".to_owned()));
+            }
             Some(neighbour) if has_faults || neighbour.loads.is_empty() => {
                 return Err(wrong("[neighbour] needs loads, and excludes faults".to_owned()));
             }
@@ -375,6 +387,9 @@ impl Scenario {
     /// Checks that the ranch has the machines that its membership faults need.
     fn check_machines(&self) -> Result<(), String> {
         let RanchShape { nodes, spare, replicas, replace_dead_after_s, .. } = self.ranch;
+        if self.disasters.len() as u32 * (nodes / 2 + 1) > spare {
+            return Err("each [[disaster]] needs a spare in [ranch] for each lost node".to_owned());
+        }
         for fault in &self.faults {
             let lacks = match fault.kind {
                 FaultKind::Join | FaultKind::Replace if spare == 0 => "spare above 0",

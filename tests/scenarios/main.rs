@@ -86,6 +86,22 @@ async fn a_loud_tenant() {
     check_scenario(scenario, 5, Duration::from_secs(12)).await;
 }
 
+/// R1, R2, R3, R4, with a survivor that is behind, and during a move of a shard.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_majority() {
+    let mut scenario = Scenario::find("majority-lost").unwrap();
+    scenario.disasters.truncate(2);
+    check_scenario(scenario, 6, Duration::ZERO).await;
+}
+
+/// R1, R2, R3, R4, with TLS and two survivors.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_majority_of_five() {
+    let mut scenario = Scenario::find("majority-lost-of-five").unwrap();
+    scenario.disasters.truncate(1);
+    check_scenario(scenario, 7, Duration::ZERO).await;
+}
+
 /// A client deletes scrolls without recording it, like a ranch that loses writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_checker_finds_the_canary() {

@@ -374,6 +374,18 @@ pub enum Violation {
         /// The scroll that it was written to.
         owner: String,
     },
+    /// A recovery kept a write but lost an earlier one.
+    #[error("R1: the recovery of {tenant} kept {kept}, but lost the earlier {lost}")]
+    NotAPrefix { tenant: String, lost: String, kept: String },
+    /// An acknowledged write was lost that no plan of a recovery covers.
+    #[error("R1: {tenant} lost the acknowledged {lost}, which no plan announced")]
+    LostWithoutNotice { tenant: String, lost: String },
+    /// A recovery lost a write that a survivor had.
+    #[error("R1: {token} was lost, though a survivor had it")]
+    NotRecovered { token: String },
+    /// A watcher was not told that changes which it has received may be lost.
+    #[error("R2: watcher {client} of {tenant} continued after a recovery without a 410")]
+    WatchedAcrossRecovery { client: u32, tenant: String },
     /// Writes appear in an order that contradicts their revisions or another read.
     #[error("R2: a read of {scroll} shows {token} out of order")]
     Reordered {
@@ -397,6 +409,9 @@ impl Violation {
             | Self::Lost { .. }
             | Self::Phantom { .. }
             | Self::PastTooOld { .. }
+            | Self::NotAPrefix { .. }
+            | Self::LostWithoutNotice { .. }
+            | Self::NotRecovered { .. }
             | Self::MissingChange { .. }
             | Self::MissingDeletion { .. } => Promise::R1,
             Self::OutOfOrder { .. }
@@ -412,6 +427,7 @@ impl Violation {
             | Self::UnmarkedStaleRead { .. }
             | Self::PastTooNew { .. }
             | Self::WatchedBackwards { .. }
+            | Self::WatchedAcrossRecovery { .. }
             | Self::WrongChange { .. }
             | Self::NotFound { .. }
             | Self::NotLinearizable { .. }

@@ -102,6 +102,9 @@ impl Mix {
         search: 0,
     };
 
+    /// Only appends and reads, so that the last reads show every write that was kept.
+    pub const APPENDS: Self = Self { read: 25, append: 75, write: 0, delete: 0, ..Self::PLAIN };
+
     fn weights(&self) -> [(Kind, u32); 15] {
         [
             (Kind::Read, self.read),
