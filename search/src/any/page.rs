@@ -13,10 +13,12 @@ use crate::cursor;
 use crate::search::{Hit, Page};
 use crate::snippet::{self, Found};
 use crate::text_state::{Effort, TextState};
-use crate::window::{WINDOW_BYTES, Window, Windows};
+use crate::window::{Window, Windows};
 
 /// Bytes of texts that a page reads without regard to the time.
-const PAGE_BYTES: usize = 32 << 20;
+const PAGE_BYTES: usize = 8 << 20;
+/// Bytes at the beginning of a text in which closeness is rewarded.
+const REWARDED_BYTES: u64 = 64 << 10;
 
 impl Shortlist<'_> {
     /// The page. `read` returns the given range of the text of a key, or what there is of it.
@@ -124,7 +126,7 @@ impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, 
         Ok(())
     }
 
-    /// The reward for the name and the first window of a text.
+    /// The reward for the name and the beginning of a text.
     fn reward_of(&mut self, key: &[u8], slots: Slots) -> Result<f64, E> {
         let (question, formula) = (&self.search.question, self.formula);
         let mut windows = Windows::new(Some(Case::Ignore), false);
@@ -134,7 +136,7 @@ impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, 
         let mut reward = closeness::reward(question, formula, &found)
             + closeness::name_reward(formula, &found, window.count_words());
         if slots.count_ones() > 1 {
-            let text = (self.read)(key, 0..WINDOW_BYTES as u64)?;
+            let text = (self.read)(key, 0..REWARDED_BYTES)?;
             let found =
                 closeness::occurrences(&mut self.matcher, formula, &windows.open(text.as_ref(), 0));
             reward += closeness::reward(question, formula, &found);

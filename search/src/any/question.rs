@@ -169,13 +169,8 @@ impl Question {
         let Some(text) = self.may_match(token).then(|| plain_text(token)).flatten() else {
             return Vec::new();
         };
-        let is_correction = |word: &str| {
-            let bytes = word.as_bytes();
-            (bytes.first() == token.first() || bytes.last() == token.last())
-                && word.chars().count().abs_diff(text.chars().count()) <= 1
-                && strsim::osa_distance(word, text) == 1
-                && !self.stop_words.contains(text)
-        };
+        let is_correction =
+            |word: &str| is_one_error(word, text) && !self.stop_words.contains(text);
         let words = self.correctable.iter().filter(|(word, _)| is_correction(word));
         words.map(|(_, word)| (2 * word + 1, EXACT_FORM)).collect()
     }
@@ -260,6 +255,24 @@ impl Question {
             self.heads.insert(&[bytes[0], bytes[2]]);
             self.tails.insert(&bytes[bytes.len() - 2..]);
         }
+    }
+}
+
+/// Whether one letter is added, missing or wrong, or two are swapped. An edit distance would take
+/// quadratic time.
+fn is_one_error(one: &str, other: &str) -> bool {
+    let same = |(one, other): (char, char)| (one == other).then_some(one.len_utf8());
+    let start: usize = one.chars().zip(other.chars()).map_while(same).sum();
+    let (one, other) = (&one[start..], &other[start..]);
+    let end: usize = one.chars().rev().zip(other.chars().rev()).map_while(same).sum();
+    let rest = |word: &str| {
+        let mut letters = word[..word.len() - end].chars();
+        [letters.next(), letters.next(), letters.next()]
+    };
+    match (rest(one), rest(other)) {
+        ([first, None, _], [other_first, None, _]) => first != other_first,
+        ([first, second, None], swapped) => swapped == [second, first, None],
+        _ => false,
     }
 }
 

@@ -271,7 +271,7 @@ class RanchStore(BaseStore):
         limit = None if op.filter or "*" in pattern else op.offset + op.limit
         if op.query:
             hits = self._hits(op.query, pattern, limit)
-            found: Iterator[tuple[str, float | None]] = ((hit.path, hit.score) for hit in hits)
+            found: Iterator[tuple[str, float | None]] = _falling_scores(hits)
         else:
             entries = self._ranch.list(pattern, phext=self._phext, limit=limit)
             found = ((entry.path, None) for entry in entries)
