@@ -3,6 +3,7 @@
 import random
 import re
 import sqlite3
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -32,19 +33,24 @@ def any_word(question: str) -> str:
     return " OR ".join(f'"{word}"' for word in kept or words)
 
 
+def make_texts(mib: int) -> Iterator[str]:
+    """Make the texts of a corpus of this size."""
+    generator = random.Random(mib)
+    pool = [word for rank, word in enumerate(WORDS, 1) for _ in range(100_000 // rank)]
+    pool[::12] = [f"{word.capitalize()}.\n" for word in pool[::12]]
+    for _ in range((mib << 20) // TEXT_BYTES):
+        length = generator.randint(TEXT_BYTES // 2, TEXT_BYTES * 3 // 2)
+        yield " ".join(generator.choices(pool, k=length // 6))[:length]
+
+
 def generate(directory: Path, mib: int) -> None:
     """Write `texts/` and `fts.db` into a directory, unless an earlier run has."""
     if (directory / "fts.db").exists():
         return
     (directory / "texts").mkdir(parents=True)
-    generator = random.Random(mib)
-    pool = [word for rank, word in enumerate(WORDS, 1) for _ in range(100_000 // rank)]
-    pool[::12] = [f"{word.capitalize()}.\n" for word in pool[::12]]
     with closing(sqlite3.connect(directory / "fts.new")) as database, database:
         database.execute("CREATE VIRTUAL TABLE texts USING fts5(text)")
-        for number in range((mib << 20) // TEXT_BYTES):
-            length = generator.randint(TEXT_BYTES // 2, TEXT_BYTES * 3 // 2)
-            text = " ".join(generator.choices(pool, k=length // 6))[:length]
+        for number, text in enumerate(make_texts(mib)):
             (directory / "texts" / f"n{number:06}").write_text(text)
             database.execute("INSERT INTO texts(rowid, text) VALUES (?, ?)", (number, text))
         database.execute("INSERT INTO texts(texts) VALUES ('optimize')")

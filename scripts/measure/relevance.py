@@ -143,8 +143,8 @@ def main() -> None:
                 theirs += ask_fts5(collection)
                 answers += [relevant for _, relevant in collection.questions]
             pairs = zip(judge(ours, answers), judge(theirs, answers), strict=True)
-            figures = [f"{figure:.3f}" for one, other in pairs for figure in (one, other, one / other)]
-            row(name, texts, len(answers), *figures, ours.count([]))
+            figures = (figure for one, other in pairs for figure in (one, other, one / other))
+            row(name, texts, len(answers), *(f"{one:.3f}" for one in figures), ours.count([]))
 
 
 if __name__ == "__main__":

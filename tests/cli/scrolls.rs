@@ -27,6 +27,11 @@ async fn scrolls_from_the_shell() {
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "hay", "the file is not replaced");
     assert_eq!(stdout(&run(&["list", "2.1", "--phext", "farm"]).await), "");
     assert_eq!(stdout(&run(&["search", "HAY"]).await), "farm notes/todo: hay\n");
+    let nothing = run(&["search", "Where is the hay?"]).await;
+    assert!(String::from_utf8_lossy(&nothing.stderr).contains("try --any"));
+    for question in ["Where is the hay?", &"hay ".repeat(1_000)] {
+        assert_eq!(stdout(&run(&["search", "--any", question]).await), "farm notes/todo: hay\n");
+    }
     let found = stdout(&run(&["search", "--regex", "r.n", "--json", "--order", "newest"]).await);
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!(found["results"][0]["coordinate"], at);

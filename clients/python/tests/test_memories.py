@@ -98,6 +98,23 @@ def test_langgraph_filters_and_namespaces(ranch: Ranch) -> None:
     assert store.list_namespaces(prefix=("docs", "*"), limit=1, offset=1) == [("docs", "b")]
 
 
+def test_langgraph_search_answers_any_message_from_values(ranch: Ranch) -> None:
+    store = RanchStore(ranch)
+    store.put(("ann",), "food", {"text": "Ann likes pizza"})
+    store.put(("ann",), "more", {"text": "Pizzas have little value"})
+
+    def found(query: str) -> list[str]:
+        items = store.search(("ann",), query=query)
+        scores = [item.score or 0 for item in items]
+        assert scores == sorted(scores, reverse=True)
+        return [item.key for item in items]
+
+    assert found("pizza") == found("Does Ann like pizza?") == ["food", "more"]
+    assert found("Ann \ud800 " + "long " * 20_000) == found("pizza -value") == ["food"]
+    assert found("value") == ["more"]
+    assert found("created_at updated langgraph") == found("-5") == found('"') == found(" ") == []
+
+
 @dataclass
 class Horse:
     """A value that JSON lacks."""

@@ -1,8 +1,11 @@
 //! `search`: its parameters, and the form of results and errors.
 
-use serde_json::json;
+use http::Method;
+use ranch_proto::Shards;
+use ranch_proto::versions::Feature;
+use serde_json::{Value, json};
 
-use crate::support::{ANN, Router, WILL};
+use crate::support::{ADMIN, ANN, READER, Router, WILL};
 
 async fn filled() -> Router {
     let router = Router::start().await;
@@ -57,6 +60,11 @@ async fn invalid_searches_are_refused_by_name() {
         ("q=a&order=best", "order", "rank, coordinate or newest"),
         ("q=a&limit=0", "limit", "from 1 to 100"),
         ("q=a&limit=101", "limit", "from 1 to 100"),
+        ("q=a&match=some", "match", "all, any or auto"),
+        ("re=a&match=any", "match", "absent with re"),
+        ("q=a&match=any&case=true", "case", "unless match is all"),
+        ("q=a&match=any&language=klingon", "language", "english"),
+        ("q=a&match=any&after=x", "after", "malformed cursor"),
         ("q=a&case=maybe", "case", "true or false"),
         ("q=a&phext=b", "query", "\"phext\""),
     ] {
@@ -67,4 +75,124 @@ async fn invalid_searches_are_refused_by_name() {
     }
     let path = router.client(WILL).get("/api/v2/search?q=a&p=../b").await;
     assert_eq!(path.status.as_u16(), 403);
+}
+
+async fn write(router: &Router, phext: &str, path: &str, text: &'static str) {
+    let reply = router.client(WILL).post(&format!("/api/v2/write/{path}?p={phext}"), text).await;
+    assert_eq!(reply.status.as_u16(), 200);
+}
+
+fn coordinates(page: &Value) -> Vec<&str> {
+    let results = page["results"].as_array().unwrap_or_else(|| panic!("{page}"));
+    results.iter().map(|hit| hit["coordinate"].as_str().unwrap()).collect()
+}
+
+async fn search(router: &Router, query: &str) -> Value {
+    router.client(WILL).get(&format!("/api/v2/search?{query}")).await.json()
+}
+
+async fn set_language(router: &Router, language: Value) -> (u16, Value) {
+    let (admin, body) = (router.client(ADMIN), json!({"language": language}).to_string());
+    let reply = admin.send(Method::PATCH, "/api/v2/admin/tenants/will", body).await;
+    (reply.status.as_u16(), reply.json()["language"].clone())
+}
+
+#[tokio::test]
+async fn questions_find_texts_paths_and_phexts() {
+    let router = filled().await;
+    write(&router, "films", "Blade%20Runner.md", "Rain and neon").await;
+    write(&router, "a", "item", r#"{"value": {"text": "oats"}, "created": "today"}"#).await;
+    for (query, expected) in [
+        ("match=any&q=Who+was+elected%3F", &["notes/todo"][..]),
+        ("q=Who+was+elected%3F", &[]),
+        ("match=any&q=Blade+Runner", &["Blade Runner.md"]),
+        ("match=any&q=film", &["Blade Runner.md"]),
+        ("match=any&q=leaders&in=**/to*", &["notes/todo"]),
+        ("q=neon&in=*.md", &["Blade Runner.md"]),
+        ("match=any&q=neo&prefix=true", &["Blade Runner.md"]),
+        ("q=neo&prefix=true", &["Blade Runner.md"]),
+        ("match=any&q=%22", &[]),
+        ("match=auto&q=oat&field=value", &["item"]),
+        ("match=auto&q=today+item&field=value", &[]),
+    ] {
+        assert_eq!(coordinates(&search(&router, query).await), expected, "{query}");
+    }
+    let both = search(&router, "match=auto&q=elect+leader").await;
+    assert_eq!(coordinates(&both), ["notes/todo", "1.1.1/1.1.1/1.1.1"]);
+    assert_eq!([&both["results"][0]["match"], &both["results"][1]["match"]], ["all", "any"]);
+
+    let before = search(&router, "match=any&q=leader").await;
+    router.client(ANN).post("/api/v2/write/leader?p=a", "leader").await;
+    assert_eq!(search(&router, "match=any&q=leader").await, before, "other tenants do not count");
+}
+
+#[tokio::test]
+async fn a_long_question_is_posted_with_any_key() {
+    let router = filled().await;
+    let (reader, path) = (router.client(READER), "/api/v2/search?match=any");
+    let question = format!("{} nobody", "é ".repeat(21_843));
+    assert_eq!(question.len(), 64 << 10);
+    assert_eq!(
+        reader.post(path, question.clone()).await.json()["results"][0]["coordinate"],
+        "1.1.1/1.1.1/1.1.1"
+    );
+    assert_eq!(reader.post(path, question + "?").await.status.as_u16(), 413);
+    assert_eq!(reader.post(&format!("{path}&q=a"), "b").await.json()["field"], "q");
+}
+
+#[tokio::test]
+async fn the_language_comes_from_the_request_or_the_tenant() {
+    let router = Router::start().await;
+    write(&router, "a", "n1", "Wir wohnen in Häusern.").await;
+    let finds = async |more: &str| {
+        !coordinates(&search(&router, &format!("match=any&q=Haus{more}")).await).is_empty()
+    };
+    assert!(!finds("").await && finds("&language=de").await);
+    assert_eq!(set_language(&router, json!("de-CH")).await, (200, json!("german")));
+    assert!(finds("").await && !finds("&language=english").await);
+    assert_eq!(set_language(&router, json!("klingon")).await.0, 400);
+    assert_eq!(set_language(&router, Value::Null).await, (200, json!("english")));
+}
+
+/// R12: older nodes would ignore a field, drop a language, and find nothing for a wildcard.
+#[tokio::test]
+async fn older_clusters_only_search_for_all_words() {
+    let router = filled().await;
+    let version = Feature::Questions.since() - 1;
+    router.shards.directory().write().cluster.as_mut().unwrap().version = version;
+    assert_eq!(
+        coordinates(&search(&router, "match=auto&q=elect+lead&prefix=true").await),
+        ["notes/todo"]
+    );
+    for path in [
+        "search?match=any&q=a",
+        "search?q=a&field=value",
+        "search?q=a&in=*.md",
+        "list/**/todo",
+        "watch?in=notes/to*",
+    ] {
+        let reply = router.client(WILL).get(&format!("/api/v2/{path}")).await;
+        assert_eq!(reply.status.as_u16(), 409, "{path}");
+    }
+    assert_eq!(set_language(&router, json!("de")).await.0, 409);
+    assert_eq!(set_language(&router, json!("en")).await.0, 200);
+}
+
+#[tokio::test]
+async fn lists_and_watches_have_wildcards() {
+    let router = Router::start().await;
+    for path in ["a.md", "Plugins/Daily.md", "Plugins/todo", "todo"] {
+        write(&router, "a", path, "text").await;
+    }
+    let client = router.client(WILL);
+    for (pattern, expected) in [
+        ("*.md", &["a.md"][..]),
+        ("Plugins/Daily*", &["Plugins/Daily.md"]),
+        ("**/todo", &["Plugins/todo", "todo"]),
+    ] {
+        let list = client.get(&format!("/api/v2/list/{pattern}?p=a")).await;
+        assert_eq!(list.text().lines().collect::<Vec<_>>(), expected);
+        let watch = client.get(&format!("/api/v2/watch?in={pattern}&since=0&wait=0")).await.json();
+        assert_eq!(coordinates(&json!({"results": watch["changes"]})), expected);
+    }
 }

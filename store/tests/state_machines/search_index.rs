@@ -63,6 +63,8 @@ fn any_search() -> impl Strategy<Value = SearchScrolls> {
     let query = prop_oneof![
         3 => r#"(leader\*?|cafe|京都|"log leader")( -?log)?"#.prop_map(Query::Words),
         1 => "eaders?|log\\.".prop_map(Query::Regex),
+        2 => "((the|leading|laeders|notes|ab|京都) ){1,3}".prop_map(Query::Any),
+        1 => "leaders? (log|b)".prop_map(Query::Auto),
     ];
     (query, "|a", "||notes/|2", 0..3).prop_map(|(query, phext, pattern, order)| SearchScrolls {
         query: Some(query),

@@ -363,6 +363,16 @@ class RanchStore(BaseStore):
                 after = end
 
 
+def _falling_scores(hits: Iterable[Hit]) -> Iterator[tuple[str, float]]:
+    """Return paths and scores. Partial results have another scale, and must not score higher."""
+    last, factor = math.inf, 1.0
+    for hit in hits:
+        if hit.score * factor > last:
+            factor = last / hit.score / 2
+        last = hit.score * factor
+        yield hit.path, last
+
+
 def _to_json(value: object) -> object:
     """Convert the values that LangGraph's SQLite store accepts in addition to those of JSON."""
     if isinstance(value, (date, time)):
