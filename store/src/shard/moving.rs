@@ -118,9 +118,12 @@ impl ShardMachine {
                 };
                 next
             }
-            Step::Prepare(_) | Step::Hold(_) | Step::Begin(_) | Step::Rows(_) => {
-                return Ok(OpStatus::OpInvalid);
-            }
+            Step::Confirm(_) if fence.floor == attempt && state != State::Incoming => fence,
+            Step::Prepare(_)
+            | Step::Hold(_)
+            | Step::Begin(_)
+            | Step::Rows(_)
+            | Step::Confirm(_) => return Ok(OpStatus::OpInvalid),
             Step::Release(target) if fence.floor < attempt => {
                 self.remove_tenant(tenant, state == State::Held, batch)?;
                 TenantFence { target: *target, attempt: attempt.max(fence.attempt), ..fresh }

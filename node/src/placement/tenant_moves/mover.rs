@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use ranch_proto::schema::{
     AdvanceTenantMove, Command, MetaStatus, MoveStep, OpStatus, Request, TenantGeneration,
     TenantMove, advance_tenant_move::Step as Advance, meta_command::Action, move_step::Step,
-    record::Entity, reply, request, tenant_move::Phase,
+    record::Entity, reply, request, tenant_fence::State, tenant_move::Phase,
 };
 use ranch_proto::{GroupId, ShardError};
 use ranch_raft::ShardGroup;
-use ranch_store::StateError;
+use ranch_store::{ReadError, StateError};
 
 use crate::calls::flush::flush_shard;
 use crate::server::request_handler::RequestHandler;
@@ -36,6 +36,8 @@ pub(super) enum MoveError {
     Refused { group: GroupId },
     #[error(transparent)]
     State(#[from] StateError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
     #[error("the copied rows differ from those of the source")]
     RowsDiffer,
     #[error("the last rows did not reach the target in time")]
@@ -106,11 +108,30 @@ impl Mover {
                 self.advance(Advance::End, String::new()).await
             }
             Phase::Switched => {
+                if self.must_revert().await? {
+                    self.step(to, Step::Begin(true)).await?;
+                    let error = format!("shard {to} has lost rows in a recovery");
+                    return self.advance(Advance::Revert, error).await;
+                }
                 self.step(from, Step::Release(to.0)).await?;
                 flush_shard(&self.handler.replicas, from, &self.handler.calls).await;
                 self.advance(Advance::End, String::new()).await
             }
         }
+    }
+
+    /// Whether the source has the only complete copy although the attempt has switched. This only
+    /// happens if `ranch recover` has set the target back.
+    async fn must_revert(&self) -> Result<bool, MoveError> {
+        match self.step(GroupId(self.record.to), Step::Confirm(true)).await {
+            Err(MoveError::Refused { .. }) => {}
+            confirmed => return confirmed.map(|()| false),
+        }
+        let group = GroupId(self.record.from);
+        let barrier = self.source.core().read_barrier().await;
+        barrier.map_err(|source| MoveError::Group { group, source })?;
+        let fence = self.source.reader().fence(&self.record.tenant)?;
+        Ok(fence.state() == State::Held && fence.attempt == self.record.attempt)
     }
 
     /// Claims an attempt, and takes it to the switch or to its failure.

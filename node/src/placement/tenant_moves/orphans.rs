@@ -48,9 +48,15 @@ async fn repair_shard(handler: &Arc<RequestHandler>, shard: &ShardGroup) -> Resu
         }
         tracing::warn!(%group, tenant, ?repair, "repairing a move that a recovery has interrupted");
         let attempt = if repair == Repair::Relocate { fence.floor } else { fence.attempt };
+        let arrived = directory.read().tenants.get(&tenant).map(|record| record.arrived);
         let record =
             TenantMove { tenant, attempt, from: group.0, to: fence.target, ..<_>::default() };
         let mover = Mover::new(Arc::clone(handler), shard.clone(), record);
+        if let Repair::Step(Step::Release(target)) = repair
+            && arrived == Some(attempt)
+        {
+            mover.step(GroupId(target), Step::Confirm(true)).await.map_err(unavailable)?;
+        }
         match repair {
             Repair::Step(step) => mover.step(group, step).await,
             Repair::Relocate => mover.advance(Advance::Relocate, String::new()).await.map(drop),

@@ -49,6 +49,8 @@ const ALL: &[Route<'static>] = &[
     Route::Watch,
     Route::Markdown,
     Route::Admin(admin::Endpoint::Cluster),
+    Route::Admin(admin::Endpoint::Plan),
+    Route::Admin(admin::Endpoint::MoveTenant("x")),
     Route::Admin(admin::Endpoint::Lifecycle(lifecycle::Endpoint::Drain("x"))),
     Route::Admin(admin::Endpoint::Lifecycle(lifecycle::Endpoint::Undrain("x"))),
     Route::Admin(admin::Endpoint::Lifecycle(lifecycle::Endpoint::Remove("x"))),
@@ -149,6 +151,8 @@ fn template(target: &Route<'_>) -> Option<&'static str> {
 fn admin_template(endpoint: &admin::Endpoint<'_>) -> &'static str {
     match endpoint {
         admin::Endpoint::Cluster => "admin/cluster",
+        admin::Endpoint::Plan => "admin/cluster/plan",
+        admin::Endpoint::MoveTenant(_) => "admin/tenants/{id}/move",
         admin::Endpoint::Lifecycle(endpoint) => match endpoint {
             lifecycle::Endpoint::Drain(_) => "admin/cluster/nodes/{id}/drain",
             lifecycle::Endpoint::Undrain(_) => "admin/cluster/nodes/{id}/undrain",

@@ -121,6 +121,17 @@ pub(super) fn advance(
         (Step::End, Some((Phase::RollingBack | Phase::Switched, known))) => {
             Plan { records: vec![removal(known)], answer: None }
         }
+        (Step::Revert, Some((Phase::Switched, known))) => {
+            let tenant = directory.tenants.get(&known.tenant).map(|tenant| TenantRecord {
+                shard: known.from,
+                arrived: directory.epoch + 1,
+                ..tenant.clone()
+            });
+            let error = request.error;
+            let mut plan = store(TenantMove { error, ..in_phase(Phase::RollingBack, known) });
+            plan.records.extend(tenant.map(Entity::Tenant).map(put));
+            plan
+        }
         (Step::Relocate, _) if has_lost_switch(directory, &request) => {
             let AdvanceTenantMove { tenant, attempt, from, to, .. } = request;
             let generation = directory.tenants.get(&tenant).map_or(0, |known| known.generation);
