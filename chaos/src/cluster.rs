@@ -18,6 +18,12 @@ pub struct Cluster {
     /// Running replica moves, if any.
     #[serde(default)]
     pub moves: Option<serde_json::Value>,
+    /// Running moves of tenants.
+    #[serde(default)]
+    pub tenant_moves: Vec<serde_json::Value>,
+    /// The progress of filling added shards, if there are any.
+    #[serde(default)]
+    pub growth: Option<serde_json::Value>,
     /// Current problems, as text.
     #[serde(default)]
     pub problems: Vec<String>,
@@ -96,6 +102,12 @@ impl Cluster {
     pub fn is_healthy(&self) -> bool {
         self.nodes.iter().all(|node| node.state != "down")
             && self.shards.iter().all(|shard| shard.lag == Some(0))
+    }
+
+    /// Whether no tenant is moving, and none is waiting to move to an added shard.
+    #[must_use]
+    pub fn is_grown(&self) -> bool {
+        self.growth.is_none() && self.tenant_moves.is_empty()
     }
 
     /// Number of shards of which a node has a replica.

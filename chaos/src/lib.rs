@@ -13,6 +13,7 @@ pub mod disaster;
 pub mod error;
 pub mod fault;
 pub mod footprint;
+pub mod growth;
 pub mod history;
 pub mod layout;
 pub mod locks;

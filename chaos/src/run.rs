@@ -11,6 +11,7 @@ use crate::disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, Need};
 use crate::footprint::Footprint;
+use crate::growth::RunningGrowth;
 use crate::history::Operation;
 use crate::layout::Layout;
 use crate::locks::Lockers;
@@ -135,11 +136,16 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         turns = neighbour::run(neighbour, &mut ranch, quiet, plan.duration, &say).await?;
     }
     let (mut faults, recoveries) = disaster::run(plan, &mut ranch, &running, &say).await?;
+    let growth = plan.scenario.growth.map(|growth| RunningGrowth::begin(growth, &ranch, plan.seed));
     let rng = Rng::with_seed(plan.seed);
     let mut nemesis = Nemesis::new(ranch, running, rng, first_tenant);
-    nemesis.run(plan, say).await?;
+    nemesis.run(plan, &say).await?;
     let (mut ranch, running, injected) = nemesis.into_parts();
     faults.extend(injected);
+    let mut incomplete = None;
+    if let Some(growth) = growth {
+        incomplete = growth.finish().await.map(|moves| say(format!("{moves} tenants moved"))).err();
+    }
     let locks = match lockers {
         Some(lockers) => Some(lockers.finish().await?),
         None => None,
@@ -155,6 +161,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     drop(ranch);
     let mut outcome = judge(plan, history, violations, faults, turns, backups_detected, states);
     outcome.logs = logs;
+    outcome.ineffective.extend(incomplete);
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
     }

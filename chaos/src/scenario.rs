@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::disaster::Disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, FaultSpec, Need, Target, clock};
+use crate::growth::Growth;
 use crate::neighbour::Neighbour;
 use crate::workload::Mix;
 use crate::world::World;
@@ -16,7 +17,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 41] = [
+const CATALOG: [(&str, &str); 43] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -51,6 +52,8 @@ const CATALOG: [(&str, &str); 41] = [
     ("rolling-upgrade", include_str!("../scenarios/rolling-upgrade.toml")),
     ("grow-shrink", include_str!("../scenarios/grow-shrink.toml")),
     ("kill-while-moving", include_str!("../scenarios/kill-while-moving.toml")),
+    ("move-tenants", include_str!("../scenarios/move-tenants.toml")),
+    ("add-shards", include_str!("../scenarios/add-shards.toml")),
     ("replace-dead", include_str!("../scenarios/replace-dead.toml")),
     ("hot-tenant", include_str!("../scenarios/hot-tenant.toml")),
     ("quota-edge", include_str!("../scenarios/quota-edge.toml")),
@@ -136,6 +139,8 @@ pub struct Scenario {
     /// The faults to choose from.
     #[serde(default, rename = "fault")]
     pub faults: Vec<FaultSpec>,
+    /// Changes of the cluster that continue during all faults.
+    pub growth: Option<Growth>,
     /// A loud tenant, instead of faults.
     pub neighbour: Option<Neighbour>,
     /// Losses of a majority, instead of faults. The load then has only appends and reads.

@@ -19,6 +19,7 @@ mod paths;
 mod refusals;
 mod refused_certificates;
 mod released;
+mod tenant_moves;
 mod tls;
 mod upgrade;
 mod versions;

@@ -78,6 +78,15 @@ async fn competing_for_locks() {
     check_scenario(scenario, 6, Duration::from_secs(12)).await;
 }
 
+/// R1, R2, R3, R4, R10, with the faults that need no namespaces.
+#[tokio::test(flavor = "multi_thread")]
+async fn moving_tenants() {
+    let faults = vec!["pause".to_owned(), "kill".to_owned()];
+    let mut scenario = Scenario::find("move-tenants").unwrap().restrict(faults).unwrap();
+    scenario.ranch.topology = Topology::Processes;
+    check_scenario(scenario, 7, Duration::from_secs(12)).await;
+}
+
 /// R1, R2, R3, R4, R14, with the loads that need no stored data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loud_tenant() {

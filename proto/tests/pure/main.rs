@@ -17,6 +17,7 @@ mod phext;
 mod placement;
 #[cfg(test)]
 mod replan;
+mod replan_loads;
 #[cfg(test)]
 mod scroll_counts;
 #[cfg(test)]

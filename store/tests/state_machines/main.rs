@@ -35,6 +35,7 @@ mod semantics;
 mod snapshot;
 mod staging;
 mod support;
+mod tenant_moves;
 mod text_rows;
 mod throughput;
 mod uploads;

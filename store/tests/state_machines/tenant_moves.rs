@@ -1,0 +1,261 @@
+//! A tenant moves between the state machines of two shards, and the meta group decides the outcome.
+
+use ranch_proto::keys::Kind;
+use ranch_proto::schema::{
+    AdvanceTenantMove, Command, CommandResult, Idempotency, MetaStatus, MoveReason, MoveStep,
+    MoveTenant, Op, OpStatus, ShardEntry, TenantGeneration, advance_tenant_move::Step as Advance,
+    get_version::At, meta_command::Action, move_step::Step, tenant_move::Phase,
+};
+use ranch_proto::stage::CommandParts;
+use ranch_store::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
+
+use crate::changes::text_at;
+use crate::journal::rows_of;
+use crate::meta_support::{self, Meta};
+use crate::support::*;
+
+const A: &str = "log/a";
+const B: &str = "log/b";
+const ATTEMPT: u64 = 50;
+
+/// A command of a router that knows of the move `arrived`.
+fn routed(arrived: u64, ops: Vec<Op>) -> Command {
+    let generation = Some(TenantGeneration { number: 7, purge: false });
+    Command { generation, arrived: Some(arrived), ..command(ops) }
+}
+
+fn run(replica: &mut Replica, command: Command) -> CommandResult {
+    let clock = Some(replica.reader().expiry().entry_clock());
+    replica.apply(&[ShardEntry { clock, ..entry(1_000, vec![command]) }]).remove(0).remove(0)
+}
+
+fn status(replica: &mut Replica, command: Command) -> OpStatus {
+    run(replica, command).results[0].status()
+}
+
+fn try_step(replica: &mut Replica, attempt: u64, step: Step) -> OpStatus {
+    let move_step = Some(Box::new(MoveStep { attempt, step: Some(step) }));
+    status(replica, Command { move_step, request_id: <_>::default(), ..routed(0, Vec::new()) })
+}
+
+#[track_caller]
+fn step(replica: &mut Replica, step: Step) {
+    assert_eq!(try_step(replica, ATTEMPT, step), OpStatus::OpOk);
+}
+
+/// Two shards, and the attempt between them.
+struct Move {
+    // Dropped before the store of the source.
+    rows: TenantSource,
+    source: Replica,
+    target: Replica,
+}
+
+impl Move {
+    /// Begins to move a tenant that has the text "1" at [`A`].
+    fn begin() -> Self {
+        let (mut source, mut target) = (Replica::new(), Replica::new());
+        assert_eq!(status(&mut source, routed(0, vec![write(A, "1")])), OpStatus::OpOk);
+        run(&mut target, Command { tenant: "other".into(), ..command(vec![write(A, "theirs")]) });
+        let rows = TenantSource::open(source.reader(), TENANT);
+        step(&mut source, Step::Prepare(true));
+        step(&mut target, Step::Begin(true));
+        Self { rows, source, target }
+    }
+
+    /// Sends each piece of a pass twice, and returns whether all hashes were equal.
+    fn pass(&mut self, pass: MovePass) -> bool {
+        let mut is_equal = true;
+        self.rows.begin(pass).unwrap();
+        while let Some(piece) = block_on(self.rows.next()).unwrap() {
+            match piece {
+                MovePiece::Changed(moved) | MovePiece::Copied(moved) => {
+                    step(&mut self.target, Step::Rows(moved.clone()));
+                    step(&mut self.target, Step::Rows(moved));
+                }
+                MovePiece::Hash(range, hash) => {
+                    let found = hash_tenant_rows(self.target.store(), GROUP, &range).unwrap();
+                    is_equal &= found == hash;
+                }
+            }
+        }
+        is_equal
+    }
+
+    /// Completes an attempt whose rows are copied.
+    fn finish(&mut self) {
+        assert!(self.pass(MovePass::Compare));
+        step(&mut self.source, Step::Hold(true));
+        self.pass(MovePass::Last);
+        step(&mut self.target, Step::Confirm(true));
+        step(&mut self.source, Step::Release(4));
+    }
+}
+
+#[test]
+fn writes_during_the_copy_arrive_and_revisions_and_history_continue() {
+    let (mut moving, large) = (Move::begin(), "x".repeat(900_000));
+    run(&mut moving.source, routed(0, vec![write(B, "gone soon"), write("log/c", &large)]));
+    moving.pass(MovePass::Copy);
+    run(&mut moving.source, routed(0, vec![delete(B)]));
+    let last = run(&mut moving.source, routed(0, vec![append(A, "2")])).results[0].revision;
+    let (usage, source_bytes) = {
+        let reader = moving.source.reader();
+        (reader.usage(TENANT).unwrap(), reader.bytes())
+    };
+    let target_bytes = moving.target.reader().bytes();
+    moving.finish();
+    let Move { mut source, mut target, rows } = moving;
+    drop(rows);
+    target.reopen();
+    let arrived = target.reader().usage(TENANT).unwrap();
+    assert_eq!((arrived.scrolls, arrived.storage_bytes), (usage.scrolls, usage.storage_bytes));
+    assert_eq!(target.reader().bytes(), target_bytes + source_bytes);
+    assert!(target.text(B).is_none() && target.text("log/c") == Some(large));
+    assert_eq!(run(&mut target, routed(ATTEMPT, vec![append(A, "3")])).results, [ok(last + 1, 3)]);
+    assert_eq!(text_at(&target, &key(A).into(), At::Revision(1)).as_deref(), Some("1"));
+    source.reopen();
+    assert_eq!((source.text(A), source.reader().bytes()), (None, 0));
+    assert_eq!(rows_of(&source, Kind::Journal), 0);
+}
+
+#[test]
+fn a_retry_that_crosses_the_switch_is_applied_once() {
+    let mut moving = Move::begin();
+    moving.pass(MovePass::Copy);
+    let applied = routed(0, vec![append(A, "2")]);
+    let first = run(&mut moving.source, applied.clone());
+    moving.finish();
+    let again = run(&mut moving.source, applied);
+    assert!(again.repeated_request, "the source forgot a request id: {again:?}");
+    assert_eq!(again.results, first.results);
+    assert_eq!(moving.target.text(A).as_deref(), Some("12"));
+}
+
+#[test]
+fn the_source_refuses_writes_from_the_hold_on() {
+    let mut moving = Move::begin();
+    let late = routed(0, vec![append(A, "late")]);
+    moving.pass(MovePass::Copy);
+    assert_eq!(status(&mut moving.target, routed(ATTEMPT, vec![write(B, "")])), OpStatus::OpHeld);
+    step(&mut moving.source, Step::Hold(true));
+    assert_eq!(status(&mut moving.source, late.clone()), OpStatus::OpHeld, "passed the fence");
+    moving.finish();
+    assert_eq!(status(&mut moving.source, late.clone()), OpStatus::OpMoved, "passed the fence");
+    let relocated = Command { arrived: Some(ATTEMPT), ..late };
+    assert_eq!(status(&mut moving.target, relocated), OpStatus::OpOk);
+    assert_eq!(moving.target.text(A).as_deref(), Some("1late"));
+}
+
+#[test]
+fn idempotency_keys_and_uploads_continue_on_the_target() {
+    let mut moving = Move::begin();
+    let keyed = |arrived| {
+        let idempotency = Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() };
+        Command { idempotency: Some(idempotency), ..routed(arrived, vec![append(A, "2")]) }
+    };
+    let first = run(&mut moving.source, keyed(0));
+    let text = "€".repeat(500_000);
+    let upload = CommandParts::with_text_upload(routed(0, vec![write(B, &text)]));
+    let part = |part, arrived| with_tenure(upload.part(part), arrived);
+    assert_eq!(status(&mut moving.source, part(0, 0)), OpStatus::OpOk);
+    moving.pass(MovePass::Copy);
+    moving.finish();
+    assert_eq!(run(&mut moving.target, keyed(ATTEMPT)).results, first.results);
+    assert_eq!(moving.target.text(A).as_deref(), Some("12"));
+    for number in 1..upload.parts() {
+        assert_eq!(status(&mut moving.target, part(number, ATTEMPT)), OpStatus::OpOk);
+    }
+    assert_eq!(status(&mut moving.target, with_tenure(upload.commit(), ATTEMPT)), OpStatus::OpOk);
+    assert!(moving.target.text(B) == Some(text));
+}
+
+fn with_tenure(command: Command, arrived: u64) -> Command {
+    let Command { generation, arrived, .. } = routed(arrived, Vec::new());
+    Command { generation, arrived, ..command }
+}
+
+#[test]
+fn steps_of_a_failed_attempt_have_no_effect_after_its_rollback() {
+    let mut moving = Move::begin();
+    moving.pass(MovePass::Copy);
+    assert_eq!(try_step(&mut moving.target, ATTEMPT, Step::Confirm(true)), OpStatus::OpInvalid);
+    step(&mut moving.source, Step::Hold(true));
+    step(&mut moving.source, Step::Resume(true));
+    step(&mut moving.target, Step::Discard(true));
+    assert_eq!(try_step(&mut moving.source, ATTEMPT, Step::Hold(true)), OpStatus::OpInvalid);
+    assert_eq!(try_step(&mut moving.target, ATTEMPT, Step::Begin(true)), OpStatus::OpInvalid);
+    assert_eq!(status(&mut moving.source, routed(0, vec![append(A, "2")])), OpStatus::OpOk);
+    assert_eq!(moving.target.text(A), None);
+    assert!(moving.target.reader().get("other", PHEXT, &key(A)).unwrap().is_some());
+}
+
+#[test]
+fn a_target_that_lacks_rows_is_noticed() {
+    let mut moving = Move::begin();
+    assert!(!moving.pass(MovePass::Compare));
+    moving.rows.begin(MovePass::Copy).unwrap();
+    let Some(MovePiece::Copied(mut moved)) = block_on(moving.rows.next()).unwrap() else {
+        panic!("no rows");
+    };
+    assert_eq!(block_on(moving.rows.next()).unwrap(), None);
+    moved.rows.pop();
+    assert_eq!(try_step(&mut moving.target, ATTEMPT, Step::Rows(moved)), OpStatus::OpInvalid);
+}
+
+/// A directory in which an attempt is copying, with the source, the target and the attempt.
+fn copying() -> (Meta, AdvanceTenantMove) {
+    let mut meta = Meta::bootstrapped();
+    meta.run(meta_support::add(TENANT, Vec::new()));
+    let from = meta.directory().tenants[TENANT].shard;
+    let to = from % 4 + 1;
+    assert_eq!(meta.run(move_to(to)).status(), MetaStatus::MetaOk);
+    let mut attempt = AdvanceTenantMove { tenant: TENANT.into(), from, to, ..<_>::default() };
+    advance(&mut meta, &attempt, Advance::Claim);
+    attempt.attempt = meta.directory().tenant_moves[TENANT].attempt;
+    (meta, attempt)
+}
+
+fn move_to(to: u32) -> Action {
+    Action::MoveTenant(MoveTenant { tenant: TENANT.into(), to, reason: MoveReason::Manual.into() })
+}
+
+/// Records a step, and returns the phase and the tenant's shard afterwards.
+fn advance(meta: &mut Meta, attempt: &AdvanceTenantMove, step: Advance) -> (Option<Phase>, u32) {
+    meta.run(Action::AdvanceTenantMove(AdvanceTenantMove { step: step.into(), ..attempt.clone() }));
+    let directory = meta.directory();
+    let known = directory.tenant_moves.get(TENANT);
+    (known.map(ranch_proto::schema::TenantMove::phase), directory.tenants[TENANT].shard)
+}
+
+#[test]
+fn an_attempt_either_switches_or_rolls_back() {
+    let (mut meta, attempt) = copying();
+    let rolling_back = (Some(Phase::RollingBack), attempt.from);
+    assert_eq!(advance(&mut meta, &attempt, Advance::Fail), rolling_back);
+    assert_eq!(advance(&mut meta, &attempt, Advance::Switch), rolling_back);
+    assert_eq!(advance(&mut meta, &attempt, Advance::End), (Some(Phase::Waiting), attempt.from));
+
+    let (mut meta, attempt) = copying();
+    let switched = (Some(Phase::Switched), attempt.to);
+    assert_eq!(advance(&mut meta, &attempt, Advance::Switch), switched);
+    meta.reopen();
+    assert_eq!(advance(&mut meta, &attempt, Advance::Fail), switched);
+    assert_eq!(advance(&mut meta, &attempt, Advance::End), (None, attempt.to));
+}
+
+#[test]
+fn a_switch_that_is_taken_back_gives_the_source_a_later_tenure() {
+    let (mut meta, attempt) = copying();
+    advance(&mut meta, &attempt, Advance::Switch);
+    let reverted = advance(&mut meta, &attempt, Advance::Revert);
+    assert_eq!(reverted, (Some(Phase::RollingBack), attempt.from));
+    assert!(meta.directory().tenants[TENANT].tenure() > attempt.attempt);
+}
+
+#[test]
+fn impossible_moves_are_refused() {
+    let (mut meta, attempt) = copying();
+    assert!(meta.refused(move_to(5)).1.contains("no shard 5"));
+    assert!(meta.refused(move_to(attempt.to % 4 + 1)).1.contains("--cancel"));
+}

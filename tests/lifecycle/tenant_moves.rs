@@ -1,0 +1,190 @@
+//! Tenants move, shards are added, and the number of replicas changes, without a failed request.
+
+use http::Method;
+use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::workload::Mix;
+use ranch_chaos::{Cluster, Layout, Ranch, Workload};
+use ranch_proto::GroupId;
+use ranch_proto::placement::ShardRing;
+
+use crate::growing_ranch::GrowingRanch;
+use crate::support::{cli, ranch_with, refusal, start_workload, stdout};
+use crate::versions::{OLD, VERSIONS};
+use crate::{LIMIT, TENANT, judge, load, load_of_a_hundred};
+
+const AT: &str = "1.1.1/1.1.1/1.1.1";
+
+async fn cluster(ranch: &Ranch) -> Cluster {
+    Cluster::ask(&mut ranch.client(Some(ADMIN_KEY))).await.unwrap()
+}
+
+async fn shard_of(ranch: &Ranch, tenant: &str) -> u32 {
+    cluster(ranch).await.tenants.iter().find(|known| known.id == tenant).unwrap().shard
+}
+
+/// Runs a command whose arguments are separated by spaces, and returns its output.
+async fn run(ranch: &Ranch, command: &str) -> String {
+    stdout(&cli(ranch, "", command.split(' ')).await)
+}
+
+async fn refused(ranch: &Ranch, command: &str) -> String {
+    refusal(&cli(ranch, "", command.split(' ')).await)
+}
+
+/// Moves a tenant to the next of the first four shards, and returns that shard.
+async fn move_on(ranch: &Ranch, tenant: &str) -> u32 {
+    let to = shard_of(ranch, tenant).await % 4 + 1;
+    let said = run(ranch, &format!("tenant move {tenant} --shard {to} --wait")).await;
+    assert!(said.contains(&format!("is on shard {to}")), "{said}");
+    to
+}
+
+/// R1, R2, R3, R7, with watches, searches, reads of the past, idempotency keys and large uploads.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_moves_through_all_shards_and_back_without_a_failed_request() {
+    let (ranch, key) = ranch_with(TENANT).await;
+    let workload = Workload {
+        admin: Some(ADMIN_KEY.to_owned()),
+        mix: Mix { malformed: 0, search: 4, ..Mix::default() },
+        keyed_percent: 50,
+        rate_per_s: Some(150.0),
+        ..Workload::new(ranch.addr(), TENANT, &key)
+    };
+    let running = start_workload(workload, LIMIT).await;
+    let other = ranch.add_tenant("uploads").await.unwrap();
+    let mut client = ranch.client(Some(&other)).with_limit(LIMIT);
+    for round in 0..5 {
+        let text = format!("{round} ").repeat(1 << 20);
+        let upload = client.write("large", AT, text.clone());
+        let (_, _, written) =
+            tokio::join!(move_on(&ranch, TENANT), move_on(&ranch, "uploads"), upload);
+        assert!(written.unwrap().status < 300);
+        assert!(client.read("large", AT).await.unwrap().text() == text);
+        running.progress(20, LIMIT).await.expect("requests succeed");
+    }
+    assert_eq!(running.failed(), 0, "no request failed");
+    judge(&ranch, running).await;
+    let verified = run(&ranch, "verify-state").await;
+    assert!(cluster(&ranch).await.is_grown(), "{verified}");
+}
+
+/// R1, R2, R3, R7.
+#[tokio::test(flavor = "multi_thread")]
+async fn added_shards_get_exactly_the_tenants_of_the_larger_ring() {
+    let (ranch, _) = ranch_with(TENANT).await;
+    let running = load_of_a_hundred(&ranch, 41).await;
+    let ring = ShardRing::new((1..=6).map(GroupId));
+    let assigned = |id: &str| ring.shard_for_new_tenant(id).0;
+    let before = cluster(&ranch).await.tenants;
+    let by_hand = &before.iter().find(|tenant| assigned(&tenant.id) > 4).unwrap().id;
+    let pinned = move_on(&ranch, by_hand).await;
+    run(&ranch, "cluster set --shards 6 --wait").await;
+    let after = cluster(&ranch).await;
+    assert_eq!(after.shards.len(), 6);
+    for (old, new) in before.iter().zip(&after.tenants) {
+        let ring_shard = if assigned(&old.id) > 4 { assigned(&old.id) } else { old.shard };
+        assert_eq!(new.shard, if old.id == *by_hand { pinned } else { ring_shard }, "{}", old.id);
+    }
+    assert_eq!(running.failed(), 0, "no request failed");
+    judge(&ranch, running).await;
+}
+
+/// R1, R2, R3, R7.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_number_of_replicas_goes_up_and_down() {
+    let (growing, key) = GrowingRanch::launch(&Layout { nodes: 5, ..Layout::default() }, 5).await;
+    let running = load(&growing.ranch, &key, 42).await;
+    for count in [5, 3] {
+        run(&growing.ranch, &format!("cluster set --replicas {count} --wait")).await;
+        growing.wait_until_settled(&[1, 2, 3, 4, 5], count).await;
+    }
+    assert_eq!(running.failed(), 0, "no request failed");
+    judge(&growing.ranch, running).await;
+}
+
+#[tokio::test]
+async fn impossible_changes_are_refused_and_change_nothing() {
+    let (ranch, key) = ranch_with(TENANT).await;
+    let shard = shard_of(&ranch, TENANT).await;
+    for (command, reason) in [
+        ("tenant move will --shard 5", "no shard 5"),
+        ("tenant move nobody --shard 1", "nobody"),
+        ("tenant move will --cancel", "not moving"),
+        ("cluster set --shards 3", "shards"),
+        ("cluster set --shards 2000", "1024"),
+        ("cluster set --replicas 2", "1, 3, 5 or 7"),
+        ("cluster set --shards 8 --replicas 5", "5 running nodes"),
+    ] {
+        let said = refused(&ranch, command).await;
+        assert!(said.contains(reason), "{command}: {said}");
+    }
+    let target = "/api/v2/admin/tenants/will/move?shard=1";
+    assert_eq!(ranch.client(Some(&key)).call(Method::POST, target).await.unwrap().status, 403);
+    let after = cluster(&ranch).await;
+    assert!(after.is_grown() && after.shards.len() == 4);
+    assert_eq!(shard_of(&ranch, TENANT).await, shard);
+    let plan: serde_json::Value =
+        serde_json::from_str(&run(&ranch, "cluster plan --json").await).unwrap();
+    assert_eq!(plan["balance_tenants"], false, "{plan:#}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_move_can_be_backed_up_cancelled_and_purged() {
+    let layout = Layout { snapshot_rate_mb_s: Some(1), ..Layout::default() };
+    let (ranch, key) = crate::support::launch(&layout, TENANT).await;
+    let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
+    let text = "stone ".repeat(1 << 20);
+    for phext in ["a", "b", "c", "d", "e"] {
+        assert!(client.write(phext, AT, text.clone()).await.unwrap().status < 300);
+    }
+    let from = shard_of(&ranch, TENANT).await;
+    let start = format!("tenant move will --shard {}", from % 4 + 1);
+    run(&ranch, &start).await;
+    let has_rows = |cluster: &Cluster| {
+        cluster.tenant_moves.iter().any(|it| it["copied_bytes"].as_u64() > Some(0))
+    };
+    ranch.wait_cluster("the first rows", LIMIT, has_rows).await.unwrap();
+    assert!(run(&ranch, "status").await.contains("moving tenant will"));
+    let backup = ranch.dir().join("backup");
+    run(&ranch, &format!("backup {}", backup.display())).await;
+    run(&ranch, "tenant move will --cancel --wait").await;
+    assert_eq!(shard_of(&ranch, TENANT).await, from);
+    assert!(client.read("e", AT).await.unwrap().text() == text);
+
+    run(&ranch, &start).await;
+    ranch.wait_cluster("the first rows", LIMIT, has_rows).await.unwrap();
+    run(&ranch, "tenant purge will --yes").await;
+    let is_gone = |cluster: &Cluster| cluster.is_grown() && cluster.tenants.is_empty();
+    ranch.wait_cluster("the purge", LIMIT, is_gone).await.unwrap();
+    run(&ranch, &format!("restore {}", backup.display())).await;
+    assert!(client.read("e", AT).await.unwrap().text() == text);
+}
+
+/// R1, R2, R3, R7.
+#[tokio::test(flavor = "multi_thread")]
+async fn moves_wait_for_the_upgrade_and_continue_through_rolling_restarts() {
+    let mut growing = GrowingRanch::prepare(&Layout::default());
+    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some(OLD));
+    let key = growing.start(3).await;
+    let running = load(&growing.ranch, &key, 43).await;
+    assert!(refused(&growing.ranch, "tenant move will --shard 1").await.contains("version"));
+    for id in [3, 1, 2] {
+        let node = growing.ranch.node(id).unwrap();
+        node.stop(LIMIT).await.unwrap();
+        node.set_env(VERSIONS, None);
+        node.start().unwrap();
+        let newest = ranch_proto::versions::FORMATS.max;
+        growing
+            .wait("the upgrade", |status| {
+                status["cluster_version"] == newest
+                    && status["nodes"][id as usize - 1]["state"] == "up"
+                    && status["tenant_moves"].as_array().is_some_and(Vec::is_empty)
+            })
+            .await;
+        let to = shard_of(&growing.ranch, TENANT).await % 4 + 1;
+        run(&growing.ranch, &format!("tenant move will --shard {to}")).await;
+    }
+    growing.ranch.wait_cluster("the last move", LIMIT, Cluster::is_grown).await.unwrap();
+    assert_eq!(running.failed(), 0, "no request failed");
+    judge(&growing.ranch, running).await;
+}
