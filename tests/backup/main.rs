@@ -7,9 +7,15 @@
 
 mod consistency;
 mod damaged_chunks;
+mod encryption;
 mod errors;
 mod full_restore;
+mod in_place;
+mod incremental;
 mod kills;
+mod partial;
+mod s3;
+mod s3_server;
 mod tenants;
 mod tls;
 
@@ -113,6 +119,15 @@ async fn fill(ranch: &Ranch, key: &str, numbers: std::ops::Range<u32>, bytes: us
 
 fn at(number: u32) -> String {
     format!("1.1.1/1.1.{}/1.1.{}", 1 + number / 500, 1 + number % 500)
+}
+
+/// The seconds until a scroll of the phext `barn` expires.
+async fn ttl_s(ranch: &Ranch, key: &str, at: &str) -> Option<u64> {
+    let body = json!({"ops": [{"op": "read", "p": "barn", "c": at}]}).to_string();
+    let read = ranch.client(Some(key)).send(Method::POST, "/api/v2/batch", &[], body).await;
+    let read: Value = serde_json::from_slice(&read.unwrap().body).unwrap();
+    assert_eq!(read["results"][0]["status"], 200, "{read}");
+    read["results"][0]["ttl_s"].as_u64()
 }
 
 /// All scrolls of a tenant with revisions and times, and its statistics.

@@ -1,0 +1,76 @@
+//! Encrypted backups hide their contents, and every change of an object is detected.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use ranch_chaos::Layout;
+use serde_json::Value;
+
+use crate::support::{launch, refusal, stdout};
+use crate::{back_up, backups, chunk_files, fill, out, path, run, tenant_data};
+
+fn files_below(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    entries
+        .flat_map(|entry| if entry.is_dir() { files_below(&entry) } else { vec![entry] })
+        .collect()
+}
+
+/// Whether a file below `dir` has `word` in its name or contents.
+fn reveals(dir: &Path, word: &str) -> bool {
+    files_below(dir).iter().any(|file| {
+        path(file).contains(word)
+            || String::from_utf8_lossy(&fs::read(file).unwrap()).contains(word)
+    })
+}
+
+#[tokio::test]
+async fn an_encrypted_backup_needs_its_key_and_detects_changes() {
+    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
+    let (ranch, key) = launch(&layout, "william").await;
+    fill(&ranch, &key, 0..20, 100).await;
+    let (dir, plain) = (backups(&ranch), ranch.dir().join("plain"));
+    let [key_file, other_key] = ["backup.key", "other.key"].map(|name| ranch.dir().join(name));
+    for file in [&key_file, &other_key] {
+        assert_eq!(out(&ranch, &["backup", "--new-key", path(file)]).await, "");
+    }
+    assert_eq!(fs::metadata(&key_file).unwrap().permissions().mode() & 0o777, 0o600);
+    let with_key = async |key: &Path, args: &[&str]| {
+        run(&ranch, &[args, &["--encryption-key-file", path(key)]].concat()).await
+    };
+    for new_chunks in [2, 0] {
+        let taken = with_key(&key_file, &["backup", path(&dir), "--json"]).await;
+        let taken: Value = serde_json::from_str(&stdout(&taken)).unwrap();
+        assert_eq!(taken["new_chunks"], new_chunks, "{taken}");
+    }
+    back_up(&ranch, &plain).await;
+    let chunk = chunk_files(&plain).remove(0);
+    for word in ["william", "hay hay", chunk.file_name().unwrap().to_str().unwrap()] {
+        assert!(reveals(&plain, word) && !reveals(&dir, word), "{word}");
+    }
+
+    for command in ["backup", "verify", "restore"] {
+        let message = refusal(&with_key(&other_key, &[command, path(&dir)]).await);
+        assert!(message.contains("wrong encryption key"), "{message}");
+        let message = refusal(&run(&ranch, &[command, path(&dir)]).await);
+        assert!(message.contains("is encrypted: pass its key"), "{message}");
+        let message = refusal(&with_key(&key_file, &[command, path(&plain)]).await);
+        assert!(message.contains("is not encrypted"), "{message}");
+    }
+    let verify = ["verify", path(&dir)];
+    for file in files_below(&dir) {
+        let whole = fs::read(&file).unwrap();
+        let mut changed = whole.clone();
+        // Lock files are empty.
+        let Some(byte) = changed.get_mut(whole.len() / 2) else { continue };
+        *byte ^= 1;
+        fs::write(&file, changed).unwrap();
+        assert!(!with_key(&key_file, &verify).await.status.success(), "{}", file.display());
+        fs::write(&file, whole).unwrap();
+    }
+    stdout(&with_key(&key_file, &verify).await);
+    stdout(&with_key(&key_file, &["restore", path(&dir), "--tenant=william", "--as=copy"]).await);
+    let expected = tenant_data(&ranch, "william", &["barn"]).await;
+    assert_eq!(tenant_data(&ranch, "copy", &["barn"]).await, expected);
+}

@@ -1,0 +1,151 @@
+//! Real S3 servers on loopback, each with one bucket and fixed credentials.
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use ranch_chaos::Ranch;
+use ranch_chaos::layout::free_ports;
+use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::wait::until;
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::LIMIT;
+use crate::support::programs::find_or_skip;
+use crate::support::{BINARY, stdout, text};
+
+pub const BUCKET: &str = "barn";
+const KEY_ID: &str = "GK0123456789abcdef01234567";
+const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+const REGION: &str = "pasture";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Ignores conditional writes.
+    Garage,
+    Minio,
+}
+
+pub struct S3Server {
+    child: Option<Child>,
+    kind: Kind,
+    program: PathBuf,
+    addr: SocketAddr,
+    dir: TempDir,
+}
+
+impl S3Server {
+    /// `None` if the program is not installed.
+    pub async fn launch(kind: Kind) -> Option<Self> {
+        let program = find_or_skip(if kind == Kind::Garage { "garage" } else { "minio" })?;
+        let (ports, dir) = (free_ports(2).unwrap(), tempfile::tempdir().unwrap());
+        let (addr, rpc) = (ports[0], ports[1]);
+        let config = format!(
+            "metadata_dir = 'meta'\ndata_dir = 'data'\nreplication_factor = 1\n\
+             rpc_bind_addr = '{rpc}'\nrpc_public_addr = '{rpc}'\nrpc_secret = '{SECRET}'\n\
+             [s3_api]\ns3_region = '{REGION}'\napi_bind_addr = '{addr}'\n"
+        );
+        fs::write(dir.path().join("garage.toml"), config).unwrap();
+        let mut server = Self { child: None, kind, program, addr, dir };
+        server.spawn();
+        if kind == Kind::Garage {
+            server.set_up_garage().await;
+        } else {
+            let created = async || server.curl(&["-X", "PUT"], "").await;
+            until("a bucket in MinIO", LIMIT, created).await.unwrap();
+        }
+        server.wait_ready().await;
+        Some(server)
+    }
+
+    fn program(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command.current_dir(self.dir.path()).env_clear().env("HOME", self.dir.path());
+        command.env("GARAGE_CONFIG_FILE", "garage.toml").kill_on_drop(true);
+        command
+    }
+
+    fn spawn(&mut self) {
+        let mut command = self.program();
+        command.arg("server");
+        if self.kind == Kind::Minio {
+            command.args(["data", "--quiet", "--address", &self.addr.to_string()]).envs([
+                ("MINIO_ROOT_USER", KEY_ID),
+                ("MINIO_ROOT_PASSWORD", SECRET),
+                ("MINIO_REGION", REGION),
+                // No check for updates, and no second port.
+                ("MINIO_UPDATE", "off"),
+                ("MINIO_BROWSER", "off"),
+            ]);
+        }
+        let log = File::create(self.dir.path().join("log")).unwrap();
+        self.child = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+    }
+
+    async fn set_up_garage(&self) {
+        let run = async |args: &str| self.program().args(args.split(' ')).output().await.unwrap();
+        let is_up = async || run("status").await.status.success().then_some(());
+        until("Garage to start", LIMIT, is_up).await.unwrap();
+        let id = stdout(&run("node id --quiet").await);
+        for args in [
+            format!("layout assign --zone z --capacity 1G {}", &id[..16]),
+            "layout apply --version 1".to_owned(),
+            format!("key import --yes -n test {KEY_ID} {SECRET}"),
+            format!("bucket create {BUCKET}"),
+            format!("bucket allow --read --write {BUCKET} --key {KEY_ID}"),
+        ] {
+            stdout(&run(&args).await);
+        }
+    }
+
+    async fn wait_ready(&self) {
+        let is_ready = async || self.curl(&[], "?list-type=2&max-keys=1").await;
+        let ready = until("the S3 server", LIMIT, is_ready).await;
+        assert!(ready.is_ok(), "{}", text(&fs::read(self.dir.path().join("log")).unwrap()));
+    }
+
+    pub async fn kill(&mut self) {
+        self.child.take().unwrap().kill().await.unwrap();
+    }
+
+    pub async fn restart(&mut self) {
+        self.spawn();
+        self.wait_ready().await;
+    }
+
+    /// Sends a request with another client than that of Ranch. `None` if it fails.
+    pub async fn curl(&self, args: &[&str], below_bucket: &str) -> Option<String> {
+        let output = Command::new("curl")
+            .args(["--disable", "--silent", "--fail", "--noproxy", "*", "--aws-sigv4"])
+            .args([format!("aws:amz:{REGION}:s3"), "--user".into(), format!("{KEY_ID}:{SECRET}")])
+            .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
+            .args(args)
+            .arg(format!("http://{}/{BUCKET}{below_bucket}", self.addr))
+            .output();
+        let output = output.await.unwrap();
+        output.status.success().then(|| text(&output.stdout))
+    }
+
+    /// Keys of the first objects in a folder, whose name needs no encoding.
+    pub async fn keys(&self, folder: &str) -> Vec<String> {
+        let query = format!("?list-type=2&prefix={}%2F", folder.replace('/', "%2F"));
+        let listing = self.curl(&[], &query).await.expect("a listing");
+        let keys = listing.split("<Key>").skip(1).map(|rest| rest.split('<').next().unwrap());
+        keys.map(str::to_owned).collect()
+    }
+
+    /// A command of `ranch` that uses this server, and no settings of the machine.
+    pub fn ranch(&self, ranch: &Ranch, args: &[&str]) -> Command {
+        let mut command = Command::new(BINARY);
+        command.args(args).env_clear().kill_on_drop(true).envs([
+            ("RANCH_URL", ranch.url().as_str()),
+            ("RANCH_ADMIN_KEY", ADMIN_KEY),
+            ("AWS_ENDPOINT_URL", format!("http://{}", self.addr).as_str()),
+            ("AWS_ACCESS_KEY_ID", KEY_ID),
+            ("AWS_SECRET_ACCESS_KEY", SECRET),
+            ("AWS_REGION", REGION),
+        ]);
+        command
+    }
+}
