@@ -165,3 +165,28 @@ def test_a_stream_without_events_is_no_success() -> None:
         pytest.raises(UnavailableError),
     ):
         next(ranch.watch())
+
+
+def test_a_large_operation_is_continued_under_one_key() -> None:
+    def report(scrolls: int, *, done: bool) -> Answer:
+        counts = {"scrolls": scrolls, "total": 9, "bytes": 0, "created": 0, "replaced": 0}
+        rest = {"deleted": scrolls, "revision": 20, "undo_at": 11, "changes": []}
+        return json_answer({"done": done, **counts, **rest})
+
+    progress: list[int] = []
+    with (
+        Server(report(4, done=False), DROPPED, report(9, done=True)) as server,
+        Ranch(server.url) as ranch,
+    ):
+        last = ranch.delete_all("notes/", on_progress=lambda now: progress.append(now.scrolls))
+    assert (progress, last.scrolls, last.undo_at) == ([4], 9, 11)
+    assert len({request.headers["idempotency-key"] for request in server.received}) == 1
+
+
+def test_a_server_that_ignores_the_moment_is_an_error() -> None:
+    with (
+        Server(json_answer({"results": [], "next": None})) as server,
+        Ranch(server.url) as ranch,
+        pytest.raises(RanchError, match="too old"),
+    ):
+        list(ranch.list(deleted=True))

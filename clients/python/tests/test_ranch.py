@@ -6,6 +6,7 @@ import os
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
+from typing import TYPE_CHECKING
 
 import anyio
 import httpx
@@ -22,6 +23,11 @@ from ranch_client import (
     Write,
     canonical,
 )
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from ranch_client import Entry
 
 PATHS = [
     "notes/todo",
@@ -148,3 +154,30 @@ def test_refusals_are_explained(ranch: Ranch) -> None:
         ranch.write("a", "\x17")
     with Ranch(key="wrong") as stranger, pytest.raises(RanchError, match="does not know the key"):
         stranger.read("a")
+
+
+def test_folders_are_moved_deleted_and_restored(ranch: Ranch, phext: str) -> None:
+    def paths(entries: Iterable[Entry]) -> list[str]:
+        return [entry.path for entry in entries]
+
+    ranch.write("notes/a", "hay")
+    before = ranch.write("notes/b ü.md", "oats")
+    planned = ranch.move("notes/", "old/", dry_run=True).changes
+    assert [(one.source, one.path) for one in planned] == [
+        ("notes/a", "old/a"),
+        ("notes/b ü.md", "old/b ü.md"),
+    ]
+    assert ranch.move("notes/", "old/").undo_at >= before
+    assert [version.path for version in ranch.history("old/a")] == [None, "notes/a"]
+    assert ranch.copy("old/", to_phext=f"{phext}-copy").size == len("hayoats")
+    with pytest.raises(RanchError, match="exists"):
+        ranch.copy("old/a", "old/b ü.md")
+    assert ranch.delete_all("old/").deleted == len(planned)
+    assert paths(ranch.list("old/", deleted=True)) == ["old/a", "old/b ü.md"]
+    assert paths(ranch.list(at=before)) == ["notes/a", "notes/b ü.md"]
+    assert ranch.batch([Read("notes/a")], at=before)[0].text == "hay"
+    assert [one.change for one in ranch.diff("", before)] == ["deleted", "deleted"]
+    assert ranch.restore_all("*", before).created == len(planned)
+    assert paths(ranch.list(at=timedelta(0))) == ["notes/a", "notes/b ü.md"]
+    assert ranch.erase_history("old/a") == 1
+    assert list(ranch.history("old/a")) == []

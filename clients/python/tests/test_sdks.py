@@ -99,7 +99,7 @@ async def test_google(calls: list[Any], ranch: Ranch) -> None:
 
     def as_protobuf(arguments: dict[str, Any]) -> dict[str, Any]:
         """Convert integers as `google.protobuf.Struct` does, in which Gemini returns arguments."""
-        return {name: float(a) if isinstance(a, int) else a for name, a in arguments.items()}
+        return {name: float(a) if type(a) is int else a for name, a in arguments.items()}
 
     answers = [response({"functionCall": {"name": n, "args": as_protobuf(a)}}) for n, a, _ in calls]
     environment = {name: os.environ[name] for name in ("RANCH_URL", "RANCH_KEY")}

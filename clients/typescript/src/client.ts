@@ -17,14 +17,18 @@ import { type Answer, fail, type Request, Retry, refused, sleep, Transport } fro
 import type {
   At,
   Change,
+  Difference,
   Entry,
   Expiry,
   Hit,
   Op,
   Options,
   Phext,
+  RangeOptions,
+  Report,
   Result,
   Scroll,
+  TransferOptions,
   Version,
 } from './types.js';
 
@@ -197,11 +201,12 @@ export class Ranch {
 
   /**
    * Lists scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates. The list
-   * begins behind the path `after`, which need not have a scroll.
+   * begins behind the path `after`, which need not have a scroll. `at` lists the scrolls as they
+   * were. `deleted` lists deleted scrolls with their last revisions, since `at` if given.
    */
   list(
     pattern = '',
-    options: Options & { limit?: number; after?: string } = {},
+    options: Options & { limit?: number; after?: string; at?: At; deleted?: boolean } = {},
   ): AsyncGenerator<Entry> {
     const path = pattern ? `list/${encode(pattern)}` : 'list';
     const convert = (item: Required<ListResult>) => ({
@@ -211,16 +216,19 @@ export class Ranch {
       modified: new Date(item.modified),
       ...(item.ttl_s && { ttlS: item.ttl_s }),
     });
-    const request = this.#request('GET', path, options, { after: options.after });
+    const deleted = options.deleted || undefined;
+    const at = moment(options.at ?? (deleted && 0));
+    const request = this.#request('GET', path, options, { after: options.after, at, deleted });
     return this.#pages(request, LIST_PAGE, options, convert);
   }
 
   /**
    * Carries out up to 10,000 operations in one request, with a result for each. Either all writes are
    * applied or none: the error has the index of the operation that `failed`. With `atomic: false`,
-   * each result says whether its operation succeeded.
+   * each result says whether its operation succeeded. A batch of reads can read the scrolls as they
+   * were `at` a revision or time.
    */
-  async batch(ops: Op[], options: Options & { atomic?: boolean } = {}): Promise<Result[]> {
+  async batch(ops: Op[], options: Options & { atomic?: boolean; at?: At } = {}): Promise<Result[]> {
     const { atomic = true, signal } = options;
     const items = ops.map((op) => ({
       op: op.op,
@@ -233,6 +241,7 @@ export class Ranch {
     const request = {
       method: 'POST',
       path: 'batch',
+      params: { at: moment(options.at) },
       headers: { 'Content-Type': 'application/json' },
       body: JSON.stringify({ ops: items, atomic }),
     };
@@ -359,6 +368,7 @@ export class Ranch {
       ...(item.cause && { cause: item.cause }),
       ...(item.key_id && { keyId: item.key_id }),
       ...(item.key_label && { keyLabel: item.key_label }),
+      ...(item.c && { phext: item.p, path: item.c }),
     });
     return this.#pages(request, SEARCH_PAGE, options, convert);
   }
@@ -368,6 +378,55 @@ export class Ranch {
     const more = { at: moment(at) };
     const request = this.#request('POST', `restore/${encode(path)}`, options, more);
     return revision(await this.#once(request, options));
+  }
+
+  /**
+   * Moves a scroll and all below it, a folder (`notes/`), or a prefix of coordinates (`2.1`). A
+   * `target` that ends with a slash is a folder to move into; `/` is a whole phext. Up to 10,000
+   * scrolls move atomically.
+   */
+  move(source: string, target: string, options: TransferOptions = {}): Promise<Report> {
+    return this.#transfer('move', source, target, options);
+  }
+
+  /** Copies scrolls. The arguments are those of `move`. */
+  copy(source: string, target: string, options: TransferOptions = {}): Promise<Report> {
+    return this.#transfer('copy', source, target, options);
+  }
+
+  /** Deletes all scrolls that `list` shows for a pattern; `*` is the whole phext. */
+  async deleteAll(pattern: string, options: RangeOptions = {}): Promise<Report> {
+    return this.#range('DELETE', `delete/${encode(pattern)}`, options, { recursive: true });
+  }
+
+  /**
+   * Puts the scrolls of a pattern back as they were, and deletes those created since then. The phext
+   * `*` stands for all phexts. Throws a `GoneError` if the history lacks some of them; `skipLost`
+   * leaves out those whose text was erased or too large to keep.
+   */
+  async restoreAll(
+    pattern: string,
+    at: At,
+    options: RangeOptions & { skipLost?: boolean } = {},
+  ): Promise<Report> {
+    const more = { recursive: true, at: moment(at), skip_lost: options.skipLost || undefined };
+    return this.#range('POST', `restore/${encode(pattern)}`, options, more);
+  }
+
+  /** Erases the earlier versions of a scroll permanently. Returns their number. */
+  async eraseHistory(path: string, options: Options = {}): Promise<number> {
+    return (await this.#range('DELETE', `history/${encode(path)}`, options, {})).scrolls;
+  }
+
+  /** Lists the scrolls whose texts differ between `at` and `until`, which is now by default. */
+  diff(
+    pattern: string,
+    at: At,
+    options: Options & { until?: At } = {},
+  ): AsyncGenerator<Difference> {
+    const path = pattern ? `diff/${encode(pattern)}` : 'diff';
+    const more = { at: moment(at), until: moment(options.until) };
+    return this.#pages(this.#request('GET', path, options, more), LIST_PAGE, options, toDifference);
   }
 
   /** Lists the phexts of the tenant. */
@@ -422,13 +481,39 @@ export class Ranch {
     return { method, path, params: { p: this.#p(options), ...more } };
   }
 
+  #transfer(verb: string, from: string, to: string, options: TransferOptions): Promise<Report> {
+    // Without `from`, the whole phext would move.
+    if (!from) return Promise.reject(new TypeError(`the source is ${JSON.stringify(from)}`));
+    const more = { from, to, to_p: options.toPhext, overwrite: options.overwrite || undefined };
+    return this.#range('POST', verb, options, more);
+  }
+
+  /** Repeats a request under one idempotency key until its operation is done. */
+  async #range(
+    method: string,
+    path: string,
+    options: RangeOptions,
+    more: Request['params'],
+  ): Promise<Report> {
+    const params = { ...more, dry_run: options.dryRun || undefined, progress: true };
+    const request = withIdempotencyKey(this.#request(method, path, options, params));
+    for (;;) {
+      const answer = JSON.parse((await this.#transport.success(request, options.signal)).text);
+      const { scrolls, total, bytes: size, created, replaced, deleted, revision } = answer;
+      const counts = { scrolls, total, size, created, replaced, deleted, revision };
+      const report = {
+        ...counts,
+        undoAt: answer.undo_at,
+        changes: answer.changes.map(toDifference),
+      };
+      if (answer.done) return report;
+      options.onProgress?.(report);
+    }
+  }
+
   /** Sends a request that the server carries out only once, however often it arrives. */
   #once(request: Request, { signal }: Options): Promise<Answer> {
-    // `crypto.randomUUID` only exists on pages from HTTPS and localhost.
-    const random = crypto.getRandomValues(new Uint8Array(16));
-    const key = Array.from(random, (byte) => byte.toString(16).padStart(2, '0')).join('');
-    const headers = { ...request.headers, 'Idempotency-Key': key };
-    return this.#transport.success({ ...request, headers }, signal);
+    return this.#transport.success(withIdempotencyKey(request), signal);
   }
 
   async *#pages<Item, T>(
@@ -440,10 +525,13 @@ export class Ranch {
     let after = request.params?.after;
     let left = limit;
     let empty = 0;
+    let moments: Request['params'];
     while (left > 0) {
-      const params = { ...request.params, limit: Math.min(page, left), after };
+      const params = { ...request.params, ...moments, limit: Math.min(page, left), after };
       const answer = await this.#transport.success({ ...request, params }, signal);
-      const { results, next }: { results: Item[]; next?: string | null } = JSON.parse(answer.text);
+      const body = JSON.parse(answer.text);
+      if (request.params?.at !== undefined) moments = pinned(answer, body);
+      const { results, next }: { results: Item[]; next?: string | null } = body;
       for (const item of results) yield convert(item);
       if (next === null || next === undefined) return;
       left -= results.length;
@@ -459,6 +547,33 @@ export class Ranch {
 function environment(name: string): string | undefined {
   const { process } = globalThis as { process?: { env?: Record<string, string | undefined> } };
   return process?.env?.[name] || undefined;
+}
+
+function withIdempotencyKey(request: Request): Request {
+  // `crypto.randomUUID` only exists on pages from HTTPS and localhost.
+  const random = crypto.getRandomValues(new Uint8Array(16));
+  const key = Array.from(random, (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return { ...request, headers: { ...request.headers, 'Idempotency-Key': key } };
+}
+
+/** The revisions of a page of the past. Further pages are read at these, because an age moves on. */
+function pinned({ headers }: Answer, page: { at?: number; until?: number }): Request['params'] {
+  const at = page.at ?? headers.get('x-ranch-revision');
+  if (at === null)
+    throw new RanchError('the server is too old to list scrolls of the past: upgrade it');
+  return { at, until: page.until };
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: JSON of the server
+function toDifference({ p, c, change, before, after, from }: any): Difference {
+  return {
+    phext: p,
+    path: c,
+    change,
+    ...(before && { before: before.revision }),
+    ...(after && { after: after.revision }),
+    ...(from && { source: from }),
+  };
 }
 
 function condition({ ifRevision }: Condition): Record<string, string> {

@@ -1,7 +1,7 @@
 // Types of requests and responses. Sizes are in bytes.
 
-/** A revision, or a time. */
-export type At = number | Date;
+/** A revision, a time, or an age such as '10m'. */
+export type At = number | Date | string;
 
 /** Why a scroll was changed, unless a client wrote or deleted it. */
 export type Cause = 'expiry' | 'move' | 'copy' | 'restore';
@@ -65,6 +65,52 @@ export interface Version {
   /** The key that made the change. */
   keyId?: string;
   keyLabel?: string;
+  /** Where the scroll was, if this version is from before a move. */
+  phext?: string;
+  path?: string;
+}
+
+/** A scroll that differs between two moments, or that a dry run would change. */
+export interface Difference {
+  phext: string;
+  path: string;
+  change: 'created' | 'replaced' | 'deleted';
+  /** The revisions of its versions in a `diff`. */
+  before?: number;
+  after?: number;
+  /** The path from which a move or copy takes the text. */
+  source?: string;
+}
+
+/** What an operation on many scrolls has changed: `scrolls` of `total`. */
+export interface Report {
+  scrolls: number;
+  total: number;
+  size: number;
+  created: number;
+  replaced: number;
+  deleted: number;
+  revision: number;
+  /** `restoreAll` at this revision undoes the operation. */
+  undoAt: number;
+  /** The first 100 changes of a dry run. */
+  changes: Difference[];
+}
+
+/** Options of operations on many scrolls. */
+export interface RangeOptions extends Options {
+  /** Checks and counts, and changes nothing. */
+  dryRun?: boolean;
+  /** Called about every second while a large operation runs. */
+  onProgress?: (report: Report) => void;
+}
+
+/** Options of a move or copy. */
+export interface TransferOptions extends RangeOptions {
+  /** The phext of the targets, by default that of the sources. */
+  toPhext?: string;
+  /** Replaces existing scrolls, which are an error otherwise. */
+  overwrite?: boolean;
 }
 
 /** A change of a scroll. */

@@ -118,3 +118,28 @@ test('web pages may send all headers of the client', async () => {
     [],
   );
 });
+
+test('folders are moved, deleted and restored', async () => {
+  const paths = async (pattern: string, options = {}) =>
+    (await list(pattern, options)).map((entry) => entry.path);
+  await ranch.write('notes/a', 'hay');
+  const before = await ranch.write('notes/b ü.md', 'oats');
+  const { changes } = await ranch.move('notes/', 'old/', { dryRun: true });
+  assert.deepEqual(
+    changes.map(({ source, path }) => `${source} ${path}`),
+    ['notes/a old/a', 'notes/b ü.md old/b ü.md'],
+  );
+  assert.equal((await ranch.move('notes/', 'old/')).created, 2);
+  await assert.rejects(ranch.copy('old/a', 'old/b ü.md'), /exists/);
+  assert.equal((await ranch.deleteAll('old/')).deleted, 2);
+  assert.deepEqual(await paths('old/', { deleted: true }), ['old/a', 'old/b ü.md']);
+  assert.deepEqual(await paths('', { at: before }), ['notes/a', 'notes/b ü.md']);
+  const [read] = await ranch.batch([{ op: 'read', path: 'notes/a' }], { at: before });
+  assert.equal(read?.text, 'hay');
+  const differences: string[] = [];
+  for await (const { change } of ranch.diff('', before)) differences.push(change);
+  assert.deepEqual(differences, ['deleted', 'deleted']);
+  assert.equal((await ranch.restoreAll('*', before)).created, 2);
+  assert.deepEqual(await paths(''), ['notes/a', 'notes/b ü.md']);
+  assert.equal(await ranch.eraseHistory('old/a'), 1);
+});

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from ._keys import Key, Role, Rule
     from ._lock import Lock
     from ._operations import At, Match, Order
-    from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
+    from ._ranges import OnProgress
+    from ._types import Change, Difference, Entry, Hit, Op, Phext, Report, Result, Scroll, Version
 
 T = TypeVar("T")
 
@@ -148,13 +149,19 @@ class AsyncRanch:
         phext: str | None = None,
         limit: int | None = None,
         after: str | None = None,
+        at: At | None = None,
+        deleted: bool = False,
     ) -> AsyncIterator[Entry]:
         """See `Ranch.list`."""
-        return self._each(self._operations.list(pattern, phext, limit, after))
+        return self._each(
+            self._operations.list(pattern, phext, limit, after, at=at, deleted=deleted)
+        )
 
-    async def batch(self, ops: Iterable[Op], *, atomic: bool = True) -> builtins.list[Result]:
+    async def batch(
+        self, ops: Iterable[Op], *, atomic: bool = True, at: At | None = None
+    ) -> builtins.list[Result]:
         """See `Ranch.batch`."""
-        return await self._run(self._operations.batch(ops, atomic=atomic))
+        return await self._run(self._operations.batch(ops, atomic=atomic, at=at))
 
     def search(
         self,
@@ -224,6 +231,96 @@ class AsyncRanch:
     async def restore(self, path: str, at: At, *, phext: str | None = None) -> int:
         """See `Ranch.restore`."""
         return await self._run(self._operations.restore(path, at, phext))
+
+    async def move(
+        self,
+        source: str,
+        target: str | None = None,
+        *,
+        phext: str | None = None,
+        to_phext: str | None = None,
+        overwrite: bool = False,
+        dry_run: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """See `Ranch.move`."""
+        return await self._run(
+            self._operations.transfer(
+                "move",
+                source,
+                target,
+                phext=phext,
+                to_phext=to_phext,
+                overwrite=overwrite,
+                dry_run=dry_run,
+                on_progress=on_progress,
+            )
+        )
+
+    async def copy(
+        self,
+        source: str,
+        target: str | None = None,
+        *,
+        phext: str | None = None,
+        to_phext: str | None = None,
+        overwrite: bool = False,
+        dry_run: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """See `Ranch.copy`."""
+        return await self._run(
+            self._operations.transfer(
+                "copy",
+                source,
+                target,
+                phext=phext,
+                to_phext=to_phext,
+                overwrite=overwrite,
+                dry_run=dry_run,
+                on_progress=on_progress,
+            )
+        )
+
+    async def delete_all(
+        self,
+        pattern: str,
+        *,
+        phext: str | None = None,
+        dry_run: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """See `Ranch.delete_all`."""
+        return await self._run(
+            self._operations.delete_all(pattern, phext, on_progress, dry_run=dry_run)
+        )
+
+    async def restore_all(
+        self,
+        pattern: str,
+        at: At,
+        *,
+        phext: str | None = None,
+        dry_run: bool = False,
+        skip_lost: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """See `Ranch.restore_all`."""
+        return await self._run(
+            self._operations.restore_all(
+                pattern, at, phext, on_progress, dry_run=dry_run, skip_lost=skip_lost
+            )
+        )
+
+    async def erase_history(self, path: str, *, phext: str | None = None) -> int:
+        """See `Ranch.erase_history`."""
+        return await self._run(self._operations.erase_history(path, phext))
+
+    def diff(
+        self, pattern: str, at: At, until: At | None = None, *, phext: str | None = None
+    ) -> AsyncIterator[Difference]:
+        """See `Ranch.diff`."""
+        return self._each(self._operations.diff(pattern, at, until, phext))
 
     def phexts(self) -> AsyncIterator[Phext]:
         """See `Ranch.phexts`."""

@@ -7,10 +7,11 @@ import os
 import random
 import time
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
+from . import _ranges
 from ._errors import ChangedError, RanchError, refusal
 from ._events import parse_time
 from ._paths import encode
@@ -18,11 +19,13 @@ from ._steps import PATIENCE_MAX_S, Call, Pause, Request, Steps, exchange, succe
 from ._types import (
     Append,
     Delete,
+    Difference,
     Entry,
     Hit,
     Op,
     Phext,
     Read,
+    Report,
     Result,
     Scroll,
     Touch,
@@ -36,13 +39,14 @@ if TYPE_CHECKING:
     import httpx
 
     from . import _schema as schema
+    from ._ranges import OnProgress
 
 T = TypeVar("T")
 
 Order = Literal["rank", "coordinate", "newest"]
 Match = Literal["all", "any", "auto"]
-# A revision, or a time.
-At = int | datetime
+# A revision, a time, or an age such as `timedelta(minutes=10)` or "10m".
+At = int | datetime | timedelta | str
 
 _NOT_FOUND = 404
 _LIST_PAGE = 1000
@@ -86,6 +90,8 @@ class Pages(Generic[T]):
         request = replace(self._request, params=params)
         response = yield from success(request, self._patience)
         answer = response.json()
+        if "at" in params:
+            self._pin(response, answer)
         items = [self._parse(item) for item in answer["results"]]
         after = answer.get("next")
         # A name, a coordinate or a revision.
@@ -97,6 +103,16 @@ class Pages(Generic[T]):
         if self._empty > _EMPTY_PAGES_MAX and not self.is_complete:
             raise RanchError("the search makes no progress: narrow it with `pattern` or `phext`")
         return items
+
+    def _pin(self, response: httpx.Response, answer: dict[str, Any]) -> None:
+        """Read further pages at the revisions of this one, because an age moves on."""
+        names = ["at", "until"]
+        revisions = {name: str(answer[name]) for name in names if name in answer}
+        if revision := response.headers.get("x-ranch-revision"):
+            revisions["at"] = revision
+        if not revisions:
+            raise RanchError("the server is too old to list scrolls of the past: upgrade it")
+        self._request.params.update(revisions)
 
 
 class Operations:
@@ -205,12 +221,15 @@ class Operations:
             yield Pause(random.uniform(0, pause))  # noqa: S311 (only jitter)
             pause = min(pause * 2 + 0.01, _EDIT_PAUSE_MAX_S)
 
-    def batch(self, ops: Iterable[Op], *, atomic: bool) -> Steps[list[Result]]:
+    def batch(
+        self, ops: Iterable[Op], *, atomic: bool, at: At | None = None
+    ) -> Steps[list[Result]]:
         """Carry out several operations."""
         ops = list(ops)
         body = {"ops": [self._op(op) for op in ops], "atomic": atomic}
         content = json.dumps(body, ensure_ascii=False).encode()
-        request = Request("POST", "batch", content=content)
+        moment = _moment(at)
+        request = Request("POST", "batch", {"at": moment} if moment else {}, content=content)
         if not all(isinstance(op, Read) for op in ops):
             request = request.once()
         response = yield from success(request, self.patience)
@@ -244,8 +263,68 @@ class Operations:
         response = yield from success(request.once(), self.patience)
         return _revision(response)
 
+    def transfer(
+        self,
+        verb: Literal["move", "copy"],
+        source: str,
+        target: str | None,
+        *,
+        phext: str | None,
+        to_phext: str | None,
+        overwrite: bool,
+        dry_run: bool,
+        on_progress: OnProgress,
+    ) -> Steps[Report]:
+        """Move or copy scrolls."""
+        more = {"from": source, **_ranges.flags(overwrite=overwrite, dry_run=dry_run)}
+        params = self.params(phext, to=target, to_p=to_phext, **more)
+        return _ranges.run(Request("POST", verb, params), self.patience, on_progress)
+
+    def delete_all(
+        self, pattern: str, phext: str | None, on_progress: OnProgress, *, dry_run: bool
+    ) -> Steps[Report]:
+        """Delete the scrolls of a pattern."""
+        params = self.params(phext, **_ranges.flags(recursive=True, dry_run=dry_run))
+        request = Request("DELETE", f"delete/{encode(pattern)}", params)
+        return _ranges.run(request, self.patience, on_progress)
+
+    def restore_all(
+        self,
+        pattern: str,
+        at: At,
+        phext: str | None,
+        on_progress: OnProgress,
+        *,
+        dry_run: bool,
+        skip_lost: bool,
+    ) -> Steps[Report]:
+        """Put the scrolls of a pattern back."""
+        flags = _ranges.flags(recursive=True, dry_run=dry_run, skip_lost=skip_lost)
+        params = self.params(phext, at=_moment(at), **flags)
+        request = Request("POST", f"restore/{encode(pattern)}", params)
+        return _ranges.run(request, self.patience, on_progress)
+
+    def erase_history(self, path: str, phext: str | None) -> Steps[int]:
+        """Erase the earlier versions of a scroll."""
+        request = Request("DELETE", f"history/{encode(path)}", self.params(phext))
+        report = yield from _ranges.run(request, self.patience, None)
+        return report.scrolls
+
+    def diff(self, pattern: str, at: At, until: At | None, phext: str | None) -> Pages[Difference]:
+        """List the scrolls that differ between two moments."""
+        params = self.params(phext, at=_moment(at), until=_moment(until))
+        request = Request("GET", f"diff/{encode(pattern)}" if pattern else "diff", params)
+        return self._pages(request, _ranges.difference, limit=None)
+
     def list(
-        self, pattern: str, phext: str | None, limit: int | None, after: str | None = None
+        self,
+        pattern: str,
+        phext: str | None,
+        limit: int | None,
+        after: str | None = None,
+        *,
+        at: At | None = None,
+        deleted: bool = False,
     ) -> Pages[Entry]:
         """List scrolls."""
         path = f"list/{encode(pattern)}" if pattern else "list"
@@ -256,7 +335,9 @@ class Operations:
                 item["coordinate"], item["size"], item["revision"], modified, item.get("ttl_s")
             )
 
-        request = Request("GET", path, self.params(phext, after=after))
+        moment = _moment(0 if deleted and at is None else at)
+        params = self.params(phext, after=after, at=moment, **_ranges.flags(deleted=deleted))
+        request = Request("GET", path, params)
         return self._pages(request, entry, limit=limit)
 
     def search(
@@ -310,6 +391,8 @@ class Operations:
                 item.get("cause"),
                 key_id=item.get("key_id"),
                 key_label=item.get("key_label"),
+                phext=item.get("p"),
+                path=item.get("c"),
             )
 
         request = Request("GET", f"history/{encode(path)}", self.params(phext))
@@ -376,6 +459,8 @@ def _revision(response: httpx.Response) -> int:
 
 
 def _moment(at: At | None) -> str | None:
+    if isinstance(at, timedelta):
+        return f"{round(at.total_seconds())}s"
     if isinstance(at, datetime):
         return at.astimezone(timezone.utc).isoformat(timespec="milliseconds")[:-6] + "Z"
     return None if at is None else str(at)

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from ._keys import Key, Role, Rule
     from ._lock import Lock
     from ._operations import At, Match, Order
-    from ._types import Change, Entry, Hit, Op, Phext, Result, Scroll, Version
+    from ._ranges import OnProgress
+    from ._types import Change, Difference, Entry, Hit, Op, Phext, Report, Result, Scroll, Version
 
 T = TypeVar("T")
 
@@ -165,20 +166,29 @@ class Ranch:
         phext: str | None = None,
         limit: int | None = None,
         after: str | None = None,
+        at: At | None = None,
+        deleted: bool = False,
     ) -> Iterator[Entry]:
         """List scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates.
 
-        The list begins behind the path `after`, which need not have a scroll.
+        The list begins behind the path `after`, which need not have a scroll. `at` lists the
+        scrolls as they were. `deleted` lists deleted scrolls with their last revisions, since `at`
+        if given.
         """
-        return self._each(self._operations.list(pattern, phext, limit, after))
+        return self._each(
+            self._operations.list(pattern, phext, limit, after, at=at, deleted=deleted)
+        )
 
-    def batch(self, ops: Iterable[Op], *, atomic: bool = True) -> builtins.list[Result]:
+    def batch(
+        self, ops: Iterable[Op], *, atomic: bool = True, at: At | None = None
+    ) -> builtins.list[Result]:
         """Carry out up to 10,000 operations in one request, with a result for each.
 
         With `atomic`, either all writes are applied or none: the error has the index of the
-        operation that `failed`. Otherwise, each result says whether its operation succeeded.
+        operation that `failed`. Otherwise, each result says whether its operation succeeded. A
+        batch of reads can read the scrolls as they were `at` a revision or time.
         """
-        return self._run(self._operations.batch(ops, atomic=atomic))
+        return self._run(self._operations.batch(ops, atomic=atomic, at=at))
 
     def search(
         self,
@@ -262,6 +272,103 @@ class Ranch:
     def restore(self, path: str, at: At, *, phext: str | None = None) -> int:
         """Write the text that a scroll had at a revision or time again. Return the new revision."""
         return self._run(self._operations.restore(path, at, phext))
+
+    def move(
+        self,
+        source: str,
+        target: str | None = None,
+        *,
+        phext: str | None = None,
+        to_phext: str | None = None,
+        overwrite: bool = False,
+        dry_run: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """Move a scroll and all below it, a folder (`notes/`), or a prefix of coordinates (`2.1`).
+
+        A `target` that ends with a slash is a folder to move into; `/` is a whole phext. Up to
+        10,000 scrolls move atomically. With more, `on_progress` is called about every second.
+        Without `overwrite`, an existing target is an error. A `dry_run` changes nothing.
+        """
+        return self._run(
+            self._operations.transfer(
+                "move",
+                source,
+                target,
+                phext=phext,
+                to_phext=to_phext,
+                overwrite=overwrite,
+                dry_run=dry_run,
+                on_progress=on_progress,
+            )
+        )
+
+    def copy(
+        self,
+        source: str,
+        target: str | None = None,
+        *,
+        phext: str | None = None,
+        to_phext: str | None = None,
+        overwrite: bool = False,
+        dry_run: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """Copy scrolls. The arguments are those of `move`."""
+        return self._run(
+            self._operations.transfer(
+                "copy",
+                source,
+                target,
+                phext=phext,
+                to_phext=to_phext,
+                overwrite=overwrite,
+                dry_run=dry_run,
+                on_progress=on_progress,
+            )
+        )
+
+    def delete_all(
+        self,
+        pattern: str,
+        *,
+        phext: str | None = None,
+        dry_run: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """Delete all scrolls that `list` shows for a pattern; `*` is the whole phext."""
+        return self._run(self._operations.delete_all(pattern, phext, on_progress, dry_run=dry_run))
+
+    def restore_all(
+        self,
+        pattern: str,
+        at: At,
+        *,
+        phext: str | None = None,
+        dry_run: bool = False,
+        skip_lost: bool = False,
+        on_progress: OnProgress = None,
+    ) -> Report:
+        """Put the scrolls of a pattern back as they were, and delete those created since then.
+
+        The phext `*` stands for all phexts. Raises `GoneError` if the history lacks some of them;
+        `skip_lost` leaves out those whose text was erased or too large to keep.
+        """
+        return self._run(
+            self._operations.restore_all(
+                pattern, at, phext, on_progress, dry_run=dry_run, skip_lost=skip_lost
+            )
+        )
+
+    def erase_history(self, path: str, *, phext: str | None = None) -> int:
+        """Erase the earlier versions of a scroll permanently. Return their number."""
+        return self._run(self._operations.erase_history(path, phext))
+
+    def diff(
+        self, pattern: str, at: At, until: At | None = None, *, phext: str | None = None
+    ) -> Iterator[Difference]:
+        """List the scrolls whose texts differ between `at` and `until`, which is now by default."""
+        return self._each(self._operations.diff(pattern, at, until, phext))
 
     def phexts(self) -> Iterator[Phext]:
         """List the phexts of the tenant."""

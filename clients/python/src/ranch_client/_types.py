@@ -71,7 +71,10 @@ class Hit:
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """An earlier or the current version of a scroll. `size` is in bytes."""
+    """An earlier or the current version of a scroll. `size` is in bytes.
+
+    A version from before a move has the `phext` and `path` where the scroll was then.
+    """
 
     revision: int
     op: Literal["write", "append", "delete"]
@@ -81,6 +84,42 @@ class Version:
     # The key that made the change.
     key_id: str | None = None
     key_label: str | None = None
+    phext: str | None = None
+    path: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A scroll that differs between two moments, or that a dry run would change.
+
+    `before` and `after` are the revisions of its versions in a `diff`. `source` is the path from
+    which a move or copy takes the text.
+    """
+
+    phext: str
+    path: str
+    change: Literal["created", "replaced", "deleted"]
+    before: int | None = None
+    after: int | None = None
+    source: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """What an operation on many scrolls has changed: `scrolls` of `total`, with `size` bytes.
+
+    `restore_all` at `undo_at` undoes it. A dry run has its first 100 `changes`.
+    """
+
+    scrolls: int
+    total: int
+    size: int
+    created: int
+    replaced: int
+    deleted: int
+    revision: int
+    undo_at: int
+    changes: tuple[Difference, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

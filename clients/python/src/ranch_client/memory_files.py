@@ -11,8 +11,8 @@ import unicodedata
 from typing import TYPE_CHECKING, Any
 
 from ._errors import ChangedError, RanchError
-from ._many import OPS_MAX, folder_prefix, read_many
-from ._types import Delete, Entry, Write
+from ._many import OPS_MAX, folder_prefix
+from ._types import Delete, Entry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -188,30 +188,16 @@ class MemoryFiles:
             raise CommandError(
                 f"Error: Cannot move {old_path} to {new_path}, which is inside of it"
             )
-        scroll = self._ranch.read(old, phext=self._phext)
-        moves = (
-            [(old, new, scroll.revision)]
-            if scroll
-            else [
-                (entry.path, new + entry.path.removeprefix(old), entry.revision)
-                for entry in self._below(old)
-            ]
-        )
-        if not moves:
+        is_file = self._ranch.read(old, phext=self._phext) is not None
+        if not is_file and not self._below(old):
             raise CommandError(f"Error: The path {old_path} does not exist")
         if self._ranch.read(new, phext=self._phext) or self._below(new):
             raise CommandError(f"Error: The destination {new_path} already exists")
-        texts = read_many(self._ranch, [source for source, _, _ in moves], self._phext)
-        ops: list[Write | Delete] = []
-        for (source, target, revision), text in zip(moves, texts, strict=True):
-            ops.append(Delete(source, self._phext, if_revision=revision))
-            ops.append(Write(target, text or "\n", self._phext, if_revision=0))
-        try:
-            self._ranch.batch(ops)
-        except ChangedError:
-            raise CommandError(
-                f"Error: {old_path} or {new_path} was changed meanwhile. Please try again"
-            ) from None
+        if is_file and "*" in (old.rpartition("/")[2], new.rpartition("/")[2]):
+            # The server would take it for everything in its directory.
+            raise CommandError("Error: A file with the name * cannot be renamed")
+        slash = "" if is_file else "/"
+        self._ranch.move(old + slash, new + slash, phext=self._phext)
         return f"Successfully renamed {old_path} to {new_path}"
 
     def _scroll_path(self, path: str) -> str:
