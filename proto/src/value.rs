@@ -74,7 +74,8 @@ pub struct ScrollHeader {
     pub modified_ms: u64,
     /// Size of the text, in bytes.
     pub length: u32,
-    /// XXH3-128 of the text; `None` if the text has appended chunks.
+    /// XXH3-128 of the text; `None` if the text has appended chunks, or is a copy of a text
+    /// without a stored hash.
     pub hash: Option<u128>,
     /// The deadline on the tenant's expiry clock; 0 if the scroll does not expire.
     pub expires_ms: u64,

@@ -24,6 +24,7 @@ pub(crate) struct HistoryClock {
 
 /// Says which versions have expired, by the stamp of the change that replaced them.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
 pub(crate) struct Expiry {
     pub(crate) now_ms: u64,
     /// Later stamps are from a clock that was ahead, and was corrected [`HISTORY_MS`] ago or more.

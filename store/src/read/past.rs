@@ -129,7 +129,7 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
     let selection =
         Selection { phext: &list.phext, pattern: &pattern, after: &list.after, with_deleted: true };
     let mut differences = Vec::new();
-    let (mut addresses, mut bytes, mut compared_bytes, mut last) = (0, 0, 0, Vec::new());
+    let (mut addresses, mut bytes, mut compared_bytes, mut examined) = (0, 0, 0, Vec::new());
     let has_ended = past.walk(selection, |at| {
         if addresses == PAGE_ADDRESSES || bytes > PAGE_BYTES || compared_bytes > COMPARED_BYTES_MAX
         {
@@ -150,11 +150,11 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
             }
         }
         addresses += 1;
-        last.clear();
-        last.extend_from_slice(past.scroll_part(at.key));
+        examined.clear();
+        examined.extend_from_slice(past.scroll_part(at.key));
         Ok(true)
     })?;
-    let next = if has_ended { Bytes::new() } else { last.into() };
+    let next = if has_ended { Bytes::new() } else { examined.into() };
     Ok(Reply::Differences(DifferencesReply { differences, next }))
 }
 

@@ -74,7 +74,8 @@ pub(crate) enum OldText {
 /// A text whose rows are complete.
 pub(crate) struct UploadedText {
     pub(crate) rows: TextRows,
-    pub(crate) hash: u128,
+    /// Readers compute a missing hash.
+    pub(crate) hash: Option<u128>,
     /// The beginning, which is longer than the first line in a header row.
     pub(crate) start: Bytes,
 }
@@ -435,7 +436,9 @@ impl BatchScrolls {
                 Some((meta, Text::InRows { stored, added, uploaded })) => {
                     let written = match (uploaded, added.first()) {
                         (Some(text), _) => Some((&text.start[..], text.hash)),
-                        (None, Some(text)) if *stored == 0 => Some((&text[..], xxh3_128(text))),
+                        (None, Some(text)) if *stored == 0 => {
+                            Some((&text[..], Some(xxh3_128(text))))
+                        }
                         (None, _) => None,
                     };
                     self.writer.put_manifest(key, meta, written, store, batch)?;

@@ -113,14 +113,14 @@ impl ScrollRowWriter {
         &mut self,
         key: &[u8],
         meta: &ScrollMeta,
-        written: Option<(&[u8], u128)>,
+        written: Option<(&[u8], Option<u128>)>,
         store: &StateStore,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let malformed = |source| StateError::Value { what: "header", source };
         let has_hash = meta.appended == 0;
         let header = if let Some((text, hash)) = written {
-            let header = meta.header(has_hash.then_some(hash));
+            let header = meta.header(hash.filter(|_| has_hash));
             value::encode_header_row(&header, text, &mut self.row);
             header
         } else {

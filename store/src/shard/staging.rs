@@ -221,7 +221,7 @@ impl Staging {
         })?;
         // At most SCROLL_MAX.
         let rows = TextRows::uploaded(number, known.length as u32);
-        Ok(Some(UploadedText { rows, hash: u128::from_be_bytes(hash), start }))
+        Ok(Some(UploadedText { rows, hash: Some(u128::from_be_bytes(hash)), start }))
     }
 
     /// The upload of a commit, if it matches and has all parts.

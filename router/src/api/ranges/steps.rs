@@ -124,7 +124,7 @@ impl Operation {
             self.op.at = Source::new(call, caller)?.resolve(moment).await?.unwrap_or(0);
         }
         self.op.limit = FEW_SCROLLS;
-        let (began, mut advanced, mut changes) = (Instant::now(), Instant::now(), Vec::new());
+        let (began, mut advanced, mut preview) = (Instant::now(), Instant::now(), Vec::new());
         let (mut last, mut is_unknown) = (None::<RangeProgress>, false);
         loop {
             let is_stalled = advanced.elapsed() >= STALL_TIMEOUT;
@@ -156,13 +156,13 @@ impl Operation {
                     return Err(self.refusal(&progress)?.after_changing(changed));
                 }
             };
-            let room = PREVIEW_SCROLLS_MAX - changes.len();
+            let room = PREVIEW_SCROLLS_MAX - preview.len();
             for scroll in std::mem::take(&mut progress.scrolls).into_iter().take(room) {
-                changes.push(planned(scroll)?);
+                preview.push(planned(scroll)?);
             }
             if !progress.is_running() || (reports_progress && began.elapsed() >= PROGRESS_INTERVAL)
             {
-                return Ok(report(&progress, self.op.dry_run, changes));
+                return Ok(report(&progress, self.op.dry_run, preview));
             }
             if last.as_ref().is_none_or(|last| has_advanced(last, &progress)) {
                 (advanced, last) = (Instant::now(), Some(progress));

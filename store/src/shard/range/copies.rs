@@ -5,7 +5,7 @@
 //! are. Stored bytes never change, so a copy stays valid, and any operation may adopt it.
 //!
 //! ```text
-//! copy = 0x01 stamp_ms u64 number u64 copied u32 hash u128 start      big-endian
+//! copy = 0x01 stamp_ms u64 number u64 copied u32 start      big-endian
 //! ```
 
 use bytes::Bytes;
@@ -13,8 +13,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::range::step_copy_bytes;
 use ranch_proto::schema::RangeOp;
-use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, TextRows, parts_of};
-use xxhash_rust::xxh3::Xxh3;
+use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, TextRows};
 
 use super::plan::Plan;
 use crate::db::batch::ApplyBatch;
@@ -31,6 +30,8 @@ const VERSION: u8 = 1;
 const COPY_NUMBER: u64 = 1 << 62;
 /// Time after which a copy that was not adopted is deleted.
 const ABANDONED_MS: u64 = 3_600_000;
+/// Bytes that are read for the cost of copying one.
+const READ_DISCOUNT: usize = 32;
 /// Maximum copies that one command deletes.
 const DELETED_MAX: usize = 1_024;
 
@@ -39,8 +40,6 @@ pub(crate) struct CopyRow {
     stamp_ms: u64,
     number: u64,
     copied: u32,
-    /// Hash of the copied bytes, once they were a whole version.
-    hash: u128,
     /// As in [`UploadedText`].
     start: Bytes,
 }
@@ -72,10 +71,6 @@ pub(super) fn advance(
             continue;
         };
         let length = version.length();
-        if room == 0 {
-            copies.pending_bytes += u64::from(length);
-            continue;
-        }
         let source = past.source(scroll, *version)?;
         // Versions that differ only by appends share a copy, so appends do not restart it.
         let text_id = match source {
@@ -85,24 +80,31 @@ pub(super) fn advance(
         let key = keys::copy(past.group, past.tenant, text_id);
         let mut row = match past.view.get(&key)?.map(|row| CopyRow::decode(&row)).transpose()? {
             Some(row) if row.copied <= length => row,
+            _ if room == 0 => {
+                copies.pending_bytes += u64::from(length);
+                continue;
+            }
             longer => {
                 if let Some(row) = longer {
                     row.delete_text(scroll, batch);
                 }
                 let number = COPY_NUMBER | *next_number;
                 *next_number += 1;
-                CopyRow { stamp_ms, number, copied: 0, hash: 0, start: Bytes::new() }
+                CopyRow { stamp_ms, number, copied: 0, start: Bytes::new() }
             }
         };
-        // A copy of a later version may have stopped at this length, without a hash.
-        if row.copied < length || row.hash == 0 {
+        if row.copied < length && room > 0 {
             row.stamp_ms = stamp_ms;
-            row.extend(past, (&scroll[..], *version, &source), &mut room, batch)?;
+            row.extend(past, (&scroll[..], length, &source), &mut room, batch)?;
             batch.put(&key, row.encode());
         }
         copies.pending_bytes += u64::from(length - row.copied);
         let rows = TextRows::uploaded(row.number, length);
-        copies.texts.push(Some((key, UploadedText { rows, hash: row.hash, start: row.start })));
+        let hash = match version {
+            Version::Current(header) => header.hash,
+            Version::Earlier(_) => None,
+        };
+        copies.texts.push(Some((key, UploadedText { rows, hash, start: row.start })));
     }
     Ok(copies)
 }
@@ -133,48 +135,31 @@ impl CopyRow {
         self.stamp_ms.abs_diff(now_ms) >= ABANDONED_MS
     }
 
-    /// Copies further parts of a version, until it is complete or `room` is used up.
+    /// Copies further bytes of a text, until it is complete or `room` is used up.
     fn extend(
         &mut self,
         past: &Past<'_>,
-        (scroll, version, source): (&[u8], Version, &Source),
+        (scroll, length, source): (&[u8], u32, &Source),
         room: &mut u64,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        let (length, parts) = (version.length(), parts_of(version.length().into()).max(1));
-        let read = |part| {
-            past.versions(scroll).part(source, length, part)?.ok_or(StateError::IncompleteScroll)
-        };
         let rows = TextRows::uploaded(self.number, length);
-        self.hash = 0;
         while self.copied < length && *room > 0 {
-            let part = self.copied / PART_BYTES as u32;
-            let (bytes, offset) = (read(part)?, part * PART_BYTES as u32);
-            if part == 0 {
-                let start = &bytes[..bytes.len().min(2 * FIRST_LINE_MAX)];
+            let (index, known) =
+                (self.copied / PART_BYTES as u32, self.copied as usize % PART_BYTES);
+            let whole = past.versions(scroll).part(source, length, index)?;
+            let whole = whole.filter(|it| it.len() > known).ok_or(StateError::IncompleteScroll)?;
+            if index == 0 {
+                let start = &whole[..whole.len().min(2 * FIRST_LINE_MAX)];
                 let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
                 self.start = Bytes::copy_from_slice(valid.as_bytes());
             }
-            self.copied = offset + bytes.len() as u32;
-            *room = room.saturating_sub(bytes.len() as u64);
-            NewText { rows, offset: offset.into(), bytes }.write(scroll, batch);
+            let text = NewText { rows, offset: self.copied.into(), bytes: whole.slice(known..) };
+            text.write(scroll, batch);
+            self.copied += text.bytes.len() as u32;
+            // Reading the part is work, too.
+            *room = room.saturating_sub(text.bytes.len().max(whole.len() / READ_DISCOUNT) as u64);
         }
-        if self.copied < length {
-            return Ok(());
-        }
-        let known = match version {
-            Version::Current(header) => header.hash,
-            Version::Earlier(_) => None,
-        };
-        if let Some(hash) = known {
-            self.hash = hash;
-            return Ok(());
-        }
-        let mut hasher = Xxh3::new();
-        for part in 0..parts {
-            hasher.update(&read(part)?);
-        }
-        self.hash = hasher.digest128();
         Ok(())
     }
 
@@ -186,8 +171,7 @@ impl CopyRow {
 
     fn encode(&self) -> Vec<u8> {
         let (stamp_ms, number) = (self.stamp_ms.to_be_bytes(), self.number.to_be_bytes());
-        let (copied, hash) = (self.copied.to_be_bytes(), self.hash.to_be_bytes());
-        [&[VERSION][..], &stamp_ms, &number, &copied, &hash, &self.start].concat()
+        [&[VERSION][..], &stamp_ms, &number, &self.copied.to_be_bytes(), &self.start].concat()
     }
 
     pub(crate) fn decode(row: &[u8]) -> Result<Self, StateError> {
@@ -195,13 +179,11 @@ impl CopyRow {
             let (&VERSION, row) = row.split_first()? else { return None };
             let (stamp_ms, row) = row.split_first_chunk()?;
             let (number, row) = row.split_first_chunk()?;
-            let (copied, row) = row.split_first_chunk()?;
-            let (hash, start) = row.split_first_chunk()?;
+            let (copied, start) = row.split_first_chunk()?;
             Some(Self {
                 stamp_ms: u64::from_be_bytes(*stamp_ms),
                 number: u64::from_be_bytes(*number),
                 copied: u32::from_be_bytes(*copied),
-                hash: u128::from_be_bytes(*hash),
                 start: Bytes::copy_from_slice(start),
             })
         };
@@ -215,11 +197,10 @@ mod tests {
 
     #[test]
     fn rows_match_the_golden_bytes() {
-        let row = CopyRow { stamp_ms: 1, number: 2, copied: 3, hash: 4, start: "hay".into() };
-        let golden = b"\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\x03\
-                       \0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x04hay";
+        let row = CopyRow { stamp_ms: 1, number: 2, copied: 3, start: "hay".into() };
+        let golden = b"\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\x03hay";
         assert_eq!(row.encode(), golden);
         assert_eq!(CopyRow::decode(golden).unwrap().encode(), golden);
-        assert!(CopyRow::decode(&golden[..36]).is_err());
+        assert!(CopyRow::decode(&golden[..20]).is_err());
     }
 }
