@@ -62,7 +62,8 @@ bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, 
 SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone unknown-outcomes \
     power-cut-all full-disk bit-rot-minority stale-backup rolling-restart rolling-upgrade \
     swap-addresses cert-rotation grow-shrink replace-dead kill-while-moving slow-follower \
-    majority-lost big-shard-moves move-tenants add-shards flood noisy-neighbour locks mixed
+    majority-lost big-shard-moves move-tenants add-shards flood noisy-neighbour locks folders \
+    mixed
 
 chaos: build tools ## Run the main fault scenarios, a minute each, and check the responses.
 	@failed=; for scenario in $(SCENARIOS); do \

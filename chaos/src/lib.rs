@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod disaster;
 pub mod error;
 pub mod fault;
+pub mod folders;
 pub mod footprint;
 pub mod growth;
 pub mod history;

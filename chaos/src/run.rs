@@ -10,6 +10,7 @@ use crate::check::{SCROLL_COST, Violation, check, recovery};
 use crate::disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, Need};
+use crate::folders::{self, FolderClients};
 use crate::footprint::Footprint;
 use crate::growth::RunningGrowth;
 use crate::history::Operation;
@@ -129,6 +130,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     running.progress(FIRST_WRITES, RECOVERY_WAIT).await?;
     running.wait_for_flood(RECOVERY_WAIT).await?;
     let lockers = start_lockers(plan, &ranch, &running).await?;
+    let folder_clients = start_folder_clients(plan, &ranch).await?;
     let before = Footprint::of(ranch.node_pids());
     let mut turns = Vec::new();
     if let Some(neighbour) = &plan.scenario.neighbour {
@@ -150,6 +152,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         Some(lockers) => Some(lockers.finish().await?),
         None => None,
     };
+    let folders = folder_clients.finish().await;
     let (mut history, mut violations) = (running.finish().await?, Vec::new());
     if !recoveries.is_empty() {
         history = recovery::surviving(&history, &recoveries, &mut violations);
@@ -165,6 +168,10 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
     }
+    let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R3);
+    if let Some((_, verdict)) = promise.filter(|_| !folders.is_empty()) {
+        *verdict = folders::check::judge(&folders, verdict.clone());
+    }
     let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R17);
     if let Some(((_, verdict), locks)) = promise.zip(locks) {
         *verdict = locks.judge(&outcome.faults, plan.slack);
@@ -176,6 +183,12 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         outcome.ineffective.push(few);
     }
     Ok(outcome)
+}
+
+async fn start_folder_clients(plan: &Plan, ranch: &Ranch) -> Result<FolderClients, HarnessError> {
+    let count = plan.scenario.workload.folder_clients;
+    let key = if count == 0 { String::new() } else { ranch.add_tenant("folders").await? };
+    Ok(FolderClients::start(ranch.addr(), &key, count, plan.seed))
 }
 
 async fn start_lockers(

@@ -17,7 +17,7 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 43] = [
+const CATALOG: [(&str, &str); 44] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
@@ -33,6 +33,7 @@ const CATALOG: [(&str, &str); 43] = [
     ("flaky-links", include_str!("../scenarios/flaky-links.toml")),
     ("clock-skew", include_str!("../scenarios/clock-skew.toml")),
     ("locks", include_str!("../scenarios/locks.toml")),
+    ("folders", include_str!("../scenarios/folders.toml")),
     ("slow-follower", include_str!("../scenarios/slow-follower.toml")),
     ("big-shard-moves", include_str!("../scenarios/big-shard-moves.toml")),
     ("snapshot-storm", include_str!("../scenarios/snapshot-storm.toml")),
@@ -232,6 +233,8 @@ pub struct Load {
     pub watchers: u32,
     /// Number of additional clients that compete for locks.
     pub lockers: u32,
+    /// Number of additional clients that move, copy, delete and restore folders.
+    pub folder_clients: u32,
 }
 
 fn one() -> u32 {
@@ -276,6 +279,7 @@ impl Default for Load {
             flood: 0,
             watchers: 10,
             lockers: 0,
+            folder_clients: 0,
         }
     }
 }

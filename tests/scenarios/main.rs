@@ -78,6 +78,12 @@ async fn competing_for_locks() {
     check_scenario(scenario, 6, Duration::from_secs(12)).await;
 }
 
+/// R1, R2, R3, R4, R10.
+#[tokio::test(flavor = "multi_thread")]
+async fn operations_on_folders() {
+    check_scenario(Scenario::find("folders").unwrap(), 8, Duration::from_secs(12)).await;
+}
+
 /// R1, R2, R3, R4, R10, with the faults that need no namespaces.
 #[tokio::test(flavor = "multi_thread")]
 async fn moving_tenants() {
