@@ -1,4 +1,4 @@
-//! Parses the commands of `docs/deploy.md`.
+//! Parses the commands of `docs/deploy.md` and `docs/recovery.md`.
 
 use std::fs;
 use std::path::Path;
@@ -18,8 +18,8 @@ pub struct Block {
 }
 
 /// All blocks in the order of the document.
-pub fn blocks() -> Vec<Block> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/deploy.md");
+pub fn blocks(page: &str) -> Vec<Block> {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(page);
     parse(&fs::read_to_string(page).unwrap())
 }
 

@@ -1,6 +1,6 @@
 //! Follows `docs/deploy.md` on five machines: runs its blocks of commands in order, each on the
 //! machine that it names, and compares the output. Two short scripts in `stand-ins/` replace ssh
-//! and systemd.
+//! and systemd. A second test continues with `docs/recovery.md`.
 //!
 //! The machines are namespaces, which only root can create as needed here. For other users, the
 //! test is skipped with a message.
@@ -26,15 +26,34 @@ const DIR_INSIDE: &str = "RANCH_TEST_DEPLOY";
 
 #[test]
 fn the_documented_steps_set_up_a_healthy_ranch() {
+    after_deployment("the_documented_steps_set_up_a_healthy_ranch", |machines| {
+        replicas_are_balanced(machines);
+        doctor_finds_no_problem(machines);
+        alerts_use_existing_metrics(machines);
+        units_are_valid(machines);
+        a_removed_node_is_not_restarted(machines);
+    });
+}
+
+#[test]
+fn the_documented_steps_recover_from_each_disaster() {
+    after_deployment("the_documented_steps_recover_from_each_disaster", |machines| {
+        follow(machines, "docs/recovery.md");
+    });
+}
+
+/// Runs the test `name` again in new namespaces. There it deploys a ranch, and calls `test`.
+fn after_deployment(name: &str, test: fn(&Machines)) {
     if let Some(dir) = std::env::var_os(DIR_INSIDE) {
-        return follow(Path::new(&dir));
+        let machines = Machines::build(Path::new(&dir));
+        follow(&machines, "docs/deploy.md");
+        return test(&machines);
     }
     let dir = ranch_chaos::layout::scratch_dir().unwrap();
     if !rustix::process::geteuid().is_root() {
         eprintln!("SKIPPED: only root can create the machines");
         return;
     }
-    let name = "the_documented_steps_set_up_a_healthy_ranch";
     // The first process is a shell, because it reaps orphaned processes.
     let status = Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "unshare"])
@@ -48,22 +67,16 @@ fn the_documented_steps_set_up_a_healthy_ranch() {
     assert!(status.success(), "the test in the namespaces failed: {status}");
 }
 
-fn follow(dir: &Path) {
-    let machines = Machines::build(dir);
-    let blocks = document::blocks();
+fn follow(machines: &Machines, page: &str) {
+    let blocks = document::blocks(page);
     assert!(blocks.len() >= 14, "{}", blocks.len());
     for block in &blocks {
         for machine in &block.machines {
             let began = Instant::now();
-            run_block(&machines, machine, block);
+            run_block(machines, machine, block);
             println!("{:6.1} s on {machine}", began.elapsed().as_secs_f64());
         }
     }
-    replicas_are_balanced(&machines);
-    doctor_finds_no_problem(&machines);
-    alerts_use_existing_metrics(&machines);
-    units_are_valid(&machines);
-    a_removed_node_is_not_restarted(&machines);
 }
 
 /// Runs a block, which must succeed and print the expected texts in order.
