@@ -21,6 +21,8 @@ pub struct RangeReport {
     pub replaced: u64,
     /// Does not include the sources of a move.
     pub deleted: u64,
+    /// Scrolls that a restore leaves as they are, because their version has expired or is lost.
+    pub skipped: u64,
     /// The tenant's revision afterwards.
     pub revision: u64,
     /// The tenant's revision before the first change. A restore at it undoes the operation.

@@ -118,6 +118,26 @@ impl Pattern {
         by_arms || self.words.as_deref().is_some_and(by_words)
     }
 
+    /// Whether the pattern matches `coordinate` only in a way that may not be meant. Deletions
+    /// leave such scrolls alone: all paths for `1` or `1.1`, library 7 for the folder `7/`, and the
+    /// named coordinate `example.com.au/inbox/todo` for `example.com`.
+    #[must_use]
+    pub fn matches_by_accident(&self, coordinate: &Coordinate) -> bool {
+        let Some(Form::Arms(arms)) = &self.form else { return false };
+        let is_whole =
+            |arm: &Vec<Part>, length| arm.len() == length || arm.last() == Some(&Part::Any);
+        let is_meant = match (coordinate.path(), coordinate) {
+            (Some(path), _) => {
+                self.words.as_deref().is_some_and(|words| words::begin(words, &path))
+            }
+            (None, Coordinate::Named(named)) => {
+                arms.iter().zip(named.arms()).all(|(arm, actual)| is_whole(arm, actual.len()))
+            }
+            _ => !self.text.ends_with('/') || arms.last().is_some_and(|arm| is_whole(arm, 3)),
+        };
+        !is_meant && self.matches(coordinate)
+    }
+
     /// Whether a coordinate may match both patterns. If not, none does.
     #[must_use]
     pub fn may_overlap(&self, other: &Self) -> bool {

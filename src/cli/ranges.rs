@@ -142,6 +142,10 @@ pub async fn revert(
     let RangeReport { created, replaced, deleted, .. } = done;
     let details = format!(": {created} brought back, {replaced} replaced, {deleted} deleted");
     print(&done, report, "reverted", &details)?;
+    if done.skipped > 0 {
+        let reason = "their versions have expired, or their texts are lost";
+        output::notice(&format!("left out {} scroll(s): {reason}", done.skipped));
+    }
     show_undo(client, &pattern, &done);
     Ok(())
 }

@@ -170,7 +170,7 @@ def test_a_stream_without_events_is_no_success() -> None:
 def test_a_large_operation_is_continued_under_one_key() -> None:
     def report(scrolls: int, *, done: bool) -> Answer:
         counts = {"scrolls": scrolls, "total": 9, "bytes": 0, "created": 0, "replaced": 0}
-        rest = {"deleted": scrolls, "revision": 20, "undo_at": 11, "changes": []}
+        rest = {"deleted": scrolls, "skipped": 0, "revision": 20, "undo_at": 11, "changes": []}
         return json_answer({"done": done, **counts, **rest})
 
     progress: list[int] = []

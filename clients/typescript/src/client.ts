@@ -499,10 +499,11 @@ export class Ranch {
     const request = withIdempotencyKey(this.#request(method, path, options, params));
     for (;;) {
       const answer = JSON.parse((await this.#transport.success(request, options.signal)).text);
-      const { scrolls, total, bytes: size, created, replaced, deleted, revision } = answer;
-      const counts = { scrolls, total, size, created, replaced, deleted, revision };
+      const { scrolls, total, bytes: size, created, replaced, deleted, skipped } = answer;
+      const counts = { scrolls, total, size, created, replaced, deleted, skipped };
       const report = {
         ...counts,
+        revision: answer.revision,
         undoAt: answer.undo_at,
         changes: answer.changes.map(toDifference),
       };

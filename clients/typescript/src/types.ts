@@ -90,6 +90,8 @@ export interface Report {
   created: number;
   replaced: number;
   deleted: number;
+  /** Scrolls that a restore leaves out, because their versions have expired or are lost. */
+  skipped: number;
   revision: number;
   /** `restoreAll` at this revision undoes the operation. */
   undoAt: number;

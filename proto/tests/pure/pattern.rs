@@ -335,3 +335,26 @@ proptest! {
         prop_assert!(numeric.1.unwrap().as_slice() <= FIRST_NAMED_KEY.as_slice());
     }
 }
+
+#[test]
+fn matches_that_may_not_be_meant_are_recognized() {
+    for (pattern, coordinate, is_accident) in [
+        ("1", "notes/todo", true),
+        ("1.1", "notes/todo", true),
+        ("1", "1.2.3/1.1.1/1.1.1", false),
+        ("7/", "7.1.1/1.1.1/1.1.1", true),
+        ("7/", "7/todo", false),
+        ("7.1.1/", "7.1.1/1.1.1/1.1.1", false),
+        ("example.com", "example.com.au/inbox/todo", true),
+        ("example.com/", "example.com.au/inbox/todo", true),
+        ("example.com/", "example.com/inbox", false),
+        ("example.com.*", "example.com.au/inbox/todo", false),
+        ("example.com.au/inbox/", "example.com.au/inbox/todo", false),
+        ("*", "notes/todo", false),
+    ] {
+        let (parsed, at) =
+            (Pattern::parse(pattern).unwrap(), Coordinate::parse(coordinate).unwrap());
+        let is_selected = parsed.matches(&at) && !parsed.matches_by_accident(&at);
+        assert_eq!(is_selected, !is_accident, "{pattern} and {coordinate}");
+    }
+}

@@ -330,6 +330,7 @@ fn add(sum: &mut RangeCounts, counts: RangeCounts) {
     sum.created += counts.created;
     sum.replaced += counts.replaced;
     sum.deleted += counts.deleted;
+    sum.skipped += counts.skipped;
     sum.bytes += counts.bytes;
 }
 

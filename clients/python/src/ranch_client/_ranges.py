@@ -26,6 +26,7 @@ def run(request: Request, patience: float, on_progress: OnProgress) -> Steps[Rep
             created=answer["created"],
             replaced=answer["replaced"],
             deleted=answer["deleted"],
+            skipped=answer["skipped"],
             revision=answer["revision"],
             undo_at=answer["undo_at"],
             changes=tuple(difference(item) for item in answer["changes"]),

@@ -108,7 +108,8 @@ class Difference:
 class Report:
     """What an operation on many scrolls has changed: `scrolls` of `total`, with `size` bytes.
 
-    `restore_all` at `undo_at` undoes it. A dry run has its first 100 `changes`.
+    `restore_all` at `undo_at` undoes it. A dry run has its first 100 `changes`. A restore has
+    `skipped` the scrolls whose versions have expired or are lost.
     """
 
     scrolls: int
@@ -117,6 +118,7 @@ class Report:
     created: int
     replaced: int
     deleted: int
+    skipped: int
     revision: int
     undo_at: int
     changes: tuple[Difference, ...] = ()

@@ -257,6 +257,7 @@ fn report(progress: &RangeProgress, dry_run: bool, changes: Vec<PlannedChange>) 
         created: counts.created,
         replaced: counts.replaced,
         deleted: counts.deleted,
+        skipped: counts.skipped,
         revision: progress.revision,
         undo_at: progress.undo_at,
         changes,

@@ -44,6 +44,8 @@ pub(in crate::shard) struct Item {
 
 enum Decision {
     Skip,
+    /// A restore cannot bring the version back.
+    LeaveOut,
     Change(Item),
     Refuse(State, Difference),
 }
@@ -93,11 +95,13 @@ impl<'a> Planner<'a> {
                 Some(_) if !past.is_in_scope(at.key)? => Decision::Skip,
                 Some((from, to)) => self.transfer(&at, from, to)?,
                 None if !past.matches(&pattern, &at)? => Decision::Skip,
+                None if pattern.matches_by_accident(&past.coordinate(at.key)?) => Decision::Skip,
                 None if is_restore => self.restore(&at)?,
                 None => Decision::Change(self.item(&at, None)?),
             };
             match decision {
                 Decision::Skip => {}
+                Decision::LeaveOut => plan.counts.skipped += 1,
                 Decision::Change(item) if !self.may_make(&item.change) => {
                     refusal = Some((State::OutOfScope, None));
                     return Ok(false);
@@ -181,13 +185,13 @@ impl<'a> Planner<'a> {
             item.expires_ms = details.map_or(0, |details| details.replaced_expires_ms);
             // It would have expired anyway. A lock, for example, must not return.
             if (1..=now_ms).contains(&item.expires_ms) {
-                return Ok(Decision::Skip);
+                return Ok(Decision::LeaveOut);
             }
         }
         Ok(match earlier {
             Some(version) if past.is_lost(at.key, version)? => {
                 if self.op.skip_lost {
-                    Decision::Skip
+                    Decision::LeaveOut
                 } else {
                     Decision::Refuse(State::HistoryDropped, item.change)
                 }
