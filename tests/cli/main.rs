@@ -7,6 +7,7 @@ mod bench;
 mod containers;
 mod data_loss;
 mod doctor;
+mod everyday;
 mod formats;
 mod locks;
 mod migration;

@@ -137,6 +137,7 @@ async fn options_of_up_are_used() {
     assert!(demo_key.exists(), "the router is ready before the tenant demo exists");
     ready(&mut up, 1).await;
     assert!(!up.log().contains(admin_key), "a key that was given is not printed");
+    assert!(up.log().contains("\nexplorer   http://"), "{}", up.log());
     let tenants = admin.get("/api/v2/admin/tenants").await.unwrap().text();
     assert!(tenants.contains("\"will\"") && tenants.contains("\"demo\""), "{tenants}");
     let mut will = Client::new(listen, Some(of_will));

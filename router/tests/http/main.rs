@@ -27,6 +27,7 @@ mod metrics;
 mod paths;
 mod rest;
 mod revocation;
+mod scopes;
 mod search;
 mod shares;
 mod split_batches;

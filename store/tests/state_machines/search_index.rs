@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{
-    Command, Op, Restored, SearchOrder, SearchReply, SearchScrolls, TenantGeneration,
+    Command, Op, Restored, ScopeRule, SearchOrder, SearchReply, SearchScrolls, TenantGeneration,
 };
 use ranch_store::StateOptions;
 
@@ -102,6 +102,31 @@ proptest! {
         }
         prop_assert!(uses_index(&with, TENANT) && !uses_index(&without, TENANT));
     }
+}
+
+/// Scores and cursors are those of a tenant that has only the scrolls of the scope.
+#[test]
+fn a_search_in_a_scope_ignores_other_scrolls() {
+    let rule = ScopeRule { pattern: "notes/".into(), ..ScopeRule::default() };
+    let mut replies = Vec::new();
+    for (other, has_index) in [("nothing", false), ("leader log", false), ("leader log", true)] {
+        let mut replica = indexed(9);
+        for (path, text) in [("notes/a", "log of a leader"), ("agents/a", other), ("z/a", other)] {
+            replica.op(write(path, text));
+        }
+        if !has_index {
+            replica.store().expire_search_indexes(true);
+        }
+        assert_eq!(uses_index(&replica, TENANT), has_index);
+        let reader = replica.reader().within(std::slice::from_ref(&rule)).unwrap();
+        let request = SearchScrolls { limit: 1, ..words("leader") };
+        let first = reader.search(TENANT, &request, 0, &|| true).unwrap();
+        let request = SearchScrolls { after: first.next.clone().unwrap(), ..request };
+        let second = reader.search(TENANT, &request, 0, &|| true).unwrap();
+        assert_eq!((second.hits.len(), &second.next), (1, &None));
+        replies.push((first, second));
+    }
+    assert!(replies.iter().all(|reply| *reply == replies[0]), "{replies:?}");
 }
 
 #[test]

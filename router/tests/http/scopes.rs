@@ -1,0 +1,257 @@
+//! Keys with a scope: how they are created, what they may do, and what records them.
+
+mod every_route;
+
+use http::Method;
+use ranch_proto::Shards;
+use ranch_proto::schema::record::Entity;
+use ranch_proto::schema::{KeyRecord, Record, Role};
+use ranch_proto::versions::Feature;
+use serde_json::{Value, json};
+
+use crate::support::client::Reply;
+use crate::support::{ADMIN, Client, MemoryShards, Router, WILL};
+use crate::tenants_file::{FileDirectory, follow};
+
+const KEYS: &str = "/api/v2/admin/tenants/will/keys";
+const ANNA: &str = "pmb-v1-annas-key-with-a-scope";
+
+fn scope() -> Value {
+    json!([
+        {"p": "index", "in": "agents/anna/"},
+        {"in": "shared/", "role": "ro"},
+        {"p": "index", "in": "2.1"},
+        {"p": "diary"},
+    ])
+}
+
+/// Creates the key [`ANNA`]. Returns a client with it, and the key's id.
+async fn add_key(router: &Router, scope: Value) -> (Client, String) {
+    let body = json!({"role": "rw", "scope": scope, "key": ANNA, "label": "Anna"});
+    let made = router.client(ADMIN).post(KEYS, body.to_string()).await;
+    assert_eq!(made.status, 201, "{}", made.text());
+    (router.client(ANNA), made.json()["key_id"].as_str().unwrap().to_owned())
+}
+
+/// Sends `METHOD PATH [BODY]`, with a path below the base.
+async fn send(client: &Client, request: &str) -> Reply {
+    let mut words = request.splitn(3, ' ');
+    let method: Method = words.next().unwrap().parse().unwrap();
+    let path = format!("/api/v2/{}", words.next().unwrap());
+    client.send(method, &path, words.next().unwrap_or_default().to_owned()).await
+}
+
+async fn succeed(client: &Client, request: &str) -> Reply {
+    let reply = send(client, request).await;
+    assert_eq!(reply.status, 200, "{request}: {}", reply.text());
+    reply
+}
+
+/// A member of each element of a list.
+fn each(list: &Value, member: &str) -> Value {
+    list.as_array().unwrap().iter().map(|element| element[member].clone()).collect()
+}
+
+#[tokio::test]
+async fn a_scope_is_listed_as_it_was_given() {
+    let router = Router::start().await;
+    let (_, id) = add_key(&router, scope()).await;
+    let keys = router.client(ADMIN).get(KEYS).await.json();
+    for key in keys["keys"].as_array().unwrap() {
+        assert_eq!(key.get("scope"), (key["key_id"] == id).then(scope).as_ref(), "{key}");
+        assert!(key["role"] == "rw" || key["role"] == "ro", "{key}");
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_scope_is_named_and_creates_no_key() {
+    let router = Router::start().await;
+    let admin = router.client(ADMIN);
+    let before = admin.get(KEYS).await.json();
+    let rule = json!({"in": "a/"});
+    for (body, expected) in [
+        (json!({"scope": []}), "scope is empty"),
+        (json!({"scope": null}), "scope must be a list"),
+        (json!({"scope": "a/"}), "scope must be a list"),
+        (json!({"scope": rule}), "scope must be a list"),
+        (json!({"scope": ["a/"]}), "scope[0] must be an object"),
+        (json!({"scope": [rule, {}]}), "scope[1] is empty"),
+        (json!({"scope": [{"in": ""}]}), "scope[0].in is empty"),
+        (json!({"scope": [{"in": " "}]}), "scope[0].in is empty"),
+        (json!({"scope": [{"in": null, "p": "a"}]}), "scope[0] must be an object"),
+        (json!({"scope": [{"in": "a/../b/"}]}), "scope[0].in: malformed pattern"),
+        (json!({"scope": [{"on": "a/"}]}), "scope[0] must be an object"),
+        (json!({"scope": [{"p": ""}]}), "scope[0].p: malformed phext name"),
+        (json!({"scope": [{"p": "../b"}]}), "scope[0].p"),
+        (json!({"scope": [{"p": "*"}]}), "omit `p` for all phexts"),
+        (json!({"scope": [{"in": "a/", "role": "admin"}]}), "the role is rw or ro"),
+        (json!({"role": "ro", "scope": [{"in": "a/", "role": "rw"}]}), "scope[0].role is rw"),
+        (json!({"role": "metrics", "scope": [rule]}), "cannot have a scope"),
+        (json!({"scope": vec![rule.clone(); 65]}), "the limit is 64"),
+    ] {
+        let refused = admin.post(KEYS, body.to_string()).await;
+        let problem = refused.json();
+        assert_eq!((refused.status.as_u16(), &problem["field"]), (400, &json!("scope")), "{body}");
+        assert!(problem["detail"].as_str().unwrap().contains(expected), "{body}: {problem}");
+    }
+    let of_admin = admin.post("/api/v2/admin/keys", json!({"scope": [rule]}).to_string()).await;
+    assert!(of_admin.text().contains("unknown field `scope`"), "{}", of_admin.text());
+    assert_eq!(admin.get(KEYS).await.json(), before);
+}
+
+#[tokio::test]
+async fn scopes_need_a_cluster_version_whose_routers_all_know_them() {
+    let shards = MemoryShards::new();
+    shards.directory().write().cluster.as_mut().unwrap().version = Feature::Scopes.since() - 1;
+    let router = Router::over(shards, Router::options()).await;
+    let refused = router.client(ADMIN).post(KEYS, json!({"scope": scope()}).to_string()).await;
+    assert_eq!(refused.status, 409);
+    assert!(refused.text().contains("needs cluster version 4"), "{}", refused.text());
+}
+
+/// An older router drops the rules from the record, and does not know its role.
+#[tokio::test]
+async fn a_key_whose_scope_is_not_understood_has_no_access() {
+    let router = Router::start().await;
+    let (anna, _) = add_key(&router, scope()).await;
+    let record = router.shards.directory().read().find_key(ANNA).unwrap().clone();
+    assert!(record.role > i32::from(Role::Metrics), "version 0.2.0 knows the roles up to this one");
+    for (role, status) in [(record.role, 403), (record.role + 100, 401)] {
+        let key = KeyRecord { role, scope: Vec::new(), ..record.clone() };
+        let record = Record { entity: Some(Entity::Key(key)), removed: false };
+        router.shards.directory().write().apply(record);
+        for request in ["GET list", "GET read/agents/anna/a", "PUT write/agents/anna/a x"] {
+            assert_eq!(send(&anna, request).await.status, status, "{request}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_key_whose_rules_only_read_is_read_only() {
+    let router = Router::start().await;
+    let body = json!({"role": "ro", "scope": [{"in": "a/"}], "key": ANNA});
+    router.client(ADMIN).post(KEYS, body.to_string()).await;
+    succeed(&router.client(WILL), "PUT write/a/b x").await;
+    let anna = router.client(ANNA);
+    succeed(&anna, "GET read/a/b").await;
+    for request in ["PUT write/a/b y", "POST copy?from=a/b&to=a/c", "GET read/c/d"] {
+        assert_eq!(send(&anna, request).await.status, 403, "{request}");
+    }
+}
+
+#[tokio::test]
+async fn the_history_names_the_key_of_each_change() {
+    let router = Router::start().await;
+    let (anna, id) = add_key(&router, scope()).await;
+    let (will, admin) = (router.client(WILL), router.client(ADMIN));
+    succeed(&will, "PUT write/agents/anna/a one").await;
+    succeed(&anna, "POST insert?c=agents/anna/a two").await;
+    succeed(&admin, "DELETE delete/agents/anna/a?tenant=will").await;
+    succeed(&anna, &format!("PUT write/agents/anna/a {}", "x".repeat(3 << 20))).await;
+    succeed(&will, "DELETE delete/agents/?recursive=true").await;
+    admin.delete(&format!("{KEYS}/{id}")).await;
+    let history = succeed(&will, "GET history/agents/anna/a").await.json();
+    assert_eq!(each(&history["results"], "key_id"), json!(["k-01", id, "k-ff", id, "k-01"]));
+    assert_eq!(each(&history["results"], "key_label"), json!([null, "Anna", null, "Anna", null]));
+    let changes = succeed(&will, "GET watch?from=3&every=true&wait=0").await.json();
+    assert_eq!(each(&changes["changes"], "key_id"), json!([id, "k-01"]));
+}
+
+#[tokio::test]
+async fn a_batch_fails_at_the_operation_outside_the_scope() {
+    let router = Router::start().await;
+    let (anna, _) = add_key(&router, scope()).await;
+    let write = |c: &str| json!({"op": "write", "c": c, "text": "x"});
+    let ops = json!([write("agents/anna/a"), write("shared/a"), {"op": "read", "c": "other/a"}]);
+    let refused = anna.post("/api/v2/batch", json!({"ops": ops}).to_string()).await;
+    assert_eq!((refused.status.as_u16(), &refused.json()["failed"]), (403, &json!(1)));
+    router.client(WILL).get("/api/v2/list").await.is(200, "");
+    let batch = json!({"ops": ops, "atomic": false});
+    let results = anna.post("/api/v2/batch", batch.to_string()).await.json();
+    assert_eq!(each(&results["results"], "status"), json!([200, 403, 403]));
+    router.client(WILL).get("/api/v2/list").await.is(200, "agents/anna/a\n");
+}
+
+#[tokio::test]
+async fn idempotency_keys_are_not_shared_with_other_keys() {
+    let router = Router::start().await;
+    let anna = add_key(&router, scope()).await.0.with("idempotency-key", "1");
+    succeed(&router.client(WILL).with("idempotency-key", "1"), "PUT write/other/a x").await;
+    for _ in 0..2 {
+        succeed(&anna, "POST insert?c=agents/anna/a x").await;
+    }
+    anna.get("/api/v2/read/agents/anna/a").await.is(200, "x");
+}
+
+/// Watchers of a tenant share one reader of its changes.
+#[tokio::test]
+async fn watchers_with_and_without_a_scope_each_get_their_changes() {
+    let router = Router::start().await;
+    let (anna, _) = add_key(&router, scope()).await;
+    let will = router.client(WILL);
+    let mut streams = Vec::new();
+    for client in [&anna, &will, &anna] {
+        streams.push(client.begin(Method::GET, "/api/v2/watch", "").await.unwrap().into_body());
+    }
+    let mut texts = vec![String::new(); streams.len()];
+    for (paths, awaited) in [
+        (&[][..], "event: ready"),
+        (&["other/a", "agents/anna/a"], "agents/anna/a"),
+        (&["other/b", "agents/anna/b"], "agents/anna/b"),
+    ] {
+        for path in paths {
+            succeed(&will, &format!("PUT write/{path} x")).await;
+        }
+        for (stream, text) in streams.iter_mut().zip(&mut texts) {
+            while !text.contains(awaited) {
+                let frame = http_body_util::BodyExt::frame(stream).await.unwrap().unwrap();
+                text.push_str(std::str::from_utf8(frame.data_ref().unwrap()).unwrap());
+            }
+        }
+    }
+    let others: Vec<_> = texts.iter().map(|text| text.matches("other/").count()).collect();
+    assert_eq!(others, [0, 2, 0], "{texts:?}");
+}
+
+/// Before exact paths, `agents/anna/1` and `agents/anna` were one scroll.
+#[tokio::test]
+async fn a_path_does_not_lead_to_a_shared_scroll_outside_the_scope() {
+    let router = Router::start().await;
+    let will = router.client(WILL);
+    let current = router.shards.state.lock().version;
+    router.shards.state.lock().version = Feature::ExactPaths.since() - 1;
+    succeed(&will, "PUT write/agents/anna outside").await;
+    router.shards.state.lock().version = current;
+    succeed(&will, "PUT write/other/a x").await;
+    will.get("/api/v2/read/agents/anna/1").await.is(200, "outside");
+    let (anna, _) = add_key(&router, scope()).await;
+    assert_eq!(anna.get("/api/v2/read/agents/anna/1").await.status, 404);
+    assert_eq!(succeed(&anna, "GET history/agents/anna/1").await.json()["results"], json!([]));
+    anna.get("/api/v2/list").await.is(200, "");
+    anna.delete("/api/v2/delete/agents/anna/1").await.is(200, "Removed 0 bytes");
+    succeed(&anna, "POST insert?c=agents/anna/1 own").await;
+    anna.get("/api/v2/read/agents/anna/1").await.is(200, "own");
+    succeed(&anna, "DELETE delete/agents/anna/?recursive=true").await;
+    let outside = will.get("/api/v2/read/agents/anna").await;
+    assert_eq!((outside.text(), outside.header("etag")), ("outside", "\"1\""));
+}
+
+#[tokio::test]
+async fn a_tenants_file_never_widens_a_scoped_key() {
+    let router = Router::start().await;
+    let (anna, _) = add_key(&router, scope()).await;
+    for id in ["k-01", "k-03"] {
+        assert_eq!(router.client(ADMIN).delete(&format!("{KEYS}/{id}")).await.status, 200);
+    }
+    let place = FileDirectory::with(r#"{"tenants":[]}"#);
+    let file = follow(&router.shards, &place.path()).await;
+    let hash = router.shards.directory().read().hash_key(ANNA).unwrap();
+    let mut contents = place.json();
+    assert!(!contents.to_string().contains(&ranch_proto::hex::encode(&hash.0)), "{contents}");
+    let mut tenants = contents["tenants"].as_array_mut().unwrap().iter_mut();
+    *tenants.find(|entry| entry["id"] == "will").unwrap() = json!({"id": "will", "api_key": ANNA});
+    place.write(&contents.to_string());
+    file.reload().await.unwrap();
+    succeed(&anna, "PUT write/agents/anna/a x").await;
+    assert_eq!(send(&anna, "PUT write/other/a x").await.status, 403);
+}

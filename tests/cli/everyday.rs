@@ -1,0 +1,125 @@
+//! `ranch edit`, `ranch phexts`, lists in JSON, keys with a scope, and shell completion.
+
+use std::fs;
+use std::process::Output;
+
+use ranch_chaos::{Layout, Ranch};
+use serde_json::{Value, json};
+
+use crate::support::{BINARY, cli, launch, refusal, stdout, text};
+
+async fn small_ranch() -> (Ranch, String) {
+    launch(&Layout { nodes: 1, shards: 1, replicas: 1, ..Layout::default() }, "will").await
+}
+
+fn parsed(output: &Output) -> Value {
+    serde_json::from_str(&stdout(output)).unwrap()
+}
+
+/// Edits `notes/to do.md` with a shell script, which receives the file as `$1`.
+async fn edit(ranch: &Ranch, key: &str, script: &str) -> Output {
+    let editor = ranch.dir().join("my editor");
+    fs::write(&editor, script).unwrap();
+    let mut command = tokio::process::Command::new(BINARY);
+    command.args(["edit", "notes/to do.md"]).env("RANCH_URL", ranch.url()).env("RANCH_KEY", key);
+    command.env("EDITOR", format!("sh '{}'", editor.display())).env_remove("VISUAL");
+    command.env("RANCH", BINARY).env("TMPDIR", ranch.dir()).output().await.unwrap()
+}
+
+/// The text in the file that an error names.
+fn kept(error: &str) -> String {
+    fs::read_to_string(error.trim_end().rsplit_once("Your text is in ").expect(error).1).unwrap()
+}
+
+#[tokio::test]
+async fn an_edit_is_saved_or_kept_in_its_file() {
+    let (ranch, key) = small_ranch().await;
+    let run = async |args: &[&str]| cli(&ranch, &key, args).await;
+    let edit = async |script: &str| edit(&ranch, &key, script).await;
+    let read = async || stdout(&run(&["read", "notes/to do.md"]).await);
+
+    assert!(text(&edit("true").await.stderr).contains("unchanged"));
+    stdout(&edit(r#"case $1 in *.md) echo hay >"$1" ;; esac"#).await);
+    stdout(&run(&["touch", "notes/to do.md", "--ttl", "1000"]).await);
+    stdout(&edit(r#"echo oats >>"$1""#).await);
+    assert_eq!(read().await, "hay\noats\n");
+    let ttl_s = parsed(&run(&["list", "--json"]).await)["results"][0]["ttl_s"].as_u64();
+    assert!(ttl_s.is_some_and(|ttl_s| ttl_s <= 1_000), "the scroll keeps its expiry: {ttl_s:?}");
+    let is_left = |name: std::ffi::OsString| name.to_string_lossy().starts_with("ranch-edit-");
+    assert!(!fs::read_dir(ranch.dir()).unwrap().any(|entry| is_left(entry.unwrap().file_name())));
+
+    let error = refusal(&edit(r#"echo mine >"$1"; "$RANCH" write 'notes/to do.md' theirs"#).await);
+    assert!(error.contains("has changed while you edited it"), "{error}");
+    assert_eq!(kept(&error), "mine\n");
+    let error = refusal(&edit(r#"echo half >"$1"; exit 1"#).await);
+    assert_eq!(kept(&error), "half\n");
+    let error = refusal(&edit(r#"printf 'a\027b' >"$1""#).await);
+    assert_eq!(kept(&error), "a\u{17}b");
+    assert!(refusal(&edit(r#": >"$1""#).await).contains("ranch delete"));
+    assert_eq!(read().await, "theirs");
+    let error = refusal(&edit(r#"echo mine >"$1"; "$RANCH" delete 'notes/to do.md'"#).await);
+    assert_eq!(kept(&error), "mine\n");
+}
+
+#[tokio::test]
+async fn a_scoped_key_lists_its_scrolls_also_after_a_restore() {
+    let (ranch, key) = small_ranch().await;
+    let run = async |args: &[&str]| cli(&ranch, &key, args).await;
+    assert_eq!(parsed(&run(&["phexts", "--json"]).await), json!({"results": [], "next": null}));
+    for (phext, path) in [("index", "agents/bob/a"), ("farm", "shared/a"), ("vault", "a/b")] {
+        stdout(&run(&["write", path, "hay", "--phext", phext]).await);
+    }
+    assert_eq!(stdout(&run(&["phexts"]).await), "farm\nindex\nvault\n");
+    assert!(stdout(&run(&["phexts", "--long"]).await).starts_with("farm\t1\t3\t"));
+    let page = parsed(&run(&["phexts", "--json", "--after", "farm", "--limit", "1"]).await);
+    assert_eq!((&page["results"][0]["p"], &page["next"]), (&json!("index"), &json!("index")));
+
+    let add = ["tenant", "key", "add", "will", "--label", "anna", "--scope"];
+    let with = |rules: &[&'static str]| [&add[..], rules].concat();
+    assert!(refusal(&run(&with(&[""])).await).contains("the scope is empty"));
+    assert!(refusal(&run(&with(&["a/../b/"])).await).contains("malformed pattern"));
+    let anna = stdout(&run(&with(&["index:agents/anna/", "--scope", "shared/:ro"])).await);
+    let as_anna = async |args: &[&str]| cli(&ranch, anna.trim(), args).await;
+    stdout(&as_anna(&["write", "agents/anna/a", "oats"]).await);
+    let history = stdout(&run(&["history", "agents/anna/a", "--long"]).await);
+    assert!(history.contains("\tk-") && history.ends_with("\tanna\n"), "{history}");
+    let history = parsed(&run(&["history", "agents/anna/a", "--json"]).await);
+    assert_eq!(history["results"][0]["key_label"], "anna");
+
+    let backups = ranch.dir().join("backups");
+    let backups = backups.to_str().unwrap();
+    stdout(&run(&["backup", backups]).await);
+    stdout(&run(&["tenant", "purge", "will", "--yes"]).await);
+    stdout(&run(&["restore", backups, "--tenant", "will"]).await);
+    let keys = stdout(&run(&["tenant", "key", "list", "will"]).await);
+    assert!(keys.contains("index:agents/anna/ shared/:ro"), "{keys}");
+    assert_eq!(stdout(&as_anna(&["phexts"]).await), "farm\nindex\n");
+    let listed = parsed(&as_anna(&["list", "--json"]).await);
+    assert_eq!(listed["results"].as_array().unwrap().len(), 1, "{listed}");
+    assert_eq!(listed["results"][0]["coordinate"], "agents/anna/a");
+    assert_eq!(stdout(&as_anna(&["search", "hay"]).await), "farm shared/a: hay\n");
+    assert!(refusal(&as_anna(&["read", "agents/bob/a"]).await).contains("scope"));
+    let write = ["write", "shared/a", "x", "--phext", "farm"];
+    assert!(refusal(&as_anna(&write).await).contains("scope"));
+}
+
+#[test]
+fn the_installed_completion_completes_commands_and_options() {
+    let root = tempfile::tempdir().unwrap();
+    let mut install =
+        std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/install"));
+    install.env("DESTDIR", root.path()).env("PREFIX", "/usr").env("RANCH_BINARY", BINARY);
+    stdout(&install.output().unwrap());
+    let share = root.path().join("usr/share");
+    for file in ["zsh/vendor-completions/_ranch", "fish/vendor_completions.d/ranch.fish"] {
+        assert!(fs::read_to_string(share.join(file)).unwrap().contains("phexts"), "{file}");
+    }
+    let script = r#"source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
+        _ranch ranch "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[@]}""#;
+    for (line, expected) in [("ranch phe", "phexts\n"), ("ranch tenant key add --sc", "--scope\n")]
+    {
+        let mut bash = std::process::Command::new("bash");
+        bash.args(["-c", script, "bash"]).arg(share.join("bash-completion/completions/ranch"));
+        assert_eq!(stdout(&bash.args(line.split(' ')).output().unwrap()), expected);
+    }
+}
