@@ -10,7 +10,7 @@ pub(crate) mod load;
 pub(crate) mod operations;
 pub(crate) mod purge;
 pub(crate) mod restore;
-mod scope;
+pub(crate) mod scope;
 pub(crate) mod show;
 pub(crate) mod usage;
 

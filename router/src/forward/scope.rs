@@ -115,6 +115,10 @@ impl Permissions {
         (!key.scope.is_empty()).then_some(Self { rules: key.scope, write_rules, read, write })
     }
 
+    pub fn rules(&self) -> &[ScopeRule] {
+        &self.rules
+    }
+
     /// The scrolls on which an operation is allowed.
     pub fn scope(&self, kind: op::Kind) -> &Scope {
         if kind == op::Kind::Read { &self.read } else { &self.write }

@@ -23,6 +23,7 @@ use serde_json::Value;
 
 use crate::api::Call;
 use crate::api::scrolls::ScrollAddress;
+use crate::api::tenants::scope;
 use crate::auth::Caller;
 use crate::budget::PAGE_MEMORY_BYTES;
 use crate::error::ApiError;
@@ -327,11 +328,20 @@ pub async fn call<S: Shards>(
         if let ToolError::Api(error) = &error {
             call.app.metrics.error(error.kind());
         }
-        CallToolResult::error(vec![ContentBlock::text(truncate(
-            &error.to_string(),
-            MESSAGE_BYTES_MAX,
-        ))])
+        let mut message = truncate(&error.to_string(), MESSAGE_BYTES_MAX).into_owned();
+        if matches!(error, ToolError::Api(ApiError::Forward(ForwardError::OutOfScope))) {
+            message.extend(scope_hint(call, caller));
+        }
+        CallToolResult::error(vec![ContentBlock::text(message)])
     }))
+}
+
+/// Tells an agent where it may work, which it cannot find out otherwise.
+fn scope_hint<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Option<String> {
+    let permissions = call.app.forward.permissions(caller.shard).ok()??;
+    let rules: Vec<_> = permissions.rules().iter().map(scope::show).collect();
+    let rules = serde_json::to_string(&rules).ok()?;
+    Some(format!(". The scope is {rules}, where p is a phext, in a pattern, and ro read-only"))
 }
 
 async fn run<S: Shards>(

@@ -80,7 +80,7 @@ fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, 
 }
 
 /// A rule as it was given.
-pub(super) fn show(stored: &schema::ScopeRule) -> ScopeRule {
+pub(crate) fn show(stored: &schema::ScopeRule) -> ScopeRule {
     let given = |text: &String| (!text.is_empty()).then(|| text.clone());
     let role = match stored.access() {
         Access::Unspecified => None,

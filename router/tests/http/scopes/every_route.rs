@@ -180,7 +180,7 @@ const TOOL_CALLS: &[(&str, &str, &str)] = &[
     ("phext_toc", r#"{"phext":"vault"}"#, ""),
     ("phext_toc", r#"{"phext":"farm","limit":1}"#, "more hay"),
     ("read_scroll", r#"{"coordinate":"shared/rules"}"#, "horses"),
-    ("read_scroll", r#"{"coordinate":"agents/bob/plan"}"#, "scope"),
+    ("read_scroll", r#"{"coordinate":"agents/bob/plan"}"#, "agents/anna/"),
     ("read_scroll", r#"{"coordinate":"agents/bob/gone","revision":7}"#, "scope"),
     ("search_scrolls", r#"{"query":"hay","limit":2}"#, "hay"),
     ("search_scrolls", r#"{"query":"which plan has oats?"}"#, "oats"),
