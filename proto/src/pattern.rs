@@ -123,19 +123,32 @@ impl Pattern {
     /// named coordinate `example.com.au/inbox/todo` for `example.com`.
     #[must_use]
     pub fn matches_by_accident(&self, coordinate: &Coordinate) -> bool {
-        let Some(Form::Arms(arms)) = &self.form else { return false };
-        let is_whole =
-            |arm: &Vec<Part>, length| arm.len() == length || arm.last() == Some(&Part::Any);
-        let is_meant = match (coordinate.path(), coordinate) {
-            (Some(path), _) => {
-                self.words.as_deref().is_some_and(|words| words::begin(words, &path))
+        self.matches(coordinate) && !self.matches_strictly(coordinate)
+    }
+
+    /// As [`Pattern::matches`], without the matches that come from reading a path as arms, or arms
+    /// as a path. `example.com/` does not match `example.com.au/a/b`, and `1` matches no path.
+    #[must_use]
+    pub fn matches_strictly(&self, coordinate: &Coordinate) -> bool {
+        if let Some(path) = coordinate.path() {
+            return *self == Self::ALL
+                || self.words.as_deref().is_some_and(|words| words::begin(words, &path));
+        }
+        let Some(Form::Arms(arms)) = &self.form else { return *self == Self::ALL };
+        let has_name =
+            arms.iter().flatten().any(|part| matches!(part, Part::One(Component::Name(_))));
+        let is_folder = self.text.ends_with('/');
+        let is_whole = |(index, parts): (usize, &Vec<Part>)| match coordinate {
+            _ if parts.last() == Some(&Part::Any) => true,
+            Coordinate::Named(named) => {
+                let omitted = named.arms()[index].get(parts.len()..).unwrap_or_default();
+                // All arms but the first are padded.
+                omitted.iter().all(|component| index > 0 && *component == Component::Number(1))
             }
-            (None, Coordinate::Named(named)) => {
-                arms.iter().zip(named.arms()).all(|(arm, actual)| is_whole(arm, actual.len()))
-            }
-            _ => !self.text.ends_with('/') || arms.last().is_some_and(|arm| is_whole(arm, 3)),
+            _ => parts.len() == 3,
         };
-        !is_meant && self.matches(coordinate)
+        arms_match(arms, coordinate)
+            && (!(has_name || is_folder) || arms.iter().enumerate().all(is_whole))
     }
 
     /// Whether a coordinate may match both patterns. If not, none does.

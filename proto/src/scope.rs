@@ -1,7 +1,8 @@
 //! Scopes: the scrolls of a tenant that a key may read and write.
 //!
-//! A rule selects what a list with its phext and pattern shows. Unlike a list, it never selects a
-//! scroll because versions before `Feature::ExactPaths` stored a matching path there.
+//! A rule selects what a list with its phext and pattern shows, but only in the reading that the
+//! pattern suggests ([`Pattern::matches_strictly`]). And it never selects a scroll because versions
+//! before `Feature::ExactPaths` stored a matching path there.
 
 use std::sync::Arc;
 
@@ -87,7 +88,7 @@ impl Scope {
             return true;
         }
         let Ok(coordinate) = Coordinate::from_key(coordinate) else { return false };
-        self.patterns(phext).any(|pattern| pattern.matches(&coordinate))
+        self.patterns(phext).any(|pattern| pattern.matches_strictly(&coordinate))
     }
 
     /// Whether all scrolls of a phext are in the scope.
@@ -177,6 +178,31 @@ mod tests {
         }
         assert!(scope.contains_phext("own") && !scope.contains_phext("index"));
         assert!(!scope.contains("index", b"\xff"));
+    }
+
+    #[test]
+    fn a_rule_does_not_select_neighbours_by_another_reading() {
+        for (rule, coordinate, expected) in [
+            ("example.com/", "example.com/inbox/todo", true),
+            ("example.com/", "example.com.au/inbox/todo", false),
+            ("example.com", "example.com.au/inbox/todo", false),
+            ("example.com.au/", "example.com.au/inbox/todo", true),
+            ("example.com.au/", "example.com.au/inbox/todo.md/1", true),
+            ("example.com.au/inbox/", "example.com.au/inbox/todo", true),
+            ("example.com.au/inbox/", "example.com.au/inbox.old/todo", false),
+            ("agent.1/", "agent.1.1/x/y", false),
+            ("agent.*", "agent.1.1/x/y", true),
+            ("42/", "42/notes", true),
+            ("42/", "42.1.1/1.1.1/1.1.1", false),
+            ("42", "42.1.1/1.1.1/1.1.1", true),
+            ("4.2.1/", "4.2.1/1.1.1/1.1.1", true),
+            ("1", "1.2.1/1.1.1/1.1.1", true),
+            ("1", "notes/todo", false),
+            ("1.1", "README.md", false),
+        ] {
+            let found = scope(&[("", rule)]).contains("index", &key(coordinate));
+            assert_eq!(found, expected, "{rule} {coordinate}");
+        }
     }
 
     #[test]
