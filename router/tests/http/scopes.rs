@@ -2,12 +2,15 @@
 
 mod every_route;
 
+use std::time::Duration;
+
 use http::Method;
 use ranch_proto::Shards;
 use ranch_proto::schema::record::Entity;
 use ranch_proto::schema::{KeyRecord, Record, Role};
 use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::support::client::Reply;
 use crate::support::{ADMIN, Client, MemoryShards, Router, WILL};
@@ -204,7 +207,8 @@ async fn watchers_with_and_without_a_scope_each_get_their_changes() {
         }
         for (stream, text) in streams.iter_mut().zip(&mut texts) {
             while !text.contains(awaited) {
-                let frame = http_body_util::BodyExt::frame(stream).await.unwrap().unwrap();
+                let next = timeout(Duration::from_secs(10), http_body_util::BodyExt::frame(stream));
+                let frame = next.await.expect("a watcher misses a change").unwrap().unwrap();
                 text.push_str(std::str::from_utf8(frame.data_ref().unwrap()).unwrap());
             }
         }
