@@ -102,7 +102,7 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
     }
     // A local ranch.toml overrides the settings of the ranch, but not the flags of this command.
     local.config.tls.dir = tls_dir;
-    node::serve(local, Some(name), args.key, false).await
+    node::serve(local, Some(name), None, args.key, false).await
 }
 
 /// Makes the path absolute, because later starts may be in another directory.

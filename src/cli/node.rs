@@ -29,6 +29,9 @@ pub struct NodeArgs {
     /// Name or id of the [[node]] to run [default: the host name].
     #[arg(long)]
     name: Option<String>,
+    /// Failure zone of this node [default: as configured].
+    #[arg(long)]
+    zone: Option<String>,
     /// Stop when standard input ends, which happens when `ranch up` exits.
     #[arg(long, hide = true)]
     follow_parent: bool,
@@ -50,17 +53,20 @@ pub async fn run(args: NodeArgs) -> Result<(), CliError> {
     if let Some(action) = args.action {
         return lifecycle::run(action).await;
     }
-    serve(LocalConfig::load(&args.local)?, args.name, args.admin, args.follow_parent).await
+    let local = LocalConfig::load(&args.local)?;
+    serve(local, args.name, args.zone, args.admin, args.follow_parent).await
 }
 
 /// Runs the node `name` until it is asked to stop or fails.
 pub async fn serve(
     mut local: LocalConfig,
     name: Option<String>,
+    zone: Option<String>,
     admin: AdminKeyArg,
     follow_parent: bool,
 ) -> Result<(), CliError> {
-    let node = select(&mut local, name)?;
+    let mut node = select(&mut local, name)?;
+    node.zone = zone.filter(|zone| !zone.is_empty()).unwrap_or(node.zone);
     let _log = logging::start(&local.config.log);
     local.config.warn_of_ineffective();
     let stop = StopSignals::new().map_err(|source| ServerError::Signals { source })?;

@@ -279,7 +279,7 @@ mod tests {
 
         let meta =
             |action| Body::Meta(MetaCommand { action: Some(action), ..MetaCommand::default() });
-        let of_routers = [
+        let of_routers = vec![
             // Requests of clients, and their calls.
             Body::Ping(true),
             Body::Command(Command::default()),
