@@ -7,7 +7,7 @@ const SVG = 'http://www.w3.org/2000/svg';
 function fill(element, props, children) {
 	for (const [name, value] of Object.entries(props)) {
 		if (typeof value === 'function') {
-			element.addEventListener(name, value);
+			element.addEventListener(name, /** @type {EventListener} */ (value));
 		} else if (name.startsWith('--')) {
 			// The content security policy forbids the attribute `style`.
 			/** @type {HTMLElement} */ (element).style.setProperty(name, String(value));

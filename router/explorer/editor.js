@@ -150,7 +150,7 @@ export class Editor {
 			const answer = await this.#insist(() =>
 				this.#client.request(`write/${encode(draft.address)}`, {
 					method: 'PUT',
-					params: {p: draft.p, tenant: draft.tenant, ttl_s: draft.ttl},
+					params: {p: draft.p, tenant: draft.tenant, keep_ttl: draft.ttl && true},
 					headers,
 					body: text
 				})

@@ -325,7 +325,7 @@ export class Reader {
 			const at = scroll.text.indexOf('[', index) + 1;
 			const body = scroll.text.slice(0, at) + mark + scroll.text.slice(at + 1);
 			const options = {
-				params: {p, ttl_s: scroll.ttl},
+				params: {p, keep_ttl: scroll.ttl && true},
 				headers: {'If-Match': `"${scroll.revision}"`},
 				body
 			};

@@ -175,7 +175,7 @@ interface Draft {
   revision: number;
   /** The text of that revision. */
   base: string;
-  /** The seconds that the scroll had left. A write without them would clear its expiry. */
+  /** Set if the scroll expires. A plain write would clear its expiry. */
   ttl: string | null;
 }
 
