@@ -66,7 +66,8 @@ class Types:
     def _define(self, schema: Schema, name: str, about: str) -> None:
         python, typescript = "", ""
         for field, inner in schema["properties"].items():
-            inner_about = f"One of the `{field}` of {about[0].lower()}{about[1:]}"
+            article = "One of the" if inner["type"] == "array" else "The"
+            inner_about = f"{article} `{field}` of {about[0].lower()}{about[1:]}"
             types = self.name(inner, name + field.removesuffix("s").capitalize(), inner_about)
             is_required = field in schema.get("required", ())
             python += f"    {field}: {types[0] if is_required else f'NotRequired[{types[0]}]'}\n"
@@ -83,7 +84,8 @@ def main() -> None:
         paths = json.load(response)["paths"]
     types = Types()
     for endpoint in ENDPOINTS:
-        (operation,) = paths[f"/api/v2/{endpoint}"].values()
+        methods = paths[f"/api/v2/{endpoint}"]
+        operation = methods.get("get") or methods["post"]
         schema = operation["responses"]["200"]["content"]["application/json"]["schema"]
         name = endpoint.partition("/")[0]
         types.name(schema, name.capitalize(), f"The answer of `{name}`.")

@@ -6,6 +6,7 @@ export interface BatchResult {
   revision: number;
   status: number;
   text?: string;
+  ttl_s?: number;
 }
 
 /** The answer of `batch`. */
@@ -13,11 +14,24 @@ export interface Batch {
   results: BatchResult[];
 }
 
+/** The `origin` of one of the `results` of the answer of `history`. */
+export interface HistoryResultOrigin {
+  c: string;
+  p: string;
+  revision: number;
+}
+
 /** One of the `results` of the answer of `history`. */
 export interface HistoryResult {
   bytes: number;
+  c?: string;
+  cause?: 'expiry' | 'move' | 'copy' | 'restore';
+  key_id?: string;
+  key_label?: string;
   modified: string;
   op: 'write' | 'append' | 'delete';
+  origin?: HistoryResultOrigin;
+  p?: string;
   revision: number;
 }
 
@@ -37,6 +51,7 @@ export interface ListResult {
   revision?: number;
   scrolls?: number;
   size?: number;
+  ttl_s?: number;
 }
 
 /** The answer of `list`. */
@@ -82,8 +97,10 @@ export interface Search {
 /** One of the `changes` of the answer of `watch`. */
 export interface WatchChange {
   bytes: number;
+  cause?: 'expiry' | 'move' | 'copy' | 'restore';
   coordinate: string;
   cursor?: string;
+  key_id?: string;
   modified: string;
   op: 'write' | 'delete';
   p: string;

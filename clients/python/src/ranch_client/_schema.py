@@ -12,6 +12,7 @@ class BatchResult(TypedDict):
     revision: int
     status: int
     text: NotRequired[str]
+    ttl_s: NotRequired[int]
 
 
 class Batch(TypedDict):
@@ -20,12 +21,26 @@ class Batch(TypedDict):
     results: list[BatchResult]
 
 
+class HistoryResultOrigin(TypedDict):
+    """The `origin` of one of the `results` of the answer of `history`."""
+
+    c: str
+    p: str
+    revision: int
+
+
 class HistoryResult(TypedDict):
     """One of the `results` of the answer of `history`."""
 
     bytes: int
+    c: NotRequired[str]
+    cause: NotRequired[Literal["expiry", "move", "copy", "restore"]]
+    key_id: NotRequired[str]
+    key_label: NotRequired[str]
     modified: str
     op: Literal["write", "append", "delete"]
+    origin: NotRequired[HistoryResultOrigin]
+    p: NotRequired[str]
     revision: int
 
 
@@ -47,6 +62,7 @@ class ListResult(TypedDict):
     revision: NotRequired[int]
     scrolls: NotRequired[int]
     size: NotRequired[int]
+    ttl_s: NotRequired[int]
 
 
 class List(TypedDict):
@@ -98,8 +114,10 @@ class WatchChange(TypedDict):
     """One of the `changes` of the answer of `watch`."""
 
     bytes: int
+    cause: NotRequired[Literal["expiry", "move", "copy", "restore"]]
     coordinate: str
     cursor: NotRequired[str]
+    key_id: NotRequired[str]
     modified: str
     op: Literal["write", "delete"]
     p: str
