@@ -1,138 +1,191 @@
-#!/usr/bin/env bash
-# Measures the speed of backups relative to that of their disk, the effect of a rate-limited backup on
-# client latency, and the time to verify a backup and to restore it into an empty ranch. Prints
-# Markdown. Exits with 1 if a request failed, or if the restored data differs.
-#
-#   scripts/measure/backup [--mib 1024] [--rate 500] [--throttle 32] [--rounds 3]
-#
-# --mib: data to store; --rate: requests per second during backups; --throttle: rate limit of those
-# backups in MiB/s (the default of `ranch backup`); --rounds: number of alternations between load alone
-# and load with a backup. The three nodes, the backup and the file that dd measures with are on the same
-# disk. The page cache is dropped before reads. `lib` describes the load and the environment variables.
-set -euo pipefail
-# shellcheck source=scripts/measure/lib
-source "$(dirname "${BASH_SOURCE[0]}")/lib"
+#!/usr/bin/env python3
+"""Measure backups of a ranch with three nodes, into a directory on the same disk.
 
-mib=1024 rate=500 throttle=32 rounds=3
-slice=5 # seconds
-options mib rate throttle rounds -- "$@"
+incremental: the time of a run after 10 of many tenants have changed, with the options of the timer.
+throughput:  the speed of a first backup, of its verification, and of a restore into an empty ranch.
+latency:     the latency of clients at a fixed rate, alone and during backups.
+"""
 
-# Drops the files in this directory from the page cache.
-forget() {
-    sync -f .
-    find . -type f -size +64k -exec dd if={} iflag=nocache count=0 status=none \;
-}
+import argparse
+import json
+import os
+import shutil
+import statistics
+import subprocess
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
 
-# Runs a command; sets `took`.
-timed() {
-    local began=$EPOCHREALTIME
-    "$@"
-    took=$(since "$began")
-}
+from cluster import BINARY, Client, Ranch, request, row, start_ranch
 
-copy() { dd if="$1" of="$2" bs=1M status=none "${@:3}"; }
+MIB = 1 << 20
+SCROLL_BYTES = 8192
+CONNECTIONS = 100
+CHANGED_TENANTS = 10
+KEEP = "--keep 60 --keep-hourly 24 --keep-daily 30 --keep-monthly 12"
 
-# Measures the disk. Sets `disk_write` (through the page cache, as a backup writes), `disk_direct`
-# (without it) and `disk_read`.
-measure_disk() {
-    say "measuring the disk"
-    copy /dev/urandom dd.from count="$mib" iflag=fullblock
-    sync -f .
-    timed copy dd.from dd.to conv=fdatasync
-    disk_write=$(ratio "$mib" "$took")
-    timed copy dd.from dd.to conv=fdatasync oflag=direct
-    disk_direct=$(ratio "$mib" "$took")
-    timed copy dd.to /dev/null iflag=direct
-    disk_read=$(ratio "$mib" "$took")
-    rm -f dd.from dd.to
-}
 
-back_up() { "$RANCH" backup "$1" --rate-mb-s "$2" --json >"$1.json" 2>>backup.log; }
+def start(ranch: Ranch, words: str, *paths: Path, binary: str = BINARY) -> subprocess.Popen[bytes]:
+    """Start a command that prints JSON."""
+    environment = {"RANCH_URL": f"http://127.0.0.1:{ranch.port}"}
+    environment["RANCH_ADMIN_KEY"] = ranch.admin_key
+    command = [binary, *words.split(), *map(str, paths), "--json"]
+    return subprocess.Popen(command, stdout=subprocess.PIPE, env=environment)
 
-# Collects the slices of load during a backup, except the one in which it ends. Starts at the beginning
-# of a slice.
-beside_a_backup() {
-    rm -rf throttled
-    sync -f .
-    load_cut between
-    back_up throttled "$throttle" || die "a backup failed: $(tail -1 backup.log)"
-    load_take beside
-    load_cut between
-}
 
-# Prints a row. Arguments: label, seconds, MiB.
-sped() {
-    local speed
-    speed=$(ratio "$3" "$2")
-    echo "| $1 | $2 | $speed | $(ratio "$speed" "$disk_direct") | $(ratio "$speed" "$disk_write") | $(ratio "$speed" "$disk_read") |"
-}
+def result(process: subprocess.Popen[bytes]) -> Any:
+    """Wait for a command, and return its output."""
+    output, _ = process.communicate()
+    if process.returncode:
+        raise subprocess.CalledProcessError(process.returncode, process.args)
+    return json.loads(output)
 
-begin
-found 1 2 3
-fill "$mib"
-rest
-measure_disk
 
-say "backup without a rate limit"
-forget
-timed back_up full 0
-backed_up=$took stored=$(jq '.new_bytes / 1048576 | round' full.json)
-forget
-say "next backup, without new data"
-timed back_up full 0
-again=$took
+def timed(ranch: Ranch, words: str, *paths: Path, binary: str = BINARY) -> tuple[float, Any]:
+    """Run a command, and return its seconds and its output."""
+    began = time.monotonic()
+    output = result(start(ranch, words, *paths, binary=binary))
+    return time.monotonic() - began, output
 
-load_begin "$rate" "$slice"
-: >beside
-for ((round = 1; round <= rounds; round++)); do
-    say "round $round of $rounds: load with a backup at $throttle MiB/s, and without"
-    before=$(wc -l <beside)
-    beside_a_backup
-    ((longer = $(wc -l <beside) - before)) || die "a backup at $throttle MiB/s is over within $slice s: raise --mib or lower --throttle"
-    for ((i = 0; i < longer; i++)); do load_cut alone; done
-done
-load_end
 
-say "verifying"
-forget
-timed "$RANCH" verify full >verify.out
-verified=$took
+def exchange(clients: list[Client], requests: list[bytes]) -> list[bytes]:
+    """Send each request on a connection of its own, and return the responses."""
+    for client, encoded in zip(clients, requests, strict=False):
+        client.socket.sendall(encoded)
+    return [client.receive() for client in clients[: len(requests)]]
 
-say "restoring into an empty ranch"
-stop_all
-rm -rf data"$port" throttled
-use_ports $((port + 10))
-found 1 2 3
-forget
-timed "$RANCH" restore full --json >restore.json 2>restore.log
-restored=$took
-all_alike && alike=yes || alike=no
-scrolls=$(jq .scrolls full.json) there=$(jq .scrolls restore.json)
-# Back up the restored ranch: identical data has identical chunks.
-back_up full 0
-new=$(jq .new_bytes full.json)
 
-cat <<END
+def add_tenants(ranch: Ranch, count: int) -> list[str]:
+    """Add tenants with three notes each, and return their keys."""
+    clients = [Client(ranch.port) for _ in range(CONNECTIONS)]
+    keys: list[str] = []
+    for first in range(0, count, CONNECTIONS):
+        numbers = range(first, min(first + CONNECTIONS, count))
+        adds = [
+            request(ranch.admin_key, "admin/tenants/add", {"tenant_id": f"t{n}"}) for n in numbers
+        ]
+        added = [json.loads(response)["api_key"] for response in exchange(clients, adds)]
+        batches = []
+        for key in added:
+            ops = [{"op": "write", "c": f"notes/{n}", "text": os.urandom(150).hex()} for n in "abc"]
+            batches.append(request(key, "batch", {"ops": ops}))
+        exchange(clients, batches)
+        keys += added
+    return keys
 
-The disk, $mib MiB at a time: $disk_direct MiB/s written around the cache, $disk_write through it with one sync in the end, \
-$disk_read read around it.
 
-| $stored MiB | seconds | MiB/s | to the disk's writing, around the cache | through it | to its reading |
-|---|---|---|---|---|---|
-$(sped 'a first backup, no limit' "$backed_up" "$stored")
-$(sped 'the next one, nothing new' "$again" "$stored")
-$(sped '`ranch verify`' "$verified" "$stored")
-$(sped '`ranch restore` into an empty ranch' "$restored" "$stored")
+def incremental(args: argparse.Namespace, folder: Path) -> None:
+    """Compare runs after a few changes with the first run, and with those of another binary."""
+    with start_ranch() as ranch:
+        keys = add_tenants(ranch, args.tenants)
+        changed = keys[:: len(keys) // CHANGED_TENANTS][:CHANGED_TENANTS]
 
-Beside a backup at $throttle MiB/s, $rate requests a second:
+        def series(label: str, words: str, target: Path, runs: int, binary: str = BINARY) -> None:
+            times = []
+            for run in range(runs):
+                client = Client(ranch.port)
+                for key in changed:
+                    exchange([client], [request(key, "write/notes/a", f"{label} {run}")])
+                seconds, taken = timed(ranch, words, target, binary=binary)
+                if taken["new_chunks"] < CHANGED_TENANTS or taken["tenants"] < args.tenants:
+                    raise RuntimeError(taken)
+                times.append(seconds)
+            row(label, runs, statistics.median(times), max(times))
 
-$load_heading
-$(load_row 'load alone' alone)
-$(load_row 'beside a backup' beside)
+        row(f"{args.tenants} tenants", "runs", "median s", "maximum s")
+        series("first backup", "backup", folder / "plain", 1)
+        series("10 changed, keeping all", "backup", folder / "plain", 60)
+        series("10 changed, removing one of 61", f"backup {KEEP}", folder / "plain", args.runs)
+        subprocess.run([BINARY, "backup", "--new-key", folder / "key"], check=True)
+        encrypted = f"backup {KEEP} --encryption-key-file {folder / 'key'}"
+        series("first encrypted backup", encrypted, folder / "encrypted", 1)
+        series("10 changed, encrypted", encrypted, folder / "encrypted", args.runs)
+        if args.baseline:
+            series("baseline, first backup", "backup", folder / "old", 1, args.baseline)
+            series("baseline, 10 changed", "backup", folder / "old", 3, args.baseline)
 
-p99 to that of load alone: $(p99_ratio beside alone).
-Scrolls backed up and restored: $scrolls and $there; new bytes in a backup of what was restored: $new; \
-all replicas identical: $alike
-END
-[[ $alike == yes ]] || { cat verify.out >&2; exit 1; }
-((scrolls == there)) && none_failed alone beside between
+
+def fill(ranch: Ranch, mib: int) -> None:
+    """Store scrolls of random letters and digits in twelve tenants."""
+    scrolls = f"--size {SCROLL_BYTES} --keys {mib * MIB // SCROLL_BYTES} --tenants 12"
+    result(start(ranch, f"bench --mode read {scrolls} --keep-tenants --clients 48 --seconds 1"))
+
+
+def drop_cached(folder: Path) -> None:
+    """Make the next reads of these files read the disk."""
+    os.sync()
+    for path in filter(Path.is_file, folder.rglob("*")):
+        with path.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def disk_seconds(path: Path, mib: int) -> float:
+    """Measure the time to write and sync a file."""
+    block, began = os.urandom(MIB), time.monotonic()
+    with path.open("wb") as file:
+        file.writelines([block] * mib)
+        os.fsync(file.fileno())
+    seconds = time.monotonic() - began
+    path.unlink()
+    return seconds
+
+
+def throughput(args: argparse.Namespace, folder: Path) -> None:
+    """Back up, verify and restore without a rate limit."""
+    backups = folder / "backups"
+    with start_ranch() as ranch:
+        fill(ranch, args.mib)
+        os.sync()
+        row(f"{args.mib} MiB", "MiB/s")
+        row("write a file", args.mib / disk_seconds(folder / "file", args.mib))
+        seconds, taken = timed(ranch, "backup --rate-mb-s 0", backups)
+        stored = taken["new_bytes"] / MIB
+        row("first backup", stored / seconds)
+        drop_cached(backups)
+        row("verify", stored / timed(ranch, "verify", backups)[0])
+    with start_ranch() as ranch:
+        drop_cached(backups)
+        seconds, restored = timed(ranch, "restore", backups)
+        row("restore", stored / seconds)
+        if restored["scrolls"] != taken["scrolls"]:
+            raise RuntimeError(restored)
+
+
+def latency(args: argparse.Namespace, folder: Path) -> None:
+    """Alternate between load during a backup, and the same load alone."""
+    seconds = max(args.mib // args.throttle - 1, 1)
+    load = f"bench --mode mixed --rate {args.rate} --seconds {seconds} --warmup-seconds 0"
+    load += " --clients 48 --tenants 12 --keys 1200 --size 1024"
+    with start_ranch() as ranch:
+        fill(ranch, args.mib)
+        time.sleep(args.rest)
+        row(f"{args.rate} requests per second", "read p99 ms", "write p99 ms")
+        for _ in range(args.rounds):
+            backup = start(ranch, f"backup --rate-mb-s {args.throttle}", folder / "backups")
+            during = result(start(ranch, load))
+            result(backup)
+            shutil.rmtree(folder / "backups")
+            for label, report in [("backup", during), ("alone", result(start(ranch, load)))]:
+                row(label, *(report["operations"][kind]["p99_ms"] for kind in ("read", "write")))
+                if report["failures"]:
+                    raise RuntimeError(report["failures"])
+
+
+if __name__ == "__main__":
+    measurements = {"incremental": incremental, "throughput": throughput, "latency": latency}
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("measurement", choices=measurements)
+    parser.add_argument("--tenants", type=int, default=10_000, help="incremental: at least 10")
+    parser.add_argument("--runs", type=int, default=10, help="incremental: runs for each median")
+    parser.add_argument("--baseline", help="incremental: a binary to compare with")
+    parser.add_argument("--mib", type=int, default=1024, help="throughput, latency: stored data")
+    parser.add_argument("--rate", type=int, default=500, help="latency: requests per second")
+    parser.add_argument("--throttle", type=int, default=32, help="latency: MiB/s of backups")
+    parser.add_argument("--rounds", type=int, default=3, help="latency: number of alternations")
+    parser.add_argument("--rest", type=int, default=60, help="latency: seconds for compactions")
+    arguments = parser.parse_args()
+    with TemporaryDirectory() as temporary:
+        measurements[arguments.measurement](arguments, Path(temporary))
