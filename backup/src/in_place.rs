@@ -189,7 +189,7 @@ impl Writer<'_> {
                 let scrolls = read_scrolls(repository, &stored.chunks[writes[0].chunk]).await?;
                 for write in writes {
                     let clock_ms = stored.expiry_clock_ms.unwrap_or(0);
-                    self.push(op_of(&scrolls[write.position], write.kind, clock_ms)?).await?;
+                    self.push(op_of(&scrolls[write.position], clock_ms)?).await?;
                     bar.inc(write.bytes);
                 }
             }
@@ -222,13 +222,10 @@ impl Writer<'_> {
 }
 
 /// A scroll gets the time to live that it had at the tenant's time `clock_ms` in the backup.
-fn op_of(scroll: &BackupScroll, kind: WriteKind, clock_ms: u64) -> Result<BatchOp, BackupError> {
+fn op_of(scroll: &BackupScroll, clock_ms: u64) -> Result<BatchOp, BackupError> {
     let Address { phext: p, coordinate: c } = Address::of(scroll)?;
     let ttl_s = (scroll.expires_ms > 0)
         .then(|| scroll.expires_ms.saturating_sub(clock_ms).div_ceil(1_000).max(1));
-    if kind == WriteKind::Touch {
-        return Ok(BatchOp { op: "touch", p, c, text: None, ttl_s: ttl_s.or(Some(0)) });
-    }
     let text = Some(String::from_utf8_lossy(&scroll.text).into_owned());
     Ok(BatchOp { op: "write", p, c, text, ttl_s })
 }

@@ -42,8 +42,6 @@ pub enum WriteKind {
     Grow,
     /// The text in the backup is not longer than the current one.
     Shrink,
-    /// Only the expiry differs.
-    Touch,
 }
 
 impl WriteKind {
@@ -124,8 +122,13 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
 }
 
 fn difference(stored: &BackupScroll, current: &BackupScroll) -> Option<WriteKind> {
-    if stored.text == current.text {
-        return (stored.expires_ms != current.expires_ms).then_some(WriteKind::Touch);
+    // A later deadline stays. It comes from a renewal, or from an earlier restore.
+    let is_expiry_kept = match (stored.expires_ms, current.expires_ms) {
+        (0, current_ms) => current_ms == 0,
+        (stored_ms, current_ms) => current_ms >= stored_ms,
+    };
+    if stored.text == current.text && is_expiry_kept {
+        return None;
     }
     Some(if stored.text.len() > current.text.len() { WriteKind::Grow } else { WriteKind::Shrink })
 }
@@ -141,6 +144,17 @@ mod tests {
             coordinate,
             text: text.into(),
             ..BackupScroll::default()
+        }
+    }
+
+    #[test]
+    fn an_expiry_differs_unless_it_is_equal_or_was_extended() {
+        let expiring = |expires_ms| BackupScroll { expires_ms, ..scroll("a", "n/1", "x") };
+        for (stored, current, differs) in
+            [(0, 0, false), (5, 5, false), (5, 6, false), (5, 4, true), (5, 0, true), (0, 5, true)]
+        {
+            let found = difference(&expiring(stored), &expiring(current));
+            assert_eq!(found.is_some(), differs, "{stored}, {current}");
         }
     }
 
@@ -175,7 +189,7 @@ mod tests {
             (0, 0, WriteKind::Create),
             (1, 0, WriteKind::Grow),
             (1, 1, WriteKind::Shrink),
-            (1, 2, WriteKind::Touch),
+            (1, 2, WriteKind::Shrink),
             (2, 0, WriteKind::Create),
         ];
         assert_eq!(writes.collect::<Vec<_>>(), expected);
