@@ -161,6 +161,8 @@ pub enum BackupError {
     },
     #[error("this ranch has no tenant {tenant}: restore it without --in-place")]
     NotInRanch { tenant: String },
+    #[error("tenant {tenant} is disabled: enable it first with `ranch tenant restore {tenant}`")]
+    TenantDisabled { tenant: String },
     #[error("tenant {tenant} has just been moved or deleted: run this command again")]
     TenantMoved { tenant: String },
     #[error("--in-place needs nodes and routers of this version: upgrade them, see `ranch status`")]

@@ -88,6 +88,9 @@ async fn restore(
         });
     }
     if !options.dry_run {
+        if !record.enabled {
+            return Err(BackupError::TenantDisabled { tenant: name.clone() });
+        }
         let limiter = RateLimiter::new(options.rate_mb_s);
         let mut writer = Writer { api, tenant: name, limiter, ops: Vec::new(), bytes: 0 };
         writer.apply(repository, stored, &plan).await.map_err(|error| BackupError::InPlace {

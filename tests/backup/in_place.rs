@@ -66,6 +66,9 @@ async fn only_differences_are_written_and_can_be_undone() {
     out(&ranch, &["tenant", "quota", "will", "1"]).await;
     assert!(refusal(&run(&ranch, &restore).await).contains("nothing was changed"));
     out(&ranch, &["tenant", "quota", "will", "100"]).await;
+    out(&ranch, &["tenant", "disable", "will"]).await;
+    assert!(refusal(&run(&ranch, &restore).await).contains("is disabled: enable it"));
+    out(&ranch, &["tenant", "restore", "will"]).await;
     assert_eq!(texts(&ranch, &key).await, damaged);
 
     let summary = out(&ranch, &restore).await;
