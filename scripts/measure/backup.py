@@ -28,10 +28,8 @@ KEEP = "--keep 60 --keep-hourly 24 --keep-daily 30 --keep-monthly 12"
 
 def start(ranch: Ranch, words: str, *paths: Path, binary: str = BINARY) -> subprocess.Popen[bytes]:
     """Start a command that prints JSON."""
-    environment = {"RANCH_URL": f"http://127.0.0.1:{ranch.port}"}
-    environment["RANCH_ADMIN_KEY"] = ranch.admin_key
     command = [binary, *words.split(), *map(str, paths), "--json"]
-    return subprocess.Popen(command, stdout=subprocess.PIPE, env=environment)
+    return subprocess.Popen(command, stdout=subprocess.PIPE, env=ranch.environment())
 
 
 def result(process: subprocess.Popen[bytes]) -> Any:

@@ -85,6 +85,10 @@ class Ranch:
     admin_key: str
     pid: int
 
+    def environment(self) -> dict[str, str]:
+        """Make the environment in which commands of the binary reach this ranch."""
+        return {"RANCH_URL": f"http://127.0.0.1:{self.port}", "RANCH_ADMIN_KEY": self.admin_key}
+
     def add_tenant(self, name: str) -> str:
         """Add a tenant with a large quota, and return its key."""
         tenant = {"tenant_id": name, "quota_mb": 4096}
@@ -103,10 +107,10 @@ class Ranch:
 
 
 @contextmanager
-def start_ranch(nodes: int = 3, binary: str = BINARY, sections: str = "") -> Iterator[Ranch]:
-    """Run a new ranch without the log of requests, and with further sections in its ranch.toml."""
+def start_ranch(nodes: int = 3, binary: str = BINARY, sections: str = "", log_level: str = "warn") -> Iterator[Ranch]:
+    """Run a new ranch, with further sections in its ranch.toml."""
     port, *peers = free_ports(1 + nodes)
-    config = f"[cluster]\nreplicas = {nodes}\n[log]\nlevel = 'warn'\n"
+    config = f"[cluster]\nreplicas = {nodes}\n[log]\nlevel = '{log_level}'\n"
     config += f"[router]\nlisten = '127.0.0.1:{port}'\n{sections}"
     for number, peer in enumerate(peers, 1):
         config += f"[[node]]\nid = {number}\nname = 'node{number}'\n"

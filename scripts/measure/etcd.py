@@ -81,8 +81,8 @@ def _find_leader(ports: list[int]) -> int:
 
 
 @contextmanager
-def start_etcd() -> Iterator[int]:
-    """Run three members with the default settings, and return the port of the leader."""
+def start_members() -> Iterator[list[int]]:
+    """Run three members with the default settings, and return their ports, the leader's first."""
     ports = free_ports(6)
     urls = [f"http://127.0.0.1:{port}" for port in ports]
     members = ",".join(f"m{number}={url}" for number, url in enumerate(urls[3:]))
@@ -93,4 +93,5 @@ def start_etcd() -> Iterator[int]:
             command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
             member = subprocess.Popen(command, cwd=data, stderr=subprocess.DEVNULL)
             stack.callback(stack.enter_context(member).kill)
-        yield _find_leader(ports[:3])
+        leader = _find_leader(ports[:3])
+        yield sorted(ports[:3], key=lambda port: port != leader)

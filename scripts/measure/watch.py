@@ -79,7 +79,7 @@ def main() -> None:
             writer = connect(ranch.port)
             delay = delay_ms(writer, watchers, puts, pause, lambda text: b"Updated" in text)
             row("Ranch", count, f"{delay:.3f}")
-    with etcd.start_etcd() as port:
+    with etcd.start_members() as (port, *_):
         for count, writes, pause in ROUNDS:
             watchers = [etcd.connect_grpc(port) for _ in range(count)]
             for watcher in watchers:

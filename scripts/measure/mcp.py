@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares a write through MCP with a plain one, in turn on one connection to a running ranch.
 
-usage: RANCH_URL=http://127.0.0.1:1337 RANCH_KEY=KEY scripts/measure/mcp [WRITES]
+usage: RANCH_URL=http://127.0.0.1:1337 RANCH_KEY=KEY scripts/measure/mcp.py [WRITES]
 """
 
 import json
