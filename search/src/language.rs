@@ -4,8 +4,8 @@
 //! language is a parameter of a search. A search finds the forms of a word by their beginnings
 //! ([`Language::roots`]), and then compares their stems.
 
+mod endings;
 mod irregular;
-mod korean;
 mod stop_words;
 
 use std::borrow::Cow;
@@ -111,8 +111,9 @@ impl Language {
     /// What the forms of a word have in common. Korean is recognized by its script.
     pub(crate) fn stem(self, word: &str) -> Cow<'_, str> {
         match self.stemmer {
-            _ if word.starts_with(is_hangul) => korean::without_ending(word).into(),
+            _ if word.starts_with(is_hangul) => endings::korean_stem(word).into(),
             None => word.into(),
+            Some(Algorithm::Greek) => endings::greek_stem(word).into(),
             Some(Algorithm::English) => {
                 Stemmer::create(Algorithm::English).stem(irregular::base(word))
             }

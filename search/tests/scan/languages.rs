@@ -100,7 +100,7 @@ fn no_word_makes_a_stemmer_panic() {
         };
         (0..length).map(letter).collect::<String>()
     });
-    let text = words.collect::<Vec<_>>().join(" ");
+    let text = words.collect::<Vec<_>>().join(" ") + " αντίθετε ισαισα";
     for code in "ar da nl en fi fr de el hu it no pt ro ru es sv ta tr".split(' ') {
         let language = Language::parse(code).unwrap();
         assert!(Plan::new(&Request { language, ..request(&text) }).is_ok());
