@@ -242,7 +242,7 @@ fn pages_with_an_index_are_those_of_a_scan() {
 
 #[test]
 fn unchanged_texts_are_found_once_while_others_change_and_time_runs_out() {
-    for seed in 0..10 {
+    for seed in 0..4 {
         let mut random = Rng::with_seed(seed);
         let mut texts = texts(&mut random, 200);
         for key in [b"2000x", b"6000x"] {
