@@ -45,7 +45,9 @@ def for_all(ranch: Ranch, key: str, scrolls: int, fields: Callable[[], dict[str,
 def measure_neighbour(name: str, ranch: Ranch, key: str, is_over: Callable[[], bool]) -> None:
     """Write at a fixed rate, and let one scroll after the other expire after a second."""
     client, began = Client(ranch.port), time.monotonic()
-    latencies, delays, due = [], [], None
+    latencies: list[float] = []
+    delays: list[float] = []
+    due = None
     for number in itertools.count():
         planned = began + number / WRITES_PER_S
         time.sleep(max(0, planned - time.monotonic()))

@@ -99,7 +99,8 @@ def three_nodes(tmp_path: Path) -> Iterator[str]:
     for one in sockets:
         one.close()
     binary = Path(os.environ["RANCH_BINARY"]).resolve()
-    command = [binary, "up", "--config", tmp_path / "ranch.toml", "--data-dir", tmp_path]
+    command: list[str | Path] = [binary, "up"]
+    command += ["--config", tmp_path / "ranch.toml", "--data-dir", tmp_path]
     env = {name: text for name, text in os.environ.items() if not name.startswith("RANCH")}
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=env) as up:  # noqa: S603
         try:

@@ -126,7 +126,8 @@ class RanchSaver(BaseCheckpointSaver[str]):
         }
 
         def merge(text: str) -> str:
-            task = json.loads(text) if text else {"id": task_id, "path": task_path, "writes": {}}
+            blank = {"id": task_id, "path": task_path, "writes": {}}
+            task: dict[str, Any] = json.loads(text) if text else blank
             kept = {index: write for index, write in task["writes"].items() if int(index) >= 0}
             return json.dumps({**task, "writes": task["writes"] | new | kept})
 
