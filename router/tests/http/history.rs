@@ -21,7 +21,8 @@ async fn versions_are_listed_newest_first() {
     let client = router.client(WILL);
     let version = |revision: u64, op: &str, bytes: u64| {
         let modified = format!("2026-03-01T12:00:00.00{revision}Z");
-        json!({ "revision": revision, "op": op, "bytes": bytes, "modified": modified })
+        json!({ "revision": revision, "op": op, "bytes": bytes, "modified": modified,
+            "key_id": "k-01" })
     };
     let first = client.get("/api/v2/history/notes/todo?limit=2").await.json();
     let newest = [version(4, "delete", 0), version(2, "append", 12)];
