@@ -157,6 +157,8 @@ impl ApplyBatch {
 
     /// Has the node erase from its files whatever the rows of a range contained before.
     pub(crate) fn mark_for_erasure(&mut self, range: Bounds) {
+        // A move starts again, so that its target erases what it has received.
+        self.tracked.note_range(&range.0);
         self.removed.ranges.push(range);
     }
 

@@ -93,10 +93,12 @@ impl TenantSource {
             let _ = out.blocking_send(end.map(|()| None));
         };
         let name = format!("move-{}", self.tracker.group);
-        // Requests wait for the last pass, so it keeps their priority.
+        // Requests wait for the last pass, and longer if the one before was slow.
         let spawned = match pass {
-            MovePass::Last => std::thread::Builder::new().name(name).spawn(read),
-            _ => background::spawn(name, read),
+            MovePass::CatchUp | MovePass::Last => {
+                std::thread::Builder::new().name(name).spawn(read)
+            }
+            MovePass::Copy | MovePass::Compare => background::spawn(name, read),
         };
         spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
         self.pieces = Some(pieces);
