@@ -18,7 +18,7 @@ export PREFIX ?= /usr/local
 export DESTDIR ?=
 export RANCH_BINARY ?=
 
-.PHONY: help up build install test test-tls verify fix bench chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build install test test-helm test-tls verify fix bench chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -40,6 +40,10 @@ test: deps tools verify ## Run all checks of CI: verify, all tests, documentatio
 	RANCH_BINARY=$(CARGO_TARGET_DIR)/debug/ranch scripts/clients
 	RANCH_BINARY=$(CARGO_TARGET_DIR)/debug/ranch tests/explorer/check
 	scripts/deny bans licenses sources
+
+test-helm: build ## Test the Helm chart with a real API server, and its pods as processes. Needs root.
+	@scripts/deps kubernetes
+	RANCH=$(CARGO_TARGET_DIR)/release/ranch scripts/helm/check.py
 
 test-tls: deps tools ## Run all tests with TLS between nodes and routers.
 	RANCH_TEST_TLS=1 scripts/nextest $(ARGS)

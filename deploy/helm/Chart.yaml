@@ -1,0 +1,5 @@
+apiVersion: v2
+name: ranch
+description: A replicated store for scrolls at phext coordinates. See docs/kubernetes.md.
+version: 0.1.0
+kubeVersion: ">=1.30.0-0"

@@ -1,0 +1,51 @@
+{{- with .Values.backup }}
+{{- if .schedule }}
+{{- if eq (empty .claim) (empty .s3) }}
+{{- fail "set either backup.claim or backup.s3" }}
+{{- end }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $.Release.Name }}-backup
+spec:
+  schedule: {{ .schedule | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        metadata:
+          labels: {{- include "ranch.labels" (list $ "backup") | nindent 12 }}
+        spec:
+          {{- include "ranch.pod" $ | nindent 10 }}
+          restartPolicy: Never
+          containers:
+            - name: backup
+              {{- include "ranch.container" $ | nindent 14 }}
+              args: {{ concat (list "backup" (.s3 | default "/backups/ranch")) .args | toStrings | toJson }}
+              env:
+                {{- include "ranch.adminKey" $ | nindent 16 }}
+                - {name: RANCH_URL, value: "https://{{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:1337"}
+                - {name: RANCH_CA, value: /etc/ranch/certs/ca.crt}
+              {{- with .s3Secret }}
+              envFrom:
+                - secretRef: {name: {{ . }}}
+              {{- end }}
+              volumeMounts:
+                - {name: certs, mountPath: /etc/ranch/certs}
+                - {name: tmp, mountPath: /tmp}
+                {{- if .claim }}
+                - {name: backups, mountPath: /backups}
+                {{- end }}
+          volumes:
+            - name: certs
+              secret:
+                secretName: {{ include "ranch.secret" $ }}
+                items:
+                  - {key: ca.crt, path: ca.crt}
+            - {name: tmp, emptyDir: {}}
+            {{- with .claim }}
+            - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
+            {{- end }}
+{{- end }}
+{{- end }}

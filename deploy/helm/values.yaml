@@ -1,0 +1,40 @@
+# The image of a release, in your registry. Required.
+image: ""
+# Secret with admin.key, ca.crt, router.crt, router.key, and the certificate and key of each node.
+# By default it has the name of the release.
+secret: ""
+
+# Number of shards and of replicas at the first start. Later, use `ranch cluster set`.
+shards: 48
+replicas: 3
+# Further sections of ranch.toml, other than [cluster], [router], [tls] and [[node]].
+config: ""
+
+nodes:
+  count: 3
+  # The id of a node is its ordinal plus 1. An ordinal whose node was removed needs a new id here,
+  # such as {"3": 101}.
+  ids: {}
+  storage: 20Gi
+  storageClass: ""
+  # Time for a restarted node to catch up before the next one stops.
+  minReadySeconds: 30
+  resources:
+    requests: {cpu: "1", memory: 2Gi}
+    limits: {memory: 2Gi}
+
+routers:
+  count: 2
+  resources:
+    requests: {cpu: 500m, memory: 512Mi}
+    limits: {memory: 512Mi}
+
+backup:
+  # Schedule in the format of cron, such as "0 3 * * *". Empty for no backups.
+  schedule: ""
+  # A PersistentVolumeClaim for the backups. Or an address s3://BUCKET/PREFIX, with a Secret that
+  # has the AWS_* variables.
+  claim: ""
+  s3: ""
+  s3Secret: ""
+  args: ["--keep", "30"]

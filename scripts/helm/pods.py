@@ -1,0 +1,137 @@
+"""Runs the pods of the chart as processes, in place of a kubelet and a container engine.
+
+Each pod has its own network, host name and root directory, and runs as the user of its
+specification. Names resolve through /etc/hosts.
+"""
+
+import base64
+import http.client
+import os
+import shlex
+import shutil
+import ssl
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from api_server import NAMESPACE, ApiServer, run, wait_until
+
+NODES = [f"ranch-{ordinal}" for ordinal in range(5)]
+ROUTERS = ["router-0", "router-1"]
+ADDRESSES = {name: f"10.77.0.{10 + n}" for n, name in enumerate([*NODES, *ROUTERS, "backup"])}
+SERVICE = f"ranch.{NAMESPACE}.svc"
+
+
+def build_network() -> None:
+    """Connect a network namespace for each pod to a bridge."""
+    run("mount", "-t", "tmpfs", "none", "/run")
+    commands = ["link set lo up", "link add br0 type bridge", "addr add 10.77.0.1/24 dev br0"]
+    for name, address in ADDRESSES.items():
+        commands += [
+            f"netns add {name}",
+            f"link add {name} type veth peer name eth0 netns {name}",
+            f"link set {name} master br0 up",
+            f"-n {name} addr add {address}/24 dev eth0",
+            f"-n {name} link set eth0 up",
+            f"-n {name} link set lo up",
+        ]
+    for command in [*commands, "link set br0 up"]:
+        run("ip", *command.split())
+
+
+class Pod:
+    """A running pod with one container. Its root directory and volumes outlive it."""
+
+    def __init__(self, api: ApiServer, root: Path, binary: str, template: Any, zone: str) -> None:
+        self.name, self.template, self._api = root.name, template, api
+        spec = template["spec"]
+        [self._container] = spec["containers"]
+        user = spec["securityContext"]["runAsUser"]
+        self._check_admission()
+        self._fill(root, user)
+        environment = {it["name"]: self._value(it, zone) for it in self._container.get("env", [])}
+        arguments = self._container["args"]
+        for name, value in environment.items():
+            arguments = [argument.replace(f"$({name})", value) for argument in arguments]
+        script = f"""set -e
+            echo {self.name} > /proc/sys/kernel/hostname
+            mount --bind -o ro {shlex.quote(binary)} {root}/ranch
+            for dir in usr proc dev; do mount --rbind /$dir {root}/$dir; done
+            exec chroot --userspec={user}:{user} {root} /ranch "$@"
+        """
+        command = ["ip", "netns", "exec", self.name, "unshare", "--uts", "--mount"]
+        with root.with_suffix(".log").open("a") as log:
+            self.process = subprocess.Popen(
+                [*command, "sh", "-c", script, "sh", *arguments],
+                env={"PATH": os.environ["PATH"], **environment},
+                stdout=log,
+                stderr=log,
+            )
+
+    def _check_admission(self) -> None:
+        """Have the API server validate the pod, under the security standard `restricted`."""
+        spec = self.template["spec"]
+        volumes = [*spec["volumes"], {"name": "data", "emptyDir": {}}]
+        pod = {"metadata": {"name": self.name}, "spec": {**spec, "volumes": volumes}}
+        self._api.create("pods?dryRun=All", pod)
+
+    def _fill(self, root: Path, user: int) -> None:
+        for directory in ["usr", "proc", "dev", "etc"]:
+            (root / directory).mkdir(parents=True, exist_ok=True)
+        for link in ["lib", "lib64"]:
+            if not (root / link).is_symlink():
+                (root / link).symlink_to(f"usr/{link}")
+        (root / "ranch").touch()
+        hosts = [f"{ADDRESSES[node]} {node}.ranch-nodes.{NAMESPACE}.svc\n" for node in NODES]
+        (root / "etc/hosts").write_text("".join(hosts) + f"{ADDRESSES[ROUTERS[0]]} {SERVICE}\n")
+        (root / "etc/nsswitch.conf").write_text("hosts: files\n")
+        volumes = {volume["name"]: volume for volume in self.template["spec"]["volumes"]}
+        for mount in self._container["volumeMounts"]:
+            place, volume = root / mount["mountPath"][1:], volumes.get(mount["name"], {})
+            place.mkdir(parents=True, exist_ok=True)
+            source = volume.get("secret") or volume.get("configMap")
+            if not source:
+                shutil.chown(place, user, user)
+            for name, data in self._files(source).items() if source else []:
+                (place / name).write_bytes(data)
+                (place / name).chmod(source["defaultMode"])
+                shutil.chown(place / name, 0, user)
+
+    def _files(self, source: Any) -> dict[str, bytes]:
+        if "secretName" not in source:
+            texts = self._api.get("api/v1", f"configmaps/{source['name']}")["data"]
+            return {name: text.encode() for name, text in texts.items()}
+        data = self._api.get("api/v1", f"secrets/{source['secretName']}")["data"]
+        items = source.get("items") or [{"key": key, "path": key} for key in data]
+        return {item["path"]: base64.b64decode(data[item["key"]]) for item in items}
+
+    def _value(self, variable: Any, zone: str) -> str:
+        if "value" in variable:
+            return str(variable["value"])
+        if secret := variable["valueFrom"].get("secretKeyRef"):
+            return self._files({"secretName": secret["name"]})[secret["key"]].decode()
+        return zone
+
+    def _probe(self, kind: str) -> bool:
+        if self.process.poll() is not None:
+            raise RuntimeError(f"{self.name} has exited with {self.process.returncode}")
+        probe = self._container[kind]["httpGet"]
+        ports = {port["name"]: port["containerPort"] for port in self._container["ports"]}
+        # A kubelet does not verify certificates either.
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        address = ADDRESSES[self.name], ports[probe["port"]]
+        connection = http.client.HTTPSConnection(*address, context=context, timeout=5)
+        connection.request("GET", probe["path"])
+        return connection.getresponse().status == http.HTTPStatus.OK
+
+    def wait_until_ready(self) -> None:
+        """Wait until all probes succeed."""
+        kinds = [kind for kind in self._container if kind.endswith("Probe")]
+        wait_until(f"the probes of {self.name}", lambda: all(map(self._probe, kinds)))
+
+    def stop(self) -> None:
+        """Stop the pod, which must exit successfully within its grace period."""
+        self.process.terminate()
+        if code := self.process.wait(self.template["spec"]["terminationGracePeriodSeconds"]):
+            raise RuntimeError(f"{self.name} has exited with {code}")
