@@ -86,7 +86,7 @@ async fn an_empty_or_misspelt_source_replaces_no_export() {
         ("ranch export out/ --phext dairy", "the tenant has diary"),
         ("ranch export copy.phext", "the default phext has no scrolls"),
         ("ranch export copy --phext diary", "belongs to another export"),
-        ("ranch export out/ --phext diary --at 2026-01-02T03:04:05Z", "ranch read COORDINATE --at"),
+        ("ranch export out/ --phext diary --at 2026-01-02T03:04:05Z", "use --as-of"),
         ("ranch tenant add ann; ranch tenant archive ann will.tar", "ann has no scrolls"),
     ] {
         shell.fails(line, expected).await;

@@ -8,6 +8,7 @@ mod containers;
 mod data_loss;
 mod doctor;
 mod everyday;
+mod folders;
 mod formats;
 mod locks;
 mod migration;

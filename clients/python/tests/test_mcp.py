@@ -29,6 +29,9 @@ TOOLS = [
     "write_scroll",
     "append_scroll",
     "edit_scroll",
+    "move_scrolls",
+    "delete_scrolls",
+    "restore_scrolls",
     "scroll_history",
     "recent_changes",
 ]

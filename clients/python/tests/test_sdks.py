@@ -43,6 +43,9 @@ def calls(phext: str) -> list[tuple[str, dict[str, Any], str]]:
         ("search_scrolls", {"phext": phext, "query": "straw"}, "excerpt"),
         ("scroll_history", at, "append"),
         ("recent_changes", {"phext": phext}, "notes/todo"),
+        ("move_scrolls", {"phext": phext, "from": "notes/", "to": "b/", "copy": True}, "created"),
+        ("delete_scrolls", {"phext": phext, "pattern": "b/"}, "undo_at"),
+        ("restore_scrolls", {"phext": phext, "pattern": "b/", "at": "0s"}, "undo_at"),
     ]
     assert {name for name, _, _ in calls} == set(TOOLS)
     return calls

@@ -104,10 +104,10 @@ async fn versions_that_do_not_exist_are_refused_with_the_reason() {
 async fn endpoints_without_earlier_versions_reject_at() {
     let router = edited().await;
     let client = router.client(WILL);
-    for endpoint in ["select", "get", "json-export", "checksum", "toc", "list", "list/notes"] {
+    for endpoint in ["checksum", "toc"] {
         let reply = client.get(&format!("/api/v2/{endpoint}?at=2026-03-01T12:00:00Z")).await;
         assert_eq!(reply.status.as_u16(), 400, "{endpoint}");
-        assert!(reply.text().contains("read/COORDINATE?at="), "{endpoint}: {}", reply.text());
+        assert!(reply.text().contains("json-export and batch"), "{endpoint}: {}", reply.text());
         let blank = client.get(&format!("/api/v2/{endpoint}?at=")).await;
         assert_eq!(blank.status.as_u16(), 200, "{endpoint}");
     }

@@ -14,6 +14,7 @@ mod delta;
 mod expiry;
 mod explorer;
 mod failover;
+mod folders;
 mod fuzz;
 mod fuzz_batch;
 mod history;

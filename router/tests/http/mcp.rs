@@ -88,12 +88,33 @@ async fn clients_of_all_versions_find_the_tools() {
         "write_scroll",
         "append_scroll",
         "edit_scroll",
+        "move_scrolls",
+        "delete_scrolls",
+        "restore_scrolls",
         "scroll_history",
         "recent_changes",
     ];
     assert_eq!(names, expected.map(Some));
     let reading = ask(&router.client(READER), "tools/list", json!({})).await.json();
     assert_eq!(reading["result"]["tools"].as_array().unwrap().len(), 6);
+}
+
+#[tokio::test]
+async fn folders_are_moved_deleted_and_restored() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    answer_of(&client, "write_scroll", json!({"coordinate": "a/todo", "text": "hay"})).await;
+    answer_of(&client, "move_scrolls", json!({"from": "a/", "to": "b/"})).await;
+    let copying = json!({"from": "b/", "to": "c/", "copy": true});
+    answer_of(&client, "move_scrolls", copying.clone()).await;
+    assert!(refusal_of(&client, "move_scrolls", copying).await.contains("c/todo"));
+    refusal_of(&client, "delete_scrolls", json!({"pattern": ""})).await;
+    refusal_of(&router.client(READER), "delete_scrolls", json!({"pattern": "*"})).await;
+    let dry = answer_of(&client, "delete_scrolls", json!({"pattern": "*", "dry_run": true})).await;
+    assert_eq!(dry["changes"][1]["c"], "c/todo");
+    let deleted = answer_of(&client, "delete_scrolls", json!({"pattern": "*"})).await;
+    answer_of(&client, "restore_scrolls", json!({"pattern": "b/", "at": deleted["undo_at"]})).await;
+    client.get("/api/v2/list").await.is(200, "b/todo\n");
 }
 
 #[tokio::test]

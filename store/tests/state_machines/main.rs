@@ -25,6 +25,7 @@ mod moves;
 mod names;
 mod paths;
 mod purge;
+mod ranges;
 mod recovery;
 mod repeats;
 mod restore;

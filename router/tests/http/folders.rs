@@ -1,0 +1,301 @@
+//! Moving, copying, deleting and restoring many scrolls, and reading a tenant as it was.
+
+use http::Method;
+use ranch_proto::Shards;
+use ranch_proto::range::ATOMIC_SCROLLS_MAX;
+use serde_json::{Value, json};
+
+use crate::support::{ADMIN, Client, Fault, READER, Router, TINY, WILL};
+
+const NOTES: [&str; 5] =
+    ["2.1.1/1.1.1/1.1.1", "notes", "notes/deep/plan", "notes/todo", "notes2/todo"];
+
+/// A router with [`NOTES`] at revisions 1 to 5. The text of each is its address.
+async fn filled() -> (Router, Client) {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    for path in NOTES {
+        ok(&client, &format!("POST write/{path}"), path).await;
+    }
+    (router, client)
+}
+
+/// Sends a request such as `GET list`, and returns the status and the body.
+async fn send(client: &Client, request: &str, body: &str) -> (u16, String) {
+    let (method, target) = request.split_once(' ').unwrap();
+    let target = format!("/api/v2/{target}");
+    let reply = client.send(method.parse().unwrap(), &target, body.to_owned()).await;
+    (reply.status.as_u16(), reply.text().to_owned())
+}
+
+async fn ok(client: &Client, request: &str, body: &str) -> String {
+    let (status, text) = send(client, request, body).await;
+    assert_eq!(status, 200, "{request}: {text}");
+    text
+}
+
+async fn json_of(client: &Client, request: &str) -> Value {
+    serde_json::from_str(&ok(client, request, "").await).unwrap()
+}
+
+/// The lines of a list, sorted and separated by spaces.
+async fn listed(client: &Client, target: &str) -> String {
+    let text = ok(client, &format!("GET {target}"), "").await;
+    let mut lines: Vec<_> = text.lines().collect();
+    lines.sort_unstable();
+    lines.join(" ")
+}
+
+/// Some fields of each element of an array.
+fn fields(array: &Value, names: &[&str]) -> Value {
+    let row = |element: &Value| names.iter().map(|name| element[name].clone()).collect::<Value>();
+    array.as_array().unwrap().iter().map(row).collect()
+}
+
+#[tokio::test]
+async fn a_prefix_is_replaced_in_whole_words() {
+    let (_router, client) = filled().await;
+    for (query, list, expected) in [
+        ("from=notes&to=x", "list/x", "x x/deep/plan x/todo"),
+        ("from=notes/&to=x/", "list/x", "x/deep/plan x/todo"),
+        ("from=notes/deep&to=x/", "list/x", "x/deep/plan"),
+        ("from=notes/todo&to=x/done", "list/x", "x/done"),
+        ("from=2.1&to=7.7", "list/7", "7.7.1/1.1.1/1.1.1"),
+        ("from=notes2/&to_p=other", "list?p=other", "notes2/todo"),
+        ("to_p=other", "list?p=other", &NOTES.join(" ")),
+    ] {
+        for verb in ["move", "copy"] {
+            let report = json_of(&client, &format!("POST {verb}?{query}")).await;
+            assert_eq!(listed(&client, list).await, expected, "{verb}?{query}");
+            let count = expected.split(' ').count();
+            assert_eq!((&report["scrolls"], &report["created"]), (&json!(count), &json!(count)));
+            let undone = json_of(&client, "POST restore/*?recursive=true&p=*&at=5").await;
+            let sources = if verb == "move" { count } else { 0 };
+            assert_eq!((&undone["created"], &undone["deleted"]), (&json!(sources), &json!(count)));
+            assert_eq!(listed(&client, "list").await, NOTES.join(" "));
+        }
+    }
+}
+
+#[tokio::test]
+async fn invalid_requests_change_nothing() {
+    let (router, client) = filled().await;
+    for (request, status, code) in [
+        ("POST move?to=x", 400, "from"),
+        ("POST move?from=&to_p=x", 400, "from"),
+        ("POST move?from=notes", 400, "to"),
+        ("POST move?from=2.*&to=3", 400, "from"),
+        ("POST move?from=notes&to=a//b", 400, "to"),
+        ("POST move?from=notes&to=x&overwrit=true", 400, "overwrit"),
+        ("POST move?from=notes&to=x&dry_run=maybe", 400, "dry_run"),
+        ("POST move?from=notes&to=x&progress=true", 400, "Idempotency-Key"),
+        ("POST move?from=notes&to=x&ttl_s=5", 400, "ttl_s"),
+        ("POST move?from=notes&to=notes", 400, "into-itself"),
+        ("POST copy?from=notes/&to=notes/deep/", 400, "into-itself"),
+        ("POST copy?from=2.1&to=7", 400, "invalid-target"),
+        ("POST move?from=note&to=x", 404, "no-scroll"),
+        ("POST move?from=notes/&to=notes2/", 409, "notes2/todo"),
+        ("GET move?from=notes&to=x", 405, ""),
+        ("DELETE delete/?recursive=true", 400, "no-pattern"),
+        ("DELETE delete//?recursive=true", 400, "no-pattern"),
+        ("DELETE delete/notes?dry_run=true", 400, "recursive"),
+        ("DELETE delete/notes?recursive=true&dryrun=true", 400, "dryrun"),
+        ("POST restore/notes?recursive=true", 400, "at"),
+        ("POST restore/notes?recursive=true&at=yesterday", 400, "at"),
+        ("POST restore/notes?at=1&dry_run=true", 400, "recursive"),
+        ("DELETE history/notes?dry_run=true", 400, "dry_run"),
+        ("GET diff", 400, "at"),
+        ("GET diff?at=1&until=-1", 400, "until"),
+        ("GET diff?at=1&after=!", 400, "after"),
+        ("GET list?at=10x", 400, "at"),
+        ("GET list?deleted=true&group=1", 400, "deleted"),
+    ] {
+        let (found, text) = send(&client.with("accept", "application/json"), request, "").await;
+        assert!(found == status && text.contains(code), "{request}: {found} {text}");
+    }
+    for request in [
+        "POST move?from=notes&to=x",
+        "POST copy?from=notes&to=x",
+        "DELETE delete/notes?recursive=true",
+        "POST restore/notes?recursive=true&at=1",
+        "DELETE history/notes",
+    ] {
+        assert_eq!(send(&router.client(READER), request, "").await.0, 403, "{request}");
+        assert_eq!(send(&client.with("if-match", "1"), request, "").await.0, 400, "{request}");
+    }
+    assert_eq!(json_of(&client, "GET diff?at=5").await["until"], 5);
+}
+
+#[tokio::test]
+async fn a_dry_run_lists_the_changes() {
+    let (_router, client) = filled().await;
+    let request = "POST move?from=notes/&to=notes2/&overwrite=true";
+    let client = client.with("idempotency-key", "one");
+    let report = json_of(&client, &format!("{request}&dry_run=true")).await;
+    let changes = json!([
+        ["notes/deep/plan", "notes2/deep/plan", "created"],
+        ["notes/todo", "notes2/todo", "replaced"],
+    ]);
+    assert_eq!(fields(&report["changes"], &["from", "c", "change"]), changes);
+    assert_eq!((&report["bytes"], &report["revision"]), (&json!(25), &json!(5)));
+    let done = json_of(&client, request).await;
+    assert_eq!((&done["undo_at"], &done["revision"]), (&json!(5), &json!(9)));
+    assert_eq!(json_of(&client, request).await, done);
+    assert_eq!(send(&client, "POST move?from=notes2&to=x", "").await.0, 422);
+}
+
+#[tokio::test]
+async fn a_deletion_takes_only_what_is_meant() {
+    let (_router, client) = filled().await;
+    ok(&client, "POST write/example.com.au/inbox/todo", "hay").await;
+    for (pattern, count) in [("1", 0), ("2/", 0), ("example.com", 0), ("notes/", 2), ("*", 4)] {
+        let report = json_of(&client, &format!("DELETE delete/{pattern}?recursive=true")).await;
+        assert_eq!(report["deleted"], count, "{pattern}");
+    }
+}
+
+#[tokio::test]
+async fn a_copy_beyond_the_quota_is_refused_whole() {
+    let router = Router::start().await;
+    let client = router.client(TINY);
+    for path in ["a/x", "a/y"] {
+        ok(&client, &format!("POST write/{path}"), "h").await;
+    }
+    assert_eq!(send(&client, "POST copy?from=a&to=b", "").await.0, 507);
+    ok(&client, "POST move?from=a&to=c", "").await;
+    assert_eq!(listed(&client, "list").await, "c/x c/y");
+}
+
+#[tokio::test]
+async fn history_and_expiry_follow_a_move() {
+    let (_router, client) = filled().await;
+    ok(&client, "POST write/notes/todo?ttl_s=86400", "oats").await;
+    ok(&client, "POST move?from=notes/todo&to=done&to_p=old", "").await;
+    let history = json_of(&client, "GET history/done?p=old").await;
+    let expected = json!([[7, "move", null], [6, null, "notes/todo"], [4, null, "notes/todo"]]);
+    assert_eq!(fields(&history["results"], &["revision", "cause", "c"]), expected);
+    assert_eq!(history["results"][0]["origin"]["c"], "notes/todo");
+    assert!(client.get("/api/v2/read/done?p=old").await.headers.contains_key("x-ranch-ttl"));
+    ok(&client, "POST restore/done?p=old&at=4", "").await;
+    assert_eq!(ok(&client, "GET read/done?p=old", "").await, "notes/todo");
+}
+
+#[tokio::test]
+async fn all_reads_show_an_earlier_state() {
+    let (_router, client) = filled().await;
+    ok(&client, "POST write/notes/todo", &"long ".repeat(300_000)).await;
+    let reads =
+        ["list?long=true", "list?group=1", "get?", "json-export?", "phexts?", "select?c=notes"];
+    let batch = r#"{"ops":[{"op":"read","c":"notes/todo"},{"op":"read","c":"new"}]}"#;
+    let mut before = Vec::new();
+    for read in reads {
+        before.push(ok(&client, &format!("GET {read}"), "").await);
+    }
+    let texts = |text: String| fields(&text.parse::<Value>().unwrap()["results"], &["text"]);
+    let texts_before = texts(ok(&client, "POST batch", batch).await);
+    ok(&client, "POST move?to_p=other", "").await;
+    ok(&client, "POST write/new?p=other", "x").await;
+    for at in ["6", "2026-03-01T12:00:00.006Z"] {
+        for (read, before) in reads.iter().zip(&before) {
+            let found = ok(&client, &format!("GET {read}&at={at}"), "").await;
+            assert!(found == *before, "{read}&at={at}: {found:.300}");
+        }
+        assert!(texts(ok(&client, &format!("POST batch?at={at}"), batch).await) == texts_before);
+    }
+    assert_eq!(listed(&client, "list?at=2").await, NOTES[..2].join(" "));
+    assert_eq!(listed(&client, "list?at=0s").await, "");
+    let writing = r#"{"ops":[{"op":"write","c":"a","text":"x"}]}"#;
+    assert_eq!(send(&client, "POST batch?at=6", writing).await.0, 400);
+}
+
+#[tokio::test]
+async fn deletions_and_differences_are_listed() {
+    let (_router, client) = filled().await;
+    ok(&client, "DELETE delete/notes2/todo", "").await;
+    ok(&client, "DELETE delete/notes/?recursive=true", "").await;
+    for (path, text) in [("notes/todo", "notes/todo"), ("notes", "other"), ("notes/new", "x")] {
+        ok(&client, &format!("POST write/{path}"), text).await;
+    }
+    assert_eq!(listed(&client, "list?deleted=true").await, "notes/deep/plan notes2/todo");
+    assert_eq!(listed(&client, "list?deleted=true&at=6").await, "notes/deep/plan");
+    let first = json_of(&client, "GET diff/notes?at=5&limit=2").await;
+    let expected = json!([["notes", "replaced"], ["notes/deep/plan", "deleted"]]);
+    assert_eq!(fields(&first["results"], &["c", "change"]), expected);
+    let after = first["next"].as_str().unwrap();
+    let rest = json_of(&client, &format!("GET diff/notes?at=5&until=11&after={after}")).await;
+    assert_eq!(fields(&rest["results"], &["c", "change"]), json!([["notes/new", "created"]]));
+    assert_eq!(rest["next"], Value::Null);
+    let report = json_of(&client, "POST restore/notes?recursive=true&at=5").await;
+    assert_eq!(fields(&json!([report]), &["created", "replaced", "deleted"]), json!([[1, 1, 1]]));
+    let left = json_of(&client, "GET diff?at=5&p=*").await;
+    assert_eq!(fields(&left["results"], &["c"]), json!([["notes2/todo"]]));
+}
+
+#[tokio::test]
+async fn an_erased_version_is_gone() {
+    let (_router, client) = filled().await;
+    ok(&client, "POST write/notes/todo", "public").await;
+    assert_eq!(json_of(&client, "DELETE history/notes/todo").await["scrolls"], 1);
+    let history = json_of(&client, "GET history/notes/todo").await;
+    assert_eq!(fields(&history["results"], &["revision"]), json!([[6]]));
+    let restore = "POST restore/notes?recursive=true&at=5";
+    for request in ["GET read/notes/todo?at=5", "GET json-export?at=5", restore] {
+        assert_eq!(send(&client, request, "").await.0, 410, "{request}");
+    }
+    assert_eq!(json_of(&client, &format!("{restore}&skip_lost=true")).await["skipped"], 1);
+}
+
+#[tokio::test]
+async fn retention_is_a_setting_of_the_tenant() {
+    let (router, client) = filled().await;
+    let patch = async |history_s: Value| {
+        let (admin, body) = (router.client(ADMIN), json!({ "history_s": history_s }).to_string());
+        admin.send(Method::PATCH, "/api/v2/admin/tenants/will", body).await
+    };
+    for invalid in [json!(-1), json!(1.5), json!("7d"), json!(315_360_001)] {
+        assert_eq!(patch(invalid).await.status, 400);
+    }
+    assert_eq!(patch(json!(0)).await.json()["history_s"], 0);
+    ok(&client, "DELETE delete/notes?recursive=true", "").await;
+    for request in ["GET list?at=5", "GET diff?at=5", "POST restore/*?recursive=true&at=5"] {
+        assert_eq!(send(&client, request, "").await.0, 410, "{request}");
+    }
+    assert_eq!(patch(Value::Null).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_large_operation_survives_lost_answers() {
+    let router = Router::start().await;
+    let (client, half) = (router.client(WILL), ATOMIC_SCROLLS_MAX / 2 + 50);
+    for folder in ["x", "y"] {
+        let write = |n| json!({ "op": "write", "c": format!("a/{folder}/n{n}"), "text": "hay" });
+        let ops: Vec<_> = (0..half).map(write).collect();
+        ok(&client, "POST batch", &json!({ "ops": ops }).to_string()).await;
+    }
+    let faults = [Fault::LostAnswer, Fault::None, Fault::LostRequest, Fault::None];
+    router.shards.fail_next(&[faults; 4].concat());
+    let keyed = client.with("idempotency-key", "large");
+    while send(&keyed, "POST move?from=a&to=b&progress=true", "").await.0 == 202 {}
+    let report = json_of(&keyed, "POST move?from=a&to=b").await;
+    let expected = json!([[2 * half, 2 * half, 6 * half]]);
+    assert_eq!(fields(&json!([report]), &["scrolls", "undo_at", "revision"]), expected);
+    assert_eq!(listed(&client, "list/a").await, "");
+}
+
+#[tokio::test]
+async fn nothing_is_sent_to_nodes_of_an_earlier_version() {
+    let router = Router::start().await;
+    router.shards.directory().write().cluster.as_mut().unwrap().version = 3;
+    for request in [
+        "POST move?from=a&to=b",
+        "DELETE delete/a?recursive=true",
+        "POST restore/a?recursive=true&at=1",
+        "DELETE history/a",
+        "GET diff?at=1",
+        "GET list?at=1",
+        "GET list?deleted=true",
+        "GET json-export?at=1",
+    ] {
+        assert_eq!(send(&router.client(WILL), request, "").await.0, 409, "{request}");
+    }
+}

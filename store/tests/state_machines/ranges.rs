@@ -1,0 +1,391 @@
+//! Operations on many scrolls, and reads of a tenant as it was.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use ranch_proto::keys::Kind as Row;
+use ranch_proto::range::ATOMIC_SCROLLS_MAX;
+use ranch_proto::schema::get_version::At;
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{
+    Command, CommandResult, Idempotency, ListDifferences, Op, RangeOp, RangeProgress, ReadRequest,
+    ResolveMoment, ScanScrolls, ShardEntry, read_reply, read_request,
+};
+use ranch_proto::{Coordinate, RequestId};
+use ranch_store::is_postponed;
+
+use crate::changes::{text_at, version};
+use crate::journal::rows_of;
+use crate::snapshot::{install, send};
+use crate::support::*;
+
+const HOUR: u64 = 3_600_000;
+const MIB: usize = 1 << 20;
+/// More scrolls than one step changes.
+const MANY: u32 = ATOMIC_SCROLLS_MAX + 100;
+const STEP: u32 = 4_000;
+
+/// A leader and its log.
+struct Shard {
+    replica: Replica,
+    log: Vec<ShardEntry>,
+    now_ms: u64,
+    /// The tenant's settings, which the leader adds to each command.
+    quota_bytes: Option<u64>,
+    history_ms: Option<u64>,
+}
+
+impl Shard {
+    fn new() -> Self {
+        let (quota_bytes, history_ms) = (None, None);
+        Self { replica: Replica::new(), log: Vec::new(), now_ms: 1 << 40, quota_bytes, history_ms }
+    }
+
+    fn with_many_notes() -> Self {
+        let mut shard = Self::new();
+        for half in [0..MANY / 2, MANY / 2..MANY] {
+            shard.change(half.map(|n| write(&format!("a/n{n}"), &format!("{n:0100}"))).collect());
+        }
+        shard
+    }
+
+    fn propose(&mut self, commands: Vec<Command>) -> Vec<CommandResult> {
+        let (quota_bytes, history_ms, scroll_max_bytes) =
+            (self.quota_bytes, self.history_ms, Some(64 << 20));
+        let complete = |command| Command { quota_bytes, history_ms, scroll_max_bytes, ..command };
+        self.now_ms += 10;
+        let entry = entry(self.now_ms, commands.into_iter().map(complete).collect());
+        let results = self.replica.apply(std::slice::from_ref(&entry)).remove(0);
+        self.log.push(entry);
+        results
+    }
+
+    fn change(&mut self, ops: Vec<Op>) {
+        self.propose(vec![command(ops)]);
+    }
+
+    /// Sends a command with a new request id.
+    fn step(&mut self, command: &Command, limit: u32) -> RangeProgress {
+        let mut command = Command { request_id: random_id(), ..command.clone() };
+        command.range.as_mut().unwrap().limit = limit;
+        *self.propose(vec![command]).remove(0).range.unwrap()
+    }
+
+    /// Takes steps as a router does, until the operation ends.
+    fn finish(&mut self, command: &Command) -> RangeProgress {
+        let mut limit = ATOMIC_SCROLLS_MAX;
+        for _ in 0..100 {
+            let progress = self.step(command, limit);
+            if !progress.is_running() {
+                return progress;
+            }
+            limit = STEP;
+        }
+        panic!("the operation does not end");
+    }
+
+    fn pass(&mut self, hours: u64) {
+        for _ in 0..hours {
+            self.now_ms += HOUR;
+            let commands = self.replica.reader().expiry_commands(self.now_ms, |_| self.history_ms);
+            self.propose(commands.unwrap());
+        }
+    }
+
+    fn revision(&self) -> u64 {
+        self.replica.reader().usage(TENANT).unwrap().revision
+    }
+
+    fn read(&self, kind: read_request::Kind) -> read_reply::Kind {
+        let request = ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..Default::default() };
+        self.replica.reader().read(&request).unwrap().kind.unwrap()
+    }
+
+    /// The texts of all scrolls, now or at a revision; `None` if the history lacks it.
+    fn texts(&self, at: Option<u64>) -> Option<BTreeMap<String, String>> {
+        let mut scan = ScanScrolls { phext: PHEXT.into(), texts: true, at, ..Default::default() };
+        let mut texts = BTreeMap::new();
+        loop {
+            let reply = self.read(read_request::Kind::Scan(scan.clone()));
+            let read_reply::Kind::Scan(page) = reply else { return None };
+            for scroll in &page.scrolls {
+                let text = String::from_utf8(scroll.text.as_ref().unwrap().to_vec()).unwrap();
+                texts.insert(Coordinate::from_key(&scroll.coordinate).unwrap().to_string(), text);
+            }
+            if !page.more {
+                return Some(texts);
+            }
+            scan.after = page.next_after;
+        }
+    }
+
+    /// Checks that a follower gets the same rows, although it applies all entries at once.
+    fn assert_follower_agrees(&self) {
+        let mut follower = Replica::new();
+        follower.apply(&self.log);
+        assert_eq!(follower.rows(), self.replica.rows());
+    }
+}
+
+fn random_id() -> Bytes {
+    RequestId::random().0.to_vec().into()
+}
+
+fn range(kind: Kind, from: &str, edit: impl FnOnce(&mut RangeOp)) -> Command {
+    let (phext, from, limit) = (PHEXT.to_owned(), from.to_owned(), ATOMIC_SCROLLS_MAX);
+    let mut op = RangeOp { kind: kind.into(), phext, from, limit, ..RangeOp::default() };
+    edit(&mut op);
+    let idempotency = Some(Idempotency { key: random_id(), content: random_id() });
+    Command { range: Some(Box::new(op)), idempotency, ..command(Vec::new()) }
+}
+
+fn transfer(kind: Kind, from: &str, to: &str) -> Command {
+    range(kind, from, |op| (op.to_phext, op.to) = (PHEXT.into(), to.into()))
+}
+
+fn restore(pattern: &str, at: u64) -> Command {
+    range(Kind::Restore, pattern, |op| op.at = at)
+}
+
+fn remove(pattern: &str) -> Command {
+    range(Kind::Delete, pattern, |_| ())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn operations_and_earlier_states_match_a_model(
+        actions in prop::collection::vec((0..8, 0..3_usize, 1..3_usize, 0..4_usize), 1..25),
+    ) {
+        const FOLDERS: [&str; 3] = ["a/", "ab/", "b/c/"];
+        let (mut shard, mut states) = (Shard::new(), vec![(0, BTreeMap::new())]);
+        for (number, (action, folder, offset, n)) in actions.into_iter().enumerate() {
+            let (from, to) = (FOLDERS[folder], FOLDERS[(folder + offset) % 3]);
+            let mut model: BTreeMap<String, String> = states.last().unwrap().1.clone();
+            let (path, text) = (format!("{from}n{n}"), number.to_string().repeat(1 + n * n * 1_000));
+            match action {
+                0 | 1 => {
+                    shard.change(vec![write(&path, &text)]);
+                    model.insert(path, text);
+                }
+                2 => {
+                    shard.change(vec![append(&path, &text)]);
+                    model.entry(path).or_default().push_str(&text);
+                }
+                3 | 4 => {
+                    let kind = if action == 3 { Kind::Move } else { Kind::Copy };
+                    let mut command = transfer(kind, from, to);
+                    command.range.as_mut().unwrap().overwrite = true;
+                    shard.finish(&command);
+                    for (path, text) in model.clone() {
+                        let Some(name) = path.strip_prefix(from) else { continue };
+                        model.insert(format!("{to}{name}"), text);
+                        model.retain(|other, _| kind == Kind::Copy || *other != path);
+                    }
+                }
+                5 => {
+                    shard.finish(&remove(from));
+                    model.retain(|path, _| !path.starts_with(from));
+                }
+                _ => {
+                    let (at, earlier) = &states[states.len().saturating_sub(2 + n)];
+                    prop_assert_eq!(shard.finish(&restore("*", *at)).state(), State::Done);
+                    model.clone_from(earlier);
+                }
+            }
+            prop_assert!(shard.texts(None).as_ref() == Some(&model), "after action {}", number);
+            states.push((shard.revision(), model));
+        }
+        let (until, last) = states.last().unwrap();
+        for (at, model) in &states {
+            prop_assert!(shard.texts(Some(*at)).as_ref() == Some(model), "at revision {}", at);
+            let list = ListDifferences { at: *at, until: *until, ..ListDifferences::default() };
+            let reply = shard.read(read_request::Kind::Differences(list));
+            let read_reply::Kind::Differences(page) = reply else { panic!("{reply:?}") };
+            let changed = model.iter().filter(|(path, text)| last.get(*path) != Some(text));
+            let created = last.keys().filter(|path| !model.contains_key(*path));
+            prop_assert_eq!(page.differences.len(), changed.count() + created.count());
+        }
+        prop_assert_eq!(rows_of(&shard.replica, Row::Copy), 0);
+        shard.assert_follower_agrees();
+    }
+}
+
+#[test]
+fn other_commands_of_the_tenant_in_the_entry_wait() {
+    let mut shard = Shard::new();
+    shard.change(vec![write("a/x", "hay")]);
+    let other = Command { tenant: "ann".into(), ..command(vec![write("a/x", "oats")]) };
+    let own = command(vec![write("a/y", "straw")]);
+    let results = shard.propose(vec![own, remove("a/"), other, remove("b/")]);
+    assert_eq!(results.iter().map(is_postponed).collect::<Vec<_>>(), [true, false, false, true]);
+    assert_eq!(shard.texts(None), Some(BTreeMap::new()));
+    shard.assert_follower_agrees();
+}
+
+#[test]
+fn a_repeated_command_changes_nothing() {
+    let mut shard = Shard::new();
+    let (refused, deletion) = (transfer(Kind::Move, "a/", "b/"), remove("a/"));
+    let results = [&refused, &deletion].map(|it| shard.propose(vec![it.clone()]).remove(0));
+    assert_eq!(results.map(|it| it.range.unwrap().state()), [State::NoSource, State::Done]);
+    shard.change(vec![write("a/x", "hay")]);
+    shard.replica.reopen();
+    shard.propose(vec![refused]);
+    assert_eq!(shard.finish(&deletion).revision, 0);
+    assert_eq!(shard.replica.text("a/x").as_deref(), Some("hay"));
+}
+
+#[test]
+fn long_texts_move_at_once_with_little_memory() {
+    let (mut shard, long) = (Shard::new(), "0123456789abcdef".repeat(3 * MIB / 16));
+    for n in 0..8 {
+        shard.change(vec![write(&format!("a/n{n}"), &long)]);
+    }
+    shard.replica.reopen();
+    let (moving, mut grown) = (transfer(Kind::Move, "a/", "b/"), long.clone());
+    let mut steps = 0;
+    while shard.step(&moving, STEP).state() == State::Copying {
+        assert_eq!(shard.replica.text("b/n0"), None);
+        // All texts grow between the steps.
+        shard.change((0..8).map(|n| append(&format!("a/n{n}"), "more\n")).collect());
+        grown.push_str("more\n");
+        steps += 1;
+        assert!(steps < 12, "the copies do not catch up");
+    }
+    assert!(steps >= 5 && shard.replica.machine().batch_bytes_max() < 6 * MIB, "{steps} steps");
+    shard.change(vec![append("b/n0", "end")]);
+    assert!(shard.replica.text("b/n0") == Some(format!("{grown}end")));
+    assert!(shard.replica.text("b/n7") == Some(grown) && shard.replica.text("a/n7").is_none());
+    assert_eq!(rows_of(&shard.replica, Row::Copy), 0);
+    shard.assert_follower_agrees();
+}
+
+#[test]
+fn texts_of_an_earlier_cluster_version_are_copied() {
+    let (mut shard, texts) = (Shard::new(), ["é".repeat(10_000), "é".repeat(MIB)]);
+    let ops = vec![write("a/whole", &texts[0]), write("a/parts", &texts[1])];
+    shard.replica.apply(&[entry_without_text_rows(shard.now_ms, vec![command(ops)])]);
+    shard.change(vec![write("other", "x")]);
+    assert_eq!(shard.finish(&transfer(Kind::Copy, "a/", "b/")).state(), State::Done);
+    assert!(["b/whole", "b/parts"].map(|path| shard.replica.text(path).unwrap()) == texts);
+}
+
+#[test]
+fn abandoned_copies_are_deleted() {
+    let mut shard = Shard::new();
+    shard.change(vec![write("a/x", &"x".repeat(6 * MIB))]);
+    shard.pass(2);
+    assert_eq!(shard.step(&transfer(Kind::Copy, "a/", "b/"), STEP).state(), State::Copying);
+    assert_eq!(rows_of(&shard.replica, Row::Copy), 1);
+    shard.pass(3);
+    assert_eq!(rows_of(&shard.replica, Row::Copy), 0);
+}
+
+#[test]
+fn a_large_move_is_checked_first_and_continues_on_another_replica() {
+    let mut shard = Shard::with_many_notes();
+    let (moving, before) = (transfer(Kind::Move, "a/", "b/"), shard.texts(None).unwrap());
+    assert_eq!(shard.step(&moving, STEP).state(), State::TooMany);
+    let last = format!("b/n{}", MANY - 1);
+    shard.change(vec![write(&last, "in the way")]);
+    assert_eq!(shard.finish(&transfer(Kind::Move, "a/", "b/")).state(), State::TargetExists);
+    assert_eq!(shard.revision(), u64::from(MANY) + 1);
+    shard.change(vec![delete(&last)]);
+
+    while shard.step(&moving, ATOMIC_SCROLLS_MAX).state() == State::Checking {}
+    assert_eq!(shard.step(&moving, STEP).done.unwrap().created, STEP.into());
+    assert_eq!(shard.texts(None).unwrap().len(), before.len());
+    let mut successor = Replica::new();
+    install(&mut successor, &send(shard.replica.store()));
+    shard.replica = successor;
+    let done = shard.finish(&moving);
+    assert_eq!((done.state(), done.done.unwrap().created), (State::Done, MANY.into()));
+    assert_eq!(done.revision - done.undo_at, 2 * u64::from(MANY));
+    assert_eq!(shard.finish(&restore("*", done.undo_at)).state(), State::Done);
+    assert!(shard.texts(None) == Some(before));
+    shard.assert_follower_agrees();
+}
+
+#[test]
+fn a_full_tenant_restores_what_it_has_deleted() {
+    let mut shard = Shard::with_many_notes();
+    let before = shard.texts(None);
+    shard.quota_bytes = Some(shard.replica.reader().usage(TENANT).unwrap().storage_bytes);
+    let copying = transfer(Kind::Copy, "a/n7", "a/m7");
+    assert_eq!(shard.finish(&copying).state(), State::QuotaExceeded);
+    let undo_at = shard.finish(&remove("a/")).undo_at;
+    // The restore must delete this before it can write all notes.
+    shard.change(vec![write("a/z", "later")]);
+    let done = shard.finish(&restore("a/", undo_at));
+    let counts = done.done.unwrap();
+    assert_eq!((done.state(), counts.created, counts.deleted), (State::Done, MANY.into(), 1));
+    assert!(shard.texts(None) == before);
+    assert_eq!(shard.finish(&transfer(Kind::Move, "a/n7", "a/m7")).state(), State::Done);
+}
+
+#[test]
+fn a_time_stands_for_the_last_revision_before_it() {
+    let mut shard = Shard::new();
+    let mut times = vec![shard.now_ms];
+    for n in 0..300 {
+        shard.change(vec![write(&format!("n{}", n % 7), "hay"), write("last", &n.to_string())]);
+        times.push(shard.now_ms);
+    }
+    for (time_ms, entries) in times.into_iter().zip(0..) {
+        for time_ms in [time_ms, time_ms + 9] {
+            let moment = ResolveMoment { revision: 0, time_ms: Some(time_ms) };
+            let found = shard.read(read_request::Kind::Moment(moment));
+            assert_eq!(found, read_reply::Kind::Revision(2 * entries));
+        }
+    }
+}
+
+#[test]
+fn each_tenant_has_its_own_retention() {
+    for (history_ms, kept_hours, dropped_hours) in
+        [(0, 0, 2), (5 * HOUR, 4, 3), (240 * HOUR, 230, 12)]
+    {
+        let mut shard = Shard { history_ms: Some(history_ms), ..Shard::new() };
+        shard.change(vec![write("a", "old"), write("b", "stays")]);
+        shard.change(vec![delete("a")]);
+        shard.pass(kept_hours);
+        assert!(history_ms == 0 || shard.texts(Some(2)).is_some(), "{history_ms} ms");
+        shard.pass(dropped_hours);
+        assert_eq!(shard.texts(Some(2)), None, "{history_ms} ms");
+        assert_eq!(shard.finish(&restore("*", 2)).state(), State::HistoryDropped);
+        assert_eq!((shard.revision(), shard.replica.reader().history_bytes()), (3, 0));
+    }
+}
+
+#[test]
+fn an_erased_history_leaves_no_text_in_any_row() {
+    let mut shard = Shard::new();
+    shard.change(vec![write("a", &"secret".repeat(5_000)), write("b", "old")]);
+    for n in 0..300 {
+        shard.change(vec![write("a", &format!("secret {n}"))]);
+    }
+    shard.change(vec![write("a", "public"), write("b", "new")]);
+    let erasure = range(Kind::EraseHistory, "a", |_| ());
+    while shard.step(&erasure, 100).is_running() {}
+    assert_eq!(shard.finish(&erasure).done.unwrap().deleted, 301);
+    let [erased, other] = ["a", "b"].map(|path| Bytes::from(key(path)));
+    assert!(version(&shard.replica, &erased, At::Revision(5), 0).dropped);
+    assert_eq!(text_at(&shard.replica, &other, At::Revision(2)).as_deref(), Some("old"));
+    assert_eq!(shard.finish(&restore("*", 5)).state(), State::HistoryDropped);
+    let lenient = range(Kind::Restore, "*", |op| (op.at, op.skip_lost) = (5, true));
+    let counts = shard.finish(&lenient).done.unwrap();
+    assert_eq!((counts.replaced, counts.skipped), (1, 1));
+    assert_eq!(shard.replica.text("a").as_deref(), Some("public"));
+    shard.replica.edit_database(|database| {
+        for row in database.iterator(rocksdb::IteratorMode::Start) {
+            assert!(!row.unwrap().1.windows(6).any(|bytes| bytes == b"secret"));
+        }
+    });
+    shard.pass(8 * 24);
+    assert_eq!(shard.replica.reader().history_bytes(), 0);
+    shard.assert_follower_agrees();
+}
