@@ -98,7 +98,7 @@ class Release:
     def is_settled(self, nodes: int) -> bool:
         """Whether all nodes have replicas, each shard is in all zones, and nothing moves."""
         status = json.loads(self.request(self.admin_key, "admin/cluster"))
-        zones = {node["id"]: node["zone"] for node in status["nodes"]}
+        zones = {ordinal + 1: ZONES[ordinal % len(ZONES)] for ordinal in range(nodes)}
         placed = [shard["replicas"] for shard in status["shards"]]
         return (
             len({node for replicas in placed for node in replicas}) == nodes

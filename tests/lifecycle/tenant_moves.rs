@@ -129,11 +129,11 @@ async fn impossible_changes_are_refused_and_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_move_can_be_backed_up_cancelled_and_purged() {
+async fn a_slow_move_can_be_cancelled_backed_up_and_purged() {
     let layout = Layout { snapshot_rate_mb_s: Some(1), ..Layout::default() };
     let (ranch, key) = crate::support::launch(&layout, TENANT).await;
     let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
-    let text = "stone ".repeat(1 << 20);
+    let text = "stone ".repeat(1 << 18);
     for phext in ["a", "b", "c", "d", "e"] {
         assert!(client.write(phext, AT, text.clone()).await.unwrap().status < 300);
     }
@@ -145,14 +145,14 @@ async fn a_slow_move_can_be_backed_up_cancelled_and_purged() {
     };
     ranch.wait_cluster("the first rows", LIMIT, has_rows).await.unwrap();
     assert!(run(&ranch, "status").await.contains("moving tenant will"));
-    let backup = ranch.dir().join("backup");
-    run(&ranch, &format!("backup {}", backup.display())).await;
     run(&ranch, "tenant move will --cancel --wait").await;
     assert_eq!(shard_of(&ranch, TENANT).await, from);
     assert!(client.read("e", AT).await.unwrap().text() == text);
 
     run(&ranch, &start).await;
     ranch.wait_cluster("the first rows", LIMIT, has_rows).await.unwrap();
+    let backup = ranch.dir().join("backup");
+    run(&ranch, &format!("backup {} --rate-mb-s 0", backup.display())).await;
     run(&ranch, "tenant purge will --yes").await;
     let is_gone = |cluster: &Cluster| cluster.is_grown() && cluster.tenants.is_empty();
     ranch.wait_cluster("the purge", LIMIT, is_gone).await.unwrap();

@@ -10,12 +10,12 @@ data:
     {{- include "ranch.settings" . | nindent 4 }}
     {{- range $ordinal := until (int .Values.nodes.count) }}
     {{- $name := printf "%s-%d" $.Release.Name $ordinal }}
+    {{- $host := printf "%s.%s-nodes.%s.svc" $name $.Release.Name $.Release.Namespace }}
 
     [[node]]
     id = {{ include "ranch.id" (list $ $ordinal) }}
     name = "{{ $name }}"
-    addr = "{{ $name }}.{{ $.Release.Name }}-nodes.{{ $.Release.Namespace }}.svc:7100"
-    bind = "0.0.0.0:7100"
-    listen = "0.0.0.0:1338"
+    addr = "{{ $host }}:7100"
+    listen = "{{ $host }}:1338"
     data_dir = "/var/lib/ranch/{{ $name }}"
     {{- end }}
