@@ -175,6 +175,9 @@ export class Files {
 			run: async ({to: typed = ''}, progress) => {
 				const to = target(typed);
 				if (to === from) return;
+				if (!isFolder(from) && (await this.#range('POST', 'move', {from, to})).total > 1) {
+					throw new Refusal(409, `The folder ${from}/ would move, too. Rename it first.`);
+				}
 				const {scrolls} = await this.#range('POST', 'move', {from, to}, progress);
 				this.#app.say(`Moved ${scrolls === 1 ? from : plural(scrolls, 'note')} to ${to}`);
 				return () => this.#app.moved(this.#p, from, to);
@@ -186,7 +189,10 @@ export class Files {
 	#hasDraft(address) {
 		const has = this.#app
 			.unsaved()
-			.some(({draft}) => draft.p === this.#p && draft.address.startsWith(address));
+			.some(
+				({draft: {p, address: other}}) =>
+					p === this.#p && (isFolder(address) ? other.startsWith(address) : other === address)
+			);
 		if (has) this.#app.say('Save or discard your changes first.');
 		return has;
 	}

@@ -39,31 +39,20 @@ export class SearchView {
 		const {q = '', p = '', order = ''} = params;
 		const set = (/** @type {Record<string, string>} */ changed) =>
 			this.#app.go({params: {...params, ...changed}}, 'replace');
-		const toggle = (/** @type {string} */ name, /** @type {string} */ label) =>
-			h(
-				'label',
-				{},
-				h('input', {
-					type: 'checkbox',
-					name,
-					checked: params[name] === 'true',
-					change: event =>
-						set({[name]: /** @type {HTMLInputElement} */ (event.target).checked ? 'true' : ''})
-				}),
-				` ${label}`
-			);
-		const select = h('select', {
-			name: 'order',
-			'aria-label': 'Order',
-			change: (/** @type {any} */ event) => set({order: event.target.value})
-		});
-		for (const [value, name] of [
-			['', 'Best first'],
-			['newest', 'Newest first'],
-			['coordinate', 'By coordinate']
-		]) {
-			select.append(h('option', {value, selected: value === order}, name));
-		}
+		const toggle = (/** @type {string} */ name, /** @type {string} */ label) => {
+			const box = h('input', {type: 'checkbox', name, checked: params[name] === 'true'});
+			box.onchange = () => set({[name]: box.checked ? 'true' : ''});
+			return h('label', {}, box, ` ${label}`);
+		};
+		const orders = {'': 'Best first', newest: 'Newest first', coordinate: 'By address'};
+		const select = h(
+			'select',
+			{name: 'order', 'aria-label': 'Order'},
+			...Object.entries(orders).map(([value, name]) =>
+				h('option', {value, selected: value === order}, name)
+			)
+		);
+		select.onchange = () => set({order: select.value});
 		const everywhere = button('Search all phexts', () => set({p: ''}));
 		const facts = h('span', {class: 'facts', role: 'status'});
 		const focused = /** @type {HTMLInputElement | null} */ (document.activeElement)?.name;

@@ -2,7 +2,7 @@
 
 import {coordinate} from './address.js';
 import {Refusal} from './client.js';
-import {button, bytes, count, failed, h, plural, replace, time, update} from './dom.js';
+import {button, bytes, count, failed, h, note, plural, replace, time, update} from './dom.js';
 import {format} from './route.js';
 
 const PAGE = 300;
@@ -53,7 +53,7 @@ export class StartView {
 		const {client, watch} = this.#app;
 		const isNew = this.#scope !== client.scope;
 		if (isNew && !this.list.querySelector('.note button')) {
-			replace(this.list, h('p', {class: 'note'}, 'Loading …'));
+			replace(this.list, note('Loading …'));
 		}
 		await this.#load();
 		if (!isNew || this.isLoaded) return;
@@ -107,10 +107,7 @@ export class StartView {
 		if (!phexts.length) {
 			const hint =
 				'A phext is a collection of notes. Choose a name, then write a note or upload a folder.';
-			return replace(
-				this.list,
-				h('div', {class: 'note'}, h('p', {}, 'There are no phexts yet.'), h('p', {}, hint))
-			);
+			return replace(this.list, note(h('p', {}, 'There are no phexts yet.'), h('p', {}, hint)));
 		}
 		/** @type {Record<string, (a: Phext, b: Phext) => number>} */
 		const orders = {

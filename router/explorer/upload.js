@@ -55,7 +55,7 @@ export async function drop(app, p, folder, dropped) {
 
 /** @param {App} app @param {string} p @param {string} folder @param {Upload[]} chosen */
 function upload(app, p, folder, chosen) {
-	const files = chosen.filter(([path]) => !/(^|\/)\.[^/]*\//.test(path));
+	const files = chosen.filter(([path]) => !/(^|\/)\./.test(path));
 	const size = files.reduce((sum, [, file]) => sum + file.size, 0);
 	/** Reasons by path. @type {Map<string, string>} */
 	const skipped = new Map();
@@ -64,7 +64,7 @@ function upload(app, p, folder, chosen) {
 	const {scope} = app.client;
 	ask({
 		title: `Upload ${plural(files.length, 'file')}, ${bytes(size)}`,
-		text: files.length < chosen.length ? 'Hidden folders such as .git are left out.' : '',
+		text: files.length < chosen.length ? 'Hidden files and folders are left out.' : '',
 		fields: [
 			{
 				name: 'folder',
@@ -100,7 +100,7 @@ function upload(app, p, folder, chosen) {
 				.slice(0, 500)
 				.map(([path, why]) => h('li', {}, h('bdi', {}, path), h('span', {}, why)));
 			const list = h('ul', {class: 'rows', tabindex: 0, 'aria-label': 'Skipped files'}, ...rows);
-			return () => ask({title, text: 'These files were skipped:', preview: async () => list});
+			return () => ask({title, text: 'These were not stored:', preview: async () => list});
 		}
 	});
 }

@@ -212,6 +212,7 @@ test('files and folders are uploaded as people save them', { skip }, async (t) =
     'empty.md': '',
     'photo.jpg': Buffer.from([0xff, 0xd8]),
     '.git/config': 'secret',
+    '.env': 'secret',
   };
   for (const [name, content] of Object.entries(files)) {
     await mkdir(join(folder, 'vault', name, '..'), { recursive: true });
@@ -352,7 +353,7 @@ test('a rename applies once if the leader dies and the response is lost', { skip
   const page = await open('#failover/Home.md');
   await shows(page, 'Home.md');
   let attempts = 0;
-  await page.route('**/v2/move?*', async (route) => {
+  await page.route(/v2\/move.*progress/, async (route) => {
     attempts += 1;
     if (attempts > 1) return route.continue();
     await route.fetch();
