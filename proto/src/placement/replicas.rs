@@ -113,14 +113,14 @@ fn choose_leaders(placed: &mut [Vec<usize>], nodes: usize) {
 /// of Harvey, Ladner, Lovász and Tamir, "Semi-matchings for bipartite graphs and load balancing",
 /// 2006.
 pub(super) fn balance_leaders(placed: &mut [Vec<usize>], leaders: &mut [usize]) {
-    let mut from = 0;
-    while from < leaders.len() {
-        if let Some(to) = pass_leadership(placed, leaders, from) {
-            leaders[from] -= 1;
-            leaders[to] += 1;
-            from = 0;
-        } else {
-            from += 1;
+    let mut is_changed = true;
+    while std::mem::take(&mut is_changed) {
+        for from in 0..leaders.len() {
+            while let Some(to) = pass_leadership(placed, leaders, from) {
+                leaders[from] -= 1;
+                leaders[to] += 1;
+                is_changed = true;
+            }
         }
     }
 }
@@ -130,16 +130,20 @@ fn pass_leadership(placed: &mut [Vec<usize>], leaders: &[usize], from: usize) ->
     if leaders.iter().all(|other| other + 2 > leaders[from]) {
         return None;
     }
+    let mut led = vec![Vec::new(); leaders.len()];
+    for (number, shard) in placed.iter().enumerate() {
+        if let Some(&leader) = shard.first() {
+            led[leader].push(number);
+        }
+    }
     // For each node that the search has reached: the shard through which, and the node's index
     // there.
     let mut via = vec![None; leaders.len()];
     let mut queue = VecDeque::from([from]);
     let to = 'search: loop {
         let node = queue.pop_front()?;
-        for (number, shard) in
-            placed.iter().enumerate().filter(|(_, shard)| shard.first() == Some(&node))
-        {
-            for (at, &next) in shard.iter().enumerate().skip(1) {
+        for &number in &led[node] {
+            for (at, &next) in placed[number].iter().enumerate().skip(1) {
                 if next == from || via[next].is_some() {
                     continue;
                 }

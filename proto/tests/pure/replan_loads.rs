@@ -117,7 +117,7 @@ fn two_large_tenants_on_one_shard_are_separated_once() {
     };
     let proposed = separate([20, 1, 15, 20], &[tenant("a", 1), tenant("b", 1)]);
     assert!(proposed.is_empty(), "no shard is overloaded: {proposed:?}");
-    let proposed = separate([40, 1, 10, 10], &[tenant("a", 1), tenant("b", 1)]);
+    let proposed = separate([22, 1, 10, 10], &[tenant("a", 1), tenant("b", 1)]);
     assert_eq!(proposed.iter().map(|one| one.to).collect::<Vec<_>>(), [GroupId(2)]);
-    assert!(separate([30, 11, 10, 10], &[tenant("a", 2), tenant("b", 1)]).is_empty());
+    assert!(separate([12, 11, 10, 10], &[tenant("a", 2), tenant("b", 1)]).is_empty());
 }

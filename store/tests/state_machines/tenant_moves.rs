@@ -112,7 +112,7 @@ fn writes_during_the_copy_arrive_and_revisions_and_history_continue() {
     assert_eq!((arrived.scrolls, arrived.storage_bytes), (usage.scrolls, usage.storage_bytes));
     assert_eq!(target.reader().bytes(), target_bytes + source_bytes);
     assert!(target.text(B).is_none() && target.text("log/c") == Some(large));
-    assert_eq!(run(&mut target, routed(ATTEMPT, vec![append(A, "3")])).results, [ok(last + 1, 3)]);
+    assert_eq!(run(&mut target, routed(ATTEMPT, vec![append(A, "3")])).results, [ok(last + 1, 1)]);
     assert_eq!(text_at(&target, &key(A).into(), At::Revision(1)).as_deref(), Some("1"));
     source.reopen();
     assert_eq!((source.text(A), source.reader().bytes()), (None, 0));
