@@ -8,7 +8,7 @@ use http::Method;
 use ranch_proto::Shards;
 use ranch_proto::schema::record::Entity;
 use ranch_proto::schema::{KeyRecord, Record, Role};
-use ranch_proto::versions::Feature;
+use ranch_proto::versions::{FORMATS, Feature};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -222,10 +222,12 @@ async fn watchers_with_and_without_a_scope_each_get_their_changes() {
 async fn a_path_does_not_lead_to_a_shared_scroll_outside_the_scope() {
     let router = Router::start().await;
     let will = router.client(WILL);
-    let current = router.shards.state.lock().version;
-    router.shards.state.lock().version = Feature::ExactPaths.since() - 1;
+    let set_version = |version| {
+        router.shards.directory().write().cluster.as_mut().unwrap().version = version;
+    };
+    set_version(Feature::ExactPaths.since() - 1);
     succeed(&will, "PUT write/agents/anna outside").await;
-    router.shards.state.lock().version = current;
+    set_version(FORMATS.max);
     succeed(&will, "PUT write/other/a x").await;
     will.get("/api/v2/read/agents/anna/1").await.is(200, "outside");
     let (anna, _) = add_key(&router, scope()).await;

@@ -297,7 +297,11 @@ impl<S: Shards> Results<S> {
             (page.scrolls, page.last)
         } else {
             range_scan.pages = Some(self.pages(&range_scan));
-            let first = self.scrolls(std::slice::from_ref(&range_scan.from)).await?;
+            let first = match self.scrolls(std::slice::from_ref(&range_scan.from)).await {
+                // A range may begin outside the scope of the key.
+                Err(ForwardError::OutOfScope) => Vec::new(),
+                first => first?,
+            };
             let first = self.whole(first.into_iter().flatten().next()).await?;
             (first.into_iter().collect(), range_scan.from == range_scan.to)
         };
