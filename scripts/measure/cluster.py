@@ -107,7 +107,9 @@ class Ranch:
 
 
 @contextmanager
-def start_ranch(nodes: int = 3, binary: str = BINARY, sections: str = "", log_level: str = "warn") -> Iterator[Ranch]:
+def start_ranch(
+    nodes: int = 3, binary: str = BINARY, sections: str = "", log_level: str = "warn"
+) -> Iterator[Ranch]:
     """Run a new ranch, with further sections in its ranch.toml."""
     port, *peers = free_ports(1 + nodes)
     config = f"[cluster]\nreplicas = {nodes}\n[log]\nlevel = '{log_level}'\n"

@@ -192,7 +192,7 @@ async fn lists_and_watches_have_wildcards() {
     ] {
         let list = client.get(&format!("/api/v2/list/{pattern}?p=a")).await;
         assert_eq!(list.text().lines().collect::<Vec<_>>(), expected);
-        let watch = client.get(&format!("/api/v2/watch?in={pattern}&since=0&wait=0")).await.json();
+        let watch = client.get(&format!("/api/v2/watch?in={pattern}&from=0&wait=0")).await.json();
         assert_eq!(coordinates(&json!({"results": watch["changes"]})), expected);
     }
 }
