@@ -18,7 +18,7 @@ async fn a_mistake_with_a_folder_is_found_and_undone() {
 
     assert!(refusal(&run("delete notes/").await).contains("-r"));
     let deletion = run("delete -r notes/").await;
-    assert!(text(&deletion.stderr).contains("ranch revert -r --at 7 notes/"), "{deletion:?}");
+    assert!(text(&deletion.stderr).contains("ranch revert -r --at 7 'notes/'"), "{deletion:?}");
     output("write archive/todo oats").await;
     assert_eq!(output("list notes/ --deleted").await, "notes/deep/plan\nnotes/todo\n");
     assert_eq!(output("list notes/ --at 7").await, "notes/deep/plan\nnotes/todo\n");

@@ -108,7 +108,7 @@ async fn invalid_requests_change_nothing() {
         ("GET diff?at=1&until=-1", 400, "until"),
         ("GET diff?at=1&after=!", 400, "after"),
         ("GET list?at=10x", 400, "at"),
-        ("GET list?deleted=true&group=1", 400, "deleted"),
+        ("GET list?deleted=true&group=3", 400, "deleted"),
     ] {
         let (found, text) = send(&client.with("accept", "application/json"), request, "").await;
         assert!(found == status && text.contains(code), "{request}: {found} {text}");
@@ -185,7 +185,7 @@ async fn all_reads_show_an_earlier_state() {
     let (_router, client) = filled().await;
     ok(&client, "POST write/notes/todo", &"long ".repeat(300_000)).await;
     let reads =
-        ["list?long=true", "list?group=1", "get?", "json-export?", "phexts?", "select?c=notes"];
+        ["list?long=true", "list?group=3", "get?", "json-export?", "phexts?", "select?c=notes"];
     let batch = r#"{"ops":[{"op":"read","c":"notes/todo"},{"op":"read","c":"new"}]}"#;
     let mut before = Vec::new();
     for read in reads {
@@ -239,7 +239,7 @@ async fn an_erased_version_is_gone() {
     let history = json_of(&client, "GET history/notes/todo").await;
     assert_eq!(fields(&history["results"], &["revision"]), json!([[6]]));
     let restore = "POST restore/notes?recursive=true&at=5";
-    for request in ["GET read/notes/todo?at=5", "GET json-export?at=5", restore] {
+    for request in ["GET read/notes/todo?at=5", "GET select?c=notes/todo&at=5", restore] {
         assert_eq!(send(&client, request, "").await.0, 410, "{request}");
     }
     assert_eq!(json_of(&client, &format!("{restore}&skip_lost=true")).await["skipped"], 1);
@@ -257,6 +257,8 @@ async fn retention_is_a_setting_of_the_tenant() {
     }
     assert_eq!(patch(json!(0)).await.json()["history_s"], 0);
     ok(&client, "DELETE delete/notes?recursive=true", "").await;
+    router.shards.state.lock().elapsed_ms += 5_000;
+    ok(&client, "POST write/later", "x").await;
     for request in ["GET list?at=5", "GET diff?at=5", "POST restore/*?recursive=true&at=5"] {
         assert_eq!(send(&client, request, "").await.0, 410, "{request}");
     }

@@ -165,7 +165,8 @@ proptest! {
         for (number, (action, folder, offset, n)) in actions.into_iter().enumerate() {
             let (from, to) = (FOLDERS[folder], FOLDERS[(folder + offset) % 3]);
             let mut model: BTreeMap<String, String> = states.last().unwrap().1.clone();
-            let (path, text) = (format!("{from}n{n}"), number.to_string().repeat(1 + n * n * 1_000));
+            let path = format!("{from}n{n}");
+            let text = number.to_string().repeat(1 + n * n * 1_000);
             match action {
                 0 | 1 => {
                     shard.change(vec![write(&path, &text)]);
