@@ -85,7 +85,7 @@ pub enum Kind {
     Clock = 0x38,
     /// Which scrolls have [`Kind::Change`] rows. No rest.
     ChangesState = 0x39,
-    /// Which requests of a tenant that has moved are served. It outlives the tenant. Rest: `tenant`.
+    /// Which requests of a moved tenant are served. It outlives the tenant. Rest: `tenant`.
     Fence = 0x3A,
     /// A record of the directory. Rest: `type u8 id`.
     MetaRecord = 0x40,

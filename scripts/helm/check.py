@@ -66,7 +66,7 @@ class Release:
     def upgrade(self, *arguments: str) -> int:
         """Install or upgrade the chart, and act as its controllers. Return the restarted pods."""
         self.api.helm("upgrade", "--install", "ranch", CHART, *VALUES, *arguments)
-        templates = {}
+        templates: dict[str, Any] = {}
         for names, path in [(NODES, "statefulsets/ranch"), (ROUTERS, "deployments/ranch-router")]:
             spec = self.api.get("apis/apps/v1", path)["spec"]
             templates |= dict.fromkeys(names[: spec["replicas"]], spec["template"])

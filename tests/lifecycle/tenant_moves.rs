@@ -113,7 +113,7 @@ async fn impossible_changes_are_refused_and_change_nothing() {
         ("cluster set --shards 3", "shards"),
         ("cluster set --shards 2000", "1024"),
         ("cluster set --replicas 2", "1, 3, 5 or 7"),
-        ("cluster set --shards 8 --replicas 5", "5 running nodes"),
+        ("cluster set --shards 8 --replicas 5", "5 replicas need as many nodes"),
     ] {
         let said = refused(&ranch, command).await;
         assert!(said.contains(reason), "{command}: {said}");

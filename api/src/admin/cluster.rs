@@ -341,6 +341,10 @@ mod tests {
             "moves": {
                 "running": 1, "waiting": 2, "wanted": 9, "placed": 6, "bytes_left": 7, "eta_s": 8,
             },
+            "tenant_moves": [],
+            "growth": null,
+            "replicas": 3,
+            "balance_tenants": false,
             "backup": {
                 "stored_at": "2026-11-26T22:49:11.000Z", "age_s": 5, "ended_at": null,
                 "failure": "no room", "damaged_chunks": 0,

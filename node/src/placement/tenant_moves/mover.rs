@@ -209,8 +209,8 @@ impl Mover {
         }
     }
 
-    /// Sends a request to the leader of a group, and repeats it for up to [`STEP_TIMEOUT`]. Steps of
-    /// the source stay on this node, whose rows the mover reads.
+    /// Sends a request to the leader of a group, and repeats it for up to [`STEP_TIMEOUT`]. Steps
+    /// of the source stay on this node, whose rows the mover reads.
     pub(super) async fn call(
         &self,
         group: GroupId,

@@ -1,4 +1,4 @@
-//! `PATCH admin/cluster`: adds shards, changes the number of replicas, and allows moves for balance.
+//! `PATCH admin/cluster`: adds shards, changes the number of replicas, and turns balancing on.
 
 use std::collections::BTreeMap;
 

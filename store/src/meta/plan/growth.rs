@@ -26,6 +26,16 @@ pub(super) fn change_cluster(
              answer retries and fence the tenants that have left them; idle shards cost little"
         )));
     }
+    if let Some(replicas) = change.replicas.filter(|replicas| *replicas != cluster.replicas) {
+        let nodes = directory.nodes.values().filter(|node| !node.leaving && !node.lost).count();
+        if replicas == 0 || nodes < replicas as usize {
+            return Err(Refusal::exists(format!(
+                "{replicas} replicas need as many nodes, and the cluster has {nodes}; add nodes \
+                 first"
+            )));
+        }
+        cluster.replicas = replicas;
+    }
     for id in (before..shards).map(|last| last + 1) {
         let new = change.new_shards.iter().find(|new| new.id == id);
         let record = new.and_then(|new| new_shard(directory, new));
@@ -36,16 +46,6 @@ pub(super) fn change_cluster(
             started_ms: stamp_ms,
             moved: 0,
         });
-    }
-    if let Some(replicas) = change.replicas.filter(|replicas| *replicas != cluster.replicas) {
-        let nodes = directory.nodes.values().filter(|node| !node.leaving && !node.lost).count();
-        if replicas == 0 || nodes < replicas as usize {
-            return Err(Refusal::exists(format!(
-                "{replicas} replicas need as many nodes, and the cluster has {nodes}; add nodes \
-                 first"
-            )));
-        }
-        cluster.replicas = replicas;
     }
     cluster.balance_tenants = change.balance_tenants.unwrap_or(cluster.balance_tenants);
     let is_changed = Some(&cluster) != directory.cluster.as_ref();
