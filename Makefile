@@ -18,7 +18,7 @@ export PREFIX ?= /usr/local
 export DESTDIR ?=
 export RANCH_BINARY ?=
 
-.PHONY: help up build install test test-helm test-tls verify fix bench chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build install check test test-helm test-tls verify fix bench chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -31,6 +31,12 @@ build: ## Install missing build tools, and build the release binaries.
 
 install: ## Install binary, systemd units, user: make install DESTDIR=/tmp/root PREFIX=/usr
 	@scripts/install
+
+# The suites that start no cluster.
+QUICK_SUITES = pure scan state_machines log_store store_suite http
+
+check: deps verify ## Run the quick checks: verify, and the tests that start no cluster.
+	scripts/nextest --lib $(addprefix --test ,$(QUICK_SUITES)) $(ARGS)
 
 test: deps tools verify ## Run all checks of CI: verify, all tests, documentation examples, clients, explorer.
 	@scripts/deps clients proxies s3
