@@ -16,15 +16,15 @@ async fn commands_run_one_at_a_time() {
         cli(&ranch, &key, options.chain(["--", "sh", "-c", script, BINARY])).await
     };
 
-    let log = ranch.dir().join("tokens");
-    let record = format!("echo $RANCH_LOCK_TOKEN >>'{}'", log.display());
+    let file = ranch.dir().join("tokens");
+    let record = format!("echo $RANCH_LOCK_TOKEN >>'{}'", file.display());
     // The first outlasts its time to live.
     let (long, short) = (format!("{record}; sleep 6; {record}"), format!("{record}; {record}"));
     let outputs = tokio::join!(locked("--ttl 5", &long), locked("", &short), locked("", &short));
     for output in [outputs.0, outputs.1, outputs.2] {
         stdout(&output);
     }
-    let tokens = std::fs::read_to_string(&log).unwrap();
+    let tokens = std::fs::read_to_string(&file).unwrap();
     let tokens: Vec<u64> = tokens.lines().map(|line| line.parse().unwrap()).collect();
     assert!(tokens.is_sorted() && tokens.chunk_by(u64::eq).count() == 3, "{tokens:?}");
 

@@ -66,7 +66,9 @@ def test_reading_and_writing(ranch: Ranch) -> None:
         ranch.write("notes/todo", "x", if_revision=first)
     assert ranch.delete("notes/todo", if_revision=second)
     assert not ranch.delete("notes/todo")
-    assert ranch.read("notes/todo", stale=True) is None
+    assert ranch.read("notes/todo") is None
+    # A stale read may still find the deleted scroll.
+    assert ranch.read("notes/never", stale=True) is None
 
 
 def test_lists_have_pages(ranch: Ranch) -> None:
