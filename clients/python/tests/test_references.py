@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from anthropic.lib.tools import ToolError
 from anthropic.lib.tools._beta_builtin_memory_tool import BetaLocalFilesystemMemoryTool
-from langgraph.store.sqlite import SqliteStore  # type: ignore[import-untyped]
+from langgraph.store.sqlite import SqliteStore
 from packaging.requirements import Requirement
 from packaging.version import Version
 
