@@ -335,7 +335,11 @@ test('a key that expires during an edit costs no text', async () => {
   await text(page).waitFor();
   await page.keyboard.press('e');
   await page.keyboard.type('call Mara\n');
-  mock.keys.rw = 'pmb-v1-fedcba9876543210fedcba9876543210';
+  // Any earlier, a request in the background could open the dialog, which would take the keystroke.
+  await page.route(/\/api\/v2\/write\//, (route) => {
+    mock.keys.rw = 'pmb-v1-fedcba9876543210fedcba9876543210';
+    return route.continue();
+  });
   await page.keyboard.press('Control+Enter');
   await page.locator('dialog.key').waitFor();
   await page.keyboard.type(mock.keys.rw);
