@@ -295,7 +295,8 @@ export class Reader {
 		return element;
 	}
 
-	toggleSource() {
+	async toggleSource() {
+		await this.#ticking.done;
 		const {scroll, isOld} = this.#shown;
 		if (!scroll || !this.body.isConnected) return;
 		this.#isRendered = !this.document?.content.matches('.markdown');
