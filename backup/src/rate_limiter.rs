@@ -26,10 +26,10 @@ impl RateLimiter {
         Self { bytes_per_s, next_at: Cell::new(Instant::now()) }
     }
 
-    /// Number of concurrent transfers, at most `most`. With a limit it is 1, because several would
-    /// form bursts.
-    pub fn concurrency(&self, most: usize) -> usize {
-        if self.bytes_per_s.is_some() { 1 } else { most }
+    /// Number of concurrent transfers, at most `maximum`. With a limit it is 1, because
+    /// several would form bursts.
+    pub fn concurrency(&self, maximum: usize) -> usize {
+        if self.bytes_per_s.is_some() { 1 } else { maximum }
     }
 
     /// Maximum bytes of one request; `None` without a limit.

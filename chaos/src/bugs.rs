@@ -21,9 +21,9 @@ use command::{Step, StepOutput};
 /// Path of the bank within a checkout.
 const BANK: &str = "chaos/bugs";
 /// Maximum time for a build.
-const BUILD_MAX: Duration = Duration::from_hours(1);
+const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
 /// Maximum time for a git command.
-const GIT_MAX: Duration = Duration::from_mins(2);
+const GIT_TIMEOUT: Duration = Duration::from_mins(2);
 /// Exit code of `ranch-chaos run` if a scenario cannot be run.
 const NOT_RUN: i32 = 2;
 
@@ -156,7 +156,7 @@ impl Bug {
         let log = scratch.join(format!("{}.log", self.name));
         let patch = fs::canonicalize(&self.patch).map_err(HarnessError::io("finding a patch"))?;
         let apply = [OsStr::new("apply"), patch.as_os_str()];
-        if !workspace.git(apply).run(&log, GIT_MAX)?.is_good() {
+        if !workspace.git(apply).run(&log, GIT_TIMEOUT)?.is_good() {
             return Ok(CatchOutcome::NotBuilt(log));
         }
         let (build, run) = match &self.manifest.catcher {
@@ -178,7 +178,7 @@ impl Bug {
                 workspace.scenario(name, *seed, *minutes),
             ),
         };
-        if !build.run(&log, BUILD_MAX)?.is_good() {
+        if !build.run(&log, BUILD_TIMEOUT)?.is_good() {
             return Ok(CatchOutcome::NotBuilt(log));
         }
         let ran = run.run(&log, Duration::from_secs(self.manifest.within_s))?;
@@ -227,7 +227,7 @@ impl Workspace {
             vec![clone.args([&checkout, &workspace.tree])]
         };
         for step in steps {
-            if !step.run(&log, GIT_MAX)?.is_good() {
+            if !step.run(&log, GIT_TIMEOUT)?.is_good() {
                 let reason = format!("cannot be cloned, see {}", log.display());
                 return Err(HarnessError::Scenario { name: "the checkout".to_owned(), reason });
             }

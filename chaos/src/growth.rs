@@ -15,11 +15,11 @@ use crate::error::HarnessError;
 use crate::ranch::{ADMIN_KEY, Ranch};
 
 /// Maximum wait for the answer to a request.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two requests, so that other processes get processor time.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum time from the end of the faults until all moves are over.
-const END_MAX: Duration = Duration::from_mins(2);
+const END_TIMEOUT: Duration = Duration::from_mins(2);
 /// Number of moves that run at once.
 const MOVES_MAX: usize = 3;
 /// One of this many requests cancels a move.
@@ -47,7 +47,7 @@ impl RunningGrowth {
     #[must_use]
     pub fn begin(growth: Growth, ranch: &Ranch, seed: u64) -> Self {
         let is_ending = Arc::new(AtomicBool::new(false));
-        let client = ranch.client(Some(ADMIN_KEY)).with_limit(ANSWER_MAX);
+        let client = ranch.client(Some(ADMIN_KEY)).with_limit(RESPONSE_TIMEOUT);
         let driver = Driver { growth, client, rng: Rng::with_seed(seed), moved: 0, last: None };
         Self { task: tokio::spawn(driver.run(Arc::clone(&is_ending))), is_ending }
     }
@@ -83,7 +83,7 @@ impl Driver {
             let _ = self.change().await;
             tokio::time::sleep(PAUSE).await;
         }
-        let deadline = Instant::now() + END_MAX;
+        let deadline = Instant::now() + END_TIMEOUT;
         while !self.observe().await.is_ok_and(|cluster| cluster.is_grown()) {
             if Instant::now() >= deadline {
                 let left = self.last.map(|cluster| (cluster.growth, cluster.tenant_moves));

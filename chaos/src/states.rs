@@ -12,7 +12,7 @@ use crate::ranch::{ADMIN_KEY, Ranch};
 
 /// Maximum time until all replicas can be compared and are identical. A node that finds damage
 /// during a comparison is refilled within this time.
-const COMPARISON_MAX: Duration = Duration::from_mins(2);
+const COMPARISON_TIMEOUT: Duration = Duration::from_mins(2);
 /// Pause between two comparisons.
 const PAUSE: Duration = Duration::from_millis(500);
 const TARGET: &str = "/api/v2/admin/cluster/verify?wait_s=10";
@@ -126,7 +126,7 @@ impl States {
     /// When a node cannot be started.
     pub async fn compare(ranch: &mut Ranch, supervised: bool) -> Result<Self, HarnessError> {
         let mut client = ranch.client(Some(ADMIN_KEY)).with_limit(Duration::from_secs(30));
-        let until = Instant::now() + COMPARISON_MAX;
+        let until = Instant::now() + COMPARISON_TIMEOUT;
         loop {
             if supervised {
                 ranch.revive()?;

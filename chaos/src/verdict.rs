@@ -29,7 +29,7 @@ pub const SERVES_MAX: Duration = Duration::from_secs(5);
 /// Share of a quota that counts as close to the limit (R5).
 const NEAR_THE_EDGE: f64 = 0.9;
 /// Maximum time for an answer (R11).
-const ANSWER_MAX: Duration = Duration::from_secs(19);
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(19);
 /// Maximum number of violations in a report; the saved history has them all.
 const SHOWN_MAX: usize = 5;
 /// Maximum p99.9 latency during a rolling restart (R7).
@@ -206,7 +206,7 @@ impl Evidence<'_> {
         let hung = hung(self.history);
         match self.judge_history(Promise::R11) {
             Verdict::Kept(_) if hung > 0 => {
-                Verdict::Broken(vec![format!("{hung} requests had no answer in {ANSWER_MAX:?}")])
+                Verdict::Broken(vec![format!("{hung} requests had no answer in {RESPONSE_TIME_MAX:?}")])
             }
             Verdict::Kept(_) if wrong == 0 => {
                 Verdict::NotShown("no malformed request was refused".to_owned())
@@ -391,7 +391,7 @@ fn hung(history: &[Operation]) -> usize {
     }
     let hung = by_client.values_mut().map(|asked| {
         asked.sort_unstable();
-        let late = |pair: &&[(u64, bool)]| pair[0].1 && between(pair[0].0, pair[1].0) > ANSWER_MAX;
+        let late = |pair: &&[(u64, bool)]| pair[0].1 && between(pair[0].0, pair[1].0) > RESPONSE_TIME_MAX;
         asked.windows(2).filter(late).count()
     });
     hung.sum()

@@ -12,7 +12,7 @@ use ranch_proto::RequestId;
 use super::{Call, ClientError, Http};
 
 /// Maximum time for retries while the ranch is unreachable or overloaded.
-const RETRY_MAX: Duration = Duration::from_mins(1);
+const RETRY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Pause between attempts: the first and the longest one. It doubles in between.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// Maximum wait that a rate limit may request. A longer one means that the calls of the day are
@@ -42,7 +42,7 @@ impl Http {
     /// [`Http::ask_bytes`] of a client with retries.
     pub(super) async fn ask_with_retries(&self, call: &Call) -> Result<Bytes, ClientError> {
         let call = with_idempotency_key(call);
-        let mut give_up = Instant::now() + RETRY_MAX;
+        let mut give_up = Instant::now() + RETRY_TIMEOUT;
         let mut pause = PAUSE.0;
         loop {
             let (mut rate_limited, answer) = (None, self.send(&call).await);
@@ -70,7 +70,7 @@ impl Http {
                 }
                 tokio::time::sleep(wait).await;
                 // A rate limit is not an outage, so the time for retries starts again.
-                give_up = Instant::now() + RETRY_MAX;
+                give_up = Instant::now() + RETRY_TIMEOUT;
                 continue;
             }
             if Instant::now() >= give_up {

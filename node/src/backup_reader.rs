@@ -21,11 +21,11 @@ use crate::replicas::Replicas;
 /// Maximum open exports of a node.
 const OPEN_MAX: usize = 256;
 /// Time after which an idle export is closed.
-const IDLE_MAX: Duration = Duration::from_mins(10);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 /// Time between two checks for idle exports.
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum wait for this replica to catch up.
-const CATCH_UP_MAX: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum tenants in one reply.
 const PAGE_TENANTS: usize = 4_000;
 
@@ -112,7 +112,7 @@ impl BackupReader {
 
     /// Closes idle exports.
     pub(crate) fn close_idle(&self) {
-        self.exports.lock().retain(|_, export| export.last_used.lock().elapsed() < IDLE_MAX);
+        self.exports.lock().retain(|_, export| export.last_used.lock().elapsed() < IDLE_TIMEOUT);
     }
 
     async fn open(
@@ -124,7 +124,7 @@ impl BackupReader {
         let shard = replicas.shard(group).ok_or(ShardError::NoReplica)?;
         let mut applied = shard.reader().watch_applied();
         let caught_up = applied.wait_for(|applied| *applied >= at_least);
-        if tokio::time::timeout(CATCH_UP_MAX, caught_up).await.is_err() {
+        if tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.is_err() {
             return Err(ShardError::unavailable("this replica is behind"));
         }
         let export = ShardExport::open(&replicas.context.store, group).await;

@@ -42,10 +42,10 @@ type BoxStream<'s, T> = Pin<Box<dyn Stream<Item = T> + Send + 's>>;
 /// Maximum appends in flight to one replica.
 const IN_FLIGHT_MAX: usize = 64;
 /// Maximum wait for the answer to an append, before it is sent again. Longer than a slow fsync.
-const APPEND_MAX: Duration = Duration::from_secs(5);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait of an append for a disconnected replica. Meanwhile nothing is read from the log,
 /// and the replica gets its entries as soon as it is connected again.
-const CONNECT_MAX: Duration = Duration::from_millis(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 /// Time between attempts to reach a disconnected replica. openraft's own back-off grows to a
 /// second. That would delay commits after a restart of the only other follower.
 const UNREACHABLE_RETRY: Duration = Duration::from_millis(50);
@@ -136,7 +136,7 @@ impl Peer {
     /// Waits for the link for appends. Delays the error if there is none, because openraft tries
     /// again at once.
     async fn connected_link(&self) -> Result<Arc<Link>, RPCError<TypeConfig>> {
-        let end = tokio::time::Instant::now() + CONNECT_MAX;
+        let end = tokio::time::Instant::now() + CONNECT_TIMEOUT;
         let link = self.link(self.appends);
         if let Ok(link) = &link
             && tokio::time::timeout_at(end, link.connected()).await.is_ok()
@@ -218,7 +218,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             };
             // A heartbeat that waits for a slow disk must not delay the next one.
             let is_heartbeat = peer.appends == Lane::Control;
-            let timeout = if is_heartbeat { option.hard_ttl() } else { APPEND_MAX };
+            let timeout = if is_heartbeat { option.hard_ttl() } else { APPEND_TIMEOUT };
             // `send_append` queues the request before it returns, which keeps openraft's order.
             let sent = input.map(move |rpc| peer.send_append(&link, &rpc, timeout));
             let results = sent.buffered(IN_FLIGHT_MAX);

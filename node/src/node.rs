@@ -53,9 +53,9 @@ use crate::storage::{erasure, recovery};
 use crate::verify;
 
 /// Maximum time for each step of an orderly stop.
-const STOP_MAX: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for the server to end, after everything else has been stopped.
-const SERVER_STOP_MAX: Duration = Duration::from_secs(1);
+const SERVER_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum faults in the queue. The first one ends the node.
 const FAULTS_MAX: usize = 16;
 
@@ -160,8 +160,8 @@ impl Node {
         let store = Arc::clone(&self.handler.replicas.context.store);
         let merges = tokio::task::spawn_blocking(move || store.cancel_compactions());
         // A disk that does not respond must not keep the process from ending.
-        let ending = async { tokio::join!(self.handler.shutdown(STOP_MAX), merges) };
-        let _ = tokio::time::timeout(STOP_MAX, ending).await;
+        let ending = async { tokio::join!(self.handler.shutdown(STOP_TIMEOUT), merges) };
+        let _ = tokio::time::timeout(STOP_TIMEOUT, ending).await;
     }
 
     /// Stops the node in order: transfers leaderships, stops the groups, and writes everything to
@@ -172,7 +172,7 @@ impl Node {
         flush::flush(replicas, &self.handler.calls).await;
         transfer_leaderships(replicas).await;
         drop(self.stop_server);
-        self.handler.shutdown(STOP_MAX).await;
+        self.handler.shutdown(STOP_TIMEOUT).await;
         let store = Arc::clone(&replicas.context.store);
         let flushing = tokio::task::spawn_blocking(move || {
             let flushed = store.flush();
@@ -184,7 +184,7 @@ impl Node {
         }
         replicas.context.log.close().await;
         let mut server = self.server;
-        if tokio::time::timeout(SERVER_STOP_MAX, &mut server).await.is_err() {
+        if tokio::time::timeout(SERVER_STOP_TIMEOUT, &mut server).await.is_err() {
             // Peers may keep connections open, but nothing more is sent on them.
             server.abort();
         }
@@ -200,7 +200,7 @@ async fn transfer_leaderships(replicas: &Replicas) {
             transfer_all(replicas, Successors::Any).await;
         }
     };
-    if tokio::time::timeout(STOP_MAX, rounds).await.is_err() {
+    if tokio::time::timeout(STOP_TIMEOUT, rounds).await.is_err() {
         tracing::info!("leadership transfers take too long; the other nodes will elect leaders");
     }
 }

@@ -33,7 +33,7 @@ use quarantine_file::QuarantineFile;
 use row_hashes::{RowHashes, RowsAt};
 
 /// Maximum wait for a result before the client must ask again.
-const POLL_MAX: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum requests that wait for one group, and results kept for them.
 const REQUESTS_MAX: usize = 64;
 
@@ -142,7 +142,7 @@ impl Verifier {
         id: u64,
     ) -> Result<VerifyRowsReply, ShardError> {
         let mut finished = self.finished.subscribe();
-        let until = tokio::time::Instant::now() + POLL_MAX;
+        let until = tokio::time::Instant::now() + POLL_TIMEOUT;
         loop {
             let verified = self.take_result(group, id)?;
             if verified.is_some() {

@@ -23,7 +23,7 @@ const CHUNK_BYTES_MIN: usize = 256 << 10;
 /// Average number of bytes after the minimum until a chunk ends.
 const FURTHER_BYTES_AVERAGE: usize = 1 << 20;
 /// Size from which a chunk ends after any scroll, in bytes.
-const CHUNK_BYTES_ENOUGH: usize = 4 << 20;
+const CHUNK_TARGET_BYTES: usize = 4 << 20;
 /// Size from which a scroll gets a chunk of its own, in bytes.
 const LARGE_SCROLL_BYTES: usize = 1 << 20;
 /// Approximate size of a scroll without its strings, in bytes.
@@ -74,7 +74,7 @@ impl Chunker {
         self.scrolls.push(scroll);
         self.bytes += size;
         let ends_here = self.bytes >= CHUNK_BYTES_MIN && is_boundary;
-        if is_large || ends_here || self.bytes >= CHUNK_BYTES_ENOUGH {
+        if is_large || ends_here || self.bytes >= CHUNK_TARGET_BYTES {
             complete.extend(self.finish());
         }
         complete
@@ -255,7 +255,7 @@ mod tests {
         assert!((8..60).contains(&chunks.len()), "{}", chunks.len());
         for chunk in &chunks[..chunks.len() - 1] {
             let bytes = chunk.bytes.len();
-            assert!((CHUNK_BYTES_MIN / 2..=CHUNK_BYTES_ENOUGH + 2048).contains(&bytes), "{bytes}");
+            assert!((CHUNK_BYTES_MIN / 2..=CHUNK_TARGET_BYTES + 2048).contains(&bytes), "{bytes}");
         }
         let decoded = chunks.iter().flat_map(|chunk| decode(chunk.bytes.clone()).unwrap());
         assert!(decoded.eq(scrolls));

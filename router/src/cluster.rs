@@ -11,16 +11,16 @@ use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, Shards, hex};
 use crate::http::date;
 
 /// Nodes that do not respond in this time count as down.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum entries that a replica may lack without being a problem.
 const LAG_MAX: u64 = 1_000;
 
 /// Requests the status of all nodes concurrently.
 pub async fn gather<S: Shards>(shards: &S) -> Cluster {
     let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + NODE_TIMEOUT;
     let replies = join_all(nodes.iter().map(|&node| async move {
-        let reply = tokio::time::timeout(ANSWER_MAX, shards.node_status(node, deadline)).await;
+        let reply = tokio::time::timeout(NODE_TIMEOUT, shards.node_status(node, deadline)).await;
         (node, reply.ok().and_then(Result::ok))
     }));
     let replies = replies.await.into_iter().collect();

@@ -35,7 +35,7 @@ use crate::metrics::Endpoint;
 use crate::open_tenant;
 use crate::paths;
 use crate::request_log::{self, REQUEST_ID, RequestLine};
-use crate::wait_for_directory::{DIRECTORY_WAIT_MAX, wait_for_directory};
+use crate::wait_for_directory::{DIRECTORY_TIMEOUT, wait_for_directory};
 
 /// Maximum characters of an unknown parameter's name, and maximum names, in an error.
 const NAME_MAX: usize = 40;
@@ -183,7 +183,7 @@ async fn identify_caller<S: Shards>(
             return auth::identify(&directory, headers);
         }
     }
-    let longest = DIRECTORY_WAIT_MAX.min(app.options.request_deadline);
+    let longest = DIRECTORY_TIMEOUT.min(app.options.request_deadline);
     wait_for_directory(&*app.shards, longest, ranch_is_known).await;
     auth::identify(&app.shards.directory().read(), headers)
 }

@@ -45,9 +45,9 @@ use retry_policy::{Next, RetryPolicy, Target};
 
 /// Maximum duration of the first attempt. An election is over by then, so the next attempt finds
 /// the successor of a leader that hangs or is cut off.
-const FIRST_ATTEMPT_MAX: Duration = Duration::from_secs(1);
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum duration of later attempts. It is longer, so that retries do not overload a slow shard.
-const ATTEMPT_MAX: Duration = Duration::from_millis(2_500);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Maximum time that a search waits for others on its node.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -57,12 +57,12 @@ const SEARCH_WAIT_MAX: Duration = Duration::from_secs(1);
 const ADDED_BYTES_MAX: usize = 64;
 
 /// Maximum time that a write waits for the applied index of its shard.
-const INDEX_MAX: Duration = Duration::from_millis(250);
+const INDEX_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Time that a node may take to ask all others before a recovery.
 const RECOVERY_TIME: Duration = Duration::from_secs(4);
 /// Maximum time to record a call that needs nothing else of its shard.
-const RECORD_CALL_MAX: Duration = Duration::from_secs(1);
+const RECORD_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Determines where a request may go, and what it means if no answer arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,8 +157,8 @@ impl<S: Shards> Forward<S> {
         let read = ReadRequest { kind, stale: true, ..ReadRequest::default() };
         let mut request = request(shard, request::Body::Read(read));
         // Without the index, a write that is sent twice may have an unknown outcome.
-        let (kind, deadline) = (RequestKind::StaleRead, Instant::now() + INDEX_MAX);
-        let asked = Box::pin(self.send_to_group(&mut request, kind, deadline, INDEX_MAX)).await;
+        let (kind, deadline) = (RequestKind::StaleRead, Instant::now() + INDEX_TIMEOUT);
+        let asked = Box::pin(self.send_to_group(&mut request, kind, deadline, INDEX_TIMEOUT)).await;
         Some(if asked.is_ok() { self.applied.get(shard).unwrap_or(0) } else { 0 })
     }
 
@@ -280,7 +280,7 @@ impl<S: Shards> Forward<S> {
         let calls = TenantCalls { tenant: tenant.to_owned(), ..TenantCalls::default() };
         let body = request::Body::PendingCalls(PendingCalls { tenants: vec![calls] });
         let request = Request { record_call: Some(call), ..request(shard, body) };
-        self.send_with_retries(request, RequestKind::Read, self.deadline.min(RECORD_CALL_MAX))
+        self.send_with_retries(request, RequestKind::Read, self.deadline.min(RECORD_CALL_TIMEOUT))
             .await
             .map(drop)
     }
@@ -299,8 +299,8 @@ impl<S: Shards> Forward<S> {
         let mut once = RetryPolicy::new(true);
         let asked = self.choose(shard, RequestKind::Write, &mut once);
         let node = asked.ok_or(ForwardError::Unavailable)?.node;
-        let until = Instant::now() + RECORD_CALL_MAX;
-        let request = Request { deadline_ms: RECORD_CALL_MAX.as_millis() as u32, ..request };
+        let until = Instant::now() + RECORD_CALL_TIMEOUT;
+        let request = Request { deadline_ms: RECORD_CALL_TIMEOUT.as_millis() as u32, ..request };
         match body_of(self.shards.call(node, request, until).await) {
             Ok(_) => Ok(()),
             Err(error) => {
@@ -360,14 +360,14 @@ impl<S: Shards> Forward<S> {
         let group = GroupId(request.group);
         let mut policy = RetryPolicy::new(kind == RequestKind::Write);
         let work = work_time(request);
-        let mut longest = FIRST_ATTEMPT_MAX + work;
+        let mut longest = FIRST_ATTEMPT_TIMEOUT + work;
         loop {
             let now = Instant::now();
             if now >= deadline {
                 return Err(policy.timeout_error());
             }
             let until = deadline.min(now + longest);
-            longest = ATTEMPT_MAX + work;
+            longest = ATTEMPT_TIMEOUT + work;
             // 0 would mean no limit.
             request.deadline_ms = ((until - now).as_millis() as u32).max(1);
             let asked = self.choose(group, kind, &mut policy);
@@ -410,7 +410,7 @@ impl<S: Shards> Forward<S> {
                     let wait = wait + retry_policy::resend_wait(request.encoded_len());
                     // An attempt that the deadline interrupts would leave the outcome unknown.
                     let is_late =
-                        Instant::now() + wait + FIRST_ATTEMPT_MAX.min(limit / 4) > deadline;
+                        Instant::now() + wait + FIRST_ATTEMPT_TIMEOUT.min(limit / 4) > deadline;
                     if is_late { Next::Stop(policy.timeout_error()) } else { Next::AfterWait(wait) }
                 }
                 next => next,

@@ -50,7 +50,7 @@ const LIMIT: BodyLimit = BodyLimit {
     memory: |length| 4 * length + (length / 2).min(protocol::VALUES_MAX) * protocol::VALUE_BYTES,
 };
 /// Maximum bytes of scroll texts or of a list in one answer. Agents pay for each of them.
-const ANSWER_MAX: usize = 40_000;
+const RESULT_BYTES_MAX: usize = 40_000;
 /// Time for which clients may cache results that do not depend on scrolls, in milliseconds.
 const KEEP_MS: u64 = 300_000;
 /// Members of results that only the versions without a handshake have.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ranch_proto::{Directory, Shards};
 
 /// Maximum wait for a change that the meta group has made, or for the directory of a new router.
-pub(crate) const DIRECTORY_WAIT_MAX: Duration = Duration::from_secs(2);
+pub(crate) const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits until `condition` holds for the directory. Returns false after `timeout`.
 pub(crate) async fn wait_for_directory<S: Shards>(

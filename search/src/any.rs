@@ -18,7 +18,7 @@ pub(crate) mod question;
 mod scan;
 mod shortlist;
 
-use crate::collector::{Order, Place};
+use crate::collector::{Order, SortKey};
 use crate::cursor::{self, CursorError};
 use crate::query::Query;
 use crate::search::LIMIT_MAX;
@@ -55,13 +55,13 @@ pub(crate) struct Cursor {
     pub(crate) end: Option<Vec<u8>>,
     /// The last result from these keys that the client has.
     #[prost(message, optional, tag = "11")]
-    last: Option<Place>,
+    last: Option<SortKey>,
     /// The statistics of the first page from these keys, which also rank the later pages.
     #[prost(message, optional, tag = "12")]
     pub(crate) statistics: Option<Statistics>,
     /// The last text that the first page rewarded for closeness, with its score before that.
     #[prost(message, optional, tag = "13")]
-    last_rewarded: Option<Place>,
+    last_rewarded: Option<SortKey>,
     /// The highest revision of those texts.
     #[prost(uint64, tag = "14")]
     rewarded_revision: u64,

@@ -27,7 +27,7 @@ pub enum Order {
 
 /// What decides where a match comes in the results.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Place {
+pub(crate) struct SortKey {
     /// 0 unless results are ranked.
     #[prost(double, tag = "1")]
     pub(crate) score: f64,
@@ -37,18 +37,18 @@ pub(crate) struct Place {
     pub(crate) key: Vec<u8>,
 }
 
-impl Place {
+impl SortKey {
     pub(crate) fn parts(&self) -> (f64, u64, &[u8]) {
         (self.score, self.revision, &self.key)
     }
 }
 
 impl Order {
-    pub(crate) fn compare(self, one: &Place, other: &Place) -> Ordering {
+    pub(crate) fn compare(self, one: &SortKey, other: &SortKey) -> Ordering {
         self.compare_parts(one.parts(), other.parts())
     }
 
-    /// Compares places by their [`Place::parts`].
+    /// Compares places by their [`SortKey::parts`].
     pub(crate) fn compare_parts(
         self,
         (score, revision, key): (f64, u64, &[u8]),
@@ -66,7 +66,7 @@ impl Order {
 /// A text that matches.
 #[derive(Clone, Debug)]
 pub(crate) struct Match {
-    pub(crate) place: Place,
+    pub(crate) place: SortKey,
     pub(crate) words: u64,
     pub(crate) frequencies: Box<[u32]>,
     /// See [`crate::text_state::TextState`].

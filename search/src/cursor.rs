@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use prost::Message;
 
-use crate::collector::Place;
+use crate::collector::SortKey;
 use crate::query::Query;
 use crate::rank::Statistics;
 use crate::text_state::TextState;
@@ -57,7 +57,7 @@ pub(crate) struct Cursor {
     pub(crate) end: Option<Position>,
     /// The last result from these keys that the client has.
     #[prost(message, optional, tag = "4")]
-    pub(crate) last: Option<Place>,
+    pub(crate) last: Option<SortKey>,
     /// Of the keys before `start`, and if there is a `last`, of those up to `end`.
     #[prost(message, required, tag = "5")]
     pub(crate) statistics: Statistics,

@@ -2,7 +2,7 @@
 
 use std::ops::{ControlFlow, Range};
 
-use crate::collector::{Collector, Match, Order, Place};
+use crate::collector::{Collector, Match, Order, SortKey};
 use crate::cursor::Position;
 use crate::rank::{Formula, Statistics};
 use crate::search::{Hit, Page, Search};
@@ -188,7 +188,7 @@ impl<'a> Scan<'a> {
         if !text.is_match() {
             return;
         }
-        let mut place = Place { score: 0.0, revision: text.revision, key: key.to_vec() };
+        let mut place = SortKey { score: 0.0, revision: text.revision, key: key.to_vec() };
         if let Some(last) = &self.search.cursor.last {
             if let (Order::Rank, Some(formula)) = (self.search.order, &self.final_formula) {
                 place.score = formula.score(text.words, &text.frequencies);
@@ -294,7 +294,7 @@ impl<'a, T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Excerpt
         if may_search && found.first != found.best {
             (offset, _) = self.excerpt(found, found.first)?;
         }
-        let Place { score, revision, key } = found.place.clone();
+        let SortKey { score, revision, key } = found.place.clone();
         Ok(Hit { key, revision, score, offset, parts, matches_all: true })
     }
 
@@ -306,7 +306,7 @@ impl<'a, T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Excerpt
         let text = text.as_ref();
         let within = |position: u64| char_start(text, (position - offset) as usize);
         let range = within(start)..within(end.max(start));
-        Ok((start, snippet::parts(text, &[snippet::Found { range, term: 0 }])))
+        Ok((start, snippet::parts(text, &[snippet::TermMatch { range, term: 0 }])))
     }
 
     /// The first match in the window that begins at a position, and the snippet from there.

@@ -110,7 +110,7 @@ impl Search {
     /// texts, or by the texts from `end` on.
     pub(crate) fn next(
         &self,
-        last: Option<crate::collector::Place>,
+        last: Option<crate::collector::SortKey>,
         end: Option<Position>,
         statistics: Statistics,
     ) -> Option<Cursor> {

@@ -19,19 +19,19 @@ const MATCHES_MAX: usize = 1_000;
 
 /// A match of a term, in bytes of the text.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub(crate) struct TermMatch {
     pub(crate) range: Range<usize>,
     pub(crate) term: usize,
 }
 
 /// The matches in a window, by position.
-pub(crate) fn find(terms: &[Term], window: &Window<'_>) -> Vec<Found> {
+pub(crate) fn find(terms: &[Term], window: &Window<'_>) -> Vec<TermMatch> {
     let mut found: Vec<_> = terms
         .iter()
         .enumerate()
         .flat_map(|(index, term)| {
             let matches = term.matches(window).take(MATCHES_MAX);
-            matches.map(move |range| Found { range: term.origin(window, range), term: index })
+            matches.map(move |range| TermMatch { range: term.origin(window, range), term: index })
         })
         .collect();
     found.sort_by_key(|found| (found.range.start, found.range.end));
@@ -39,13 +39,13 @@ pub(crate) fn find(terms: &[Term], window: &Window<'_>) -> Vec<Found> {
 }
 
 /// The snippet, split so that every second part is a match.
-pub(crate) fn parts(text: &[u8], matches: &[Found]) -> Vec<String> {
+pub(crate) fn parts(text: &[u8], matches: &[TermMatch]) -> Vec<String> {
     let text = &*as_utf8(text);
     let cluster = best_cluster(text, matches);
     let range = around(text, cluster);
     let mut parts = Vec::new();
     let mut position = range.start;
-    for Found { range: found, .. } in matches {
+    for TermMatch { range: found, .. } in matches {
         let is_shown = found.start < range.end || found.is_empty();
         // Matches of different terms may overlap; the first one is shown.
         if (position..=range.end).contains(&found.start) && is_shown {
@@ -60,7 +60,7 @@ pub(crate) fn parts(text: &[u8], matches: &[Found]) -> Vec<String> {
 }
 
 /// The range with matches of the most terms, then with the most matches, then the first one.
-fn best_cluster(text: &str, matches: &[Found]) -> Range<usize> {
+fn best_cluster(text: &str, matches: &[TermMatch]) -> Range<usize> {
     let mut best = (0, 0, 0..0);
     let mut first = 0;
     let mut counts = vec![0_usize; matches.iter().map(|found| found.term + 1).max().unwrap_or(0)];

@@ -114,7 +114,7 @@ async fn set(args: SetArgs) -> Result<(), CliError> {
 
 async fn wait_until_in_place(http: &Http) -> Result<(), CliError> {
     let question = Call::get(CLUSTER_PATH, "reading the progress of moves");
-    let (bar, mut most) = (output::progress(0, "moves"), 0);
+    let (bar, mut total) = (output::progress(0, "moves"), 0);
     loop {
         let ClusterResponse { cluster, .. } = poll(http, &question).await?;
         let replicas = cluster.nodes.len().min(cluster.replicas as usize);
@@ -125,9 +125,9 @@ async fn wait_until_in_place(http: &Http) -> Result<(), CliError> {
         }
         let left = cluster.growth.map_or(0, |growth| growth.tenants_left)
             + cluster.moves.map_or(0, |moves| moves.running + moves.waiting);
-        most = left.max(most);
-        bar.set_length(most);
-        bar.set_position(most - left);
+        total = left.max(total);
+        bar.set_length(total);
+        bar.set_position(total - left);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -29,11 +29,11 @@ use plan::Plan;
 use supervisor::{Event, Supervisor};
 
 /// Maximum time until a ranch is ready whose nodes are all on this machine.
-const READY_MAX: Duration = Duration::from_mins(2);
+const READY_TIMEOUT: Duration = Duration::from_mins(2);
 /// Pause between checks whether it is ready.
 const READY_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum time for the response to a check.
-const READY_ANSWER_MAX: Duration = Duration::from_secs(1);
+const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of notices while waiting for other machines.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -190,12 +190,12 @@ async fn wait_until_ready(
         }
         // Errors are expected until the router has started. Its socket exists before it does, so a
         // response may take long.
-        if tokio::time::timeout(READY_ANSWER_MAX, has_leaders(http)).await == Ok(true) {
+        if tokio::time::timeout(READY_CHECK_TIMEOUT, has_leaders(http)).await == Ok(true) {
             spinner.finish_and_clear();
             return Ok(());
         }
-        if plan.runs_all_nodes && started.elapsed() > READY_MAX {
-            let (seconds, logs) = (READY_MAX.as_secs(), plan.root().to_owned());
+        if plan.runs_all_nodes && started.elapsed() > READY_TIMEOUT {
+            let (seconds, logs) = (READY_TIMEOUT.as_secs(), plan.root().to_owned());
             return Err(UpError::NotReady { seconds, logs }.into());
         }
         if !plan.runs_all_nodes && last_notice.elapsed() > NOTICE_INTERVAL {

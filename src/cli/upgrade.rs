@@ -26,7 +26,7 @@ use status::{ClusterStatus, Node};
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Maximum wait for a problem to pass. A shard has no leader for a moment during each transfer.
-const PROBLEM_WAIT_MAX: Duration = Duration::from_secs(3);
+const PROBLEM_TIMEOUT: Duration = Duration::from_secs(3);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -110,7 +110,7 @@ async fn healthy_status(http: &Http, binary: &Binary) -> Result<ClusterStatus, C
         let Some(trouble) = status.blocking_reason().filter(|_| down != 1) else {
             return Ok(status);
         };
-        if began.elapsed() >= PROBLEM_WAIT_MAX {
+        if began.elapsed() >= PROBLEM_TIMEOUT {
             return Err(UpgradeError::UnhealthyRanch { trouble }.into());
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

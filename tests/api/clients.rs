@@ -12,7 +12,7 @@ use ranch_chaos::Ranch;
 use crate::support::ranch_with;
 
 /// Maximum time until nginx listens.
-const START_MAX: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 const PYTHON: &str = r#"
 import http.client, os, sys, unicodedata
@@ -181,7 +181,7 @@ fn behind_nginx(ranch: &Ranch, key: &str) {
     let _nginx = Nginx(child);
     let started = Instant::now();
     while std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-        assert!(started.elapsed() < START_MAX, "nginx listens");
+        assert!(started.elapsed() < START_TIMEOUT, "nginx listens");
         std::thread::yield_now();
     }
     // nginx itself refuses bodies larger than 1 MiB.

@@ -9,7 +9,7 @@ use tokio::process::Command;
 
 use crate::support::BINARY;
 
-const START_MAX: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 async fn a_node_listens_on_bind_instead_of_addr() {
@@ -25,6 +25,6 @@ async fn a_node_listens_on_bind_instead_of_addr() {
     command.args(["node", "--name", "one"]).current_dir(dir.path()).kill_on_drop(true);
     let mut node = command.spawn().unwrap();
     let connect = async || TcpStream::connect(bind).await.ok();
-    until("the node", START_MAX, connect).await.unwrap();
+    until("the node", START_TIMEOUT, connect).await.unwrap();
     node.kill().await.unwrap();
 }

@@ -17,7 +17,7 @@ fn every_bug_can_be_put_back() {
     for bug in &bugs {
         let check = Step::new("git").within(&checkout()).args(["apply", "--check", "--verbose"]);
         let log = dir.path().join("log");
-        let ran = check.args([&bug.patch]).run(&log, GIT_MAX).unwrap();
+        let ran = check.args([&bug.patch]).run(&log, GIT_TIMEOUT).unwrap();
         // Outside a work tree, git silently skips files that it cannot patch.
         if !ran.is_good() || ran.output.contains("Skipped") {
             outdated.push(format!("{}: {}", bug.name, ran.output));
@@ -60,7 +60,7 @@ fn a_command_has_a_time_limit_and_its_output_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
     let shell = |script: &str| Step::new("sh").args(["-c", script]);
-    let ran = shell("echo out; echo err >&2; exit 3").run(&log, GIT_MAX).unwrap();
+    let ran = shell("echo out; echo err >&2; exit 3").run(&log, GIT_TIMEOUT).unwrap();
     assert_eq!((ran.code, ran.output.as_str()), (Some(3), "out\nerr\n"));
     let ran = shell("echo on; sleep 600").run(&log, Duration::from_millis(200)).unwrap();
     assert_eq!((ran.code, ran.is_good()), (None, false));

@@ -13,7 +13,7 @@ use super::{Client, ClientError};
 
 /// Maximum time without any event. The ranch sends one every ten seconds, and needs up to ten
 /// seconds more to notice that a shard does not answer.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The blank line after each event.
 const EVENT_END: &[u8] = b"\n\n";
 
@@ -76,8 +76,8 @@ impl EventStream {
                     return Ok(Some(event));
                 }
             }
-            let frame = timeout(SILENCE_MAX, self.body.frame()).await.map_err(|_| {
-                let detail = format!("no event in {SILENCE_MAX:?}");
+            let frame = timeout(SILENCE_TIMEOUT, self.body.frame()).await.map_err(|_| {
+                let detail = format!("no event in {SILENCE_TIMEOUT:?}");
                 ClientError::Unanswered { addr: self.addr, detail }
             })?;
             let Some(Ok(frame)) = frame else { return Ok(None) };

@@ -8,9 +8,9 @@ use crate::error::HarnessError;
 use crate::ranch::Ranch;
 
 /// Maximum wait until the fault takes effect.
-const EFFECT_MAX: Duration = Duration::from_mins(1);
+const EFFECT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum wait for the state of the cluster.
-const STATE_MAX: Duration = Duration::from_secs(30);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A membership change.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl MembershipChange {
     pub async fn begin(injection: Injection<'_>, ranch: &mut Ranch) -> Result<Self, HarnessError> {
         let (kind, node) =
             (injection.spec.kind, injection.nodes.first().copied().unwrap_or_default());
-        let cluster = ranch.wait_cluster("the state of the cluster", STATE_MAX, |_| true).await?;
+        let cluster = ranch.wait_cluster("the state of the cluster", STATUS_TIMEOUT, |_| true).await?;
         let replicas = cluster.replicas_on(node) as u64;
         match kind {
             FaultKind::Join => ranch.join(node)?,
@@ -56,7 +56,7 @@ impl MembershipChange {
             FaultKind::Join => {
                 let filled = |cluster: &crate::Cluster| cluster.replicas_on(node) > 0;
                 let cluster =
-                    ranch.wait_cluster("a replica on the new node", EFFECT_MAX, filled).await;
+                    ranch.wait_cluster("a replica on the new node", EFFECT_TIMEOUT, filled).await;
                 Ok(cluster.map_or(0, |cluster| cluster.replicas_on(node) as u64))
             }
             FaultKind::Leave => Ok(replicas),
@@ -64,7 +64,7 @@ impl MembershipChange {
             _ => {
                 let replaced = |cluster: &crate::Cluster| cluster.replicas_on(node) == 0;
                 let taken = ranch
-                    .wait_cluster("other nodes to take over the replicas", EFFECT_MAX, replaced)
+                    .wait_cluster("other nodes to take over the replicas", EFFECT_TIMEOUT, replaced)
                     .await;
                 ranch.node(node)?.start()?;
                 Ok(if taken.is_ok() { replicas } else { 0 })

@@ -10,7 +10,7 @@ use crate::error::HarnessError;
 use crate::ranch::Ranch;
 
 /// Maximum time for a node to stop after SIGTERM.
-const STOP_MAX: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Nodes whose processes are stopped.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl DownNodes {
             match spec.kind {
                 FaultKind::Pause => ranch.node(node)?.pause()?,
                 FaultKind::Restart | FaultKind::Upgrade | FaultKind::Exchange => {
-                    ranch.node(node)?.stop(STOP_MAX).await?;
+                    ranch.node(node)?.stop(STOP_TIMEOUT).await?;
                 }
                 FaultKind::LostDisk => {
                     ranch.node(node)?.kill()?;

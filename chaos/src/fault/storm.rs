@@ -14,7 +14,7 @@ use crate::error::HarnessError;
 use crate::ranch::{ADMIN_KEY, Ranch};
 
 /// Maximum wait for the answer to a transfer request.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two requests, so that other processes get processor time.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -30,7 +30,7 @@ impl TransferStorm {
     #[must_use]
     pub fn begin(ranch: &Ranch, rng: &mut Rng) -> Self {
         let granted = Arc::new(AtomicU64::new(0));
-        let client = ranch.client(Some(ADMIN_KEY)).with_limit(ANSWER_MAX);
+        let client = ranch.client(Some(ADMIN_KEY)).with_limit(RESPONSE_TIMEOUT);
         let task = tokio::spawn(transfer_repeatedly(client, rng.fork(), Arc::clone(&granted)));
         Self { granted, task }
     }

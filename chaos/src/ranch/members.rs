@@ -14,9 +14,9 @@ use crate::layout::NodeConfig;
 use crate::wait::until;
 
 /// Maximum wait until the ranch accepts a removal; an election may be in progress.
-const REMOVE_MAX: Duration = Duration::from_secs(30);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait for one answer.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Exit code of a node that was removed and must not be restarted.
 const HAS_LEFT: i32 = 79;
 const NOT_FOUND: u16 = 404;
@@ -68,10 +68,10 @@ impl Ranch {
     /// When the ranch does not accept.
     pub async fn remove(&mut self, id: u32) -> Result<(), HarnessError> {
         let target = format!("/api/v2/admin/cluster/nodes/{id}/remove");
-        let mut client = self.client(Some(ADMIN_KEY)).with_limit(ANSWER_MAX);
+        let mut client = self.client(Some(ADMIN_KEY)).with_limit(RESPONSE_TIMEOUT);
         let json = [("content-type", "application/json")];
         let mut unanswered = false;
-        until(&format!("node {id} to be removed"), REMOVE_MAX, async || {
+        until(&format!("node {id} to be removed"), REMOVE_TIMEOUT, async || {
             match client.send(Method::POST, &target, &json, "{}").await {
                 Ok(answer) if (200..300).contains(&answer.status) => Some(()),
                 // An earlier request may have succeeded without an answer.

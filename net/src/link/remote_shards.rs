@@ -17,7 +17,7 @@ use super::{LinkOptions, Links};
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Time without an event after which the router follows another node. Nodes send empty events to
 /// keep the stream alive.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// See the module.
 pub struct RemoteShards {
@@ -115,7 +115,7 @@ impl Follower {
         let Ok(mut client) = self.links.any_client(node).await else { return };
         let epoch = self.directory.read().epoch;
         let request = self.links.options().watch_request(epoch);
-        let opened = tokio::time::timeout(SILENCE_MAX, client.watch(request)).await;
+        let opened = tokio::time::timeout(SILENCE_TIMEOUT, client.watch(request)).await;
         let mut events = match opened {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
@@ -125,7 +125,7 @@ impl Follower {
             }
             Err(_) => return,
         };
-        while let Ok(Ok(Some(event))) = tokio::time::timeout(SILENCE_MAX, events.message()).await {
+        while let Ok(Ok(Some(event))) = tokio::time::timeout(SILENCE_TIMEOUT, events.message()).await {
             self.apply(event);
         }
     }

@@ -18,7 +18,7 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum tenants in one command, so that it fits into a log entry.
 const TENANTS_MAX: usize = 1_000;
 /// Maximum duration of a write. The calls of one that takes longer may be lost.
-const WRITE_MAX: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Fraction of its quota at which a warning is logged for a tenant.
 const WARN_AT: f64 = 0.9;
 /// Fraction of its quota below which a tenant can be warned of again.
@@ -52,7 +52,7 @@ pub(crate) async fn flush_shard(replicas: &Replicas, group: GroupId, all: &CallC
         return;
     }
     let tenants: Vec<String> = calls.iter().map(|calls| calls.tenant.clone()).collect();
-    match tokio::time::timeout(WRITE_MAX, propose(replicas, group, calls.clone())).await {
+    match tokio::time::timeout(WRITE_TIMEOUT, propose(replicas, group, calls.clone())).await {
         Ok(Ok(moving)) => {
             counters.add_all(&moving);
             drop(flushing);
@@ -134,10 +134,10 @@ async fn send_to_leader(
     let request = Request {
         group: group.0,
         body: Some(request::Body::PendingCalls(pending)),
-        deadline_ms: WRITE_MAX.as_millis() as u32,
+        deadline_ms: WRITE_TIMEOUT.as_millis() as u32,
         ..Request::default()
     };
-    let deadline = Instant::now() + WRITE_MAX;
+    let deadline = Instant::now() + WRITE_TIMEOUT;
     let sent = replicas.context.links.call(leader, request, deadline).await;
     if matches!(
         sent,

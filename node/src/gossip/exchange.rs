@@ -21,7 +21,7 @@ const START_INTERVAL: Duration = Duration::from_millis(20);
 /// votes.
 const START_MAX: Duration = Duration::from_millis(250);
 /// Maximum wait for a peer's answer.
-const ANSWER_MAX: Duration = Duration::from_millis(300);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 /// Rounds between two writes of the known log positions to disk.
 const SAVE_ROUNDS: u32 = 10;
 
@@ -75,7 +75,7 @@ struct Round {
 
 async fn run_round(replicas: &Replicas) -> Round {
     let links = &replicas.context.links;
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + REPLY_TIMEOUT;
     let answers = links.peers().into_iter().map(|(node, _)| async move {
         let body = Some(request::Body::Gossip(own_gossip(replicas)));
         let request = Request { body, ..Request::default() };

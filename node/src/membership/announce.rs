@@ -22,7 +22,7 @@ use crate::replicas::Replicas;
 /// Time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after the start within which the other nodes should connect and make their claims.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A refusal is final if it lasts this long and the directory shows no reason for it.
 const REFUSED_MAX: Duration = Duration::from_secs(5);
 
@@ -104,7 +104,7 @@ async fn propose(replicas: &Replicas, record: NodeRecord) -> Option<String> {
 
 fn claim_status(replicas: &Replicas, node: NodeId, started: Instant) -> ClaimStatus {
     if !replicas.is_connected(node) {
-        let is_early = started.elapsed() < CONNECT_MAX;
+        let is_early = started.elapsed() < CONNECT_TIMEOUT;
         return if is_early { ClaimStatus::Unknown } else { ClaimStatus::Disconnected };
     }
     replicas.claims.of(node).map_or(ClaimStatus::Unknown, ClaimStatus::Claimed)

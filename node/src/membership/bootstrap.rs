@@ -36,9 +36,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// `ranch.toml` has wrong addresses if a new node meets only unexpected peers for this long.
 const MISCONFIGURED_AFTER: Duration = Duration::from_secs(3);
 /// Maximum wait for the answer to a probe.
-const PROBE_MAX: Duration = Duration::from_millis(700);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 /// Maximum wait for the answer to a proposal.
-const PROPOSE_MAX: Duration = Duration::from_secs(2);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes a node a member of a ranch.
 pub(crate) struct Bootstrapper<'a> {
@@ -168,7 +168,7 @@ impl Bootstrapper<'_> {
                 let answer = client.probe(ProbeRequest { node: self.node.id }).await;
                 answer.inspect_err(|status| self.links.warn_refused(NodeId(other.id), status)).ok()
             };
-            let reply = tokio::time::timeout(PROBE_MAX, probe).await.ok().flatten()?;
+            let reply = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok().flatten()?;
             Some((other, reply.into_inner()))
         });
         let mut probes = Probes::default();
@@ -361,7 +361,7 @@ async fn propose_at(
     let link = links.get(node, Lane::Data).ok_or_else(|| ShardError::unavailable("no link"))?;
     let body = Some(request::Body::Meta(command));
     let request = Request { group: GroupId::META.0, body, ..Request::default() };
-    let reply = link.call(request, Instant::now() + PROPOSE_MAX).await?;
+    let reply = link.call(request, Instant::now() + PROPOSE_TIMEOUT).await?;
     match reply.body {
         Some(reply::Body::Meta(result)) => Ok(result),
         _ => Err(ShardError::invalid("not a meta result")),

@@ -22,10 +22,10 @@ use crate::membership::joined_config::{JOINED_FILE, JoinedConfig};
 use crate::storage::identity::{Identity, replace_file};
 
 /// Maximum time for which a ranch without a leader is asked again.
-const RETRY_MAX: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum wait for one answer.
-const ANSWER_MAX: Duration = Duration::from_secs(8);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A machine that wants to join a ranch.
 #[derive(Clone, Debug)]
@@ -92,11 +92,11 @@ async fn ask(joiner: &Joiner, node: NodeRecord) -> Result<JoinReply, NodeError> 
         node: Some(node),
         versions: Some(SupportedVersions::ours().to_wire()),
     };
-    let give_up = Instant::now() + RETRY_MAX;
+    let give_up = Instant::now() + RETRY_TIMEOUT;
     let timed_out = || JoinCallError::Unanswered { detail: "it does not answer".to_owned() };
     loop {
         let asking = ask_to_join(&joiner.at, &joiner.security, request.clone());
-        let answer = tokio::time::timeout(ANSWER_MAX, asking).await;
+        let answer = tokio::time::timeout(REPLY_TIMEOUT, asking).await;
         let why = match answer.unwrap_or_else(|_| Err(timed_out())) {
             Ok(reply) if reply.refused.is_empty() => return Ok(reply),
             Ok(reply) => return Err(NodeError::Refused { reason: reply.refused }),

@@ -27,7 +27,7 @@ pub(crate) const CLEARING_MAX: Duration = Duration::from_secs(10);
 /// Time between two checks whether replicas are left.
 const CLEARING_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum wait for the answer to a probe.
-const PROBE_MAX: Duration = Duration::from_millis(700);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Marks the data of a node that a recovery has given up. The node then does not start, even if it
 /// cannot reach any survivor.
@@ -46,7 +46,7 @@ pub(crate) fn lost_error(id: NodeId, dir: &Path) -> NodeError {
 /// other lost nodes, they could form a majority and serve old data.
 pub(crate) async fn check_not_lost(replicas: &Replicas) -> Result<(), NodeError> {
     let links = &replicas.context.links;
-    let probes = links.peers().into_iter().map(|(node, _)| probe(links, node, PROBE_MAX));
+    let probes = links.peers().into_iter().map(|(node, _)| probe(links, node, PROBE_TIMEOUT));
     let ours = links.options().cluster_id.read().clone();
     let mut replies = join_all(probes).await.into_iter().flatten();
     if replies.any(|reply| reply.lost && reply.cluster_id == ours) {
@@ -82,7 +82,7 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
         }
         let probes = peers.into_iter().map(|(node, addr)| {
             let links = &replicas.context.links;
-            async move { probe(links, node, PROBE_MAX).await.map(|reply| (addr, reply)) }
+            async move { probe(links, node, PROBE_TIMEOUT).await.map(|reply| (addr, reply)) }
         });
         let replies: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
         if let Some(reason) = reason_to_stop(&replicas, &replies, has_leader) {

@@ -15,7 +15,7 @@ use super::membership_plan::{Member, MembershipChange, TargetMembership, next_ch
 use crate::replication::transfer_leadership::transfer_to_first;
 
 /// Maximum time for one change. The next turn continues one that takes longer.
-const CHANGE_MAX: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum voters of the meta group. Further nodes are learners.
 const META_VOTERS_MAX: usize = 5;
 
@@ -37,7 +37,7 @@ impl Placement {
             return;
         };
         tracing::info!(%group, "changing members: {change}");
-        match tokio::time::timeout(CHANGE_MAX, self.apply(&core, change)).await {
+        match tokio::time::timeout(CHANGE_TIMEOUT, self.apply(&core, change)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::info!("{error}"),
             Err(_) => tracing::info!(%group, "the change of members continues in the next turn"),

@@ -16,7 +16,7 @@ use crate::replicas::proposals::meta_command;
 use crate::server::request_handler::RequestHandler;
 
 /// Maximum wait for a shard. The next turn tries again.
-const SHARD_MAX: Duration = Duration::from_secs(2);
+const SHARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum tenants purged in one turn.
 const CONCURRENT_MAX: usize = 16;
 
@@ -58,7 +58,7 @@ async fn purge(
     };
     let body = Some(request::Body::Command(command));
     let request = Request { group: group.0, body, ..Request::default() };
-    let reply::Body::Command(_) = handler.call(leader, request, Instant::now() + SHARD_MAX).await?
+    let reply::Body::Command(_) = handler.call(leader, request, Instant::now() + SHARD_TIMEOUT).await?
     else {
         return Err(ShardError::Unknown { detail: "an unexpected reply".to_owned() });
     };

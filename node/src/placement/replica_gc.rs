@@ -17,7 +17,7 @@ use crate::server::request_handler::RequestHandler;
 use crate::storage::replica_manifest::LocalReplica;
 
 /// Maximum wait for the leader's answer. The next turn asks again.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Deletes all unassigned replicas of shards. That includes those that are not open, such as one
 /// that had no data yet when the node stopped. It would block the next replica of its shard.
@@ -97,7 +97,7 @@ async fn fetch_members(
     let context = &handler.replicas.context;
     let mut leader = context.leaders.table().leader(group);
     let nodes = context.feed.directory().read().nodes_of(group);
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + REPLY_TIMEOUT;
     for turn in 0..=nodes.len() {
         let Some(node) = leader.take().or(nodes.get(turn).copied()) else { break };
         let body = Some(request::Body::Members(true));

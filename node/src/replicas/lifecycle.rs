@@ -13,7 +13,7 @@ use crate::error::NodeError;
 use crate::storage::replica_manifest::LocalReplica;
 
 /// Maximum wait for a replica to stop, and for the last request that uses it.
-const STOP_MAX: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two checks whether a replica is still in use.
 const INTERVAL: Duration = Duration::from_millis(5);
 
@@ -44,14 +44,14 @@ impl Replicas {
         let core = shard.core().clone();
         drop(shard);
         self.closed.lock().insert((group, core.replica()));
-        core.shutdown(STOP_MAX).await;
+        core.shutdown(STOP_TIMEOUT).await;
         self.context.leaders.forget(group);
     }
 
     /// Deletes all data of a closed replica that has a tombstone. Returns `false` while the data is
     /// still in use.
     pub(crate) async fn delete_tombstoned(&self, group: GroupId) -> Result<bool, NodeError> {
-        let deadline = Instant::now() + STOP_MAX;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         // The state machine and its last readers keep the progress alive.
         while self.context.store.progress(group).is_some() {
             if Instant::now() >= deadline {

@@ -9,7 +9,7 @@ use ranch_proto::{GroupId, NodeId, RequestId, ShardError};
 use super::Replicas;
 
 /// Maximum wait for one node.
-const PROPOSE_MAX: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Replicas {
     /// Proposes a command through the leader of the meta group.
@@ -59,7 +59,7 @@ impl Replicas {
         let request = Request { group: GroupId::META.0, body, ..Request::default() };
         let link = self.context.links.get(node, Lane::Data);
         let link = link.ok_or_else(|| ShardError::unavailable("no link"))?;
-        match link.call(request, Instant::now() + PROPOSE_MAX).await?.body {
+        match link.call(request, Instant::now() + PROPOSE_TIMEOUT).await?.body {
             Some(reply::Body::Meta(result)) => Ok(result),
             _ => Err(ShardError::invalid("not a meta result")),
         }

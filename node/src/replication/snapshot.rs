@@ -31,7 +31,7 @@ const REPEAT_MAX: Duration = Duration::from_mins(10);
 /// Maximum concurrent snapshots of each priority.
 const CONCURRENT_MAX: usize = 2;
 /// Maximum time for one part of a snapshot.
-const PART_MAX: Duration = Duration::from_secs(30);
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a snapshot could not be sent.
 #[derive(Debug, thiserror::Error)]
@@ -205,7 +205,7 @@ impl SnapshotSender {
         loop {
             let bytes = size(&part);
             let last = matches!(part, Content::End(_));
-            let sent = parts.send_timeout(SnapshotPart { content: Some(part) }, PART_MAX).await;
+            let sent = parts.send_timeout(SnapshotPart { content: Some(part) }, PART_TIMEOUT).await;
             if last || sent.is_err() {
                 return Ok(());
             }
@@ -293,7 +293,7 @@ impl IncomingSnapshot {
 }
 
 async fn next(parts: &mut Streaming<SnapshotPart>) -> Result<Option<Content>, Status> {
-    let part = tokio::time::timeout(PART_MAX, parts.message()).await;
+    let part = tokio::time::timeout(PART_TIMEOUT, parts.message()).await;
     let part = part.map_err(|_| Status::deadline_exceeded("the sender stopped sending"))??;
     Ok(part.and_then(|part| part.content))
 }

@@ -37,7 +37,7 @@ use crate::verify::Verifier;
 use crate::verify::discard_data::may_discard_data;
 
 /// Maximum wait for a request that is forwarded to a leader.
-const FORWARD_MAX: Duration = Duration::from_secs(2);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 type HandlerResult = Result<reply::Body, ShardError>;
 
@@ -164,8 +164,8 @@ impl RequestHandler {
             return Err(ShardError::NotLeader { leader: Some(leader), term });
         }
         let wait = match request.deadline_ms {
-            0 => FORWARD_MAX,
-            ms => FORWARD_MAX.min(Duration::from_millis(ms.into())),
+            0 => FORWARD_TIMEOUT,
+            ms => FORWARD_TIMEOUT.min(Duration::from_millis(ms.into())),
         };
         let request = Request { relay: false, ..request };
         let reply = context.links.call(leader, request, Instant::now() + wait).await?;

@@ -35,7 +35,7 @@ use crate::storage::identity::Identity;
 /// Maximum time between two events of a watch, so that its follower knows that the stream works.
 const WATCH_KEEPALIVE: Duration = Duration::from_secs(1);
 /// Maximum wait for the hello of a peer.
-const HELLO_MAX: Duration = Duration::from_secs(2);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The service; cheap to clone.
 #[derive(Clone)]
@@ -185,7 +185,7 @@ impl Service {
 
     /// Reads and checks the peer's hello.
     async fn receive_hello(&self, inbound: &mut Inbound) -> Result<Hello, Status> {
-        let first = tokio::time::timeout(HELLO_MAX, inbound.next()).await;
+        let first = tokio::time::timeout(HELLO_TIMEOUT, inbound.next()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no hello came"))?.transpose()?;
         let Some(hello) = first.and_then(Envelope::hello) else {
             return Err(Status::invalid_argument("a link begins with a hello"));

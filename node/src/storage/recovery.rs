@@ -32,7 +32,7 @@ const INTERVAL: Duration = Duration::from_millis(300);
 /// Minimum time between two log lines about waiting.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum wait for a leader to confirm itself, and for a directory.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The recovery of one node.
 pub(crate) struct DataRecovery<'a> {
@@ -106,7 +106,7 @@ impl DataRecovery<'_> {
             let mut client = self.links.client(self.node).await.ok()?;
             client.probe(ProbeRequest { node: self.node.0 }).await.ok()
         };
-        let answer = tokio::time::timeout(ANSWER_MAX, probe).await.ok().flatten();
+        let answer = tokio::time::timeout(REPLY_TIMEOUT, probe).await.ok().flatten();
         self.links.remove_peer(self.node);
         (answer?.get_ref().node == self.node.0).then(|| {
             format!(
@@ -137,7 +137,7 @@ impl DataRecovery<'_> {
 
     /// The node that leads a group and has just confirmed that a majority follows it.
     async fn confirmed_leader(&self, group: GroupId) -> Option<NodeId> {
-        let deadline = Instant::now() + ANSWER_MAX;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         let answers = self.links.peers().into_iter().map(|(node, _)| async move {
             let body = Some(request::Body::Confirm(true));
             let request = Request { group: group.0, body, ..Request::default() };
@@ -161,7 +161,7 @@ impl DataRecovery<'_> {
                 }
             }
         };
-        tokio::time::timeout(ANSWER_MAX, fetching).await.ok().flatten()
+        tokio::time::timeout(REPLY_TIMEOUT, fetching).await.ok().flatten()
     }
 
     /// Moves the node's data out of the way. After a crash in between, the next start continues.

@@ -13,7 +13,7 @@ use super::Verifier;
 use crate::replicas::Replicas;
 
 /// Maximum wait for the status of another node.
-const STATUS_MAX: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum time between two nodes that discard their data. After that time the first one does not
 /// answer, or is back and being refilled, so its replicas do not count as healthy.
 const DISCARD_INTERVAL: Duration = Duration::from_secs(15);
@@ -51,7 +51,7 @@ pub(crate) async fn may_discard_data(
 async fn statuses_of_others(replicas: &Replicas) -> BTreeMap<NodeId, NodeStatusReply> {
     let context = &replicas.context;
     let nodes: Vec<_> = context.feed.directory().read().nodes.keys().copied().collect();
-    let deadline = Instant::now() + STATUS_MAX;
+    let deadline = Instant::now() + STATUS_TIMEOUT;
     let others = nodes.into_iter().filter(|node| *node != context.node);
     let statuses = others.map(|node| async move {
         Some((node, context.links.node_status(node, deadline).await.ok()?))

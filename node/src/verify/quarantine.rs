@@ -18,7 +18,7 @@ const LOSS: &str = "its rows differed from those of most other replicas";
 /// Time between two requests to discard the data.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum wait for an answer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Waits until a replica here is quarantined. Then has this node end as one whose data is damaged,
 /// as soon as that is safe.
@@ -78,7 +78,7 @@ async fn ask_to_discard_data(handler: &RequestHandler) -> Result<(), ShardError>
     }
     let body = Some(request::Body::MayDiscardData(context.node.0));
     let request = Request { group: GroupId::META.0, body, ..Request::default() };
-    match handler.call(leader, request, Instant::now() + ANSWER_MAX).await? {
+    match handler.call(leader, request, Instant::now() + REPLY_TIMEOUT).await? {
         reply::Body::Pong(_) => Ok(()),
         _ => Err(ShardError::unavailable("an unexpected reply")),
     }

@@ -15,7 +15,7 @@ use ranch_proto::{GroupId, ReplicaId, ShardError};
 use ranch_raft::GroupCore;
 
 use super::compare::{ReplicaAnswer, compare, describe, divergent_replicas, has_one_version};
-use super::row_hashes::HASH_MAX;
+use super::row_hashes::HASH_TIMEOUT;
 use crate::calls::now_ms;
 use crate::server::request_handler::RequestHandler;
 
@@ -29,7 +29,7 @@ const ATTEMPTS_MAX: u32 = 12;
 /// Time over which writes are counted, to choose an index that no replica has passed.
 const COUNT_TIME: Duration = Duration::from_millis(100);
 /// Maximum wait for one answer, which may be that the hash takes longer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// A replica that does not answer this many times in a row is left out.
 const FAILURES_MAX: u32 = 4;
 /// Time between two requests to a replica that does not answer.
@@ -131,7 +131,7 @@ async fn request_hash(
     replica: ReplicaId,
     index: u64,
 ) -> ReplicaAnswer {
-    let give_up = Instant::now() + HASH_MAX;
+    let give_up = Instant::now() + HASH_TIMEOUT;
     let mut failures = 0;
     while Instant::now() < give_up {
         let body = request::Body::HashRows(HashRows { index });
@@ -169,7 +169,7 @@ async fn send(
 ) -> Result<reply::Body, ShardError> {
     let request =
         Request { group: group.0, target: replica.0, body: Some(body), ..Request::default() };
-    handler.call(replica.node(), request, Instant::now() + ANSWER_MAX).await
+    handler.call(replica.node(), request, Instant::now() + REPLY_TIMEOUT).await
 }
 
 /// Logs the result, and tells replicas that differ from a majority.

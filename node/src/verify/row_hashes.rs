@@ -14,12 +14,12 @@ use ranch_store::background;
 use ranch_store::{HashAt, StateError, StateStore, hash_at};
 use tokio::sync::watch;
 
-use super::POLL_MAX;
+use super::POLL_TIMEOUT;
 
 /// Maximum wait for a replica to apply the index in question.
-const APPLY_MAX: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum duration of a hash. Meanwhile the database keeps all overwritten rows.
-pub(super) const HASH_MAX: Duration = Duration::from_hours(2);
+pub(super) const HASH_TIMEOUT: Duration = Duration::from_hours(2);
 /// Time between two checks whether a hash is still wanted.
 const INTERVAL: Duration = Duration::from_millis(20);
 
@@ -67,7 +67,7 @@ impl RowHashes {
         rows: RowsAt,
     ) -> RowsHash {
         let mut result = self.start(store, version, rows);
-        match tokio::time::timeout(POLL_MAX, result.wait_for(Option::is_some)).await {
+        match tokio::time::timeout(POLL_TIMEOUT, result.wait_for(Option::is_some)).await {
             Err(_) => RowsHash { state: State::Pending.into(), ..RowsHash::default() },
             Ok(Ok(hash)) => hash.clone().unwrap_or_default(),
             Ok(Err(_)) => stopped(),
@@ -101,7 +101,7 @@ impl RowHashes {
         let (store, version, group) = (Arc::clone(store), version.to_owned(), rows.group);
         let started = background::spawn(format!("hash-{group}"), move || {
             let goes_on = |bytes| !sender.is_closed() && limiter.wait(bytes);
-            let hashed = hash_at(&store, group, rows.index, APPLY_MAX, goes_on);
+            let hashed = hash_at(&store, group, rows.index, APPLY_TIMEOUT, goes_on);
             drop(store);
             sender.send_replace(Some(to_wire(hashed, version)));
         });
@@ -175,7 +175,7 @@ impl ReadLimiter {
                 return false;
             }
             let wait = match &self.permit {
-                Some(permit) if permit.since.elapsed() > HASH_MAX => return false,
+                Some(permit) if permit.since.elapsed() > HASH_TIMEOUT => return false,
                 Some(permit) => due.saturating_sub(permit.since.elapsed()),
                 None if self.busy.swap(true, SeqCst) => INTERVAL,
                 None => {

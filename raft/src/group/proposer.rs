@@ -38,7 +38,7 @@ const PRESSURE_INTERVAL: Duration = Duration::from_millis(5);
 /// is committed, and its reply tells the leader what is applied.
 const POLLED_BACKLOG_MIN: Duration = Duration::from_millis(16);
 /// Maximum time that a command without a deadline waits.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
 /// time that the command has. A later proposal would probably end with an unknown outcome.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
@@ -148,7 +148,7 @@ impl<C: EntryCodec> Proposer<C> {
             return Err(ShardError::Invalid { detail });
         }
         let now = Instant::now();
-        let left = deadline.map_or(WAIT_MAX, |deadline| deadline.saturating_duration_since(now));
+        let left = deadline.map_or(DEFAULT_TIMEOUT, |deadline| deadline.saturating_duration_since(now));
         let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
         let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
         // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.

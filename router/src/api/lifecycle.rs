@@ -26,7 +26,7 @@ use crate::http::params::path_argument;
 use crate::http::response::{self, Response};
 
 /// Maximum wait until a draining node leads no group.
-const DRAINED_MAX: Duration = Duration::from_secs(8);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// Interval at which the leaders are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -127,7 +127,7 @@ async fn drain<S: Shards>(
     let action = Action::DrainNode(DrainNode { id, draining });
     let node = propose_for_node(call, action, audit_name, id).await?;
     if draining {
-        let led = tokio::time::timeout(DRAINED_MAX, async {
+        let led = tokio::time::timeout(DRAIN_TIMEOUT, async {
             while leads(call, id) > 0 {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

@@ -21,7 +21,7 @@ use crate::tenant_loads;
 const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 /// A node that does not respond in this time is shown as down.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
     let (families, loads, nodes) = futures_util::join!(
@@ -68,9 +68,9 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
 pub(super) async fn nodes<S: Shards>(call: &Call<'_, S>) -> Vec<(NodeId, Option<NodeStatusReply>)> {
     let shards = &*call.app.shards;
     let nodes: Vec<NodeId> = shards.directory().read().nodes.keys().copied().collect();
-    let deadline = Instant::now() + ANSWER_MAX;
+    let deadline = Instant::now() + NODE_TIMEOUT;
     join_all(nodes.into_iter().map(|node| async move {
-        let response = tokio::time::timeout(ANSWER_MAX, shards.node_status(node, deadline)).await;
+        let response = tokio::time::timeout(NODE_TIMEOUT, shards.node_status(node, deadline)).await;
         (node, response.ok().and_then(Result::ok))
     }))
     .await

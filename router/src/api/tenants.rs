@@ -27,7 +27,7 @@ use crate::api::{Call, scrolls};
 use crate::audit::{self, Details};
 use crate::error::ApiError;
 use crate::forward::ForwardError;
-use crate::wait_for_directory::{DIRECTORY_WAIT_MAX, wait_for_directory};
+use crate::wait_for_directory::{DIRECTORY_TIMEOUT, wait_for_directory};
 
 /// Proposes a change to the meta group, logs who requested it, and waits until this router's
 /// directory contains it, so that the client can rely on it at once.
@@ -43,7 +43,7 @@ pub(crate) async fn change_directory<S: Shards>(
     if result.status() == MetaStatus::MetaOk {
         audit::change(call, audit_name, about, &details);
         let has_change = |directory: &Directory| directory.epoch >= result.epoch;
-        if !wait_for_directory(&*call.app.shards, DIRECTORY_WAIT_MAX, has_change).await {
+        if !wait_for_directory(&*call.app.shards, DIRECTORY_TIMEOUT, has_change).await {
             // The change has taken effect anyway.
             tracing::warn!("this router's directory lacks a change that was made");
         }

@@ -14,7 +14,7 @@ use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 use super::{Forward, ForwardError, RequestKind, TenantLocation, body_of, invalid_reply};
 
 /// Maximum time in which one replica opens an export or sends a piece.
-const ATTEMPT_MAX: Duration = Duration::from_secs(8);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl<S: Shards> Forward<S> {
     /// Opens an export of a shard. Returns the node that serves it, and its reply.
@@ -54,9 +54,9 @@ impl<S: Shards> Forward<S> {
         asked: ExportRequest,
     ) -> Result<ExportReply, ShardError> {
         let body = Some(request::Body::Export(asked));
-        let deadline_ms = ATTEMPT_MAX.as_millis() as u32;
+        let deadline_ms = ATTEMPT_TIMEOUT.as_millis() as u32;
         let request = Request { group: shard.0, body, deadline_ms, ..Request::default() };
-        let reply = self.shards.call(node, request, Instant::now() + ATTEMPT_MAX).await;
+        let reply = self.shards.call(node, request, Instant::now() + ATTEMPT_TIMEOUT).await;
         match body_of(reply)? {
             reply::Body::Export(reply) => Ok(reply),
             _ => Err(ShardError::Unknown { detail: "an unexpected reply".to_owned() }),

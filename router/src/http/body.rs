@@ -31,7 +31,7 @@ const GROWTH_FACTOR: u64 = 4;
 /// Maximum unread bytes of a body that are discarded so that the connection can be reused.
 const REST_MAX: u64 = 64 << 10;
 /// Maximum wait for these bytes. Clients have usually sent them by the time they get a response.
-const REST_TIME_MAX: Duration = Duration::from_millis(250);
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A request body. If it is dropped before its end, its [`Rest`] gets what is unread.
 pub struct Incoming {
@@ -127,7 +127,7 @@ impl Rest {
             }
             true
         };
-        tokio::time::timeout(REST_TIME_MAX, reading).await.unwrap_or(false)
+        tokio::time::timeout(DISCARD_TIMEOUT, reading).await.unwrap_or(false)
     }
 }
 

@@ -40,7 +40,7 @@ const CONNECTION_WINDOW: u32 = 4 << 20;
 const SEND_BUFFER_MAX: usize = 64 << 10;
 /// Interval of pings, and maximum wait for the answer, after which an HTTP/2 client counts as gone.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
-const PING_ANSWER_MAX: Duration = Duration::from_secs(20);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Serves connections. There is one for the whole router.
 pub struct Protocol {
@@ -70,7 +70,7 @@ impl Protocol {
             .http2()
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_ANSWER_MAX)
+            .keep_alive_timeout(PING_TIMEOUT)
             .max_send_buf_size(SEND_BUFFER_MAX)
             .max_concurrent_streams(STREAMS_MAX)
             .max_header_list_size(BUFFER_MAX as u32)

@@ -27,7 +27,7 @@ const PLAIN_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
     connection: close\r\ncontent-length: 44\r\n\r\n\
     this is HTTPS: use https:// instead of http:";
 /// Maximum wait until that client closes the connection.
-const CLOSE_WAIT_MAX: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A certificate for clients, ready for use.
 pub struct Https {
@@ -104,5 +104,5 @@ async fn refuse_plain_http(mut stream: TcpStream) {
     }
     let mut linger = Linger::new();
     let rest = std::future::poll_fn(|cx| linger.poll(&mut stream, cx));
-    let _ = tokio::time::timeout(CLOSE_WAIT_MAX, rest).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, rest).await;
 }

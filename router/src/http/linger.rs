@@ -13,8 +13,8 @@ use tokio::time::{Instant, Sleep};
 /// Maximum bytes that are discarded: twice the largest body.
 const BYTES_MAX: usize = 128 << 20;
 /// Maximum total time, and maximum wait for the next byte.
-const TIME_MAX: Duration = Duration::from_secs(30);
-const QUIET_MAX: Duration = Duration::from_secs(2);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes read at once.
 const BUFFER: usize = 64 << 10;
 
@@ -30,8 +30,8 @@ impl Linger {
     pub fn new() -> Self {
         let now = Instant::now();
         Self {
-            end: now + TIME_MAX,
-            timer: Box::pin(tokio::time::sleep_until(now + QUIET_MAX)),
+            end: now + TOTAL_TIMEOUT,
+            timer: Box::pin(tokio::time::sleep_until(now + IDLE_TIMEOUT)),
             left: BYTES_MAX,
             buffer: vec![0; BUFFER],
         }
@@ -52,7 +52,7 @@ impl Linger {
             if read == 0 || self.left == 0 {
                 return Poll::Ready(());
             }
-            self.timer.as_mut().reset(self.end.min(Instant::now() + QUIET_MAX));
+            self.timer.as_mut().reset(self.end.min(Instant::now() + IDLE_TIMEOUT));
         }
     }
 }

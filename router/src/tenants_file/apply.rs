@@ -23,7 +23,7 @@ const IN_FLIGHT_MAX: usize = 64;
 /// Maximum comparisons of the file with the directory before a conflict is reported.
 const PASSES_MAX: u32 = 3;
 /// Maximum wait until the directory contains all changes.
-const DIRECTORY_WAIT_MAX: Duration = Duration::from_secs(10);
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum entries in one command.
 const ENTRIES_MAX: usize = 500;
@@ -74,7 +74,7 @@ pub(super) async fn execute_all<S: Shards>(
     let results: Vec<ChangeResult> = results.buffer_unordered(IN_FLIGHT_MAX).try_collect().await?;
     let epoch = results.iter().map(|outcome| outcome.epoch).max().unwrap_or(0);
     let is_current = |directory: &Directory| directory.epoch >= epoch;
-    if !wait_for_directory(&**shards, DIRECTORY_WAIT_MAX, is_current).await {
+    if !wait_for_directory(&**shards, DIRECTORY_TIMEOUT, is_current).await {
         // The changes have taken effect. Only the next request to this router may miss them.
         tracing::warn!("this router's directory lacks changes of the tenants file");
     }
@@ -103,7 +103,7 @@ pub(super) async fn record<S: Shards>(
         }
         epoch = epoch.max(result.epoch);
     }
-    wait_for_directory(&**shards, DIRECTORY_WAIT_MAX, |directory| directory.epoch >= epoch).await;
+    wait_for_directory(&**shards, DIRECTORY_TIMEOUT, |directory| directory.epoch >= epoch).await;
     Ok(())
 }
 

@@ -22,7 +22,7 @@ use super::TenantsFileError;
 use super::edits::States;
 
 /// Maximum wait for another router.
-const LOCK_MAX: Duration = Duration::from_secs(30);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between attempts to lock the sidecar.
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
@@ -118,7 +118,7 @@ impl LockedSidecar {
         let Ok(mut file) = options.open(&path) else {
             return Ok(Self { file: None, contents: last.clone() });
         };
-        let deadline = Instant::now() + LOCK_MAX;
+        let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             match file.try_lock() {
                 Ok(()) => break,

@@ -23,9 +23,9 @@ use crate::forward::Forward;
 use crate::wait_for_directory::wait_for_directory;
 
 /// Maximum wait for the cluster to be bootstrapped.
-const BOOTSTRAP_WAIT_MAX: Duration = Duration::from_mins(1);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum time for one change.
-const CHANGE_MAX: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum tenants named in one warning.
 const NAMED_MAX: usize = 5;
 
@@ -81,7 +81,7 @@ impl ReadFile {
 
 impl<S: Shards> Synchronizer<S> {
     pub(super) fn new(shards: Arc<S>, path: PathBuf) -> Self {
-        let forward = Forward::new(Arc::clone(&shards), CHANGE_MAX, Arc::default());
+        let forward = Forward::new(Arc::clone(&shards), CHANGE_TIMEOUT, Arc::default());
         let (generations, last_sidecar) = (Generations::new(), Sidecar::default());
         Self {
             shards,
@@ -109,7 +109,7 @@ impl<S: Shards> Synchronizer<S> {
         &mut self,
         trigger: Trigger,
     ) -> Result<Summary, TenantsFileError> {
-        if !wait_for_directory(&*self.shards, BOOTSTRAP_WAIT_MAX, |directory| {
+        if !wait_for_directory(&*self.shards, BOOTSTRAP_TIMEOUT, |directory| {
             directory.cluster.is_some()
         })
         .await

@@ -8,10 +8,10 @@ use super::question::{Matcher, Role};
 use super::shortlist::{Candidate, REWARDED_MAX, Shortlist};
 use super::{AnySearch, Cursor};
 use crate::chars::Case;
-use crate::collector::{Order, Place};
+use crate::collector::{Order, SortKey};
 use crate::cursor;
 use crate::search::{Hit, Page};
-use crate::snippet::{self, Found};
+use crate::snippet::{self, TermMatch};
 use crate::text_state::{Effort, TextState};
 use crate::window::{Window, Windows};
 
@@ -106,7 +106,7 @@ impl Budget<'_> {
 impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, R> {
     /// Raises the scores of the first candidates, and drops those that the client already has.
     fn reward(&mut self, candidates: &mut Vec<Candidate>, cursor: &mut Cursor) -> Result<(), E> {
-        let is_before = |one: &Place, other: &Place| Order::Rank.compare(one, other).is_le();
+        let is_before = |one: &SortKey, other: &SortKey| Order::Rank.compare(one, other).is_le();
         let first = &candidates[..candidates.len().min(REWARDED_MAX)];
         if !self.search.is_repeated() {
             cursor.last_rewarded = first.last().map(|last| last.place.clone());
@@ -185,20 +185,20 @@ impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, 
                 ControlFlow::Continue(())
             }
         })?;
-        let Place { score, revision, key } = place.clone();
+        let SortKey { score, revision, key } = place.clone();
         Ok(Hit { key, revision, score, offset: first.unwrap_or(0), parts, matches_all: false })
     }
 }
 
 /// The occurrences as ranges of the text, sorted and without overlap.
-fn in_text(window: &Window<'_>, mut found: Vec<Occurrence>) -> Vec<Found> {
+fn in_text(window: &Window<'_>, mut found: Vec<Occurrence>) -> Vec<TermMatch> {
     found.sort_by_key(|found| (found.range.start, found.range.end));
     let mut end = 0;
     let trimmed = found.into_iter().filter_map(|Occurrence { slot, range, .. }| {
         let range = window.origin(range);
         let range = range.start.max(end)..range.end;
         end = end.max(range.end);
-        (!range.is_empty()).then_some(Found { range, term: slot })
+        (!range.is_empty()).then_some(TermMatch { range, term: slot })
     });
     trimmed.collect()
 }

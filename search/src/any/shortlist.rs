@@ -5,7 +5,7 @@
 
 use super::AnySearch;
 use super::formula::{Formula, Slots, Statistics, Sum};
-use crate::collector::{Order, Place};
+use crate::collector::{Order, SortKey};
 
 /// Number of texts that are read again to reward closeness.
 pub(super) const REWARDED_MAX: usize = 50;
@@ -19,7 +19,7 @@ pub struct Shortlist<'a> {
     pub(crate) formula: Formula,
     pub(super) candidates: Vec<Candidate>,
     /// The best text that was dropped.
-    pub(super) dropped: Option<Place>,
+    pub(super) dropped: Option<SortKey>,
     /// The first key that was not searched, if a scan has stopped.
     pub(super) stopped: Option<Vec<u8>>,
     capacity: usize,
@@ -27,7 +27,7 @@ pub struct Shortlist<'a> {
 
 #[derive(Debug)]
 pub(super) struct Candidate {
-    pub(super) place: Place,
+    pub(super) place: SortKey,
     pub(super) slots: Slots,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Shortlist<'a> {
         let order = self.search.order;
         let score = if order == Order::Rank { self.formula.score(sum) } else { 0.0 };
         let is_after =
-            |other: &Place| order.compare_parts((score, revision, key), other.parts()).is_gt();
+            |other: &SortKey| order.compare_parts((score, revision, key), other.parts()).is_gt();
         if sum.slots == 0 || self.dropped.as_ref().is_some_and(is_after) {
             return;
         }
@@ -60,7 +60,7 @@ impl<'a> Shortlist<'a> {
             _ => cursor.last.as_ref().is_none_or(is_after),
         };
         if is_wanted {
-            let place = Place { score, revision, key: key.to_vec() };
+            let place = SortKey { score, revision, key: key.to_vec() };
             self.candidates.push(Candidate { place, slots: sum.slots });
             if self.candidates.len() >= 2 * self.capacity {
                 self.sort();

@@ -88,14 +88,14 @@ fn texts(random: &mut Rng, number: usize) -> Texts {
 }
 
 /// A query with what it means: terms and exclusions, and which of them are prefixes.
-struct Asked {
+struct SearchRequest {
     query: String,
     terms: Vec<(Vec<Token>, bool)>,
     excluded: Vec<(Vec<Token>, bool)>,
 }
 
-fn asked(random: &mut Rng, case: Case) -> Asked {
-    let mut asked = Asked { query: String::new(), terms: Vec::new(), excluded: Vec::new() };
+fn asked(random: &mut Rng, case: Case) -> SearchRequest {
+    let mut asked = SearchRequest { query: String::new(), terms: Vec::new(), excluded: Vec::new() };
     while asked.terms.is_empty() || random.bool() {
         let words = random.usize(1..3);
         let words =

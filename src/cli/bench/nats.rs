@@ -15,7 +15,7 @@ use super::load::Target;
 use super::{BenchArgs, BenchError};
 
 /// Maximum time for a reply.
-const REPLY_MAX: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum bytes of a line or a message. NATS allows no more.
 const BYTES_MAX: u64 = 64 << 20;
 /// Maximum replicas of a bucket, as many as a shard has.
@@ -91,7 +91,7 @@ impl NatsClient {
             };
             connection.request(subject, payload).await.map(|()| connection)
         };
-        let answered = tokio::time::timeout(REPLY_MAX, exchange).await;
+        let answered = tokio::time::timeout(REPLY_TIMEOUT, exchange).await;
         let answered = answered.map_err(|_| "no reply; is JetStream enabled?")?;
         let connection = self.connection.insert(answered.map_err(|error| error.to_string())?);
         match serde_json::from_slice(&connection.buffer).map_err(|error| error.to_string())? {

@@ -27,7 +27,7 @@ const PHEXT: &str = "bench";
 /// Scrolls of that phext that are checked before it is overwritten.
 const CHECKED_SCROLLS: u64 = 10;
 /// Maximum time for a response.
-const ANSWER_MAX: Duration = Duration::from_mins(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum addresses that are built in advance for each endpoint. Each takes about 200 bytes.
 const PREPARED_URIS_MAX: u32 = 100_000;
 
@@ -143,7 +143,7 @@ fn coordinate(key: u32) -> String {
 
 impl RanchClient {
     async fn request(&mut self, method: Method, uri: Uri, body: Bytes) -> Result<usize, String> {
-        let answer = tokio::time::timeout(ANSWER_MAX, self.exchange(method, uri, body)).await;
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, self.exchange(method, uri, body)).await;
         let answer = answer.unwrap_or_else(|_| Err("timed out".to_owned()));
         if answer.is_err() {
             self.connection = None;

@@ -9,11 +9,11 @@ use std::time::Duration;
 use super::finding::{Finding, format_ms};
 
 /// Larger than the jitter of a network and the error of NTP.
-const NOTICED: Duration = Duration::from_millis(500);
+const CLOCK_SKEW_WARNING: Duration = Duration::from_millis(500);
 /// From this offset on, keys expire noticeably early or late.
 const WRONG: Duration = Duration::from_secs(10);
 /// Maximum time for `timedatectl` to answer.
-const TOOL_LIMIT: Duration = Duration::from_secs(2);
+const TOOL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Offset between another node's clock and this machine's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,10 +42,10 @@ pub fn judge(offsets: &[Offset], synchronized: Option<bool>) -> Finding {
         None => "synchronization unknown",
     };
     let worst = offsets.iter().max_by_key(|offset| offset.minimum());
-    if let Some(worst) = worst.filter(|worst| worst.minimum() >= NOTICED) {
+    if let Some(worst) = worst.filter(|worst| worst.minimum() >= CLOCK_SKEW_WARNING) {
         let off = Duration::from_micros(worst.ahead_us.unsigned_abs());
         let way = if worst.ahead_us > 0 { "ahead of" } else { "behind" };
-        let many = offsets.iter().filter(|offset| offset.minimum() >= NOTICED).count();
+        let many = offsets.iter().filter(|offset| offset.minimum() >= CLOCK_SKEW_WARNING).count();
         let blame = if many > 1 && many == offsets.len() {
             "; this clock differs from all others, so it is the wrong one"
         } else {
@@ -88,7 +88,7 @@ pub async fn synchronized() -> Option<bool> {
         .args(["show", "--property=NTPSynchronized", "--value"])
         .kill_on_drop(true)
         .output();
-    let answered = tokio::time::timeout(TOOL_LIMIT, asked).await.ok()?.ok()?;
+    let answered = tokio::time::timeout(TOOL_TIMEOUT, asked).await.ok()?.ok()?;
     match String::from_utf8_lossy(&answered.stdout).trim() {
         "yes" if answered.status.success() => Some(true),
         "no" if answered.status.success() => Some(false),

@@ -33,19 +33,19 @@ pub fn files_needed(config: &Config, node: &NodeConfig) -> u64 {
 pub fn judge(limits: &Limits, files: u64) -> Vec<Finding> {
     let Limits { whose, open_files, address_space } = limits;
     let open = match open_files {
-        Some(most) if *most < files => {
-            let says = format!("{whose} may open {most} files, but may need {files}");
+        Some(limit) if *limit < files => {
+            let says = format!("{whose} may open {limit} files, but may need {files}");
             let remedy = "set LimitNOFILE=65536 in the unit, or run `ulimit -n 65536` before the \
                           start";
             // Too few files cause errors only under load, unless the node's own files exceed the
             // limit.
-            if *most < NODE_FILES / 2 {
+            if *limit < NODE_FILES / 2 {
                 Finding::problem("open files", says, remedy)
             } else {
                 Finding::warning("open files", says, remedy)
             }
         }
-        Some(most) => Finding::ok("open files", format!("{whose} may open {most} files")),
+        Some(limit) => Finding::ok("open files", format!("{whose} may open {limit} files")),
         None => Finding::ok("open files", format!("{whose} may open any number of files")),
     };
     let space = address_space.map(|bytes| {

@@ -17,9 +17,9 @@ use super::finding::{Finding, format_ms};
 use crate::cli::{build, tls};
 
 /// Maximum time for a connection, after which a node counts as unreachable.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time for an answer, after which the process does not count as a node.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of probes. The fastest one gives the best estimate of clock and round-trip time.
 const TIMES: usize = 5;
 
@@ -206,7 +206,7 @@ pub fn versions(peers: &Peers) -> Finding {
 
 /// Probes the address of one node.
 async fn probe(links: &Links, node: &NodeConfig, me: u32) -> ProbeResult {
-    match tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(&node.addr)).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&node.addr)).await {
         Err(_) => return ProbeResult::Unreachable("timed out".to_owned()),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
             return ProbeResult::Refused;
@@ -214,7 +214,7 @@ async fn probe(links: &Links, node: &NodeConfig, me: u32) -> ProbeResult {
         Ok(Err(error)) => return ProbeResult::Unreachable(error.to_string()),
         Ok(Ok(_)) => {}
     }
-    match tokio::time::timeout(ANSWER_LIMIT, query(links, node, me)).await {
+    match tokio::time::timeout(REPLY_TIMEOUT, query(links, node, me)).await {
         Err(_) => ProbeResult::OtherProcess("no answer".to_owned()),
         Ok(Err(reason)) => ProbeResult::OtherProcess(reason),
         Ok(Ok(answer)) => ProbeResult::Node(answer),
@@ -236,7 +236,7 @@ async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, 
     }
     let (round_trip, asked_us, reply) = best.ok_or("it was not asked")?;
     // A busy node may not return its status in time, but it has identified itself.
-    let status = links.node_status(id, Instant::now() + ANSWER_LIMIT / 2).await.ok();
+    let status = links.node_status(id, Instant::now() + REPLY_TIMEOUT / 2).await.ok();
     Ok(NodeAnswer {
         node: reply.node,
         ranch: reply.cluster_name,

@@ -17,7 +17,7 @@ pub async fn wait_until_removed(admin: &AdminArgs, name: &str) -> Result<(), Cli
     let (http, _) = admin.http()?;
     let question = Call::get("/api/v2/admin/cluster", "reading the progress of moves");
     let bar = output::progress(0, "replicas");
-    let mut most = 0;
+    let mut total = 0;
     loop {
         match http.ask_json::<ClusterResponse>(&question).await {
             Ok(ClusterResponse { cluster, .. }) => {
@@ -26,9 +26,9 @@ pub async fn wait_until_removed(admin: &AdminArgs, name: &str) -> Result<(), Cli
                     return Ok(());
                 }
                 let left = cluster.moves.map_or(0, |moves| moves.running + moves.waiting);
-                most = most.max(left);
-                bar.set_length(most);
-                bar.set_position(most - left);
+                total = total.max(left);
+                bar.set_length(total);
+                bar.set_position(total - left);
             }
             // The router may be unavailable for a moment. The moves continue without it.
             Err(error) if error.is_transient() => {}

@@ -19,7 +19,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use super::super::socket_passing;
 
 /// Maximum time for a process to stop by itself, after which it is killed.
-const STOP_MAX: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum bytes of a log. A longer one is renamed to NAME.log.1.
 const LOG_MAX: u64 = 64 << 20;
 /// Bytes at the end of a log in which the last error is searched.
@@ -132,7 +132,7 @@ impl RunningChild {
         let _ = kill_process(pid, Signal::TERM);
         // Closing the pipe asks it to stop as well.
         drop(self.pipe.take());
-        if tokio::time::timeout(STOP_MAX, self.child.wait()).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             self.kill().await;
         }
     }
@@ -144,8 +144,8 @@ impl RunningChild {
         self.rotate_log_above(LOG_MAX)
     }
 
-    fn rotate_log_above(&mut self, most: u64) -> io::Result<()> {
-        if fs::metadata(&self.log)?.len() <= most {
+    fn rotate_log_above(&mut self, limit: u64) -> io::Result<()> {
+        if fs::metadata(&self.log)?.len() <= limit {
             return Ok(());
         }
         fs::copy(&self.log, self.log.with_extension("log.1"))?;

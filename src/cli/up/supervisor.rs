@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Maximum failures in a row, after which a process is not restarted.
 const FAILURES_MAX: u32 = 20;
 /// Maximum time for a new router to serve before it replaces the old one.
-const TAKEOVER_MAX: Duration = Duration::from_secs(20);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval at which the length of logs is checked.
 const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -320,7 +320,7 @@ impl Monitor {
             child.wait_until_serving().await?;
             Ok::<_, io::Error>(child)
         };
-        match tokio::time::timeout(TAKEOVER_MAX, new_router).await {
+        match tokio::time::timeout(TAKEOVER_TIMEOUT, new_router).await {
             Ok(Ok(child)) => {
                 before.stop().await;
                 self.spec.program = spec.program;
@@ -329,7 +329,7 @@ impl Monitor {
             failed => {
                 let why = match failed {
                     Ok(Err(error)) => error.to_string(),
-                    _ => format!("it was not ready within {} s", TAKEOVER_MAX.as_secs()),
+                    _ => format!("it was not ready within {} s", TAKEOVER_TIMEOUT.as_secs()),
                 };
                 let why = format!(
                     "the old router keeps running, because the new one failed: {why}; see its log"

@@ -17,7 +17,7 @@ use super::plan::Plan;
 /// The tenant that is created at the first start.
 pub const DEMO: &str = "demo";
 /// Maximum time until the ranch accepts a new admin key, and pause between attempts.
-const RETRY_MAX: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 /// The scroll of the command to paste.
 const DEMO_SCROLL: &str = "1.1.1/1.1.1/1.1.1";
@@ -91,7 +91,7 @@ async fn add_with_retries(
     http: &Http,
     tenant: &NewTenant,
 ) -> Result<serde_json::Value, ClientError> {
-    let give_up = Instant::now() + RETRY_MAX;
+    let give_up = Instant::now() + RETRY_TIMEOUT;
     loop {
         match api::add_tenant(http, tenant).await {
             Err(error) if Instant::now() < give_up && may_retry(&error) => {

@@ -13,7 +13,7 @@ use super::UpgradeError;
 use super::status::ClusterStatus;
 
 /// Maximum time for the binary to print its versions.
-const VERSIONS_MAX: Duration = Duration::from_secs(20);
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Output of `ranch versions`.
 #[derive(Debug, Deserialize, Serialize)]
@@ -68,7 +68,7 @@ impl Binary {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let output = tokio::time::timeout(VERSIONS_MAX, output)
+        let output = tokio::time::timeout(VERSIONS_TIMEOUT, output)
             .await
             .map_err(|_| unusable("it did not print its versions in time".to_owned()))?
             .map_err(|error| unusable(error.to_string()))?;

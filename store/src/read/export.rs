@@ -29,7 +29,7 @@ use crate::scrolls::tenant_clock::TenantClock;
 use crate::shard::Clock;
 
 /// Pieces read before they are requested.
-const AHEAD: usize = 1;
+const READ_AHEAD: usize = 1;
 
 /// A piece of a [`ShardExport`].
 #[derive(Clone, Debug, PartialEq)]
@@ -70,7 +70,7 @@ impl ShardExport {
     pub async fn open(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
         let (opened, opening) = oneshot::channel();
         let (begin, beginning) = oneshot::channel();
-        let (out, pieces) = mpsc::channel(AHEAD);
+        let (out, pieces) = mpsc::channel(READ_AHEAD);
         let store = Arc::clone(store);
         let spawned = background::spawn(format!("export-{group}"), move || {
             let last = read(&store, group, opened, beginning, &out);

@@ -12,7 +12,7 @@ use crate::error::StateError;
 use crate::snapshot::{SnapshotHandle, SnapshotPiece, SnapshotStage};
 
 /// Pieces accepted before the previous ones are written.
-const AHEAD: usize = 1;
+const QUEUED_PIECES_MAX: usize = 1;
 
 const LOST: StateError = StateError::ThreadLost { action: "write a snapshot" };
 
@@ -35,7 +35,7 @@ impl SnapshotSink {
         group: GroupId,
         meta: SnapshotMeta,
     ) -> Result<Self, StateError> {
-        let (pieces, arriving) = mpsc::channel(AHEAD);
+        let (pieces, arriving) = mpsc::channel(QUEUED_PIECES_MAX);
         let (result, staged) = oneshot::channel();
         let store = Arc::clone(store);
         let started = background::spawn(format!("stage-{group}"), move || {

@@ -22,7 +22,7 @@ use crate::snapshot::row_hasher::RowHasher;
 /// Bytes of keys and values in a chunk. A single larger row has a chunk of its own.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks read before they are requested.
-const AHEAD: usize = 2;
+const READ_AHEAD: usize = 2;
 /// Bytes of the group in keys. They are not sent, because the receiver knows the group.
 const GROUP_BYTES: usize = 4;
 
@@ -91,7 +91,7 @@ impl SnapshotSource {
 
 fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Pieces), StateError> {
     let (opened, opening) = oneshot::channel();
-    let (out, pieces) = mpsc::channel(AHEAD);
+    let (out, pieces) = mpsc::channel(READ_AHEAD);
     let store = Arc::clone(store);
     let spawned = background::spawn(format!("snapshot-{group}"), move || {
         let snapshot = store.db().snapshot();

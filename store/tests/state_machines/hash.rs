@@ -145,7 +145,7 @@ fn rows_of_an_index_are_hashed_while_later_entries_arrive() {
 
 /// R9: an emptied phext has no row, so the time of its last change must not stay in memory.
 #[test]
-fn a_restart_changes_no_row_of_an_emptied_phext_after_the_clock_went_back() {
+fn hash_is_stable_after_restart_with_clock_rollback() {
     const AT: &str = "1.1.1/1.1.1/1.1.1";
     let [first, emptied, again] =
         [(9_000, write(AT, "hay")), (1_000, delete(AT)), (2_000, write(AT, "oats"))]

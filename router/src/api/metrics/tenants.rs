@@ -17,14 +17,14 @@ use crate::forward::{ForwardError, TenantLocation};
 pub(super) const OTHER: &str = "_other";
 /// Maximum wait for the usage of a shard's tenants. After it, they are left out, and
 /// `ranch_metrics_shards_missing` counts the shard.
-const SHARD_MAX: Duration = Duration::from_secs(3);
+const SHARD_TIMEOUT: Duration = Duration::from_secs(3);
 /// Fraction of a quota from which on a tenant is listed.
 const NEAR: f64 = 0.8;
 
 /// The largest tenants, and the sum of all others.
 #[derive(Debug)]
 struct LargestTenants {
-    most: usize,
+    maximum: usize,
     kept: BinaryHeap<Reverse<(u64, String)>>,
     calls: BTreeMap<String, BTreeMap<i32, u64>>,
     others: usize,
@@ -34,9 +34,9 @@ struct LargestTenants {
 }
 
 impl LargestTenants {
-    fn new(most: usize) -> Self {
+    fn new(maximum: usize) -> Self {
         Self {
-            most,
+            maximum,
             kept: BinaryHeap::new(),
             calls: BTreeMap::new(),
             others: 0,
@@ -61,7 +61,7 @@ impl LargestTenants {
         }
         self.calls.insert(tenant.clone(), calls);
         self.kept.push(Reverse((usage.storage_bytes, tenant)));
-        if self.kept.len() > self.most
+        if self.kept.len() > self.maximum
             && let Some(Reverse((bytes, least))) = self.kept.pop()
         {
             self.others += 1;
@@ -88,7 +88,7 @@ impl LargestTenants {
         let help = "Share of its quota a tenant uses, for tenants at 0.8 of it or more.";
         let mut near = MetricFamily::gauge("ranch_tenant_quota_ratio", help);
         self.near.sort_by(|a, b| b.0.total_cmp(&a.0));
-        for (ratio, tenant) in self.near.iter().take(self.most) {
+        for (ratio, tenant) in self.near.iter().take(self.maximum) {
             near.push(&[("tenant", tenant)], *ratio);
         }
         [storage, calls, near]
@@ -113,7 +113,7 @@ pub async fn families<S: Shards>(app: &App<S>) -> Vec<MetricFamily> {
         (active, directory.shards.keys().copied().collect::<Vec<_>>())
     };
     let gathering = join_all(shards.into_iter().map(|shard| async move {
-        let usages = tokio::time::timeout(SHARD_MAX, usages(app, shard)).await;
+        let usages = tokio::time::timeout(SHARD_TIMEOUT, usages(app, shard)).await;
         usages.ok().and_then(Result::ok)
     }));
     let gathered = gathering.await;

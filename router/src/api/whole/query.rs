@@ -227,7 +227,7 @@ impl<S: Shards> Results<S> {
 
     /// Some coordinates of the set that precede the rest of the range.
     fn before_range(&mut self) -> Vec<Coordinate> {
-        let most = self.left.unwrap_or(u64::MAX).min(SCROLLS_AT_ONCE as u64) as usize;
+        let maximum = self.left.unwrap_or(u64::MAX).min(SCROLLS_AT_ONCE as u64) as usize;
         let from = self
             .range
             .as_ref()
@@ -237,7 +237,7 @@ impl<S: Shards> Results<S> {
             return Vec::new();
         }
         let mut before = Vec::new();
-        while before.len() < most
+        while before.len() < maximum
             && let Some(next) = self.set.pop_front_if(|next| from.is_none_or(|from| *next < *from))
         {
             before.push(next);

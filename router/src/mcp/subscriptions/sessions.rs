@@ -33,7 +33,7 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const EVENT_ID_MAX: usize = 4_000;
 /// Maximum time until a client that subscribes has opened its stream. Clients open it first, but do
 /// not wait for the response.
-const OPENING_MAX: Duration = Duration::from_secs(3);
+const OPENING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Characters that are encoded in the id of an event, which is a line and becomes a header.
 const ESCAPED: AsciiSet = CONTROLS.add(b' ').add(b'%');
@@ -72,7 +72,7 @@ impl Subscriptions {
 impl Sessions {
     /// The subscriptions of a session. Waits a moment for its stream.
     async fn find(&self, session: &str) -> Option<Arc<state::Sender<Subscriptions>>> {
-        let deadline = Instant::now() + OPENING_MAX;
+        let deadline = Instant::now() + OPENING_TIMEOUT;
         loop {
             let opened = self.opened.notified();
             if let Some(found) = self.streams.lock().get(session) {

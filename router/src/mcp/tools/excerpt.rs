@@ -7,7 +7,7 @@ use ranch_proto::{Coordinate, Shards};
 use rmcp::model::ContentBlock;
 use serde::Serialize;
 
-use super::super::ANSWER_MAX;
+use super::super::RESULT_BYTES_MAX;
 use super::ToolError;
 use crate::api::expiry;
 use crate::api::scrolls::{self, ScrollAddress};
@@ -103,7 +103,7 @@ impl Excerpt {
             let part = versions::part(call, caller, address, moment, number).await?;
             let Part { version: Change { revision, modified_ms, length, .. }, text, .. } = part;
             let left = length.checked_sub(from.offset).ok_or(ToolError::After)?;
-            let missing = left.min(ANSWER_MAX as u64) as usize - bytes.len();
+            let missing = left.min(RESULT_BYTES_MAX as u64) as usize - bytes.len();
             let found = text.get(at as usize % PART_BYTES..).unwrap_or_default();
             if found.is_empty() && missing > 0 {
                 return Err(ForwardError::InvalidReply.into());
@@ -152,15 +152,15 @@ impl Excerpt {
     }
 }
 
-/// Bytes of a text from an offset on, at most [`ANSWER_MAX`]; `None` if the scroll has another
-/// revision by now.
+/// Bytes of a text from an offset on, at most [`RESULT_BYTES_MAX`]; `None` if the scroll has
+/// another revision by now.
 async fn bytes_at<S: Shards>(
     source: &Source<S>,
     phext: &str,
     scroll: &Scroll,
     from: u64,
 ) -> Result<Option<Vec<u8>>, ForwardError> {
-    let length = (scroll.length - from).min(ANSWER_MAX as u64) as usize;
+    let length = (scroll.length - from).min(RESULT_BYTES_MAX as u64) as usize;
     let mut bytes = Vec::with_capacity(length);
     while bytes.len() < length {
         let at = from as usize + bytes.len();

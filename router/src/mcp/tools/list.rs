@@ -5,7 +5,7 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::super::ANSWER_MAX;
+use super::super::RESULT_BYTES_MAX;
 
 /// The beginning of a list.
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl Items {
         // Serializing fails only for maps with other keys than strings, of which there are none.
         let item = serde_json::to_string(item).unwrap_or_default();
         if self.last.is_some() {
-            if self.json.len() + item.len() > ANSWER_MAX {
+            if self.json.len() + item.len() > RESULT_BYTES_MAX {
                 return false;
             }
             self.json.push_str(",\n");
@@ -61,7 +61,7 @@ mod tests {
     fn lists_end_at_the_size_of_an_answer() {
         let mut items = Items::default();
         assert_eq!(Items::default().into_json(false), r#"{"results":[],"next":null}"#);
-        assert!(items.add("a", &"x".repeat(ANSWER_MAX * 2)), "there would be no progress");
+        assert!(items.add("a", &"x".repeat(RESULT_BYTES_MAX * 2)), "there would be no progress");
         assert!(!items.add("b", &"x"));
         let json: serde_json::Value = serde_json::from_str(&items.into_json(true)).unwrap();
         assert_eq!(json["next"], "a");

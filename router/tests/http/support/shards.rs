@@ -198,10 +198,10 @@ impl MemoryShards {
         let record = &directory.tenants[tenant];
         let mut state = self.state.lock();
         let called = state.called(tenant);
-        if record.calls_per_day.is_some_and(|most| called >= most) {
+        if record.calls_per_day.is_some_and(|limit| called >= limit) {
             return Err(ShardError::CallsExhausted { retry_after_ms: 3_600_000 });
         }
-        if record.rate_per_s.is_some_and(|most| called as f64 >= most) {
+        if record.rate_per_s.is_some_and(|limit| called as f64 >= limit) {
             return Err(ShardError::RateLimited { retry_after_ms: 1_200 });
         }
         state.count(tenant, record_call.method(), 1);
