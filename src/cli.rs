@@ -18,6 +18,7 @@ mod download;
 mod edit;
 mod error;
 mod export;
+mod history;
 mod import;
 mod ineffective;
 #[cfg(feature = "server")]
@@ -56,7 +57,6 @@ mod up;
 #[cfg(feature = "server")]
 mod upgrade;
 mod verify_state;
-mod versions;
 mod watch;
 
 use std::process::ExitCode;
@@ -188,9 +188,9 @@ enum Command {
     /// Find scrolls by their text.
     Search(search::SearchArgs),
     /// List or erase the versions of a scroll.
-    History(versions::HistoryArgs),
+    History(history::HistoryArgs),
     /// Put a scroll, a folder or the whole tenant back as it was.
-    Revert(versions::RevertArgs),
+    Revert(history::RevertArgs),
     /// Show what has changed since a revision or time.
     Diff(diff::DiffArgs),
     /// Print changes of scrolls as they happen.
@@ -319,8 +319,8 @@ impl Command {
             Self::Phexts(args) => listing::phexts(args).await,
             Self::Mcp(args) => mcp::run(args).await,
             Self::Search(args) => search::run(args).await,
-            Self::History(args) => versions::history(args).await,
-            Self::Revert(args) => versions::revert(args).await,
+            Self::History(args) => history::history(args).await,
+            Self::Revert(args) => history::revert(args).await,
             Self::Diff(args) => diff::run(args).await,
             Self::Watch(args) => watch::run(args).await,
             Self::Import(args) => import::run(args).await,

@@ -205,9 +205,9 @@ impl Evidence<'_> {
         });
         let hung = hung(self.history);
         match self.judge_history(Promise::R11) {
-            Verdict::Kept(_) if hung > 0 => {
-                Verdict::Broken(vec![format!("{hung} requests had no answer in {RESPONSE_TIME_MAX:?}")])
-            }
+            Verdict::Kept(_) if hung > 0 => Verdict::Broken(vec![format!(
+                "{hung} requests had no answer in {RESPONSE_TIME_MAX:?}"
+            )]),
             Verdict::Kept(_) if wrong == 0 => {
                 Verdict::NotShown("no malformed request was refused".to_owned())
             }
@@ -391,7 +391,8 @@ fn hung(history: &[Operation]) -> usize {
     }
     let hung = by_client.values_mut().map(|asked| {
         asked.sort_unstable();
-        let late = |pair: &&[(u64, bool)]| pair[0].1 && between(pair[0].0, pair[1].0) > RESPONSE_TIME_MAX;
+        let late =
+            |pair: &&[(u64, bool)]| pair[0].1 && between(pair[0].0, pair[1].0) > RESPONSE_TIME_MAX;
         asked.windows(2).filter(late).count()
     });
     hung.sum()

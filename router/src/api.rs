@@ -10,6 +10,7 @@ pub(crate) mod expiry;
 pub(crate) mod explorer;
 pub(crate) mod growth;
 pub(crate) mod health;
+pub(crate) mod history;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
 pub(crate) mod markdown;
@@ -30,7 +31,6 @@ pub(crate) mod source;
 pub(crate) mod sq;
 pub(crate) mod tenants;
 pub(crate) mod verify;
-pub(crate) mod versions;
 pub(crate) mod watch;
 pub(crate) mod whole;
 

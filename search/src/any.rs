@@ -5,15 +5,15 @@
 //! 1. A scan (`scan.rs`) or the index (`index/question.rs`) counts the tokens that match the terms
 //!    of the question (`question.rs`). The statistics decide which terms count (`formula.rs`).
 //! 2. The texts with the best scores by these counts form a shortlist (`shortlist.rs`).
-//! 3. The first of them are read again and rewarded for phrases and nearby words (`closeness.rs`).
+//! 3. The first of them are read again and rewarded for phrases and nearby words (`proximity.rs`).
 //!    Rewards are never negative, so these texts stay ahead of all others (`page.rs`).
 //!
 //! If a scan runs out of time, the results from the texts so far are paged through first, then
 //! those from the texts after them.
 
-mod closeness;
 pub(crate) mod formula;
 mod page;
+mod proximity;
 pub(crate) mod question;
 mod scan;
 mod shortlist;

@@ -3,9 +3,9 @@
 mod batch;
 mod current;
 mod expiry;
+mod history;
 mod ranges;
 mod search;
-mod versions;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -14,9 +14,9 @@ use ranch_proto::{Coordinate, Pattern};
 use serde::{Deserialize, Serialize};
 
 pub use batch::{Op, OpResult};
+pub use history::VersionPage;
 pub use ranges::RangeRequest;
 pub use search::{Hit, SearchPage};
-pub use versions::VersionPage;
 
 use super::http::{Call, ClientError, Http, percent_encode};
 

@@ -7,11 +7,11 @@ use tokio::io::AsyncReadExt;
 
 use super::api::{PAGE, Page, PhextClient, Precondition};
 use super::error::CliError;
+use super::history::revert_command;
 use super::listing;
 use super::options::ClientArgs;
 use super::output;
 use super::ranges::{self, ReportArgs};
-use super::versions::revert_command;
 
 /// Response to the deletion of a scroll that does not exist.
 const NOTHING_REMOVED: &[u8] = b"Removed 0 bytes";

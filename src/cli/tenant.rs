@@ -256,7 +256,8 @@ const COLUMNS: [&str; 10] = [
 ];
 
 fn parse_retention(text: &str) -> Result<u64, &'static str> {
-    ranch_proto::retention::parse_period(text).ok_or("expected a period such as 90m, 12h or 30d")
+    ranch_proto::history_retention::parse_period(text)
+        .ok_or("expected a period such as 90m, 12h or 30d")
 }
 
 /// Builds a table of some fields of objects, with a heading.

@@ -6,7 +6,7 @@ pub(crate) mod change_rows;
 pub(crate) mod change_waiters;
 pub(crate) mod clock;
 pub(crate) mod earlier_versions;
-pub(crate) mod erasing;
+pub(crate) mod erase_versions;
 pub(crate) mod journal_rows;
 pub(crate) mod journal_writer;
 pub(crate) mod past;

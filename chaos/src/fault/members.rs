@@ -29,7 +29,8 @@ impl MembershipChange {
     pub async fn begin(injection: Injection<'_>, ranch: &mut Ranch) -> Result<Self, HarnessError> {
         let (kind, node) =
             (injection.spec.kind, injection.nodes.first().copied().unwrap_or_default());
-        let cluster = ranch.wait_cluster("the state of the cluster", STATUS_TIMEOUT, |_| true).await?;
+        let cluster =
+            ranch.wait_cluster("the state of the cluster", STATUS_TIMEOUT, |_| true).await?;
         let replicas = cluster.replicas_on(node) as u64;
         match kind {
             FaultKind::Join => ranch.join(node)?,

@@ -125,7 +125,9 @@ impl Follower {
             }
             Err(_) => return,
         };
-        while let Ok(Ok(Some(event))) = tokio::time::timeout(SILENCE_TIMEOUT, events.message()).await {
+        while let Ok(Ok(Some(event))) =
+            tokio::time::timeout(SILENCE_TIMEOUT, events.message()).await
+        {
             self.apply(event);
         }
     }

@@ -58,7 +58,8 @@ async fn purge(
     };
     let body = Some(request::Body::Command(command));
     let request = Request { group: group.0, body, ..Request::default() };
-    let reply::Body::Command(_) = handler.call(leader, request, Instant::now() + SHARD_TIMEOUT).await?
+    let reply::Body::Command(_) =
+        handler.call(leader, request, Instant::now() + SHARD_TIMEOUT).await?
     else {
         return Err(ShardError::Unknown { detail: "an unexpected reply".to_owned() });
     };

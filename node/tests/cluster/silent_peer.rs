@@ -15,7 +15,8 @@ use tokio::sync::watch;
 use crate::ranch::{NODES, Ranch};
 
 /// Twice the expected time, for a busy machine.
-const DETECTION_TIMEOUT: Duration = KEEPALIVE_INTERVAL.saturating_add(KEEPALIVE_TIMEOUT).saturating_mul(2);
+const DETECTION_TIMEOUT: Duration =
+    KEEPALIVE_INTERVAL.saturating_add(KEEPALIVE_TIMEOUT).saturating_mul(2);
 
 /// A proxy in front of a node. It can start to drop all bytes without closing any connection.
 struct Proxy {
@@ -80,6 +81,9 @@ async fn both_ends_detect_a_silent_peer() {
     let ended = async { while let Ok(Some(_)) = events.message().await {} };
     tokio::time::timeout(DETECTION_TIMEOUT, ended).await.expect("the caller detects it");
     let closed = proxy.closed.wait_for(|closed| *closed);
-    tokio::time::timeout(DETECTION_TIMEOUT, closed).await.expect("the node closes it").expect("it is open");
+    tokio::time::timeout(DETECTION_TIMEOUT, closed)
+        .await
+        .expect("the node closes it")
+        .expect("it is open");
     ranch.stop().await;
 }

@@ -148,7 +148,8 @@ impl<C: EntryCodec> Proposer<C> {
             return Err(ShardError::Invalid { detail });
         }
         let now = Instant::now();
-        let left = deadline.map_or(DEFAULT_TIMEOUT, |deadline| deadline.saturating_duration_since(now));
+        let left =
+            deadline.map_or(DEFAULT_TIMEOUT, |deadline| deadline.saturating_duration_since(now));
         let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
         let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
         // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.

@@ -19,7 +19,7 @@ use crate::api::describe::{
     HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json, operation, query,
 };
 use crate::api::source::Source;
-use crate::api::{Call, scrolls, versions};
+use crate::api::{Call, history, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -57,7 +57,7 @@ impl<S: Shards> Source<S> {
 /// The moment in `at`, if there is one. Older nodes would ignore it, and answer with the present.
 pub fn moment<S: Shards>(call: &Call<'_, S>) -> Result<Option<At>, ApiError> {
     let Some(given) = call.query.get("at").filter(|at| !at.is_empty()) else { return Ok(None) };
-    let moment = versions::moment("at", given)?;
+    let moment = history::moment("at", given)?;
     scrolls::require(call, Feature::Ranges, "`at` with many scrolls")?;
     Ok(Some(moment))
 }
@@ -75,9 +75,8 @@ pub async fn diff<S: Shards>(
 ) -> Result<Response, ApiError> {
     scrolls::require(call, Feature::Ranges, "diff")?;
     let (phext, pattern) = (phext_or_all(call.query)?, Pattern::parse(pattern)?.to_string());
-    let at = versions::moment("at", call.query.get("at").unwrap_or_default())?;
-    let until =
-        call.query.get("until").map(|until| versions::moment("until", until)).transpose()?;
+    let at = history::moment("at", call.query.get("at").unwrap_or_default())?;
+    let until = call.query.get("until").map(|until| history::moment("until", until)).transpose()?;
     let limit = call.query.number("limit")?.unwrap_or(DIFFERENCES_MAX).min(DIFFERENCES_MAX);
     let after = URL_SAFE_NO_PAD.decode(call.query.get("after").unwrap_or_default());
     let expected = "the `next` of the previous page";

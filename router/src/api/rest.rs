@@ -13,7 +13,7 @@ use crate::api::expiry::{self, KEEP_TTL, TTL_S};
 use crate::api::past::{AS_OF, MOMENT};
 use crate::api::ranges::{CONTINUES, DRY_RUN, PROGRESS, RECURSIVE, SKIP_LOST};
 use crate::api::scrolls::{self, ScrollAddress};
-use crate::api::{Call, Methods, list, past, ranges, sq, versions};
+use crate::api::{Call, Methods, history, list, past, ranges, sq};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::http::body::Incoming;
@@ -107,10 +107,10 @@ pub async fn respond<S: Shards>(
         Endpoint::History if call.method == http::Method::DELETE => {
             Box::pin(ranges::erase_history(call, caller, address)).await
         }
-        Endpoint::History => Box::pin(versions::history(call, caller, address)).await,
-        Endpoint::Restore => Box::pin(versions::restore(call, caller, address)).await,
+        Endpoint::History => Box::pin(history::history(call, caller, address)).await,
+        Endpoint::Restore => Box::pin(history::restore(call, caller, address)).await,
         Endpoint::Read if call.query.get("at").is_some() => {
-            Box::pin(versions::read(call, caller, address)).await
+            Box::pin(history::read(call, caller, address)).await
         }
         Endpoint::Read | Endpoint::List | Endpoint::Diff => read(call, caller, address).await,
     }
@@ -190,7 +190,7 @@ pub static OPERATIONS: &[Operation] = &[
             query("limit", describe::NUMBER, "Maximum versions."),
             query("after", describe::NUMBER, "Continue after this revision."),
         ],
-        &[json::<versions::History>(200, "Versions and deletions, newest first.")],
+        &[json::<history::History>(200, "Versions and deletions, newest first.")],
     ),
     operation(
         HttpMethod::Post,

@@ -13,7 +13,7 @@ use crate::api::describe::{
 };
 use crate::api::expiry::{self, KEEP_TTL, TTL_S};
 use crate::api::scrolls::{self, ScrollAddress};
-use crate::api::{Call, Methods, coordinate_for_text, versions};
+use crate::api::{Call, Methods, coordinate_for_text, history};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::http::body::Incoming;
@@ -95,7 +95,7 @@ pub async fn respond<S: Shards>(
 async fn select<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Response, ApiError> {
     let address = ScrollAddress::of_query(call.query)?;
     if call.query.get("at").is_some_and(|at| !at.is_empty()) {
-        return Box::pin(versions::select(call, caller, address)).await;
+        return Box::pin(history::select(call, caller, address)).await;
     }
     let printed = (caller.profile == Profile::Memory).then(|| address.coordinate.to_string());
     let phext = address.phext.clone();

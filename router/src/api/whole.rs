@@ -23,7 +23,7 @@ use crate::api::describe::{
 use crate::api::pages::{self, Pages, Render};
 use crate::api::past::AS_OF;
 use crate::api::source::Source;
-use crate::api::{Call, Methods, scrolls, versions};
+use crate::api::{Call, Methods, history, scrolls};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -94,7 +94,7 @@ pub async fn respond<S: Shards>(
     // For the modes of `toc`, `at` is a part of a coordinate.
     let has_mode = endpoint == Endpoint::Toc && call.query.get("mode").is_some();
     if !has_mode && !matches!(endpoint, Endpoint::Get | Endpoint::JsonExport) {
-        versions::reject_moment(call.query)?;
+        history::reject_moment(call.query)?;
     }
     match endpoint {
         Endpoint::Get => get(call, caller, phext).await,

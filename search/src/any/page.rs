@@ -2,8 +2,8 @@
 
 use std::ops::{ControlFlow, Range};
 
-use super::closeness::{self, Occurrence};
 use super::formula::{Formula, Slots};
+use super::proximity::{self, Occurrence};
 use super::question::{Matcher, Role};
 use super::shortlist::{Candidate, REWARDED_MAX, Shortlist};
 use super::{AnySearch, Cursor};
@@ -132,14 +132,14 @@ impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, 
         let mut windows = Windows::new(Some(Case::Ignore), false);
         let name = (self.search.names)(key);
         let window = windows.open(name.rsplit('/').next().unwrap_or_default().as_bytes(), 0);
-        let found = closeness::occurrences(&mut self.matcher, formula, &window);
-        let mut reward = closeness::reward(question, formula, &found)
-            + closeness::name_reward(formula, &found, window.count_words());
+        let found = proximity::occurrences(&mut self.matcher, formula, &window);
+        let mut reward = proximity::reward(question, formula, &found)
+            + proximity::name_reward(formula, &found, window.count_words());
         if slots.count_ones() > 1 {
             let text = (self.read)(key, 0..REWARDED_BYTES)?;
             let found =
-                closeness::occurrences(&mut self.matcher, formula, &windows.open(text.as_ref(), 0));
-            reward += closeness::reward(question, formula, &found);
+                proximity::occurrences(&mut self.matcher, formula, &windows.open(text.as_ref(), 0));
+            reward += proximity::reward(question, formula, &found);
         }
         Ok(reward)
     }
@@ -165,7 +165,7 @@ impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, 
         let read = |range| (self.read)(&place.key, range);
         let _ = self.windows.walk(read, |window, offset| {
             self.budget.spend(window);
-            let mut found = closeness::occurrences(&mut self.matcher, formula, window);
+            let mut found = proximity::occurrences(&mut self.matcher, formula, window);
             let has = found.iter().fold(0, |has: Slots, found| has | (1 << found.slot));
             let words = (has & formula.words).count_ones();
             // Stop words are marked only if nothing else is.

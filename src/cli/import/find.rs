@@ -112,7 +112,9 @@ impl TenantSettings {
             // Older routers reject these fields.
             weight: self.weight.filter(|weight| *weight != 1),
             language: self.language.filter(|language| language != "english"),
-            history_s: self.history_s.filter(|it| *it != ranch_proto::retention::HISTORY_S_DEFAULT),
+            history_s: self
+                .history_s
+                .filter(|it| *it != ranch_proto::history_retention::HISTORY_S_DEFAULT),
             profile: (self.profile.as_deref() == Some("memory")).then_some("memory"),
         }
     }

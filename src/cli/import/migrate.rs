@@ -21,9 +21,9 @@ use serde_json::Value;
 
 use super::super::api::{self, Entry, NewTenant, PhextClient};
 use super::super::error::CliError;
+use super::super::history::revert_command;
 use super::super::http::{Call, ClientError, Http};
 use super::super::output;
-use super::super::versions::revert_command;
 use super::installation::{Installation, TenantData};
 use super::reconcile::{self, Differences, FileContents};
 use super::source::{Source, SourceFormat};

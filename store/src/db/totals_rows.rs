@@ -15,7 +15,7 @@
 //! ```
 //! Numbers are big-endian; the first byte is the version.
 
-use ranch_proto::retention::HISTORY_S_DEFAULT;
+use ranch_proto::history_retention::HISTORY_S_DEFAULT;
 use ranch_proto::schema::{PhextInfo, Usage};
 
 use crate::error::StateError;

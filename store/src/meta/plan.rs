@@ -3,17 +3,17 @@
 
 mod backups;
 mod certificates;
+mod cluster_version;
 mod file_entries;
 mod growth;
 mod keys;
 mod leaving;
-mod moves;
 mod nodes;
 mod recovery;
 mod restore;
+mod shard_moves;
 mod tenant_moves;
 mod tenants;
-mod versions;
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
@@ -100,10 +100,10 @@ pub(super) fn plan(
         Request::AddToken(token) => leaving::add_token(directory, token, stamp_ms),
         Request::RevokeTokens(_) => Ok(leaving::revoke_tokens(directory)),
         Request::PutFileEntries(put) => file_entries::put_all(directory, put),
-        Request::RaiseVersion(raise) => versions::raise(directory, raise),
-        Request::PlanShards(plan) => moves::plan_shards(directory, &plan),
-        Request::StartMove(start) => moves::start_move(directory, &start, stamp_ms),
-        Request::EndMove(end) => moves::end_move(directory, &end),
+        Request::RaiseVersion(raise) => cluster_version::raise(directory, raise),
+        Request::PlanShards(plan) => shard_moves::plan_shards(directory, &plan),
+        Request::StartMove(start) => shard_moves::start_move(directory, &start, stamp_ms),
+        Request::EndMove(end) => shard_moves::end_move(directory, &end),
         Request::MoveTenant(request) => tenant_moves::begin(directory, &request, stamp_ms),
         Request::CancelTenantMove(id) => tenant_moves::cancel(directory, &id),
         Request::AdvanceTenantMove(step) => tenant_moves::advance(directory, step, stamp_ms),

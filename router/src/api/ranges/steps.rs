@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::api::past::{self, printed};
 use crate::api::scrolls::{self, ScrollAddress};
 use crate::api::source::Source;
-use crate::api::{Call, versions};
+use crate::api::{Call, history};
 use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
@@ -87,7 +87,7 @@ impl Operation {
         at: &str,
         skip_lost: bool,
     ) -> Result<Self, ApiError> {
-        versions::moment("at", at)?;
+        history::moment("at", at)?;
         let restore = Self::new(Kind::Restore, phext, Pattern::parse(pattern)?.to_string());
         Ok(Self { moment: at.to_owned(), ..restore.with(|op| RangeOp { skip_lost, ..op }) })
     }
@@ -119,7 +119,7 @@ impl Operation {
         scrolls::require(call, Feature::Ranges, "an operation on many scrolls")?;
         let idempotency = self.idempotency(call, caller)?;
         if self.op.kind() == Kind::Restore {
-            let moment = versions::moment("at", &self.moment)?;
+            let moment = history::moment("at", &self.moment)?;
             // The shard rejects revision 0 then, unless this request continues an earlier one.
             self.op.at = Source::new(call, caller)?.resolve(moment).await?.unwrap_or(0);
         }

@@ -1,7 +1,7 @@
 //! Validates JSON bodies from administrators. No message quotes a value, because it may be a key.
 
 use ranch_api::MB;
-use ranch_proto::retention::{HISTORY_S_DEFAULT, HISTORY_S_MAX};
+use ranch_proto::history_retention::{HISTORY_S_DEFAULT, HISTORY_S_MAX};
 use ranch_proto::schema::Profile;
 use ranch_proto::tenant_load::WEIGHT_MAX;
 use ranch_search::Language;

@@ -94,7 +94,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
         created: date::rfc3339(tenant.created_ms),
         keys,
         weight: tenant.effective_weight(),
-        history_s: tenant.history_s.unwrap_or(ranch_proto::retention::HISTORY_S_DEFAULT),
+        history_s: tenant.history_s.unwrap_or(ranch_proto::history_retention::HISTORY_S_DEFAULT),
         language: ranch_search::Language::parse(&tenant.language).unwrap_or_default().name(),
     }
 }

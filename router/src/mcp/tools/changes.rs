@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Items, ToolError};
 use crate::api::expiry::ChangeCause;
-use crate::api::versions::{self, Version};
+use crate::api::history::{self, Version};
 use crate::api::watch::{self, Watcher};
 use crate::api::{Call, scrolls};
 use crate::auth::Caller;
@@ -79,7 +79,7 @@ pub async fn scroll_history<S: Shards>(
     History { phext, coordinate, after }: History,
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
-    let page = versions::list(call, caller, &address, after.unwrap_or(0), 0).await?;
+    let page = history::list(call, caller, &address, after.unwrap_or(0), 0).await?;
     let mut items = Items::default();
     for version in &page.versions {
         if !items.add(version.revision, &Version::new(call, caller, version)) {

@@ -11,8 +11,8 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 
-use super::versions::formats;
-use super::{Plan, Refusal, moves, put};
+use super::cluster_version::formats;
+use super::{Plan, Refusal, put, shard_moves};
 
 const CLUSTER_ID_BYTES: usize = 16;
 const SALT_BYTES: usize = 32;
@@ -163,7 +163,7 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
     if !has_its_data {
         check_absent(known, &node)?;
         (node.data_loss, node.returned_ms) = (requested.data_loss, stamp_ms);
-        node.incarnation = moves::next_number(&mut node);
+        node.incarnation = shard_moves::next_number(&mut node);
         // A node without moved replicas needs no counter besides its incarnation.
         if known.highest_number == 0 {
             node.highest_number = 0;

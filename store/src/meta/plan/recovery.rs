@@ -10,7 +10,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 
-use super::{Plan, Refusal, moves, put};
+use super::{Plan, Refusal, put, shard_moves};
 
 /// Replica numbers that each survivor skips, because lost entries may have given them out.
 const NUMBERS_SKIPPED: u32 = 10_000;
@@ -58,7 +58,7 @@ fn recover_shard(
     let known = known.ok_or_else(|| Refusal::not_found(format!("there is no shard {id}")))?;
     let mut replicas = group.replicas;
     if let Some(node) = survivors.get_mut(&NodeId(group.new_replica_on)) {
-        replicas.push(ReplicaId::new(NodeId(node.id), moves::next_number(node)).0);
+        replicas.push(ReplicaId::new(NodeId(node.id), shard_moves::next_number(node)).0);
     }
     let survives = |replica: &u64| survivors.contains_key(&ReplicaId(*replica).node());
     if replicas.is_empty() || !replicas.iter().all(survives) {

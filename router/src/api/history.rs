@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
-use ranch_proto::retention::parse_period;
+use ranch_proto::history_retention::parse_period;
 use ranch_proto::schema::{
     Change, ChangeKind, GetVersion, ListVersions, Profile, ReadRequest, VersionReply,
     VersionsReply, get_version::At, op::Kind, read_reply, read_request,
