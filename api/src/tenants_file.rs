@@ -22,14 +22,11 @@ pub enum FileKey {
     Hash(KeyHash),
 }
 
-/// A tenant in a tenants file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileTenant {
     /// A valid id.
     pub id: String,
-    /// Its keys.
     pub keys: Vec<FileKey>,
-    /// Its quota, if the file has one.
     pub quota: Option<Quota>,
     /// Whether it has access, if the file says so.
     pub enabled: Option<bool>,
@@ -51,7 +48,6 @@ pub enum Quota {
 pub struct FileContents {
     /// In the order of the file, or by id if the file has no order.
     pub tenants: Vec<FileTenant>,
-    /// An admin key.
     pub admin_key: Option<FileKey>,
     /// Edits take effect only at startup and on request.
     pub by_hand: bool,

@@ -44,7 +44,6 @@ pub struct TenantSelection {
     pub name: String,
 }
 
-/// Restore of one tenant.
 #[derive(Clone, Copy)]
 struct TenantRestore<'a> {
     tenant: &'a StoredTenant,
@@ -53,7 +52,6 @@ struct TenantRestore<'a> {
     is_single: bool,
 }
 
-/// Summary of a restore.
 #[derive(Debug, serde::Serialize)]
 pub struct RestoreSummary {
     pub backup: String,

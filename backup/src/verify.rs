@@ -79,7 +79,6 @@ pub struct Verifier<'a> {
     intact: HashMap<String, ChunkTotals>,
 }
 
-/// Records of a backup.
 pub struct BackupRecords {
     /// Salts of the key hashes. Keys from other ranches keep their salts.
     pub salts: Vec<Bytes>,
@@ -93,7 +92,6 @@ pub struct BackupRecords {
 }
 
 impl BackupRecords {
-    /// Reads the records of a backup.
     pub async fn read(repository: &Repository, chunk: &ChunkRef) -> Result<Self, BackupError> {
         let records = backup::decode_records(repository.records(chunk).await?);
         let records = records.map_err(|source| malformed(repository, chunk, source))?;

@@ -47,18 +47,14 @@ pub struct Manifest {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Catcher {
-    /// A test.
     Test {
         /// The name of its suite.
         suite: String,
         /// Its full name.
         name: String,
     },
-    /// A scenario.
     Scenario {
-        /// Its name.
         name: String,
-        /// The seed.
         seed: u64,
         /// Duration of the faults.
         minutes: f64,

@@ -50,7 +50,6 @@ pub struct Response {
     pub status: u16,
     /// The header fields.
     pub headers: HeaderMap,
-    /// The body.
     pub body: Bytes,
 }
 

@@ -35,9 +35,7 @@ pub struct Cluster {
 /// A machine.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Node {
-    /// Its id.
     pub id: u32,
-    /// Its name.
     pub name: String,
     /// Its address.
     pub addr: String,
@@ -46,14 +44,11 @@ pub struct Node {
     pub pid: Option<u32>,
     /// Its state, in one word.
     pub state: String,
-    /// Its version.
     pub version: String,
 }
 
-/// A shard.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Shard {
-    /// Its id.
     pub id: u32,
     /// The node that leads it.
     pub leader: Option<u32>,
@@ -68,12 +63,10 @@ pub struct Shard {
     pub lag: Option<u64>,
 }
 
-/// A tenant.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Tenant {
     /// Its name.
     pub id: String,
-    /// Its shard.
     pub shard: u32,
 }
 

@@ -33,10 +33,7 @@ pub enum HarnessError {
     },
     /// The process does not exist or is not running.
     #[error("{name} is not running")]
-    NotRunning {
-        /// Its name.
-        name: String,
-    },
+    NotRunning { name: String },
     /// A condition did not become true in time.
     #[error("after {limit:?} still waiting for {what}")]
     TimedOut {

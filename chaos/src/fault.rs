@@ -28,7 +28,6 @@ use crate::world::relay::Slowness;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FaultSpec {
-    /// The kind.
     pub kind: FaultKind,
     /// The affected nodes.
     pub target: Target,
@@ -128,7 +127,6 @@ pub enum FaultKind {
     TransferStorm,
     /// All certificates and keys are replaced repeatedly.
     CertRotation,
-    /// The disk is full.
     DiskFull,
     /// The disk stalls, so writes wait.
     DiskStall,

@@ -11,7 +11,6 @@ use crate::verdict::Verdict;
 pub struct Footprint {
     /// Resident memory in KiB.
     pub memory_kib: u64,
-    /// Threads.
     pub threads: u64,
     /// Open files and sockets.
     pub files: u64,

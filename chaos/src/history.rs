@@ -22,7 +22,6 @@ pub const GONE: u16 = 410;
 pub struct Operation {
     /// The client; it sends one request at a time.
     pub client: u32,
-    /// The tenant.
     pub tenant: String,
     /// The scroll, unique within the tenant.
     pub scroll: String,
@@ -192,17 +191,9 @@ pub enum Outcome {
         deleted: bool,
     },
     /// A watcher has everything up to a revision.
-    Complete {
-        /// The revision.
-        revision: u64,
-    },
+    Complete { revision: u64 },
     /// The results of a search.
-    Found {
-        /// The scrolls found.
-        scrolls: Vec<FoundScroll>,
-        /// Whether these are all.
-        complete: bool,
-    },
+    Found { scrolls: Vec<FoundScroll>, complete: bool },
     /// The ranch answered that it did nothing.
     Refused {
         /// The HTTP status.
@@ -218,9 +209,7 @@ pub enum Outcome {
 /// A result of a search.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundScroll {
-    /// The scroll.
     pub scroll: String,
-    /// Its revision.
     pub revision: u64,
     /// The tokens in the excerpt of its text.
     pub tokens: Vec<String>,

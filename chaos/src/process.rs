@@ -23,7 +23,6 @@ pub struct Recipe {
     pub name: String,
     /// Command that runs the program, such as `nsenter`; may be empty.
     pub wrapper: Vec<String>,
-    /// The program.
     pub program: PathBuf,
     /// Its arguments.
     pub args: Vec<OsString>,
@@ -208,7 +207,6 @@ impl Process {
         self.signal(Signal::CONT)
     }
 
-    /// Path of its log.
     #[must_use]
     pub fn log_path(&self) -> &Path {
         &self.recipe.log

@@ -33,7 +33,6 @@ const INDEXED_MIB: u32 = 1;
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The scenario.
     pub scenario: Scenario,
     /// Seed of all random choices. The timing of processes still differs between runs.
     pub seed: u64,
@@ -53,7 +52,6 @@ pub struct Plan {
 pub struct Outcome {
     /// The operations of all clients.
     pub history: Vec<Operation>,
-    /// The faults.
     pub faults: Vec<FaultRecord>,
     /// The turns of a loud tenant.
     pub turns: Vec<Turn>,

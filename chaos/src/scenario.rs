@@ -116,11 +116,9 @@ impl Promise {
     ];
 }
 
-/// One scenario.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// Its name.
     pub name: String,
     /// Its purpose, in one sentence.
     pub why: String,
@@ -128,7 +126,6 @@ pub struct Scenario {
     pub promises: Vec<Promise>,
     /// Default duration of the faults in minutes.
     pub minutes: f64,
-    /// The ranch.
     #[serde(default)]
     pub ranch: RanchShape,
     /// The load.
@@ -201,7 +198,6 @@ pub enum Topology {
     Namespaces,
 }
 
-/// The load.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Load {

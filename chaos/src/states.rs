@@ -31,22 +31,17 @@ pub struct States {
 /// The answer of a router.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Comparison {
-    /// The meta group.
     pub meta: Group,
-    /// All shards.
     pub shards: Vec<Group>,
 }
 
-/// One group.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Group {
-    /// Its id.
     pub id: u32,
     /// `alike`, `partly`, `differ`, `unknown` or `running`.
     pub verdict: String,
     /// The log entry at which rows were compared.
     pub index: Option<u64>,
-    /// Its replicas.
     pub replicas: Vec<Replica>,
     /// Kinds of rows that differ.
     pub kinds: Vec<String>,
@@ -54,7 +49,6 @@ pub struct Group {
     pub error: Option<String>,
 }
 
-/// One replica.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Replica {
     /// Its name, as `node.incarnation`.
@@ -82,7 +76,6 @@ impl Comparison {
             .map_err(|error| unexpected(format!("{error} in {}", answer.text())))
     }
 
-    /// All groups.
     pub fn groups(&self) -> impl Iterator<Item = &Group> {
         std::iter::once(&self.meta).chain(&self.shards)
     }

@@ -38,9 +38,7 @@ const ROLLING_P999_MAX: Duration = Duration::from_millis(500);
 /// A fault of a run, with times on the clock of the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultRecord {
-    /// Its kind.
     pub kind: FaultKind,
-    /// The kind of target.
     pub target: Target,
     /// The affected nodes.
     pub nodes: Vec<u32>,
@@ -95,13 +93,11 @@ impl fmt::Display for Verdict {
 
 /// The data by which a run is judged.
 pub struct Evidence<'a> {
-    /// The scenario.
     pub scenario: &'a Scenario,
     /// The operations of all clients.
     pub history: &'a [Operation],
     /// The violations that the checker found.
     pub violations: &'a [Violation],
-    /// The faults.
     pub faults: &'a [FaultRecord],
     /// The turns of a loud tenant.
     pub turns: &'a [Turn],

@@ -51,7 +51,6 @@ pub(crate) struct ShardCounters {
 }
 
 impl CallCounters {
-    /// The counters of a shard.
     pub(crate) fn shard(&self, group: GroupId) -> Arc<ShardCounters> {
         if let Some(counters) = self.shards.read().get(&group) {
             return Arc::clone(counters);

@@ -101,7 +101,6 @@ pub enum NodeError {
     StateLost {
         /// The data directory.
         dir: PathBuf,
-        /// The group.
         group: GroupId,
     },
     /// An earlier run found damage.
@@ -204,7 +203,6 @@ pub enum NodeError {
     /// A replica has stopped by itself. The node must not continue without it.
     #[error("the replica of group {group} has stopped: {detail}")]
     ReplicaStopped {
-        /// The group.
         group: GroupId,
         /// openraft's error.
         detail: String,

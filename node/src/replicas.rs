@@ -114,7 +114,6 @@ impl Replicas {
         self.shards.read().get(&group).cloned()
     }
 
-    /// All replicas of shards.
     pub(crate) fn shards(&self) -> Vec<ShardGroup> {
         self.shards.read().values().cloned().collect()
     }

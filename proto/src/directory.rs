@@ -16,16 +16,13 @@ use crate::versions::{FORMATS, Feature};
 /// A directory that one task updates and many read. Do not hold the lock across an await.
 pub type SharedDirectory = Arc<parking_lot::RwLock<Directory>>;
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Directory {
     /// Number of changes applied so far.
     pub epoch: u64,
     /// `None` until the ranch is bootstrapped.
     pub cluster: Option<ClusterRecord>,
-    /// Nodes by id.
     pub nodes: BTreeMap<NodeId, NodeRecord>,
-    /// Shards by group.
     pub shards: BTreeMap<GroupId, ShardRecord>,
     /// Tenants by id.
     pub tenants: BTreeMap<String, TenantRecord>,
@@ -33,7 +30,6 @@ pub struct Directory {
     pub tenant_moves: BTreeMap<String, TenantMove>,
     /// `None` until a shard is large or busy enough to matter for placement.
     pub loads: Option<Loads>,
-    /// Removed nodes by id.
     pub removed_nodes: BTreeMap<NodeId, RemovedNode>,
     /// Join tokens by hash.
     pub tokens: BTreeMap<Vec<u8>, JoinToken>,

@@ -42,7 +42,6 @@ impl ReplicaId {
         Self(u64::from(node.0) << 32 | u64::from(incarnation))
     }
 
-    /// The node that has this replica.
     #[must_use]
     pub fn node(self) -> NodeId {
         NodeId((self.0 >> 32) as u32)

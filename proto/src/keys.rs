@@ -114,14 +114,10 @@ pub enum KeyError {
     },
     /// A string is not UTF-8.
     #[error("the {part} in the key is not UTF-8")]
-    NotUtf8 {
-        /// The part of the key.
-        part: &'static str,
-    },
+    NotUtf8 { part: &'static str },
     /// An unexpected or unknown kind.
     #[error("a key of kind {found:#04x} where {expected} was expected")]
     Kind {
-        /// The expected kind.
         expected: &'static str,
         /// The actual kind.
         found: u8,

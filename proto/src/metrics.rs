@@ -24,7 +24,6 @@ impl MetricFamily {
         Self::new(Kind::Counter, name, help)
     }
 
-    /// A family of histograms.
     #[must_use]
     pub fn histogram(name: &str, help: &str) -> Self {
         Self::new(Kind::Histogram, name, help)

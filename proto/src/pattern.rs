@@ -26,7 +26,6 @@ use words::Word;
 /// bound, the range includes all keys from the lower one on.
 pub type KeyRange = (Vec<u8>, Option<Vec<u8>>);
 
-/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Pattern {
     /// The original text. Empty for [`Pattern::ALL`].

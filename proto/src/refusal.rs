@@ -55,10 +55,7 @@ pub enum ShardError {
     },
     /// The disk of a node that is needed for a majority is full.
     #[error("the disk of node {node} is full")]
-    DiskFull {
-        /// The node.
-        node: NodeId,
-    },
+    DiskFull { node: NodeId },
     /// The tenant exceeds its rate limit.
     #[error("the tenant exceeds its rate limit; try again in {retry_after_ms} ms")]
     RateLimited {

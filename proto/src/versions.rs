@@ -87,7 +87,6 @@ pub enum Feature {
     /// Shards move, copy, delete and restore many scrolls, read a tenant as it was, and erase
     /// earlier versions. Tenants have their own retention.
     Ranges,
-    /// Tenants have weights.
     TenantWeights,
     /// Tenants move between shards, and the numbers of shards and replicas can be changed.
     TenantMoves,

@@ -19,7 +19,6 @@ use crate::types::{Entry, LogId, Membership, Proposal, SnapshotMeta, StoredMembe
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a {message} lacks its {field}")]
 pub struct MissingField {
-    /// Kind of message.
     pub message: &'static str,
     /// The required field.
     pub field: &'static str,

@@ -41,7 +41,6 @@ impl Caller {
 /// The owner of a valid key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
-    /// A tenant.
     Tenant(Caller),
     /// An administrator of the ranch.
     Admin,

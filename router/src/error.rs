@@ -158,7 +158,6 @@ pub enum ApiError {
     Op {
         /// Index of the operation, from 0.
         index: usize,
-        /// The error.
         error: Box<Self>,
     },
     /// A scroll over its limit.
@@ -329,7 +328,6 @@ pub enum ApiError {
     /// The system has no randomness for a key.
     #[error("cannot generate a random key; try again")]
     NoRandomness,
-    /// Too many connections.
     #[error("too many connections; try again in a moment")]
     TooManyConnections,
     /// A shard's reply does not match the request.

@@ -79,7 +79,6 @@ enum RequestKind {
 /// that it never reaches a later tenant with the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenantLocation {
-    /// Its shard.
     pub shard: GroupId,
     /// The generation in its record.
     pub generation: u64,

@@ -71,10 +71,7 @@ pub enum TenantsFileError {
         "the tenants file changes nothing: the key given for tenant {tenant:?} is in use for \
          another tenant; give it another"
     )]
-    KeyTaken {
-        /// The tenant in the file.
-        tenant: String,
-    },
+    KeyTaken { tenant: String },
     /// It would disable most tenants, as a truncated file does.
     #[error(
         "the tenants file changes nothing: it would disable {disabled} of {tenants} tenants; if \
@@ -91,7 +88,6 @@ pub enum TenantsFileError {
     /// The meta group refused a change.
     #[error("tenant {tenant:?} of the tenants file was refused: {reason}")]
     Refused {
-        /// The tenant.
         tenant: String,
         /// The reason from the meta group.
         reason: String,

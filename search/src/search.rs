@@ -39,7 +39,6 @@ pub struct Page {
 pub struct Hit {
     /// The key that [`crate::Scanner::text`] was given.
     pub key: Vec<u8>,
-    /// Its revision.
     pub revision: u64,
     /// The higher, the better the match; 0 unless results are ranked.
     pub score: f64,

@@ -23,7 +23,6 @@ pub struct Line<'a> {
     pub p: Option<Cow<'a, str>>,
     /// The coordinate.
     pub c: Cow<'a, str>,
-    /// The text.
     pub text: Cow<'a, str>,
 }
 

@@ -172,7 +172,6 @@ async fn execute_simple(
     print(&answer, args.json)
 }
 
-/// A request about one tenant.
 struct TenantRequest<'a> {
     method: Method,
     id: &'a str,

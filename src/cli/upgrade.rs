@@ -251,7 +251,6 @@ struct Upgrade<'a> {
 }
 
 impl Upgrade<'_> {
-    /// Upgrades one node.
     async fn upgrade_node(&mut self, node: &Node, all: usize) -> Result<(), CliError> {
         let name = &node.name;
         output::line(&format!("{name}: transferring its leaderships"))?;

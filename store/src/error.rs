@@ -96,14 +96,10 @@ pub enum StateError {
     IncompleteScroll,
     /// A tenant's scrolls do not match its totals.
     #[error("the scrolls of tenant {tenant} in the state database do not match its totals")]
-    TotalsMismatch {
-        /// The tenant.
-        tenant: String,
-    },
+    TotalsMismatch { tenant: String },
     /// A malformed log entry.
     #[error("log entry {index} does not decode: {source}")]
     MalformedEntry {
-        /// Its index.
         index: u64,
         /// The error of the decoder.
         source: prost::DecodeError,
@@ -114,7 +110,6 @@ pub enum StateError {
          {known}: run the version of the other nodes"
     )]
     UnknownEntryVersion {
-        /// Its index.
         index: u64,
         /// Its cluster version.
         found: u32,

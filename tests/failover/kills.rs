@@ -99,7 +99,6 @@ async fn nodes_can_be_restarted_one_after_another() {
     judge(&ranch, running).await;
 }
 
-/// A minority refuses writes or reports an unknown outcome.
 #[tokio::test]
 async fn a_minority_refuses_writes_or_reports_an_unknown_outcome() {
     let (mut ranch, key) = ranch_with(TENANT).await;

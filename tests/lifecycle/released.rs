@@ -54,7 +54,6 @@ struct Tenant {
     revoked: String,
     /// Status and limits.
     record: Value,
-    /// Usage.
     usage: Value,
 }
 

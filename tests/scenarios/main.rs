@@ -18,7 +18,6 @@ use crate::support::{BINARY, ranch_with};
 
 /// Factor for promised times, because these are debug builds on any machine.
 const SLACK: f64 = 10.0;
-/// Duration of the faults.
 const FAULTS: Duration = Duration::from_secs(20);
 
 /// Runs a scenario, and fails unless each of its promises was tested and kept.

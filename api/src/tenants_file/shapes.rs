@@ -74,10 +74,7 @@ pub enum Fault {
         value: String,
     },
     /// The id occurs twice.
-    Twice {
-        /// The id.
-        id: String,
-    },
+    Twice { id: String },
     /// Another tenant has the same key.
     KeyTwice,
     /// A malformed hash of a key.

@@ -22,7 +22,6 @@ pub struct Step(Command);
 pub struct StepOutput {
     /// Its exit code; absent if it timed out or was ended by a signal.
     pub code: Option<i32>,
-    /// Its output.
     pub output: String,
     /// How long it took.
     pub took: Duration,

@@ -32,7 +32,6 @@ pub struct Index<'a> {
 pub struct Scroll {
     /// `tenant.coordinate`.
     pub name: String,
-    /// All operations on it.
     pub operations: Vec<Position>,
     /// The writes that certainly took effect, by revision.
     pub writes: Vec<(u64, Position)>,

@@ -49,7 +49,6 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
 
 /// A tenant's storage over its revisions.
 struct StoredBytes {
-    /// Its writes.
     writes: Vec<(u64, Position)>,
     /// The minimum stored after each write. Scrolls that may have been emptied do not count, and
     /// neither do steps within an atomic batch, which is checked as a whole.

@@ -8,23 +8,16 @@ use crate::scenario::Promise;
 pub enum Violation {
     /// Two writes have the same token, which is an error of the workload, not of the ranch.
     #[error("the workload used token {token} twice, so this history proves nothing")]
-    TokenReused {
-        /// The token.
-        token: String,
-    },
+    TokenReused { token: String },
     /// A scroll that was written to has no read after the last write.
     #[error("{scroll} was not read at the end, so its final state is unknown")]
-    NoFinalRead {
-        /// The scroll.
-        scroll: String,
-    },
+    NoFinalRead { scroll: String },
     /// Nobody watched the last changes of a tenant.
     #[error(
         "the watcher of {tenant} got no further than revision {revision}, so missing changes \
          cannot be found"
     )]
     NoFinalWatch {
-        /// The tenant.
         tenant: String,
         /// The revision that the last watcher reached.
         revision: u64,
@@ -32,9 +25,7 @@ pub enum Violation {
     /// Two writes got the same revision.
     #[error("R3: revision {revision} of tenant {tenant} was given to {first} and to {second}")]
     RevisionShared {
-        /// The tenant.
         tenant: String,
-        /// The revision.
         revision: u64,
         /// The first write.
         first: String,
@@ -44,9 +35,7 @@ pub enum Violation {
     /// A write got a revision that is not higher than one answered before it was sent.
     #[error("R2: {write} got revision {revision}, but {floor} had been answered before it")]
     OutOfOrder {
-        /// The write.
         write: String,
-        /// Its revision.
         revision: u64,
         /// The highest revision known before.
         floor: u64,
@@ -54,7 +43,6 @@ pub enum Violation {
     /// A read showed less than was answered before it was sent.
     #[error("R2: a read of {scroll} showed revision {revision}, but {floor} had been answered")]
     StaleRead {
-        /// The scroll.
         scroll: String,
         /// The revision shown.
         revision: u64,
@@ -64,7 +52,6 @@ pub enum Violation {
     /// A read found nothing although the scroll must have existed since revision `floor`.
     #[error("R1: a read of {scroll} found nothing, though nothing removed it since {floor}")]
     Vanished {
-        /// The scroll.
         scroll: String,
         /// The revision known before the read.
         floor: u64,
@@ -72,7 +59,6 @@ pub enum Violation {
     /// A read with a revision showed no lines.
     #[error("R1: a read of {scroll} at revision {revision} showed an empty text")]
     Emptied {
-        /// The scroll.
         scroll: String,
         /// The revision shown.
         revision: u64,
@@ -80,7 +66,6 @@ pub enum Violation {
     /// A read lacks a write that was acknowledged at or below its revision.
     #[error("R1: a read of {scroll} at revision {revision} lacks the acknowledged {token}")]
     Lost {
-        /// The scroll.
         scroll: String,
         /// The revision shown.
         revision: u64,
@@ -89,20 +74,10 @@ pub enum Violation {
     },
     /// A read shows one write twice.
     #[error("R3: a read of {scroll} shows {token} twice")]
-    Duplicated {
-        /// The scroll.
-        scroll: String,
-        /// The token.
-        token: String,
-    },
+    Duplicated { scroll: String, token: String },
     /// A read shows a write that the ranch had refused.
     #[error("R3: a read of {scroll} shows {token}, which had been refused")]
-    RefusedYetApplied {
-        /// The scroll.
-        scroll: String,
-        /// The token.
-        token: String,
-    },
+    RefusedYetApplied { scroll: String, token: String },
     /// A write took effect after its unknown outcome had been reported and settled.
     #[error(
         "R3: {write} was applied after revision {revision}, which was current after its outcome \
@@ -117,7 +92,6 @@ pub enum Violation {
     /// A read shows text that nobody wrote, or only a part of a line.
     #[error("R1: a read of {scroll} shows {token:?}, which nobody wrote")]
     Phantom {
-        /// The scroll.
         scroll: String,
         /// What was shown.
         token: String,
@@ -125,25 +99,17 @@ pub enum Violation {
     /// A read shows a write to another scroll.
     #[error("R4: a read of {scroll} shows {token}, which was written to {owner}")]
     WrongScroll {
-        /// The scroll.
         scroll: String,
-        /// The token.
         token: String,
         /// The scroll that it was written to.
         owner: String,
     },
     /// A read shows a write that had not been sent yet.
     #[error("R2: a read of {scroll} shows {token} before it was sent")]
-    FromTheFuture {
-        /// The scroll.
-        scroll: String,
-        /// The token.
-        token: String,
-    },
+    FromTheFuture { scroll: String, token: String },
     /// The revision of a read is not that of the last write it shows.
     #[error("R2: a read of {scroll} at revision {revision} ends with {token} of revision {owner}")]
     WrongRevision {
-        /// The scroll.
         scroll: String,
         /// The revision shown.
         revision: u64,
@@ -155,31 +121,24 @@ pub enum Violation {
     /// A read shows a write that a later one had deleted or replaced.
     #[error("R2: a read of {scroll} at revision {revision} shows {token}, which was gone by then")]
     Resurrected {
-        /// The scroll.
         scroll: String,
         /// The revision shown.
         revision: u64,
-        /// The token.
         token: String,
     },
     /// A conditional write took effect although the scroll had another revision.
     #[error("R2: {write} was carried out when the scroll was at revision {found}")]
     SwapAtWrongRevision {
-        /// The write.
         write: String,
         /// The revision the scroll had; 0 for none.
         found: u64,
     },
     /// A conditional write was refused while its condition held.
     #[error("R2: {write} was refused, though the scroll had that revision all the time")]
-    SwapRefused {
-        /// The write.
-        write: String,
-    },
+    SwapRefused { write: String },
     /// A repetition under the same key got another answer.
     #[error("R3: {write} has revision {first}, but its repetition was answered {second}")]
     RepeatedDifferently {
-        /// The write.
         write: String,
         /// Its revision.
         first: u64,
@@ -225,14 +184,10 @@ pub enum Violation {
     },
     /// A stale read is not marked as stale.
     #[error("R2: a stale read of {scroll} is not marked as stale")]
-    UnmarkedStaleRead {
-        /// The scroll.
-        scroll: String,
-    },
+    UnmarkedStaleRead { scroll: String },
     /// No order of the operations on a scroll explains the answers.
     #[error("R2: no order explains what was answered of {scroll} up to {at_us} us, such as {what}")]
     NotLinearizable {
-        /// The scroll.
         scroll: String,
         /// When the unexplained answer was complete.
         at_us: u64,
@@ -241,14 +196,10 @@ pub enum Violation {
     },
     /// The search for an order exceeded its budget.
     #[error("R2: the search for an order of the operations on {scroll} exceeded its budget")]
-    Undecided {
-        /// The scroll.
-        scroll: String,
-    },
+    Undecided { scroll: String },
     /// A tenant stored more than its quota.
     #[error("R5: tenant {tenant} stored {used} bytes, {quota} are allowed")]
     QuotaExceeded {
-        /// The tenant.
         tenant: String,
         /// Bytes stored.
         used: u64,
@@ -261,9 +212,7 @@ pub enum Violation {
          needed {needed}, and {quota} are allowed"
     )]
     QuotaRefused {
-        /// The tenant.
         tenant: String,
-        /// The write.
         write: String,
         /// Maximum that can have been stored, in bytes.
         used: u64,
@@ -277,7 +226,6 @@ pub enum Violation {
         "R5: tenant {tenant} reportedly stores {reported} bytes, but its scrolls add up to {used}"
     )]
     UsageDrift {
-        /// The tenant.
         tenant: String,
         /// Reported usage in bytes.
         reported: u64,
@@ -286,14 +234,10 @@ pub enum Violation {
     },
     /// A malformed request was accepted.
     #[error("R11: {request} was not refused")]
-    MalformedAccepted {
-        /// The request.
-        request: String,
-    },
+    MalformedAccepted { request: String },
     /// A historical read showed a state from after the requested revision.
     #[error("R2: a read of {scroll} as it was at revision {at} showed revision {shown}")]
     PastTooNew {
-        /// The scroll.
         scroll: String,
         /// The requested revision.
         at: u64,
@@ -305,7 +249,6 @@ pub enum Violation {
         "R1: a read of {scroll} as it was at revision {at} showed revision {shown}, not {revision}"
     )]
     PastTooOld {
-        /// The scroll.
         scroll: String,
         /// The requested revision.
         at: u64,
@@ -319,9 +262,7 @@ pub enum Violation {
     WatchedBackwards {
         /// The watcher.
         client: u32,
-        /// The tenant.
         tenant: String,
-        /// The revision.
         revision: u64,
         /// The revision that the watcher had reached.
         before: u64,
@@ -329,9 +270,7 @@ pub enum Violation {
     /// A watcher received a change that nobody made.
     #[error("R2: a watcher received revision {revision} of {scroll}, but that is {found}")]
     WrongChange {
-        /// The scroll.
         scroll: String,
-        /// The revision.
         revision: u64,
         /// What is known of this revision.
         found: String,
@@ -341,9 +280,7 @@ pub enum Violation {
     MissingChange {
         /// The watcher.
         client: u32,
-        /// The change.
         change: String,
-        /// Its revision.
         revision: u64,
     },
     /// A watcher was not told that a scroll was deleted.
@@ -351,25 +288,17 @@ pub enum Violation {
     MissingDeletion {
         /// The watcher.
         client: u32,
-        /// The scroll.
         scroll: String,
         /// The last revision that the watcher received.
         revision: u64,
     },
     /// A search did not find a text that had been written before.
     #[error("R2: {search} did not find it in {scroll}")]
-    NotFound {
-        /// The search.
-        search: String,
-        /// The scroll.
-        scroll: String,
-    },
+    NotFound { search: String, scroll: String },
     /// A search found a text of another tenant.
     #[error("R4: {search} found {token}, which was written to {owner}")]
     ForeignResult {
-        /// The search.
         search: String,
-        /// The token.
         token: String,
         /// The scroll that it was written to.
         owner: String,
@@ -389,7 +318,6 @@ pub enum Violation {
     /// Writes appear in an order that contradicts their revisions or another read.
     #[error("R2: a read of {scroll} shows {token} out of order")]
     Reordered {
-        /// The scroll.
         scroll: String,
         /// The first token out of place.
         token: String,

@@ -17,12 +17,9 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The blank line after each event.
 const EVENT_END: &[u8] = b"\n\n";
 
-/// An event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Event {
-    /// Its name.
     pub name: String,
-    /// Its data.
     pub data: String,
 }
 

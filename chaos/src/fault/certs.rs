@@ -20,7 +20,6 @@ pub struct Rotation {
 }
 
 impl Rotation {
-    /// Begins the rotations.
     #[must_use]
     pub fn begin(ranch: &Ranch) -> Self {
         let (binary, config) = (ranch.binary().to_owned(), ranch.config().to_owned());

@@ -30,7 +30,6 @@ const CALLS_MAX: u32 = 60;
 /// A fault of one or more disks.
 #[derive(Debug)]
 pub enum DiskFault {
-    /// Full disks.
     Full(Vec<PathBuf>),
     /// Stalled disks, on which writes wait.
     Stalled(Vec<FrozenMount>),

@@ -8,7 +8,6 @@ use crate::ranch::Ranch;
 use crate::tool;
 use crate::world::network::{CLIENTS, ROUTER, ROUTER_NAME, node_ip, node_name};
 
-/// Links that are slow.
 #[derive(Debug)]
 pub struct SlowLinks {
     number: usize,

@@ -12,7 +12,6 @@ const EFFECT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum wait for the state of the cluster.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A membership change.
 #[derive(Debug)]
 pub struct MembershipChange {
     kind: FaultKind,

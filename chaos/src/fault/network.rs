@@ -14,7 +14,6 @@ use crate::error::HarnessError;
 use crate::tool;
 use crate::world::network::{CLIENTS, Network, ROUTER, node_ip, node_name};
 
-/// A direction: from, to.
 type Direction = (Ipv4Addr, Ipv4Addr);
 
 /// The `nft` rules of a fault.

@@ -26,7 +26,6 @@ pub struct TransferStorm {
 }
 
 impl TransferStorm {
-    /// Begins the transfers.
     #[must_use]
     pub fn begin(ranch: &Ranch, rng: &mut Rng) -> Self {
         let granted = Arc::new(AtomicU64::new(0));

@@ -31,7 +31,6 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// The initial members.
     pub(super) fn initial(nodes: u32) -> Self {
         Self { listed: (1..=nodes).collect(), removed: Vec::new() }
     }

@@ -10,7 +10,6 @@ use crate::client::{Client, endpoint, resource};
 use crate::history::{Action, Operation, Outcome};
 use crate::token;
 
-/// A malformed request.
 struct MalformedRequest {
     method: Method,
     target: String,

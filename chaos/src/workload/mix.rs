@@ -13,17 +13,14 @@ pub struct Mix {
     pub stale: u32,
     /// Reads without revisions: `select`, and the whole phext.
     pub glance: u32,
-    /// Appends.
     pub append: u32,
     /// Writes that replace a scroll.
     pub write: u32,
     /// Writes that replace a scroll if it has an expected revision.
     pub swap: u32,
-    /// Deletes.
     pub delete: u32,
     /// Batches of writes, most of them atomic.
     pub batch: u32,
-    /// Batches of reads.
     pub batch_read: u32,
     /// Batches that replace several scrolls by large texts, as an import does.
     pub import: u32,
@@ -35,7 +32,6 @@ pub struct Mix {
     pub measure: u32,
     /// Reads of scrolls as they were.
     pub past: u32,
-    /// Searches.
     pub search: u32,
 }
 

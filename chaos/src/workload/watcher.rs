@@ -29,7 +29,6 @@ const POLL_S: u32 = 5;
 /// Maximum number of events after which a watcher interrupts itself.
 const EVENTS_MAX: u32 = 2_000;
 
-/// A watcher.
 #[derive(Debug)]
 pub(super) struct Watcher {
     number: u32,

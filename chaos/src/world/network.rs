@@ -11,7 +11,6 @@ use std::path::PathBuf;
 use crate::error::HarnessError;
 use crate::tool;
 
-/// The bridge.
 pub const BRIDGE: &str = "br0";
 /// The address of the clients.
 pub const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);

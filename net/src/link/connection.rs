@@ -22,7 +22,6 @@ use crate::tls::{
     Certificate, CertificateId, Identity, LogThrottle, Security, Stream, explain_io, lacks_tls,
 };
 
-/// Timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the TLS handshake, on the side that connects.
 const CLIENT_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -14,7 +14,6 @@ pub struct PeerInfo {
     pub version: String,
     /// Random number that it chose when it started.
     pub boot: u64,
-    /// Versions that it supports.
     pub support: SupportedVersions,
     /// The negotiated protocol version.
     pub protocol: u32,

@@ -19,7 +19,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// keep the stream alive.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// See the module.
 pub struct RemoteShards {
     links: Arc<Links>,
     directory: SharedDirectory,

@@ -38,7 +38,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(5);
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// See the module.
 pub(super) struct LinkTask {
     pub(super) node: NodeId,
     pub(super) addresses: Arc<Addresses>,

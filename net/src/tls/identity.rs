@@ -69,7 +69,6 @@ impl fmt::Display for Identity {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{uri}` is not an identity: expected ranch://CLUSTER/node/ID or ranch://CLUSTER/router")]
 pub struct IdentityError {
-    /// The URI.
     pub uri: String,
 }
 

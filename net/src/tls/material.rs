@@ -30,7 +30,6 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// See the module.
 pub struct Material {
     identity: Identity,
     provider: Arc<CryptoProvider>,

@@ -8,7 +8,6 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// See the module.
 pub enum Stream {
     /// Without TLS.
     Plain(TcpStream),

@@ -22,7 +22,6 @@ use super::identity::{Identity, Role};
 /// The processes that may be at the other end of a connection.
 #[derive(Clone, Debug)]
 pub(super) enum ExpectedPeer {
-    /// One process.
     Process(Identity),
     /// Any node of the ranch with this name.
     AnyNode(String),

@@ -43,7 +43,6 @@ fn missing_record(directory: &Directory, node: NodeId, key: &Secret) -> Option<K
     Some(KeyRecord { label: format!("from {name}"), nodes, ..record })
 }
 
-/// The record of an admin key.
 pub(crate) fn admin_key_record(hash: bytes::Bytes, key_id: String) -> KeyRecord {
     KeyRecord { hash, key_id, role: Role::Admin.into(), ..KeyRecord::default() }
 }

@@ -68,7 +68,6 @@ pub(super) struct Member {
     pub(super) leaving: bool,
 }
 
-/// One change of a membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum MembershipChange {
     AddLearner(u64),

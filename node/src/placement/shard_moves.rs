@@ -15,7 +15,6 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 
-/// Limits for moves.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MoveLimits {
     /// Replicas of each shard, if there are enough nodes.

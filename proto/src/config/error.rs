@@ -35,9 +35,7 @@ pub enum ConfigError {
     /// An environment variable whose value does not have the type of its key.
     #[error("invalid value `{value}` of the environment variable {variable}: {detail}")]
     Environment {
-        /// The variable.
         variable: String,
-        /// Its value.
         value: String,
         /// What is wrong with the value.
         detail: String,
@@ -47,9 +45,7 @@ pub enum ConfigError {
     Invalid {
         /// Section and key, such as `[cluster] shards`.
         key: String,
-        /// The value.
         value: String,
-        /// The rule.
         rule: String,
     },
 }

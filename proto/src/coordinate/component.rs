@@ -26,7 +26,6 @@ impl Component {
         is_name(word).then(|| Self::Name(word.into()))
     }
 
-    /// Whether this is a name.
     #[must_use]
     pub fn is_name(&self) -> bool {
         matches!(self, Self::Name(_))

@@ -55,24 +55,17 @@ pub enum PathError {
     },
     /// `.` or `..`.
     #[error("the word {word} stands for a folder, not for a name")]
-    Folder {
-        /// The word.
-        word: BoundedText,
-    },
+    Folder { word: BoundedText },
     /// A control character. The delimiters of phext text are control characters.
     #[error("the word {word} contains the control character U+{character:04X}")]
     Control {
-        /// The word.
         word: BoundedText,
         /// The character's code point.
         character: u32,
     },
     /// A word that is too long.
     #[error("the word {word} is longer than {WORD_BYTES_MAX} bytes")]
-    LongWord {
-        /// The word.
-        word: BoundedText,
-    },
+    LongWord { word: BoundedText },
     /// Too many words.
     #[error("it has more than {WORDS_MAX} words")]
     Words,

@@ -12,7 +12,6 @@ pub type LogKey = [u8; 17];
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum LogTag {
-    /// The vote.
     Vote = 0x01,
     /// The last log id purged.
     Purged = 0x02,

@@ -30,7 +30,6 @@ pub enum PhextNameError {
 /// Why a name is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PhextNameFault {
-    /// The name is empty.
     Empty,
     /// The name is longer than [`PHEXT_NAME_BYTES_MAX`].
     TooLong {

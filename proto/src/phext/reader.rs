@@ -32,7 +32,6 @@ pub enum PhextReadError {
         /// Offset of the delimiter.
         offset: u64,
     },
-    /// A scroll is too large.
     #[error("the scroll that begins at byte {offset} is larger than {limit} bytes")]
     ScrollTooLarge {
         /// Offset of the scroll.

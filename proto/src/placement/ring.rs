@@ -11,7 +11,6 @@ use crate::ids::GroupId;
 /// Number of points of each shard on the ring. With this many, the shards get nearly equal shares.
 pub const SHARD_VNODES: u32 = 256;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct ShardRing {
     ring: HashRing<VNode, StableHash>,

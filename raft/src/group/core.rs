@@ -42,7 +42,6 @@ pub enum GroupError {
     /// openraft cannot start or has stopped, for example after an error of its storage.
     #[error("group {group} cannot run: {detail}")]
     Fatal {
-        /// The group.
         group: GroupId,
         /// openraft's message.
         detail: String,
@@ -50,7 +49,6 @@ pub enum GroupError {
     /// openraft rejected a membership change. A retry may succeed.
     #[error("cannot change the members of group {group} now: {detail}")]
     Members {
-        /// The group.
         group: GroupId,
         /// openraft's message.
         detail: String,
@@ -122,7 +120,6 @@ impl GroupCore {
         self.raft.run();
     }
 
-    /// The group.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.group

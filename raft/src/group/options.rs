@@ -23,7 +23,6 @@ pub struct Timers {
 /// Options of one replica.
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
-    /// The group.
     pub group: GroupId,
     /// This node's replica of the group.
     pub replica: ReplicaId,

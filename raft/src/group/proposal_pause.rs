@@ -42,7 +42,6 @@ impl ProposalPause {
         Some(PauseGuard { pause: self, _owner: owner })
     }
 
-    /// Whether proposals are paused.
     pub(super) fn is_paused(&self) -> bool {
         self.is_paused.load(Ordering::Acquire)
     }

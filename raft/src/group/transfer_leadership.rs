@@ -28,31 +28,23 @@ const LAG_MAX: u64 = 512;
 pub enum TransferError {
     /// Only the leader can transfer leadership.
     #[error("this replica does not lead group {group}")]
-    NotLeader {
-        /// The group.
-        group: GroupId,
-    },
+    NotLeader { group: GroupId },
     /// The target is not a voter.
     #[error("node {} does not vote in group {group}", to.node())]
     NotVoter {
-        /// The group.
         group: GroupId,
         /// The target.
         to: ReplicaId,
     },
     /// The members or the leader are changing already.
     #[error("the members or the leader of group {group} are changing; try again in a moment")]
-    Busy {
-        /// The group.
-        group: GroupId,
-    },
+    Busy { group: GroupId },
     /// The target lacks too many entries.
     #[error(
         "node {} is {entries} entries behind in group {group}; try again when it has caught up",
         to.node()
     )]
     Lagging {
-        /// The group.
         group: GroupId,
         /// The target.
         to: ReplicaId,
@@ -62,7 +54,6 @@ pub enum TransferError {
     /// The target did not become the leader.
     #[error("node {} did not take over group {group} in time", to.node())]
     TimedOut {
-        /// The group.
         group: GroupId,
         /// The target.
         to: ReplicaId,

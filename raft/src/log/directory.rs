@@ -56,7 +56,6 @@ impl LogDirectory {
         Ok(Self { path: path.to_owned(), options: options.clone(), _lock: lock })
     }
 
-    /// Opens the engine that has the log, or creates one.
     pub(super) fn open_engine(&self) -> Result<(Engine, Format), EngineError> {
         let segments = self.path.join(SEGMENTS);
         if segments.try_exists()? {

@@ -78,7 +78,6 @@ pub enum LogError {
     Hole {
         /// The log directory.
         path: PathBuf,
-        /// The group.
         group: GroupId,
         /// The first missing index.
         expected: u64,
@@ -94,7 +93,6 @@ pub enum LogError {
     CommittedMissing {
         /// The log directory.
         path: PathBuf,
-        /// The group.
         group: GroupId,
         /// The last committed entry.
         committed: LogId,
@@ -104,7 +102,6 @@ pub enum LogError {
     /// An append would leave a hole. Nothing was written.
     #[error("cannot append entry {found} to the log of group {group}: the next one is {expected}")]
     OutOfOrder {
-        /// The group.
         group: GroupId,
         /// Index of the next entry.
         expected: u64,
@@ -113,10 +110,7 @@ pub enum LogError {
     },
     /// The store is closed, or the group was removed. Nothing was written.
     #[error("the log of group {group} is closed")]
-    Closed {
-        /// The group.
-        group: GroupId,
-    },
+    Closed { group: GroupId },
     /// The database failed.
     #[error("{action} the log in {path}: {source}")]
     Engine {

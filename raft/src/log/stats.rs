@@ -24,7 +24,6 @@ pub struct LogStats {
     pub writes: u64,
     /// Maximum number of writes in one batch.
     pub batch_writes_max: u64,
-    /// Bytes of all batches.
     pub batch_bytes_sum: u64,
     /// Bytes of the largest batch.
     pub batch_bytes_max: u64,

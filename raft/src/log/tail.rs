@@ -21,7 +21,6 @@ pub(super) struct CachedEntry {
     pub(super) entry: Entry,
     /// Length of its record.
     pub(super) bytes: usize,
-    /// Hash of its record.
     pub(super) hash: RecordHash,
     /// Number of the append that added it, within the group.
     pub(super) append: u64,

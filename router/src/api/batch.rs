@@ -235,7 +235,6 @@ async fn read_all<S: Shards>(
     Ok(response)
 }
 
-/// The outcome of a read.
 fn read_outcome(op: &Op, scroll: Option<Scroll>) -> Result<OpResult, ApiError> {
     let found = scroll.as_ref().map_or(0, |scroll| scroll.revision);
     if op.if_revision.is_some_and(|wanted| wanted != found) {

@@ -113,7 +113,6 @@ impl SharedChange {
         &self.event
     }
 
-    /// The change as JSON.
     pub fn json(&self) -> &[u8] {
         &self.event[self.json_at..self.event.len() - END.len()]
     }

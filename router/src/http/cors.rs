@@ -24,7 +24,6 @@ const ORIGIN: HeaderValue = HeaderValue::from_static("Origin");
 /// Origins whose web pages may send requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cors {
-    /// Any.
     Any,
     /// Only these, as browsers write them: `https://example.org`.
     Listed(Vec<HeaderValue>),

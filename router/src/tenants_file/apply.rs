@@ -107,7 +107,6 @@ pub(super) async fn record<S: Shards>(
     Ok(())
 }
 
-/// The result of a change.
 #[derive(Default)]
 struct ChangeResult {
     epoch: u64,

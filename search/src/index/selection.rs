@@ -29,9 +29,7 @@ pub type Scope<'a> = &'a dyn Fn(&[u8], u64) -> bool;
 /// A text that a search has to read.
 #[derive(Clone, Copy, Debug)]
 pub struct SelectedText<'a> {
-    /// Its key.
     pub key: &'a [u8],
-    /// Its revision.
     pub revision: u64,
     /// Its length.
     pub bytes: u64,

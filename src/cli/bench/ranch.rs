@@ -69,7 +69,6 @@ impl Uris {
     }
 }
 
-/// One client.
 pub struct RanchClient {
     shared: Arc<Shared>,
     authorization: HeaderValue,

@@ -139,7 +139,6 @@ impl Report {
         self.operations.values().map(|times| times.count).sum()
     }
 
-    /// The most frequent failure.
     pub fn most_frequent_failure(&self) -> String {
         let commonest = self.failures.iter().max_by_key(|(_, count)| **count);
         commonest.map_or_else(|| "none at all".to_owned(), |(failure, _)| failure.clone())

@@ -14,7 +14,6 @@ use super::CertsError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     Node(NodeConfig),
-    /// All routers.
     Router,
 }
 

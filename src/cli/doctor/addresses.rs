@@ -76,7 +76,6 @@ pub fn check_removal(mine: &[NodeConfig], gone: bool) -> Option<Finding> {
 /// What is at the address of a router.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RouterProbe {
-    /// A router.
     Router {
         /// Whether all shards can be used.
         ready: bool,

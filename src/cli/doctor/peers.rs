@@ -35,7 +35,6 @@ pub enum ProbeResult {
     Node(NodeAnswer),
 }
 
-/// Answer of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeAnswer {
     /// Its id.

@@ -27,7 +27,6 @@ const MARK: char = '\u{feff}';
 const LISTED_VERSIONS_MAX: u64 = 1_000;
 const READ_VERSIONS_MAX: usize = 16;
 
-/// An export to a folder.
 pub struct FolderExport<'a> {
     folder: &'a Path,
     scrolls: &'a PhextClient,

@@ -95,7 +95,6 @@ pub struct TenantSettings {
 }
 
 impl TenantSettings {
-    /// Whether the tenant was enabled.
     pub fn is_enabled(&self) -> bool {
         self.status != "disabled"
     }

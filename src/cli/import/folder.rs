@@ -20,7 +20,6 @@ const SAMPLE_BYTES: u64 = 4 << 10;
 const FILE_BYTES_MAX: u64 = 2 * SCROLL_BYTES_MAX as u64 + 2;
 const TOO_LARGE: &str = "it is larger than 64 MiB";
 
-/// The texts of a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TextFolder {
     pub coverage: Coverage,

@@ -23,13 +23,11 @@ const DEFAULT_TENANT: &str = "default";
 /// Name of the tenants file in a data directory, without its extension.
 const TENANTS_FILE: &str = "tenants";
 
-/// A tenant with its data.
 pub struct TenantData {
     /// Request to add the tenant; `None` for the tenant whose key is used.
     pub new: Option<NewTenant>,
     /// Its keys in SQ.
     pub keys: Vec<Secret>,
-    /// Whether the tenant is enabled.
     pub enabled: bool,
     /// Its files, with the totals of each.
     pub files: Vec<(Source, Totals)>,

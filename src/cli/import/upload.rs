@@ -27,7 +27,6 @@ const UNIT_BYTES: usize = 64 << 10;
 /// Result for one scroll.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It was new, and was stored.
     Stored,
     /// The ranch had another text, which was replaced.
     Replaced,

@@ -197,7 +197,6 @@ enum End {
     Exited(String, bool),
     /// It is a node that was removed from its ranch.
     Left,
-    /// It was requested.
     Requested,
 }
 

@@ -18,7 +18,6 @@ const VERSIONS_TIMEOUT: Duration = Duration::from_secs(20);
 /// Output of `ranch versions`.
 #[derive(Debug, Deserialize, Serialize)]
 pub struct BinaryVersions {
-    /// Version of the binary.
     pub version: String,
     /// The commit that it was built from, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,7 +52,6 @@ impl BinaryVersions {
 pub struct Binary {
     /// Absolute path.
     pub path: PathBuf,
-    /// Its versions.
     pub versions: BinaryVersions,
 }
 

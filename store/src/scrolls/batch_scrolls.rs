@@ -292,7 +292,6 @@ impl BatchScrolls {
         }
     }
 
-    /// Creates a scroll, or replaces it.
     pub(crate) fn replace(&mut self, slot: usize, meta: ScrollMeta, text: Bytes) -> Undo {
         let text = if self.has_text_rows && meta.length > INLINE_MAX {
             Text::InRows { stored: 0, added: vec![text], uploaded: None }

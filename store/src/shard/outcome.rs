@@ -56,7 +56,6 @@ impl Outcome {
         }
     }
 
-    /// Bytes on the heap.
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Self::One(_) => 0,

@@ -21,7 +21,6 @@ const A: &str = "1.1.1/1.1.1/1.1.1";
 const PARTED: &str = "5.1.1/1.1.1/1.1.1";
 const UPLOADED: &str = "6.1.1/1.1.1/1.1.1";
 
-/// A snapshot as it is sent.
 #[derive(Clone)]
 pub struct SentSnapshot {
     meta: SnapshotMeta,

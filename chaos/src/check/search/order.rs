@@ -50,7 +50,6 @@ impl Frontier {
     }
 }
 
-/// The concurrent operations.
 struct ConcurrentOperations<'a> {
     places: [Option<&'a Entry>; PLACES],
     /// Those that may never take effect.

@@ -77,7 +77,6 @@ impl Store {
     }
 }
 
-/// A watcher.
 struct Watcher {
     client: u32,
     revision: u64,

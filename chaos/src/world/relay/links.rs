@@ -35,7 +35,6 @@ pub struct Links {
     admitted: u64,
 }
 
-/// One fault.
 #[derive(Debug)]
 struct LinkFault {
     fault: usize,

@@ -30,7 +30,6 @@ const DELAYED_FRAMES_MAX: usize = 16_384;
 pub enum Verdict {
     /// Send it.
     Pass,
-    /// Drop it.
     Drop,
     /// Send it after this time. Later frames on the connection wait for it.
     Delay(Duration),
@@ -89,7 +88,6 @@ impl LinkFilter {
         self.slot.filter().is_none_or(|filter| filter.receives_from(self.peer))
     }
 
-    /// Whether the link can connect.
     pub(in crate::link) fn can_connect(&self) -> bool {
         self.slot.filter().is_none_or(|filter| filter.can_connect(self.peer))
     }

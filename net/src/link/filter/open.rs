@@ -35,7 +35,6 @@ impl LinkFilter {
         matches!(self, Self)
     }
 
-    /// Whether the link can connect.
     pub(in crate::link) fn can_connect(&self) -> bool {
         matches!(self, Self)
     }

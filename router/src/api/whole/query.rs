@@ -71,7 +71,6 @@ fn given<'a>(query: &'a Query<'_>, name: &str) -> Option<&'a str> {
     query.get(name).map(str::trim).filter(|value| !value.is_empty())
 }
 
-/// The parameters of a query.
 #[derive(Debug, PartialEq, Eq)]
 struct QueryParameters {
     range: Option<(Coordinate, Coordinate)>,

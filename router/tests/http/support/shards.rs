@@ -40,7 +40,6 @@ pub enum Fault {
     LostRequest,
     /// Too many requests are waiting.
     Overloaded,
-    /// The disk is full.
     DiskFull,
     /// No reply until the deadline of the attempt.
     Hang,
