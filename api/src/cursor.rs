@@ -1,8 +1,9 @@
 //! What a client sends to continue a watch: `REVISION` or `REVISION-LISTED`.
 //!
-//! A revision alone asks for all deletions after it. But a listing of all scrolls begins with old
-//! revisions, whose later deletions the shard may not know any more, and the client needs none
-//! from before the listing began. Its cursors then also name the revision at which it began.
+//! A plain revision asks for all deletions after it. That does not work for a listing of all
+//! scrolls: the listing begins with old revisions, and the shard may have forgotten the deletions
+//! that followed them. The client needs no deletion from before its listing began, so the cursors
+//! of a listing also name the revision at which it began.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,13 +11,13 @@ use std::str::FromStr;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A client's place in the changes of its tenant. In JSON, a revision alone is a number.
+/// A client's position in the changes of its tenant. In JSON, a plain revision is a number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
     /// The client has received the changes up to this revision.
     pub revision: u64,
-    /// The client has no scroll whose deletion is at or before this revision. It is 0 or greater
-    /// than `revision`.
+    /// The client needs no deletions up to this revision, at which its listing began. Either 0 or
+    /// greater than `revision`.
     listed: u64,
 }
 
@@ -34,7 +35,7 @@ impl Cursor {
         Self { revision, listed: if revision > 0 && listed > revision { listed } else { 0 } }
     }
 
-    /// The revision at which the listing began; `None` if the cursor is a revision alone.
+    /// The revision at which the listing began; `None` if the cursor is a plain revision.
     pub fn listed(self) -> Option<u64> {
         (self.listed > 0).then_some(self.listed)
     }

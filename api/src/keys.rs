@@ -47,7 +47,7 @@ pub enum RuleRole {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScopeRule {
-    /// The phext; all phexts if absent.
+    /// The phext to which the rule applies; all phexts if absent.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub p: Option<String>,
@@ -56,13 +56,14 @@ pub struct ScopeRule {
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub pattern: Option<String>,
-    /// The role of the key if absent.
+    /// Defaults to the role of the key.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub role: Option<RuleRole>,
 }
 
-/// Rejects null for a member whose absence allows more. A missing value in a script must not do so.
+/// Rejects null for a member that grants more access when it is absent. Otherwise an unset variable
+/// in a script could widen a key's access.
 fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     json: D,
 ) -> Result<Option<T>, D::Error> {

@@ -1,5 +1,5 @@
-//! The JSON of the endpoints for a whole phext. Routers stream these responses piece by piece, and
-//! do not copy texts into the types. `tests/api/openapi.rs` compares the two.
+//! The JSON of the endpoints for a whole phext. Routers stream these responses piece by piece,
+//! without building these types. `tests/api/openapi.rs` checks that the responses match the types.
 
 use serde::Deserialize;
 use utoipa::ToSchema;

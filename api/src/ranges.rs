@@ -1,4 +1,4 @@
-//! The results of operations on many scrolls, and the differences between two moments.
+//! The results of operations on many scrolls, and the differences between two revisions.
 
 use std::fmt;
 
@@ -25,7 +25,8 @@ pub struct RangeReport {
     pub skipped: u64,
     /// The tenant's revision afterwards.
     pub revision: u64,
-    /// The tenant's revision before the first change. A restore at it undoes the operation.
+    /// The tenant's revision before the first change. A restore to this revision undoes the
+    /// operation.
     pub undo_at: u64,
     /// The first 100 changes of a dry run.
     pub changes: Vec<PlannedChange>,
@@ -66,10 +67,11 @@ impl fmt::Display for Effect {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
 pub struct Differences {
     pub results: Vec<ScrollDifference>,
-    /// The two revisions. Pass them with `after`, so that all pages compare the same.
+    /// The two compared revisions. Pass them together with `after`, so that all pages compare the
+    /// same revisions.
     pub at: u64,
     pub until: u64,
-    /// The `after` of the next page.
+    /// The value of the parameter `after` for the next page.
     #[schema(required)]
     pub next: Option<String>,
 }

@@ -1,5 +1,5 @@
 //! The contents of a tenants file, and its parser. Routers synchronise with such a file, and
-//! `ranch import` reads the one of an installation of SQ.
+//! `ranch import` reads the tenants file of an SQ installation.
 
 mod access;
 pub mod shapes;
@@ -18,7 +18,7 @@ pub const HASH_PREFIX: &str = "blake3:";
 pub enum FileKey {
     /// The key itself.
     Plain(Secret),
-    /// Its hash, which is useless outside this cluster.
+    /// The hash of the key, which is valid only in this cluster.
     Hash(KeyHash),
 }
 
@@ -28,7 +28,7 @@ pub struct FileTenant {
     pub id: String,
     pub keys: Vec<FileKey>,
     pub quota: Option<Quota>,
-    /// Whether it has access, if the file says so.
+    /// Whether the tenant has access; `None` if the file does not say.
     pub enabled: Option<bool>,
     /// Where SQ stored its phexts. Only needed to migrate them.
     pub data_dir: Option<String>,
@@ -51,7 +51,7 @@ pub struct FileContents {
     pub admin_key: Option<FileKey>,
     /// Edits take effect only at startup and on request.
     pub by_hand: bool,
-    /// Disabling most tenants is intended.
+    /// The file confirms that disabling most tenants is intended.
     pub confirmed: bool,
     /// Entries that are ignored. Nothing changes for their tenants.
     pub rejected: Vec<RejectedEntry>,
@@ -59,7 +59,8 @@ pub struct FileContents {
     pub warnings: Vec<String>,
 }
 
-/// An entry that may be meant to restrict access in an unknown way.
+/// An entry that is ignored because it may be meant to restrict access in a way that Ranch does not
+/// understand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RejectedEntry {
     /// Its tenant.

@@ -26,13 +26,13 @@ pub use error::ClientError;
 pub use retry::with_idempotency_key;
 pub use trust::Trust;
 
-/// Maximum time until a response begins. A router answers or gives up well before.
+/// Maximum time until a response begins. A router's own deadline is much shorter.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum size of a response that is read as a whole.
 const WHOLE_MAX: usize = 256 << 20;
 /// Maximum size of an error response.
 const DETAIL_MAX: usize = 64 << 10;
-/// Characters that are not encoded in queries and path segments (RFC 3986: unreserved).
+/// Characters to encode in queries and path segments: all but the unreserved ones of RFC 3986.
 const PLAIN: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// An HTTP request.
@@ -70,11 +70,8 @@ pub struct Http {
 }
 
 impl Http {
-    /// Creates a client for the router at `url`, which presents `key`. `trust` verifies https://
-    /// routers. Connects when first used.
-    ///
-    /// # Errors
-    /// [`ClientError::Url`], [`ClientError::Ca`].
+    /// Creates a client that presents `key` to the router at `url`. `trust` verifies https://
+    /// routers. The client connects when it is first used.
     pub fn new(url: &str, trust: &Trust, key: Option<&Secret>) -> Result<Self, ClientError> {
         let base = normalize(url)?;
         // Loading the system's CAs takes a while.
@@ -103,8 +100,8 @@ impl Http {
     }
 
     /// Returns a client whose [`Http::ask_bytes`] retries while the ranch is overloaded or
-    /// unreachable, or limits the caller. Each change has an `Idempotency-Key`, so that it applies
-    /// once.
+    /// unreachable, or rate-limits the caller. Each write carries an `Idempotency-Key`, so that it
+    /// applies once.
     #[must_use]
     pub fn with_retries(self) -> Self {
         Self { with_retries: true, ..self }
@@ -122,9 +119,6 @@ impl Http {
     }
 
     /// Sends a request and returns the response, whatever its status.
-    ///
-    /// # Errors
-    /// When there is no response.
     pub async fn send(&self, call: &Call) -> Result<Response<Incoming>, ClientError> {
         self.send_within(call, RESPONSE_TIMEOUT).await
     }
@@ -161,9 +155,6 @@ impl Http {
     }
 
     /// Sends a request and returns the response if it is successful (2xx).
-    ///
-    /// # Errors
-    /// When there is no response, or it is an error.
     pub async fn ask(&self, call: &Call) -> Result<Response<Incoming>, ClientError> {
         let response = self.send(call).await?;
         self.check_status(call, response).await
@@ -188,9 +179,6 @@ impl Http {
     }
 
     /// Sends a request and returns the body of a successful response.
-    ///
-    /// # Errors
-    /// As [`Http::ask`], and when the body is incomplete or too large.
     pub async fn ask_bytes(&self, call: &Call) -> Result<Bytes, ClientError> {
         if self.with_retries {
             return self.ask_with_retries(call).await;
@@ -215,9 +203,6 @@ impl Http {
     }
 
     /// Sends a request and parses the JSON of a successful response.
-    ///
-    /// # Errors
-    /// As [`Http::ask_bytes`], and [`ClientError::Unexpected`].
     pub async fn ask_json<T>(&self, call: &Call) -> Result<T, ClientError>
     where
         T: serde::de::DeserializeOwned,
@@ -227,9 +212,6 @@ impl Http {
     }
 
     /// Converts the JSON of a response.
-    ///
-    /// # Errors
-    /// [`ClientError::Unexpected`].
     pub fn parse_json<T>(&self, what: &str, answer: serde_json::Value) -> Result<T, ClientError>
     where
         T: serde::de::DeserializeOwned,
@@ -259,9 +241,6 @@ impl Http {
     }
 
     /// Reads the next piece of a streamed body; `None` at its end.
-    ///
-    /// # Errors
-    /// When the connection is lost or times out.
     pub async fn piece(
         &self,
         body: &mut Incoming,
@@ -294,7 +273,7 @@ impl Http {
 /// Creates the header that presents a key.
 ///
 /// # Errors
-/// [`ClientError::NoKey`] if the key contains characters that a header cannot.
+/// [`ClientError::NoKey`] if the key contains characters that are invalid in a header.
 pub fn authorization(key: &Secret) -> Result<HeaderValue, ClientError> {
     let mut value = HeaderValue::try_from(format!("Bearer {}", key.expose()))
         .map_err(|_| ClientError::NoKey)?;

@@ -13,10 +13,10 @@ use super::{Call, ClientError, Http};
 
 /// Maximum time for retries while the ranch is unreachable or overloaded.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(1);
-/// Pause between attempts: the first and the longest one. It doubles in between.
+/// The first and the longest pause between attempts. The pause doubles after each attempt.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
-/// Maximum wait that a rate limit may request. A longer one means that the calls of the day are
-/// used up, which the user must decide about.
+/// Maximum wait that a rate limit may request. A longer wait means that the daily call limit is
+/// reached, which is reported to the user instead.
 const LIMITED_MAX: Duration = Duration::from_mins(10);
 /// Minimum time between two notices about a rate limit.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(15);

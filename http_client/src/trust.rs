@@ -27,15 +27,13 @@ pub enum Trust {
     System,
     /// By the CAs in a file.
     Ca(PathBuf),
-    /// By the first certificate in a file, whatever its names: that of this machine's own router.
+    /// By the first certificate in a file, whatever host names it has. Used for this machine's own
+    /// router.
     Pinned(PathBuf),
 }
 
 impl Trust {
     /// Creates the configuration for TLS connections.
-    ///
-    /// # Errors
-    /// When a file cannot be used.
     pub fn config(&self) -> Result<ClientConfig, ClientError> {
         let provider = provider();
         let algorithms = provider.signature_verification_algorithms;

@@ -38,14 +38,14 @@ pub struct ShardExport {
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ExportPiece {
-    /// A chunk of the tenant in the next [`ExportPiece::Tenant`].
+    /// A chunk of scrolls. It belongs to the tenant that the next [`ExportPiece::Tenant`] names.
     Chunk {
         /// Its digest in hex.
         digest: String,
         /// Its length.
         bytes: u64,
     },
-    /// The tenant of all chunks since the previous tenant.
+    /// Ends a tenant: all chunks since the previous `Tenant` piece belong to this tenant.
     Tenant(ExportedTenant),
     /// End of the export.
     End(bool),
@@ -56,7 +56,7 @@ pub enum ExportPiece {
 pub struct ExportedTenant {
     /// Its id.
     pub tenant_id: String,
-    /// Tells apart tenants that had the same id one after the other.
+    /// Distinguishes tenants that have used the same id at different times.
     #[serde(rename = "life")]
     pub generation: u64,
     /// Number of its scrolls.
@@ -69,7 +69,7 @@ pub struct ExportedTenant {
     pub revision: u64,
     /// Time of the last write in milliseconds since the Unix epoch.
     pub last_write_ms: u64,
-    /// Time on the clock by which the tenant's scrolls expire; absent if none has an expiry.
+    /// Value of the clock that expires the tenant's scrolls; absent if no scroll has an expiry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiry_clock_ms: Option<u64>,
     /// Grows whenever the expiry of a scroll is set, also without a new revision.
@@ -85,7 +85,7 @@ fn is_zero(number: &u64) -> bool {
 /// `GET backup/copies/NAME/tenants`: a page of the tenants of an export.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ExportedTenants {
-    /// In the order of their pieces.
+    /// In the order in which the export contains them.
     pub tenants: Vec<ExportedTenant>,
     /// Whether further tenants follow.
     pub more: bool,
@@ -136,7 +136,7 @@ pub struct BeginRestoreResponse {
     pub shard: u32,
     /// Number of its keys.
     pub keys: u64,
-    /// Whether an earlier run has restored it completely.
+    /// Whether an earlier run has restored the tenant completely.
     pub whole: bool,
 }
 
@@ -148,8 +148,8 @@ pub struct RestoredChunk {
     pub scrolls: usize,
 }
 
-/// The body of `POST restore/tenants/ID/finish`: totals of the tenant when it was backed up, which
-/// the restored data must have.
+/// The body of `POST restore/tenants/ID/finish`: the tenant's totals at the time of the backup. The
+/// restored data must match them.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExpectedTotals {
@@ -163,7 +163,7 @@ pub struct ExpectedTotals {
     pub revision: u64,
     /// Time of the last write in milliseconds since the Unix epoch.
     pub last_write_ms: u64,
-    /// The clock by which its scrolls expire, as it was at the backup.
+    /// Value of the tenant's expiry clock at the time of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiry_clock_ms: Option<u64>,
     /// Whether to create a key if the tenant has none.

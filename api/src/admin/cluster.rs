@@ -53,7 +53,7 @@ pub struct Cluster {
     /// The cluster version.
     #[serde(default)]
     pub cluster_version: u32,
-    /// The newest cluster version that all nodes support; absent if the cluster is at it.
+    /// The newest cluster version that all nodes support; absent if the cluster already uses it.
     pub next_version: Option<u32>,
     /// Progress of the moves of replicas; absent if all are in place.
     pub moves: Option<Moves>,
@@ -70,10 +70,10 @@ pub struct Cluster {
     pub balance_tenants: bool,
     /// Result of the last backup; absent until the cluster version allows it to be stored.
     pub backup: Option<LastBackup>,
-    /// What is wrong, in words.
+    /// Descriptions of the current problems.
     #[serde(default)]
     pub problems: Vec<String>,
-    /// What happened and is no longer a problem, in words.
+    /// Descriptions of past events that are no longer a problem.
     #[serde(default)]
     pub notes: Vec<String>,
     /// Scrolls in all shards, for `/health`. Not part of this response.
@@ -99,10 +99,10 @@ pub struct Node {
     /// `up`, `starting` or `down`.
     pub state: String,
     /// `serving`; `draining` if it must not lead; `leaving` if its replicas move to other nodes;
-    /// `replaced` if other nodes received them because it was down for too long.
+    /// `replaced` if its replicas were rebuilt on other nodes because it was down for too long.
     #[serde(default)]
     pub duty: String,
-    /// The version of its binary, or of the last one.
+    /// The version of the binary that the node runs, or last ran.
     pub version: String,
     /// The cluster versions that it supports.
     #[serde(default)]
@@ -115,7 +115,7 @@ pub struct Node {
     /// Changes whenever its process starts; absent if it does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_id: Option<String>,
-    /// The settings with which it was started, as `[cluster] shards` with `12`.
+    /// The settings with which the node was started, for example `"[cluster] shards": "12"`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
 }
@@ -241,7 +241,7 @@ pub struct Moves {
     /// Number of replicas that all shards are to have.
     #[serde(default)]
     pub wanted: u64,
-    /// Those that are in place.
+    /// Number of replicas that are already on their target nodes.
     #[serde(default)]
     pub placed: u64,
     /// Bytes of scrolls still to be copied.
@@ -274,7 +274,7 @@ pub struct LastBackup {
     pub ended_at: Option<String>,
     /// Why the last run failed; absent if it succeeded.
     pub failure: Option<String>,
-    /// Stored chunks that the last run found damaged and could not fetch again.
+    /// Number of stored chunks that the last run found damaged and could not fetch again.
     pub damaged_chunks: u64,
 }
 
@@ -316,7 +316,7 @@ mod tests {
 
     use super::*;
 
-    /// The response as the command line and other programs know it.
+    /// The JSON that the command line and other programs rely on.
     fn golden() -> Value {
         json!({
             "status": "degraded",

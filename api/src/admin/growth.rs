@@ -39,7 +39,7 @@ pub struct TenantMove {
     pub error: Option<String>,
 }
 
-/// Who has started a move: an administrator, added shards, or the balancing of load.
+/// The cause of a move: an administrator's request, added shards, or load balancing.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveReason {
@@ -48,7 +48,7 @@ pub enum MoveReason {
     Balance,
 }
 
-/// The requests of a tenant wait only while it is `switching`.
+/// The phase of a tenant's move. The tenant's requests wait only during `switching`.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MovePhase {
@@ -104,10 +104,11 @@ pub struct ClusterSettings {
     pub tenants_to_move: u64,
 }
 
-/// What the cluster would change now.
+/// The moves that the cluster would make now.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ClusterPlan {
-    /// If this is false, tenants move for balance only when an administrator moves them.
+    /// Whether the cluster moves tenants off overloaded shards. If false, an administrator must
+    /// start such moves.
     pub balance_tenants: bool,
     pub steps: Vec<PlanStep>,
     pub nodes: Vec<PlannedNode>,
@@ -119,10 +120,10 @@ pub struct PlanStep {
     pub shard: u32,
     #[schema(required)]
     pub tenant: Option<String>,
-    /// A node, or for a tenant a shard. Null if a replica is added.
+    /// The source: a node, or a shard if a tenant moves. Null if a replica is added.
     #[schema(required)]
     pub from: Option<u32>,
-    /// A node, or for a tenant a shard. Null if a replica is removed.
+    /// The target: a node, or a shard if a tenant moves. Null if a replica is removed.
     #[schema(required)]
     pub to: Option<u32>,
     /// Bytes to copy, if they are known.
@@ -140,7 +141,7 @@ pub enum StepKind {
     MoveTenant,
 }
 
-/// The bytes of a node's replicas, before and after the steps that concern replicas.
+/// The total size of a node's replicas, before and after the planned moves of replicas.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct PlannedNode {
     pub id: u32,

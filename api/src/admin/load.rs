@@ -8,9 +8,9 @@ use utoipa::ToSchema;
 pub struct LoadResponse {
     /// Length of the interval.
     pub seconds: f64,
-    /// The tenants that were active, loudest first.
+    /// The tenants that were active, highest load first.
     pub tenants: Vec<TenantRates>,
-    /// Nodes whose part is missing, because they did not respond or run an older version.
+    /// Nodes whose load is missing, because they did not respond or run an older version.
     pub nodes_missing: Vec<u32>,
 }
 
@@ -21,7 +21,7 @@ pub struct TenantRates {
     pub tenant_id: String,
     /// The shard that stores it.
     pub shard: u32,
-    /// Its share of a busy node, relative to the weights of other tenants.
+    /// The tenant's share of a busy node is proportional to this weight.
     pub weight: u32,
     /// Milliseconds of work in each second.
     pub work_ms_per_s: f64,

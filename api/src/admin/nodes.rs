@@ -12,9 +12,9 @@ pub struct NodeResponse {
     pub id: u32,
     /// Its name.
     pub name: String,
-    /// Whether it must not lead.
+    /// Whether the node is drained, so that it must not lead any group.
     pub draining: bool,
-    /// Whether its replicas are moving to other nodes; then it is removed.
+    /// Whether the node's replicas are moving to other nodes. The node is removed afterwards.
     pub leaving: bool,
     /// Number of groups that it leads, including the meta group.
     pub leads: u64,

@@ -11,9 +11,9 @@ use utoipa::ToSchema;
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RecoverRequest {
-    /// Names or ids of the nodes that are lost for good.
+    /// Names or ids of the nodes that are lost permanently.
     pub lost: Vec<String>,
-    /// Only make the plan.
+    /// Return the plan without carrying it out.
     pub dry_run: bool,
 }
 
@@ -44,10 +44,10 @@ pub struct RestartedGroup {
     pub node: String,
     /// False if no replica has survived, so that the tenants need a backup.
     pub has_data: bool,
-    /// Later writes may be lost. In milliseconds since the Unix epoch; null if unknown.
+    /// Writes after this time may be lost. In milliseconds since the Unix epoch; null if unknown.
     pub lost_since_ms: Option<u64>,
     pub tenants: Vec<String>,
-    /// Those of the tenants that moved to the shard since then. They may need a backup, too.
+    /// The tenants that moved to the shard after `lost_since_ms`. They may need a backup, too.
     pub moved_in: Vec<String>,
 }
 

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 /// The response.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct VerifyResponse {
-    /// A request with this id continues the comparison.
+    /// Repeat the request with this id to continue waiting for the comparison.
     pub id: u64,
     /// The worst verdict of all groups.
     pub verdict: Verdict,

@@ -1,6 +1,6 @@
 //! Unknown fields of a tenants file. Most are notes of the operator and are ignored with a warning.
 //! If one may concern access, such as `"suspended": true`, its entry is rejected. Otherwise a
-//! tenant could have access although its operator believes the opposite. Pure.
+//! tenant could have access although its operator believes the opposite.
 
 /// Beginnings of words that may concern access.
 const PREFIXES: &[&str] = &[
@@ -60,7 +60,7 @@ const WORDS: &[&str] = &[
     "acl", "auth", "ban", "banned", "cidr", "hold", "ip", "ips", "live", "off", "on", "open",
     "read", "rights", "state", "status", "until",
 ];
-/// Words that mark a field as a text for people, whatever else its name contains.
+/// Words that mark a field as a free-text note, whatever else its name contains.
 const TEXTS: &[&str] =
     &["comment", "comments", "contact", "description", "email", "label", "mail", "note", "notes"];
 
@@ -83,7 +83,7 @@ pub(super) fn concerns_access(name: &str) -> bool {
         })
 }
 
-/// The words of a name: the same for `isActive`, `is_active` and `IS-ACTIVE`.
+/// Splits a name into words. `isActive`, `is_active` and `IS-ACTIVE` give the same result.
 fn words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut follows_lowercase = false;

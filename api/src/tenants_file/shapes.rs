@@ -1,4 +1,4 @@
-//! Parses the three shapes of a tenants file into one form. Pure. An error names the element by its
+//! Parses the three shapes of a tenants file into one form. An error names the element by its
 //! position in the file and says what to do. No message contains a key.
 //!
 //! ```text
@@ -8,10 +8,10 @@
 //! {"tenants": [{"token", "name", "port"?, "phext"?} …], "gateway"?}              SQ's gateway
 //! ```
 //!
-//! SQ's gateway has its file in TOML, and every shape may be written so (`syntax.rs`).
+//! SQ's gateway uses TOML. Every shape may be written in TOML, too (`syntax.rs`).
 //!
-//! All shapes accept `enabled`, also called `active`, and `quota_mb`. `"confirm_removals": true` is
-//! beside `tenants`, or in a list an element of its own.
+//! All shapes accept `enabled`, also called `active`, and `quota_mb`. `"confirm_removals": true`
+//! goes next to `tenants`, or in an element of its own if the file is a list.
 //!
 //! Every key can be replaced by its hash: `blake3:` and 64 hex digits. In the first shape, the
 //! field is usually called `api_key_hash`.
@@ -29,7 +29,7 @@ use super::access::concerns_access;
 use super::{FileContents, FileKey, FileTenant, HASH_PREFIX, Quota, RejectedEntry, syntax};
 use crate::MB;
 
-/// An error in a file, with its place.
+/// An error in a file, with its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{at}: {fault}")]
 pub struct FileError {
@@ -224,7 +224,7 @@ impl Reader {
             }
             keys.push(key);
         }
-        // An entry that was written for a tenant without a key has null there.
+        // A router writes null as the key of a tenant that has none.
         if keys.is_empty() && !KEYS.iter().any(|name| element.contains_key(*name)) {
             return Err(error(at, Fault::Missing { field: "api_key" }));
         }
@@ -346,7 +346,8 @@ const NAME_MAX: usize = 32;
 /// Minimum length of a key that an operator chooses.
 const KEY_MIN: usize = 16;
 
-/// The path of an unknown field. A name that may be a key, as in a mixed-up file, is hidden.
+/// The path of an unknown field, for messages. Hides a name that may be a key, as in a file with
+/// swapped names and values.
 fn field((name, value): (&str, &Value), at: &str) -> String {
     let has_digit = name.bytes().any(|byte| byte.is_ascii_digit());
     let is_long = name.len() > NAME_MAX || name.len() >= KEY_MIN && has_digit;
@@ -359,7 +360,7 @@ fn unknown(value: (&str, &Value), at: &str) -> String {
 }
 
 /// Whether an entry has an unknown field that may concern access, or fields that contradict each
-/// other. Such an entry is never written to.
+/// other. Routers never change such an entry.
 pub fn is_ambiguous(element: &Map<String, Value>) -> bool {
     const KNOWN: [&str; 8] =
         ["id", "api_key", "api_key_hash", "token", "port", "data_dir", "name", QUOTA];
@@ -374,8 +375,8 @@ pub fn confirmation(element: &Map<String, Value>) -> Option<&Value> {
     element.get(CONFIRMATION).filter(|_| element.len() == 1)
 }
 
-/// The id of an element of a list: its `id`, the last component of its directory or, without one,
-/// its name, as in the file of SQ's gateway.
+/// The id of a list element: its `id`, or else the last component of its directory, or else its
+/// name, as in the file of SQ's gateway.
 pub fn list_id(element: &Map<String, Value>) -> Option<&str> {
     let value = |name: &str| element.get(name).and_then(Value::as_str);
     let directory = || value("data_dir").and_then(last_component);

@@ -1,5 +1,5 @@
 //! The syntax of a tenants file: JSON, or TOML as for SQ's gateway. Both are parsed into the same
-//! values. Pure.
+//! values.
 //!
 //! A TOML file keeps its comments and its order when a router writes to it. TOML has no null: a
 //! tenant without a key has an empty one, and an unlimited quota is `inf`.
@@ -13,9 +13,6 @@ use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, TableLike}
 use super::shapes::{ACCESS, Fault, FileError, KEYS, QUOTA};
 
 /// Parses a file. The first character decides its syntax.
-///
-/// # Errors
-/// [`Fault::Text`] or [`Fault::Syntax`].
 pub fn parse(text: &[u8]) -> Result<Value, FileError> {
     let fault = |fault| FileError { at: "the file".to_owned(), fault };
     let text = decoded(text).map_err(fault)?;
@@ -45,8 +42,8 @@ fn decoded(text: &[u8]) -> Result<Cow<'_, str>, Fault> {
     text_file::decode(text).map_err(|source| Fault::Text { source })
 }
 
-/// Whether a text begins like TOML: with a comment, a key or a heading. A list in JSON begins with
-/// an object.
+/// Whether a text begins like TOML: with a comment, a key or a table header. A list in JSON begins
+/// with an object.
 fn is_toml(text: &str) -> bool {
     let text = text.trim_start();
     match text.strip_prefix('[') {

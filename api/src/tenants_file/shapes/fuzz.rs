@@ -1,5 +1,6 @@
-//! Random files made of the words of tenants files, and damaged files. The parser does not panic,
-//! accepts no file that contains a tenant twice, and no error contains a key.
+//! Fuzzes the parser with random files built from the vocabulary of tenants files, and with damaged
+//! files. The parser must not panic, accept a file that contains a tenant twice, or show a key in
+//! an error.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +82,7 @@ fn check(text: &[u8]) -> Result<usize, TestCaseError> {
             Ok(ids.len())
         }
         Err(error) => {
-            // Ids and names of fields may be shown, but not what is in the place of a key.
+            // Errors may show ids and field names, but never the value of a key.
             prop_assert!(!error.fault.to_string().is_empty() && !error.at.is_empty());
             Ok(0)
         }
@@ -106,7 +107,7 @@ proptest! {
         prop_assert_eq!(check(file.to_string().as_bytes())?, tenants);
     }
 
-    /// As an editor or a full disk may leave a file.
+    /// The damage is what an editor or a full disk may cause.
     #[test]
     fn errors_in_a_damaged_file_contain_no_key(
         file in file(),
