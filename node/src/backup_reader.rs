@@ -1,5 +1,5 @@
-//! Reads exports of shards for backups: opened on an up-to-date replica, which may be a follower,
-//! and then requested piece by piece through a router.
+//! Serves exports of shards for backups. An export is opened on an up-to-date replica, which may be
+//! a follower. The client then requests it piece by piece through a router.
 //!
 //! An export keeps a snapshot of the database, so it is closed when it has been idle for a while.
 //! Exports do not survive the process. A client that loses one opens another.
@@ -176,7 +176,8 @@ fn describe(piece: &ExportPiece) -> Content {
     }
 }
 
-/// Bytes of a chunk from `offset` on: `length` of them, or as many as fit if it is 0.
+/// Returns `length` bytes of a chunk from `offset` on, or as many as fit in a reply if `length` is
+/// 0.
 fn part(piece: &ExportPiece, offset: u64, length: u64) -> Result<Bytes, ShardError> {
     let ExportPiece::Chunk(chunk) = piece else {
         return Err(ShardError::invalid("this piece has no bytes"));

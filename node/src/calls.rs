@@ -1,9 +1,9 @@
-//! Counts the calls of tenants where their shard is led, and enforces the tenants' limits there.
+//! Counts the calls of tenants and enforces their limits, on the leader of each shard.
 //!
-//! Counts wait in memory and are written to the shard's log about once a second (`flush.rs`). So a
-//! crash loses the counts of a second at most, and a shard without calls costs nothing. A deposed
-//! leader sends what it has not written to its successor. Limits are checked nowhere else, so they
-//! hold over all routers.
+//! Counts accumulate in memory and are written to the shard's log about once a second (`flush.rs`).
+//! So a crash loses the counts of a second at most, and a shard without calls costs nothing. A
+//! deposed leader sends its unwritten counts to its successor. Limits are checked nowhere else, so
+//! they hold across all routers.
 
 pub(crate) mod flush;
 mod rate_window;
@@ -42,8 +42,8 @@ pub(crate) struct CallCounters {
 /// Calls on one shard that are not in its log yet.
 #[derive(Default)]
 pub(crate) struct ShardCounters {
-    /// Held while calls move from memory to rows, and while both are added up, so that every call
-    /// is counted exactly once.
+    /// Held while counts are moved from memory to rows, and while a reader adds up memory and rows,
+    /// so that every call is counted exactly once.
     flushing: tokio::sync::Mutex<()>,
     tenants: Mutex<HashMap<Box<str>, TenantCounter>>,
     /// Tenants for which a quota warning was logged, until they are well below their quota again.
@@ -74,7 +74,7 @@ impl ShardCounters {
     }
 
     /// Counts one call of a tenant, unless it is over the limits. `written_today` reads the number
-    /// of today's calls from the tenant's row, and is only called if that matters.
+    /// of today's calls from the tenant's row, and is only called if that number is needed.
     fn record(
         &self,
         tenant: &str,
@@ -107,8 +107,8 @@ impl ShardCounters {
         }
     }
 
-    /// Adds the calls in memory to a tenant's usage according to its rows, and updates
-    /// `calls_today` to the current day. The caller must hold `flushing` since before it read the
+    /// Adds the counts in memory to the usage that was read from a tenant's rows, and updates
+    /// `calls_today` to the current day. The caller must have locked `flushing` before it read the
     /// rows.
     fn add_pending(&self, tenant: &str, now_ms: u64, usage: &mut Usage) {
         let today = ranch_proto::calls::day_of(now_ms);
@@ -138,7 +138,7 @@ impl ShardCounters {
         taken
     }
 
-    /// Corrects today's count by the tenant's row after that was written.
+    /// Corrects today's count from the tenant's row after a flush.
     fn correct(&self, tenant: &str, written_today: u64) {
         if let Some(counter) = self.tenants.lock().get_mut(tenant) {
             counter.correct(written_today);

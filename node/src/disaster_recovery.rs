@@ -1,6 +1,6 @@
 //! Recovery from the loss of a majority: `ranch recover`. See docs/decisions/036.
 //!
-//! 1. Every survivor refuses the lost nodes for good ([`fence`]). A group without a majority can
+//! 1. Every survivor refuses the lost nodes permanently ([`fence`]). A group without a majority can
 //!    then never elect a leader, so its most advanced replica stays the same.
 //! 2. The survivors report their logs ([`survey`]), from which a pure function makes the [`plan`].
 //! 3. If the meta group has lost its majority, it restarts from its most advanced replica. The

@@ -10,7 +10,8 @@ use ranch_store::StateError;
 /// An error that prevents a node from running.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The address for other nodes is taken, or belongs to another machine.
+    /// The address on which the node listens for other nodes is in use, or belongs to another
+    /// machine.
     #[error(
         "cannot listen on {addr}: {source}; is another node running there? Choose another `addr` \
          for this [[node]] or stop that process"
@@ -39,7 +40,6 @@ pub enum NodeError {
     Identity {
         /// The file.
         path: PathBuf,
-        /// What is wrong with the file.
         detail: String,
     },
     /// The configuration of a machine that joined by token is invalid.
@@ -49,7 +49,6 @@ pub enum NodeError {
     JoinedConfig {
         /// The file.
         path: PathBuf,
-        /// What is wrong with the file.
         detail: String,
     },
     /// The identity file has an unknown version.
@@ -84,7 +83,7 @@ pub enum NodeError {
         /// The data directory.
         dir: PathBuf,
     },
-    /// There are Raft logs, but no identity that they belong to.
+    /// There are Raft logs, but no identity file.
     #[error(
         "{dir} has Raft logs but not the identity they belong to; in a cluster, the node sets them \
          aside and resyncs; a single node needs its backup"
@@ -108,7 +107,7 @@ pub enum NodeError {
     Damaged {
         /// The data directory.
         dir: PathBuf,
-        /// The damage, as "its log was …".
+        /// A description of the damage, in the form "its log was …".
         what: String,
     },
     /// The other nodes remember more of this node's log than it has.
@@ -135,7 +134,7 @@ pub enum NodeError {
     /// The configured timers contradict each other.
     #[error("the timers of [cluster] contradict each other: {detail}")]
     Timers {
-        /// Which ones and how.
+        /// Which timers conflict, and how.
         detail: String,
     },
     /// The node that bootstraps the ranch has no admin key.
@@ -232,8 +231,8 @@ impl NodeError {
         )
     }
 
-    /// The data that this error means the node has lost, as "its log was …". `None` for errors that
-    /// lose nothing.
+    /// Describes the data that the node has lost, in the form "its log was …". `None` if this error
+    /// does not mean a loss of data.
     pub(crate) fn data_loss(&self) -> Option<String> {
         match self {
             Self::Identity { .. } => Some("its identity file was damaged".to_owned()),

@@ -1,5 +1,5 @@
-//! A node of a ranch: it runs replicas of groups, carries their Raft messages, and brings the
-//! groups it leads into the shape that the meta group has decided.
+//! A node of a ranch: it runs replicas of groups, carries their Raft messages, and changes the
+//! members of the groups that it leads as the meta group has decided.
 //!
 //! Only this crate converts wire messages into openraft's types. It knows nothing of HTTP; a router
 //! embedded in a node reaches it through [`LocalShards`].

@@ -1,8 +1,8 @@
 //! openraft's network: sends its messages to other replicas as requests on the links.
 //!
 //! Invariants: appends to one replica are queued in the order in which openraft gives them, and
-//! their results are returned in that order. A broken connection is an error and never an answer,
-//! least of all a granted pre-vote.
+//! their results are returned in that order. A broken connection is always an error: it never
+//! counts as a reply, such as a granted pre-vote.
 
 mod commit_delay;
 mod followers;
@@ -52,8 +52,9 @@ const UNREACHABLE_RETRY: Duration = Duration::from_millis(50);
 /// Time between attempts after a replica has refused entries because its disk is full, or refused a
 /// snapshot. Each attempt costs as much as the first.
 const REFUSED_RETRY: Duration = Duration::from_secs(1);
-/// The same after the first refusal. By then gossip has shown whether the entries in flight may use
-/// the reserve of the disk, and their clients still wait.
+/// Time before the retry after the first refusal. It is long enough for gossip to show whether the
+/// entries in flight may use the disk reserve, and short enough that their clients are still
+/// waiting.
 const FIRST_REFUSED_RETRY: Duration = Duration::from_millis(200);
 
 /// The network of one replica.
@@ -106,7 +107,7 @@ pub(crate) struct Peer {
     target: ReplicaId,
     /// The lane for appends. Heartbeats must not wait behind entries.
     appends: Lane,
-    /// Its last answer was a refusal of entries or of a snapshot.
+    /// Whether the replica's last reply refused entries or a snapshot.
     refuses: Arc<AtomicBool>,
 }
 
@@ -133,8 +134,8 @@ impl Peer {
         link.ok_or_else(|| unreachable(&"the node's address is not known"))
     }
 
-    /// Waits for the link for appends. Delays the error if there is none, because openraft tries
-    /// again at once.
+    /// Waits until the link for appends is connected. The error is delayed, because openraft
+    /// retries at once.
     async fn connected_link(&self) -> Result<Arc<Link>, RPCError<TypeConfig>> {
         let end = tokio::time::Instant::now() + CONNECT_TIMEOUT;
         let link = self.link(self.appends);
@@ -254,8 +255,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        // Sends the current state with its log id, which is newer than the snapshot that openraft
-        // knows. openraft then sends the log from its own snapshot on.
+        // Sends the current state and its log id, which may be newer than the snapshot that
+        // openraft knows. openraft then sends the entries that follow its own snapshot.
         let (group, from) = (self.network.group, self.network.from);
         let last = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         let transit = self.network.retention.begin_snapshot(self.target, last);

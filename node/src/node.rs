@@ -1,4 +1,4 @@
-//! Starts and stops a node. Both are linear, and the stop takes the reverse order.
+//! Starts and stops a node. Each is a linear sequence of steps, and stopping reverses the order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,7 +142,7 @@ impl Node {
         self.handler.replicas.context.links.set_filter(filter);
     }
 
-    /// Waits for a fault that the node must not survive.
+    /// Waits for a fatal fault.
     pub async fn fault(&mut self) -> NodeError {
         match self.faults.recv().await {
             Some(fault) => fault,
@@ -192,8 +192,8 @@ impl Node {
 }
 
 /// Transfers all leaderships that other nodes can take over, so that clients need not wait for
-/// elections. The second round is for replicas that were behind in the first, and for leaderships
-/// won meanwhile.
+/// elections. A second round covers groups whose followers were behind in the first round, and
+/// leaderships won meanwhile.
 async fn transfer_leaderships(replicas: &Replicas) {
     let rounds = async {
         for _ in 0..2 {
@@ -366,7 +366,7 @@ impl BackgroundTasks {
         Ok(())
     }
 
-    /// Waits until the directory names the ranch, and stores its id.
+    /// Waits until the directory contains the cluster id, and stores this id in the identity.
     async fn learn_cluster_id(&self, mut identity: Identity) -> Result<(), NodeError> {
         let feed = &self.handler.replicas.context.feed;
         let mut epochs = feed.epochs();
@@ -404,7 +404,7 @@ impl BackgroundTasks {
         for group in groups.iter().filter(|group| **group != GroupId::META) {
             let local = replicas.context.manifest.local_replica(*group);
             let replica = local.map_or(own_replica, |local| local.replica);
-            // Adds replicas to the manifest that are older than the manifest itself.
+            // Also adds replicas to the manifest that were created before the node had a manifest.
             cores.extend(replicas.open_assigned_shard(*group, replica, 0).await?);
         }
         if !groups.is_empty() {
@@ -429,7 +429,7 @@ fn move_limits(config: &Config) -> MoveLimits {
 /// Exchanges gossip until the node must stop because it was rolled back.
 async fn run_gossip(replicas: Arc<Replicas>) {
     let fault = exchange::run(Arc::clone(&replicas)).await;
-    // If the queue is full, the node ends for another fault.
+    // If the queue is full, another fault is already stopping the node.
     let _ = replicas.context.faults.send(fault).await;
     std::future::pending::<()>().await;
 }

@@ -12,7 +12,7 @@ use ranch_proto::memory::NodeMemory;
 pub struct NodeOptions {
     /// The whole `ranch.toml`.
     pub config: Arc<Config>,
-    /// This node's entry in it.
+    /// This node's entry in the configuration.
     pub node: NodeConfig,
     /// Key for the admin API. The node adds it to the directory, unless it is revoked. The node
     /// that bootstraps the ranch needs one.

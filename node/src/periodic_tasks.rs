@@ -1,5 +1,5 @@
 //! The periodic tasks of a node: it sends heartbeats, flushes the state to disk, purges the logs up
-//! to there, controls garbage collection, writes call counts, and closes idle exports.
+//! to the flushed state, controls garbage collection, writes call counts, and closes idle exports.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -23,8 +23,8 @@ use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
 use crate::storage::disk::Level;
 
-/// Sends the heartbeats of all groups that this node leads at one moment, so that they share
-/// messages on the links.
+/// Sends the heartbeats of all groups that this node leads together, so that they share messages on
+/// the links.
 pub(crate) async fn send_heartbeats(replicas: Arc<Replicas>, interval: Duration) {
     let links = &replicas.context.links;
     let can_sleep = |node: &NodeId| {
@@ -52,7 +52,7 @@ pub(crate) async fn watch_damage(replicas: Arc<Replicas>, dir: PathBuf) {
         ticker.tick().await;
         if let Some(what) = replicas.context.damage.recorded() {
             let fault = NodeError::Damaged { dir, what: what.to_owned() };
-            // If the queue is full, the node ends for another fault.
+            // If the queue is full, another fault is already stopping the node.
             let _ = replicas.context.faults.try_send(fault);
             return std::future::pending().await;
         }
@@ -82,7 +82,7 @@ pub(crate) async fn close_idle_exports(handler: Arc<RequestHandler>) {
 pub(crate) struct FlushOptions {
     /// Maximum time between two flushes.
     pub(crate) interval: Duration,
-    /// Bytes written to the log that cause the next flush.
+    /// Number of bytes written to the log after which the state is flushed again.
     pub(crate) log_bytes: u64,
 }
 
@@ -136,9 +136,9 @@ pub(crate) async fn flush_if_possible(replicas: &Replicas) -> bool {
     false
 }
 
-/// Has writes rejected while the state database waits for disk space. After any other failure, a
-/// database must be reopened, so the node ends once the disk has free space. If files are damaged,
-/// that is recorded.
+/// Watches the databases for failures. While the state database waits for disk space, writes are
+/// rejected. After any other failure a database must be reopened, so the node stops once the disk
+/// has free space. Damaged files are recorded.
 pub(crate) async fn watch_databases(replicas: Arc<Replicas>) {
     const INTERVAL: Duration = Duration::from_millis(500);
     /// Time with free space after which a database that has not resumed counts as failed.
@@ -167,7 +167,7 @@ pub(crate) async fn watch_databases(replicas: Arc<Replicas>) {
         }
         let has_failed = status == DatabaseStatus::Failed || context.log.background_errors() > 0;
         if has_space && (has_failed || Instant::now() >= resume_by) {
-            // If the queue is full, the node ends for another fault.
+            // If the queue is full, another fault is already stopping the node.
             let _ = context.faults.try_send(NodeError::DatabaseStopped);
         }
     }
@@ -185,7 +185,7 @@ async fn publish_durable(replicas: &Replicas, published: &mut HashMap<GroupId, u
     }
 }
 
-/// How much of a group's log is kept although the state is on disk.
+/// How much of a group's log is kept after its entries are durable in the state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogKeepOptions {
     /// Entries kept for members that are disconnected.
@@ -200,14 +200,14 @@ impl LogKeepOptions {
     }
 }
 
-/// Purges log entries that are no longer needed. On a scarce disk, that includes everything that
+/// Purges log entries that are no longer needed. When disk space is scarce, purges every entry that
 /// all members have.
 pub(crate) async fn purge_logs(replicas: Arc<Replicas>, keep: LogKeepOptions) {
     const INTERVAL: Duration = Duration::from_millis(500);
     /// Ticks between two purges of a sleeping group.
     const ASLEEP_TICKS: u32 = 4;
-    /// On a scarce disk, entries kept of a log without writes since the start, for members that are
-    /// slightly behind.
+    /// Entries kept for members that are slightly behind, when disk space is scarce and the log has
+    /// had no writes since the node started.
     const SCARCE_KEEP_ENTRIES: u64 = 64;
 
     let mut ticker = ticker(INTERVAL);
@@ -249,7 +249,7 @@ fn held_bytes_max(free: u64, reserve: u64, groups: u64) -> u64 {
     free.saturating_sub(reserve) / 4 / groups.max(1)
 }
 
-/// Has the log converted to segment files as soon as the cluster version and the disk allow it.
+/// Converts the log to segment files as soon as the cluster version and the disk allow it.
 pub(crate) async fn convert_log(replicas: Arc<Replicas>) {
     let mut ticker = ticker(Duration::from_millis(100));
     let version = replicas.context.feed.version();
@@ -263,8 +263,9 @@ pub(crate) async fn convert_log(replicas: Arc<Replicas>) {
     std::future::pending::<()>().await;
 }
 
-/// Has log and state collect garbage while there is enough of it, and free the space of deleted
-/// rows on a scarce disk. Checks often, because values relocated beyond that are written in vain.
+/// Runs garbage collection in the log and the state while they have enough garbage, and frees the
+/// space of deleted rows when disk space is scarce. Checks often, because collecting for longer
+/// than necessary rewrites live values for nothing.
 pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) {
     const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -275,7 +276,8 @@ pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) {
         let disk = replicas.admission.disk().space();
         let collecting = tokio::task::spawn_blocking(move || {
             store.expire_search_indexes(disk.scarce);
-            // The log first: its space is free at once, and compactions of the state need some.
+            // The log comes first: its space is freed at once, and compactions of the state need
+            // free space.
             if let Err(error) = log.collect_garbage(disk) {
                 tracing::warn!("{error}");
             }

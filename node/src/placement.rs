@@ -1,8 +1,8 @@
-//! Brings groups into the shape that the meta group's records describe. Every node runs this loop
-//! and acts only on its own replicas and on groups that it leads.
+//! Changes groups until they match their records in the directory. Every node runs this loop and
+//! acts only on its own replicas and on groups that it leads.
 //!
-//! The loop keeps no state that matters: each turn compares the groups with their records and takes
-//! the next step. So whichever node leads after a failure continues an interrupted change.
+//! The loop keeps no essential state: each iteration compares the groups with their records and
+//! takes the next step. So whichever node leads after a failure continues an interrupted change.
 
 pub(crate) mod addresses;
 pub(crate) mod admin_key;
@@ -41,7 +41,7 @@ use crate::replicas::Replicas;
 use crate::replication::transfer_leadership::{Successors, transfer_all};
 use crate::server::request_handler::RequestHandler;
 
-/// Maximum time between two turns. A change of the directory starts one at once.
+/// Maximum time between two iterations. A change of the directory starts one at once.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// The placement loop of one node.
@@ -54,7 +54,7 @@ pub(crate) struct Placement {
     absences: Absences,
     version_raiser: VersionRaiser,
     limits: MoveLimits,
-    /// Since when this node knows that it was removed.
+    /// When this node learned that it was removed.
     removed_since: Option<Instant>,
 }
 
@@ -132,7 +132,7 @@ impl Placement {
         }
         let since = *self.removed_since.get_or_insert_with(Instant::now);
         if self.replicas().is_cleared() || since.elapsed() >= CLEARING_MAX {
-            // If the queue is full, the node ends for another fault.
+            // If the queue is full, another fault is already stopping the node.
             let _ = self.replicas().context.faults.try_send(NodeError::Removed { id });
         }
     }
@@ -195,7 +195,7 @@ impl Placement {
         }
     }
 
-    /// Proposes a command to the meta group. If that fails, the next turn tries again.
+    /// Proposes a command to the meta group. If that fails, the next iteration tries again.
     async fn propose(&self, action: Action) {
         if let Err(error) = self.replicas().propose_meta(action).await {
             tracing::debug!("the meta group did not accept a command: {error}");

@@ -55,7 +55,7 @@ pub(crate) struct NodeContext {
     pub(crate) scroll_max_bytes: u64,
     /// Where damage is recorded for the next start.
     pub(crate) damage: DamageMarker,
-    /// Faults that the node must not survive.
+    /// Fatal faults, which stop the node.
     pub(crate) faults: mpsc::Sender<NodeError>,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Replicas {
     /// The names and addresses that the other nodes use.
     pub(crate) claims: Claims,
     pub(crate) routers: Routers,
-    /// Until then the replicas vote for no other node.
+    /// The replicas do not vote for other nodes before this time.
     votes_from: OnceLock<Instant>,
     /// All replicas that had data at the start are running.
     running: AtomicBool,
@@ -118,8 +118,8 @@ impl Replicas {
         self.shards.read().values().cloned().collect()
     }
 
-    /// Whether this node has no replicas of shards, nor data of any. The open replicas do not show
-    /// this, because a replica is closed before it gets its tombstone.
+    /// Whether this node has neither replicas of shards nor their data. Checking the open replicas
+    /// is not enough, because a replica is closed before it gets its tombstone.
     pub(crate) fn is_cleared(&self) -> bool {
         self.context.manifest.is_empty()
     }
@@ -179,12 +179,12 @@ impl Replicas {
         self.running.store(true, Relaxed);
     }
 
-    /// Whether this node has just started and does not take full part yet.
+    /// Whether this node has just started and does not fully participate yet.
     pub(crate) fn is_starting(&self) -> bool {
         !self.running.load(Relaxed) || !self.may_vote()
     }
 
-    /// Has all links end, so that peers and routers turn to other nodes at once. Must precede
+    /// Closes all links, so that peers and routers turn to other nodes at once. Must precede
     /// [`Self::shutdown`]: on an open link, requests would wait for a stopped replica.
     pub(crate) fn close_links(&self) {
         self.closing.send_replace(true);
@@ -256,7 +256,7 @@ impl Replicas {
         Network::new(links, snapshots, Arc::clone(&self.admission), group, from)
     }
 
-    /// Follows a replica's leader, and ends the node when the replica stops by itself.
+    /// Tracks a replica's leader, and stops the node if the replica stops unexpectedly.
     fn supervise(&self, core: &GroupCore) {
         tokio::spawn(self.context.leaders.clone().follow(core.clone()));
         let (core, faults) = (core.clone(), self.context.faults.clone());

@@ -1,5 +1,4 @@
-//! How replicas of a group support each other beyond the Raft messages: failure detection,
-//! leadership transfers and snapshots.
+//! Replication beyond openraft's messages: failure detection, leadership transfers and snapshots.
 
 pub(crate) mod failure_detector;
 pub(crate) mod rate_limiter;

@@ -79,7 +79,7 @@ impl Verifier {
         }
     }
 
-    /// The result of the last comparison of a group that was led here.
+    /// The result of the last comparison of a group that this node has led.
     pub(crate) fn result(&self, group: GroupId) -> Option<VerifyResult> {
         self.results.lock().get(&group).cloned()
     }
@@ -98,7 +98,8 @@ impl Verifier {
         Ok(())
     }
 
-    /// Quarantines a replica here that differs from a majority, as the group's leader says.
+    /// Quarantines a local replica after the group's leader has reported that it differs from a
+    /// majority.
     pub(crate) fn quarantine(
         &self,
         group: GroupId,
@@ -121,8 +122,8 @@ impl Verifier {
         Ok(())
     }
 
-    /// Hashes the rows of a replica here as of an index. The reply may be that this takes longer,
-    /// and then the leader must ask again.
+    /// Hashes the rows of a local replica as of an index. If the hash is not ready in time, the
+    /// reply says so, and the leader must ask again.
     pub(crate) async fn hash_rows(
         &self,
         store: &Arc<StateStore>,
@@ -135,7 +136,7 @@ impl Verifier {
     }
 
     /// Waits for the result of a comparison that starts after the request. The reply is empty if
-    /// that takes longer, and then the client must ask again under the same id.
+    /// the result is not ready in time, and then the client must ask again under the same id.
     pub(crate) async fn wait_for_result(
         &self,
         group: GroupId,

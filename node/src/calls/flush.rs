@@ -1,4 +1,4 @@
-//! Writes the counted calls to the logs of their shards once a second, and warns of tenants that
+//! Writes the counted calls to the logs of their shards once a second, and warns about tenants that
 //! are close to their quota.
 
 use std::collections::BTreeMap;
@@ -17,11 +17,11 @@ use crate::replicas::Replicas;
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum tenants in one command, so that it fits into a log entry.
 const TENANTS_MAX: usize = 1_000;
-/// Maximum duration of a write. The calls of one that takes longer may be lost.
+/// Timeout for writing the counts. After a timeout, they may be lost.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Fraction of its quota at which a warning is logged for a tenant.
 const WARN_AT: f64 = 0.9;
-/// Fraction of its quota below which a tenant can be warned of again.
+/// Fraction of its quota below which a tenant must fall before it gets another warning.
 const REARM_AT: f64 = 0.85;
 
 /// Writes the calls on all shards.
@@ -30,13 +30,13 @@ pub(crate) async fn flush(replicas: &Replicas, counters: &CallCounters) {
     join_all(shards.iter().map(|(group, _)| flush_shard(replicas, *group, counters))).await;
 }
 
-/// Writes the calls on one shard, and passes on those of tenants that have left it.
+/// Writes the call counts of one shard, and forwards the counts of tenants that have moved away.
 pub(crate) async fn flush_shard(replicas: &Replicas, group: GroupId, all: &CallCounters) {
     let counters = &*all.shard(group);
     if !replicas.context.feed.version().allows(Feature::CallsInLog)
         || replicas.admission.admit(group, || false).is_err()
     {
-        // The calls wait until all nodes support the command and the disks have space.
+        // The counts stay in memory until all nodes support the command and the disks have space.
         return;
     }
     let flushing = counters.flushing.lock().await;
@@ -147,7 +147,7 @@ async fn send_to_leader(
     }
 }
 
-/// Corrects a tenant's count by its row, and checks its quota.
+/// Corrects a tenant's count from its row, and checks its quota.
 fn update_tenant(replicas: &Replicas, group: GroupId, counters: &ShardCounters, tenant: &str) {
     let Some(shard) = replicas.shard(group) else { return };
     let Ok(usage) = shard.reader().usage(tenant) else { return };

@@ -1,16 +1,16 @@
 //! Limits the rate of a tenant's calls with a sliding window.
 //!
-//! A token bucket that admits the calls of one second at once exceeds the rate by a fifth over five
-//! seconds. A sliding window allows the same burst and enforces the rate over every second. Calls
-//! are counted in slots, so the window is up to one slot too long, and a tenant gets at least 63/64
-//! of its rate.
+//! A token bucket that allows a burst of one second's calls would exceed the rate by a fifth over
+//! five seconds. A sliding window allows the same burst, but enforces the rate in every second.
+//! Calls are counted in slots, so the window is up to one slot too long, and a tenant gets at least
+//! 63/64 of its rate.
 
 // Rates and times after the epoch are never negative.
 #![allow(clippy::cast_sign_loss)]
 
 /// Number of slots in a window.
 const SLOTS: usize = 64;
-/// Length of a window with a whole number of calls per second, in milliseconds.
+/// Length of the window in milliseconds, if the rate is a whole number of calls per second.
 const SECOND_MS: f64 = 1_000.0;
 
 /// The latest calls of one tenant.

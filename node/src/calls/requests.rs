@@ -37,8 +37,8 @@ impl CallCounters {
         Ok(Some(RecordedCall { group, tenant: tenant.to_owned(), method }))
     }
 
-    /// Takes a call back if its request was not carried out here, since the node that carries it
-    /// out counts it, too.
+    /// Undoes the count of a call whose request was redirected. The node that executes the request
+    /// counts it again.
     pub(crate) fn undo_if_redirected<T>(
         &self,
         call: Option<RecordedCall>,

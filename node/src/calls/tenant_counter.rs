@@ -7,8 +7,7 @@ use ranch_proto::schema::{CallMethod, MethodCalls, Usage};
 use super::CallLimits;
 use super::rate_window::RateWindow;
 
-/// Time for which the counter of a tenant with limits is kept without a call: longer than any
-/// window.
+/// Time for which an idle counter of a tenant with limits is kept. Longer than any rate window.
 const KEEP_MS: u64 = 60_000;
 
 /// The calls of one tenant.
@@ -58,7 +57,7 @@ impl TenantCounter {
         let day = day_of(self.last_call_ms);
         let today = match self.today {
             Some(today) if today.day == day => today,
-            // A new day starts from 0, a new counter from the count in the log.
+            // A new day starts from 0. A new counter starts from the count in the log.
             Some(_) => Today { day, calls: 0 },
             None => Today { day, calls: written_today() + self.pending.iter().sum::<u64>() },
         };

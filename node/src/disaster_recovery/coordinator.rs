@@ -45,7 +45,7 @@ pub(crate) async fn recover(
     Ok(plan)
 }
 
-/// Fences the lost nodes if the plan is to be carried out. Fails with a sentence for the operator.
+/// Fences the lost nodes if the plan is to be carried out. Fails with a message for the operator.
 async fn survey_and_plan(
     replicas: &Replicas,
     request: &RecoveryRequest,
@@ -67,7 +67,7 @@ async fn survey_and_plan(
         return Ok((plan, surveys));
     }
     asked.fence = true;
-    // Read before the surveys, so that no replica has moved since.
+    // Read before the surveys, so that the epoch also reveals moves of replicas during the surveys.
     let epoch = directory.read().epoch;
     let surveys = survey::collect(replicas, &survivors, &asked).await?;
     let mut plan = plan::plan(&directory.read(), &asked.lost, &surveys);

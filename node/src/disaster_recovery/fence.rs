@@ -1,4 +1,4 @@
-//! The nodes that a recovery has given up. This node neither calls them nor accepts their calls.
+//! The nodes that a recovery has declared lost.
 //!
 //! The list is in a file, because it must be in force before the node has a current directory.
 
@@ -77,7 +77,8 @@ impl Fence {
         }
     }
 
-    /// Fences further nodes, durably. With `survivors`, the meta group must restart on one of them.
+    /// Adds nodes to the fence and stores it durably. If `survivors` is not empty, the meta group
+    /// must restart on one of these nodes.
     pub(crate) fn add(&self, lost: &[u32], survivors: &[u32]) -> Result<(), NodeError> {
         self.change(|state| {
             state.lost.extend(lost);

@@ -24,7 +24,8 @@ use crate::options::NodeOptions;
 use crate::storage::identity::file_error;
 use crate::storage::stopped::StoppedNode;
 
-/// The files and folders of a data directory that a recovery changes, or that must match these.
+/// The files and folders of a data directory that a recovery changes, or that must stay consistent
+/// with the changed ones.
 const KEPT: [&str; 5] = ["log", "state", "identity.toml", "replicas.toml", "recovery.toml"];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -44,11 +45,11 @@ pub enum RecoveryError {
     HasMajority { nodes: String },
 }
 
-/// A planned recovery. The node cannot start while this exists.
+/// A planned recovery. The node cannot start while this value exists.
 pub struct OfflineRecovery {
     node: StoppedNode,
     fence: Fence,
-    /// The directory with everything in the node's log.
+    /// The directory after applying all entries in the node's log.
     pub directory: Directory,
     pub plan: RecoveryPlan,
     /// The survivors that do not run. The plan does not know how advanced their replicas are.
@@ -108,15 +109,16 @@ impl OfflineRecovery {
         Ok(Self { node, fence, directory, plan, stopped_survivors })
     }
 
-    /// Makes the node recover when it starts. Returns the folder with a copy of its data as it is
-    /// now; `None` if an earlier command has made that, or if there is nothing to do.
+    /// Prepares the node to recover at its next start. Returns the folder with a copy of its
+    /// current data; `None` if an earlier command has made the copy, or if there is nothing to do.
     pub fn carry_out(&self) -> Result<Option<PathBuf>, RecoveryError> {
         let Some(recover) = &self.plan.recover else { return Ok(None) };
         let is_repeated = !self.fence.state().survivors.is_empty();
         let copy = if is_repeated { None } else { Some(keep_copy(&self.node.dir)?) };
         let nodes: Vec<u32> = self.directory.nodes.keys().map(|id| id.0).collect();
         self.fence.add(&recover.lost, &nodes)?;
-        // Root may have a umask that hides the file from the node. Other users cannot give it away.
+        // Root's umask may make the file unreadable for the node, so change its owner. Only root
+        // can do that.
         if let Ok(dir) = fs::metadata(&self.node.dir) {
             let _ = chown(self.node.dir.join(fence::FILE), Some(dir.uid()), Some(dir.gid()));
         }
@@ -131,7 +133,8 @@ fn find(directory: &Directory, name: &str) -> Result<u32, RecoveryError> {
     })
 }
 
-/// The other nodes that run with data of this ranch. Fails if they continue without this node.
+/// The other nodes that are running with data of this ranch. Fails if the ranch continues without
+/// this node.
 async fn running_nodes(
     links: &Links,
     directory: &Directory,

@@ -32,10 +32,12 @@ pub(super) fn plan(directory: &Directory, lost: &[u32], surveys: &[Survey]) -> R
     }
     place_empty_shards(directory, surveys, &mut shards);
 
-    // A fenced node cannot return, so it must leave the directory even if no group needs that.
+    // A fenced node cannot return, so it must leave the directory even if every group still has a
+    // majority.
     let is_begun = surveys.iter().flat_map(|survey| &survey.fenced).any(|node| lost.contains(node));
     if is_begun || plan.meta.is_some() || shards.iter().any(|shard| shard.restarts) {
-        // A shard without any replica had an unknown term, but no later era than all other groups.
+        // The term of a shard without any replica is unknown, but its era cannot be later than the
+        // latest era of the other groups.
         let highest_term = groups.values().flatten().map(|log| log.term).max().unwrap_or(0);
         let term = GroupCore::next_era(highest_term);
         plan.recover = Some(Recover { epoch: directory.epoch, term, lost: lost.to_vec(), shards });
@@ -107,13 +109,13 @@ fn place_empty_shards(directory: &Directory, surveys: &[Survey], shards: &mut [G
     }
 }
 
-/// Orders logs as elections do.
+/// The sort key by which Raft elections compare logs.
 fn position(log: &ReplicaLog) -> Option<(u64, u64, u64)> {
     log.last.map(|last| (last.term, last.leader, last.index))
 }
 
-/// The replica with the latest entry. Among equals, the author of that entry is preferred: its
-/// followers may be catching up, and all nodes must choose the same replica at any time.
+/// The replica with the latest entry. In a tie, the leader that wrote the entry wins: its followers
+/// may still be catching up, and all nodes must choose the same replica whenever they ask.
 fn most_advanced<'a>(logs: &[&'a ReplicaLog]) -> Option<&'a ReplicaLog> {
     logs.iter().copied().max_by_key(|log| {
         let is_author = log.last.is_some_and(|last| last.leader == log.replica);

@@ -69,7 +69,8 @@ async fn next_step(replicas: &Replicas, pending: FenceState) -> Result<(), Strin
     Ok(())
 }
 
-/// Restarts a shard if its record asks this node's replica to. Returns whether that is done.
+/// Restarts a shard if its record names this node's replica for that. Returns whether the restart
+/// is complete.
 pub(crate) async fn restart_shard(replicas: &Replicas, group: GroupId) -> bool {
     let Some(shard) = replicas.shard(group) else { return false };
     let requested = {
@@ -139,7 +140,7 @@ fn generations(
     Ok(tenants)
 }
 
-/// The entries that make tenants skip the revisions of lost entries.
+/// Builds the log entries that advance the tenants' revisions past those of the lost entries.
 fn entries(tenants: BTreeMap<String, u64>) -> Vec<Bytes> {
     let command = |(tenant, number)| Command {
         tenant,

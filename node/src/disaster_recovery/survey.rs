@@ -73,7 +73,8 @@ fn replica_log(replicas: &Replicas, group: GroupId, replica: ReplicaId) -> Repli
     log
 }
 
-/// The time of the meta group's last command. Unlike a shard, it has that only in its log.
+/// The time of the meta group's last command. Unlike a shard, the meta group stores this time only
+/// in its log.
 async fn last_meta_stamp_ms(log: &LogStore) -> Option<u64> {
     let first = log.last_log_id(GroupId::META)?.index.saturating_sub(STAMPED_ENTRIES);
     let mut meta = log.group(GroupId::META).ok()?;
@@ -82,7 +83,7 @@ async fn last_meta_stamp_ms(log: &LogStore) -> Option<u64> {
     entries.iter().map(|entry| stamp_ms(&entry_to_store(entry).payload)).max()
 }
 
-/// Those of the nodes that run with data of this ranch.
+/// Returns those of `nodes` that are running with data of this ranch.
 async fn answering(links: &Links, nodes: &[u32]) -> Vec<u32> {
     let ours = &links.options().cluster_id.read().clone();
     let probes = nodes.iter().map(|&node| async move {
@@ -92,7 +93,7 @@ async fn answering(links: &Links, nodes: &[u32]) -> Vec<u32> {
     join_all(probes).await.into_iter().flatten().collect()
 }
 
-/// Surveys all survivors, which include this node. Fails with a sentence for the operator.
+/// Surveys all survivors, which include this node. Fails with a message for the operator.
 pub(super) async fn collect(
     replicas: &Replicas,
     survivors: &[u32],
@@ -135,7 +136,7 @@ pub(super) fn failure(directory: &Directory, node: u32, error: &ShardError) -> S
     }
 }
 
-/// The refusal for nodes that are said to be lost, but answer.
+/// The error message for nodes that the operator has declared lost, but that respond.
 pub(super) fn not_lost(directory: &Directory, nodes: &[u32]) -> String {
     let names = names(directory, nodes);
     format!("not lost, because it answers: {names}; stop it for good, or omit it from --lost")

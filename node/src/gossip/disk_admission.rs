@@ -1,8 +1,9 @@
 //! Decides whether a write is admitted, depending on which disks are full. Nodes tell each other
-//! whether theirs are (`exchange.rs`). A leader immediately rejects writes that a majority cannot
-//! store, and a leader whose own disk is full transfers its leadership (`shortages.rs`).
+//! whether their disks are full (`exchange.rs`). A leader immediately rejects writes that a
+//! majority cannot store, and a leader whose own disk is full transfers its leadership
+//! (`shortages.rs`).
 //!
-//! While no disk is full, admission costs one relaxed load.
+//! While no disk is full, admission costs one relaxed atomic load.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::storage::disk::{Disk, Level};
 /// Time for which a leader with a full disk redirects writes to the node that is taking over,
 /// before it rejects them.
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_millis(700);
-/// Bytes of the log's own space that deletions leave for votes and for entries in progress.
+/// Bytes of the log's preallocated space that deletions must leave free for votes and for entries
+/// in progress.
 const LOG_SPACE_KEPT: u64 = 2 << 20;
 
 /// The disks of all nodes, as far as this node knows.
@@ -33,11 +35,11 @@ pub(crate) struct DiskAdmission {
     /// Whether any disk is full, this node's or another's.
     any_full: AtomicBool,
     full: RwLock<BTreeSet<NodeId>>,
-    /// Groups led here that cannot write as usual.
+    /// The groups that this node leads and whose writes are affected by a full disk.
     shortages: RwLock<HashMap<GroupId, Shortage>>,
 }
 
-/// Why a group cannot write as usual.
+/// How full disks affect the writes of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Shortage {
     /// A node whose disk is full.
@@ -63,8 +65,8 @@ impl DiskAdmission {
         &self.disk
     }
 
-    /// Checks that a group led here may accept a write. Writes that free space may use the
-    /// reserve.
+    /// Checks that a group that this node leads may accept a write. Writes that free space may use
+    /// the reserve.
     pub(crate) fn admit(
         &self,
         group: GroupId,
@@ -83,8 +85,8 @@ impl DiskAdmission {
         Err(ShardError::DiskFull { node: shortage.node })
     }
 
-    /// Checks that this node's disk has space for entries from a leader, which says whether they
-    /// may use the reserve.
+    /// Checks that this node's disk has space for a leader's entries. The leader decides whether
+    /// they may use the disk reserve.
     pub(crate) fn admit_entries(&self, use_disk_reserve: bool) -> Result<(), ShardError> {
         if !self.disk.is_full() || (use_disk_reserve && self.has_reserve()) {
             return Ok(());
@@ -92,8 +94,8 @@ impl DiskAdmission {
         Err(ShardError::DiskFull { node: self.node })
     }
 
-    /// Whether this node can store a write that frees space. Without any free byte, it can while
-    /// the entry fits into the log's files, and its rows into memory.
+    /// Whether this node can store a write that frees space. Even with no free space, that works
+    /// while the entry fits into the log's preallocated files and its rows fit into memory.
     fn has_reserve(&self) -> bool {
         self.disk.level() != Level::Exhausted
             || (!self.disk.has_stopped_database()
@@ -106,7 +108,7 @@ impl DiskAdmission {
         self.any_full.load(Relaxed) && frees_space(command)
     }
 
-    /// Whether a group led here has no majority without replicas whose disks are full.
+    /// Whether a group that this node leads needs replicas with full disks to reach a majority.
     pub(crate) fn needs_full_replicas(&self, group: GroupId) -> bool {
         self.any_full.load(Relaxed)
             && self.shortages.read().get(&group).is_some_and(|shortage| shortage.lacks_majority)
@@ -142,8 +144,8 @@ impl DiskAdmission {
         self.any_full.store(!full.is_empty(), Relaxed);
     }
 
-    /// Determines which of the groups led here cannot write as usual. `led_groups` returns them
-    /// with the nodes of their voters.
+    /// Determines which of the groups that this node leads are affected by full disks. `led_groups`
+    /// returns these groups with the nodes of their voters.
     pub(crate) fn update_shortages(
         &self,
         led_groups: impl FnOnce() -> Vec<(GroupId, Vec<NodeId>)>,
@@ -165,7 +167,7 @@ impl DiskAdmission {
         *shortages = found;
     }
 
-    /// The groups led here that another node could lead without a shortage.
+    /// The groups that this node leads and that would have no shortage with another leader.
     pub(crate) fn groups_to_transfer(&self) -> Vec<GroupId> {
         let shortages = self.shortages.read();
         let movable = shortages.iter().filter(|(_, shortage)| !shortage.lacks_majority);
@@ -182,8 +184,8 @@ impl DiskAdmission {
     }
 }
 
-/// The node whose full disk prevents a group from writing as usual, if any, and whether the group
-/// has no majority without full disks.
+/// Returns a node whose full disk affects the writes of a group, if there is one, and whether the
+/// voters with free space lack a majority.
 fn shortage(
     voters: &[NodeId],
     leader: NodeId,

@@ -1,5 +1,5 @@
-//! Gossip between nodes, several times a second: whether disks are full, how far logs are on disk,
-//! which groups each node leads, and what the clock of its machine shows.
+//! Gossip between nodes, several times a second: whether disks are full, how much of each log is
+//! durable, which groups each node leads, and what the clock of its machine shows.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,7 +48,7 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
     }
 }
 
-/// Returns how far the log of the sender reached before, as far as this node knows.
+/// Returns the highest log position that the sender had reported before.
 fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
     if replicas.admission.merge(received) {
         shortages::update(replicas);
@@ -92,8 +92,8 @@ async fn run_round(replicas: &Replicas) -> Round {
     }
 }
 
-/// Asks the peers whether this node has lost a part of its log, before its replicas run. Returns
-/// when all have answered, or after [`START_MAX`].
+/// Asks the peers whether this node has lost a part of its log, before this node starts its
+/// replicas. Returns when all have answered, or after [`START_MAX`].
 pub(crate) async fn check_for_rollback(replicas: &Replicas) -> Result<(), NodeError> {
     let until = tokio::time::Instant::now() + START_MAX;
     loop {

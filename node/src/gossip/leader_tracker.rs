@@ -18,7 +18,7 @@ use tokio::sync::watch;
 pub(crate) struct LeaderTracker {
     table: Arc<LeaderTable>,
     changes: watch::Sender<u64>,
-    /// As the replicas here see it, and since when.
+    /// The leaders that the local replicas observe, each with the time of its last change.
     observed: Arc<Mutex<BTreeMap<GroupId, (GroupLeader, Instant)>>>,
     /// Leaderships that other nodes report by gossip.
     reported: Arc<Mutex<BTreeMap<GroupId, GroupLeader>>>,
@@ -55,7 +55,7 @@ impl LeaderTracker {
         observed.values().map(|(leader, _)| *leader).chain(elsewhere).collect()
     }
 
-    /// The groups that a node leads, as far as the replicas here see it.
+    /// The groups that a node leads, according to the local replicas.
     pub(crate) fn led_by(&self, node: NodeId) -> Vec<GroupLeader> {
         let observed = self.observed.lock();
         let leaders = observed.values().map(|(leader, _)| *leader);
@@ -99,7 +99,7 @@ impl LeaderTracker {
         self.observed.lock().get(&group).map(|(_, since)| *since)
     }
 
-    /// Number of elections of `group` that a replica here has seen won.
+    /// Number of successful elections in `group` that the local replica has observed.
     pub(crate) fn elections(&self, group: GroupId) -> u64 {
         self.elections.lock().get(&group).copied().unwrap_or(0)
     }

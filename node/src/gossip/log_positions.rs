@@ -3,8 +3,8 @@
 //! votes and entries that it acknowledged, and must not take part under its old incarnation. Only
 //! the other nodes can know that.
 //!
-//! The file is not synced: a crash of the machine loses the last seconds at most, and a backup is
-//! older than that.
+//! The file is not synced: a crash of the machine loses the last seconds at most, and a restored
+//! backup would be older than that.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -20,7 +20,8 @@ use ranch_proto::{NodeId, hex};
 const FILE: &str = "peers.txt";
 const HEADER: &str = "ranch-peers 1";
 
-/// By node: its incarnation, and the furthest end of its log in that incarnation.
+/// For each node: its incarnation, and the highest log position that it has reported in that
+/// incarnation.
 type LogEnds = BTreeMap<NodeId, (u32, u64)>;
 
 /// The log positions of the other nodes, and the file that stores them.

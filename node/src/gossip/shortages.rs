@@ -1,5 +1,5 @@
-//! Reacts to full disks: determines which groups led here cannot write as usual, and transfers
-//! their leaderships to nodes with free space while this node's own disk is full.
+//! Reacts to full disks: determines which of the groups that this node leads are affected, and
+//! transfers their leaderships to nodes with free space while this node's own disk is full.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
     }
 }
 
-/// Determines which groups led here lack disk space now.
+/// Determines which of the groups that this node leads lack disk space now.
 pub(crate) fn update(replicas: &Replicas) {
     let led_groups = || {
         let led = replicas.cores().into_iter().filter(GroupCore::is_leader);

@@ -1,9 +1,10 @@
 //! Updates this node's record in the directory when its address, name, zone or binary has changed
 //! since it last ran.
 //!
-//! Nodes may exchange names and addresses. The directory gives each to one node only. So a node
-//! whose new name or address belongs to another node waits until that node has announced a new one,
-//! and serves meanwhile. Its peers reach it nevertheless: gossip tells them its address.
+//! Nodes may swap their names or addresses, but the directory assigns each name and address to only
+//! one node. So a node whose new name or address belongs to another node waits until that node has
+//! announced a new one, and serves meanwhile. Its peers reach it nevertheless: gossip tells them
+//! its address.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,9 +22,11 @@ use crate::replicas::Replicas;
 
 /// Time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Time after the start within which the other nodes should connect and make their claims.
+/// Time after the start within which the other nodes should connect and report their names and
+/// addresses.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A refusal is final if it lasts this long and the directory shows no reason for it.
+/// The node gives up if its record is refused for this long and the directory shows no conflict
+/// that explains it.
 const REFUSED_MAX: Duration = Duration::from_secs(5);
 
 /// The record of a node, as it describes itself.
@@ -48,7 +51,7 @@ pub(crate) fn node_record(
     }
 }
 
-/// The name and address that another node uses, as far as this node knows.
+/// What this node knows about the name and address that another node claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ClaimStatus {
     /// The node is not connected.
@@ -58,8 +61,8 @@ enum ClaimStatus {
     Claimed(Claim),
 }
 
-/// Keeps this node's record in the directory up to date. Returns only when the ranch refuses it for
-/// good.
+/// Keeps this node's record in the directory up to date. Returns only when the ranch refuses the
+/// record permanently.
 pub(crate) async fn announce(replicas: Arc<Replicas>, record: NodeRecord) -> NodeError {
     let mut epochs = replicas.context.feed.epochs();
     let (started, mut refused_since) = (Instant::now(), None);
@@ -113,14 +116,14 @@ fn claim_status(replicas: &Replicas, node: NodeId, started: Instant) -> ClaimSta
 /// The next step towards a directory that describes this node correctly.
 #[derive(Debug, Default, PartialEq)]
 struct Update {
-    /// The record to propose. `None` if the directory has everything that it can have now.
+    /// The record to propose. `None` if no further field can be updated now.
     record: Option<NodeRecord>,
-    /// The node that must wait, and why.
+    /// The conflicts that this node waits for, as messages for the operator.
     waiting_for: Vec<String>,
 }
 
-/// Compares the directory with what this node says about itself. A name or address that another
-/// node still uses stays as it was, so that the rest can be updated.
+/// Compares the directory with what this node says about itself. If another node still uses the new
+/// name or address, the record keeps the old one, so that its other fields can be updated.
 fn next_update(
     directory: &Directory,
     wanted: &NodeRecord,

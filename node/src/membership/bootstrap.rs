@@ -1,5 +1,5 @@
 //! How a node becomes a member of a ranch: it bootstraps one together with the other nodes of
-//! `ranch.toml`, joins the one they have, or continues as the member it already is.
+//! `ranch.toml`, joins their existing ranch, or continues as the member it already is.
 //!
 //! Invariant: a ranch is bootstrapped once. The node with the lowest id does so, and only after
 //! every other node has said that it holds no data. If that node loses its disk later, it finds the
@@ -33,7 +33,8 @@ use crate::storage::identity::Identity;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum time between two log lines about waiting.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// `ranch.toml` has wrong addresses if a new node meets only unexpected peers for this long.
+/// A new node that meets only unexpected peers for this long concludes that the addresses in
+/// `ranch.toml` are wrong.
 const MISCONFIGURED_AFTER: Duration = Duration::from_secs(3);
 /// Maximum wait for the answer to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
@@ -46,7 +47,7 @@ pub(crate) struct Bootstrapper<'a> {
     pub(crate) node: &'a NodeConfig,
     pub(crate) version: &'a str,
     pub(crate) links: &'a Arc<Links>,
-    /// Why the node lost the data that it had before, as "its log was …".
+    /// Why the node lost its previous data, in the form "its log was …".
     pub(crate) data_loss: String,
 }
 
@@ -57,9 +58,9 @@ struct Probes {
     unexpected: Vec<UnexpectedPeer>,
 }
 
-/// A machine that is not the node whose address it has in `ranch.toml`.
+/// A machine that responds at a node's address in `ranch.toml`, but is not that node.
 struct UnexpectedPeer {
-    /// Says so in a sentence, with the remedy.
+    /// Error message for the operator.
     message: String,
     has_data: bool,
 }
@@ -67,16 +68,17 @@ struct UnexpectedPeer {
 /// What a node does once it has an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartMode {
-    /// It bootstraps the ranch, or continues to.
+    /// The node bootstraps the ranch, or resumes an interrupted bootstrap.
     Bootstrap,
     /// It is a member of an existing ranch.
     Member,
 }
 
 impl Bootstrapper<'_> {
-    /// Gets an incarnation for a node that has none, and says what to do next. The identity is
-    /// changed but not saved. The identity of a node that is refused is deleted, unless an earlier
-    /// request to join was not answered: the node may be a member then.
+    /// Obtains an incarnation for a node that has none, and returns how the node must start.
+    /// Changes `identity` without saving it. If the node is refused, its identity is deleted,
+    /// unless an earlier join request got no response: that request may have made the node a
+    /// member.
     pub(crate) async fn join_or_bootstrap(
         &self,
         identity: &mut Identity,
@@ -135,7 +137,8 @@ impl Bootstrapper<'_> {
                 identity.incarnation = 1;
                 return Ok(StartMode::Bootstrap);
             }
-            // One address may belong to another machine by now. If all do, ranch.toml is wrong.
+            // A single address may have been reassigned to another machine. If all have,
+            // `ranch.toml` is wrong.
             let peer = unexpected.iter().find(|peer| peer.has_data);
             if let Some(peer) = peer.filter(|_| met_ranch.elapsed() > MISCONFIGURED_AFTER) {
                 return Err(NodeError::Refused { reason: peer.message.clone() });
@@ -186,7 +189,7 @@ impl Bootstrapper<'_> {
         probes
     }
 
-    /// The record with which this node announces changes once it is a member.
+    /// The record by which this node announces its changes once it is a member.
     pub(crate) fn announcement(&self, identity: &Identity) -> NodeRecord {
         node_record(self.node, identity.incarnation, identity.boot_nonce.clone(), self.version)
     }
@@ -268,8 +271,8 @@ impl Bootstrapper<'_> {
             let Some(probe) = probes.get(&node.id) else {
                 return node_record(node, 1, identity.boot_nonce.clone(), self.version);
             };
-            // The other node announces its version itself. Its formats must be known from the
-            // beginning.
+            // The other node announces the version of its binary later, but the formats that it
+            // supports must be recorded from the beginning.
             let formats = SupportedVersions::from_wire(probe.versions.as_ref()).formats;
             NodeRecord {
                 format_min: formats.min,
@@ -306,7 +309,7 @@ fn newest_common_format(probes: &BTreeMap<u32, ProbeReply>) -> u32 {
     others.fold(SupportedVersions::ours().formats.max, u32::min)
 }
 
-/// Refuses to start beside nodes with which this binary shares no protocol version.
+/// Refuses to start if there are nodes with which this binary shares no protocol version.
 fn check_protocols(probes: &BTreeMap<u32, ProbeReply>) -> Result<(), NodeError> {
     for (node, probe) in probes {
         let theirs = SupportedVersions::from_wire(probe.versions.as_ref());
@@ -336,8 +339,8 @@ fn check_peer(ranch: &str, node: &NodeConfig, reply: &ProbeReply) -> Result<(), 
     Ok(())
 }
 
-/// Refuses nodes that belong to different ranches of one name, rather than join one of them by
-/// chance.
+/// Fails if the probed nodes belong to different ranches with the same name. Otherwise this node
+/// would join one of them at random.
 fn check_one_ranch(probes: &BTreeMap<u32, ProbeReply>) -> Result<(), NodeError> {
     let mut members = probes.iter().filter(|(_, probe)| !probe.cluster_id.is_empty());
     let Some((first, first_probe)) = members.next() else { return Ok(()) };

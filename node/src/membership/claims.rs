@@ -13,7 +13,7 @@ pub(crate) struct Claim {
     pub(crate) addr: String,
 }
 
-/// The claims of the other nodes, and what this node waits for because of them.
+/// The claims of the other nodes, and the conflicts with them that this node waits for.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     others: Mutex<BTreeMap<NodeId, Claim>>,
@@ -35,12 +35,12 @@ impl Claims {
         self.others.lock().get(&node).cloned()
     }
 
-    /// What this node waits for, as sentences.
+    /// The conflicts that this node waits for, as messages for the operator.
     pub(crate) fn waiting_for(&self) -> Vec<String> {
         self.waiting_for.lock().clone()
     }
 
-    /// Replaces what this node waits for, and logs changes.
+    /// Replaces the list of conflicts, and logs changes.
     pub(crate) fn set_waiting_for(&self, reasons: Vec<String>) {
         let mut known = self.waiting_for.lock();
         if *known == reasons {

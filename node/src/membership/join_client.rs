@@ -21,7 +21,7 @@ use crate::membership::announce::node_record;
 use crate::membership::joined_config::{JOINED_FILE, JoinedConfig};
 use crate::storage::identity::{Identity, replace_file};
 
-/// Maximum time for which a ranch without a leader is asked again.
+/// Maximum time for retries while the ranch has no leader.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum wait for one answer.
@@ -61,8 +61,8 @@ pub async fn join(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
     let reply = match ask(joiner, record).await {
         Ok(reply) => reply,
         Err(error) => {
-            // A machine that was refused leaves nothing behind. One that got no answer may have
-            // been admitted.
+            // A machine that was refused deletes its new identity. Without a response it keeps the
+            // identity, because it may have been admitted.
             if is_new && matches!(error, NodeError::Refused { .. }) {
                 identity.delete();
             }
@@ -113,7 +113,7 @@ async fn ask(joiner: &Joiner, node: NodeRecord) -> Result<JoinReply, NodeError> 
     }
 }
 
-/// Only one side uses TLS.
+/// The error for the case that only one side uses TLS.
 fn tls_mismatch(joiner: &Joiner) -> NodeError {
     let (at, name) = (&joiner.at, &joiner.node.name);
     let reason = match joiner.security {

@@ -1,5 +1,5 @@
-//! Admits a machine that no `ranch.toml` lists and that presents a join token, at whichever node it
-//! asks. With TLS the machine also presents a certificate, which determines its id.
+//! Admits a machine that presents a join token and is not listed in any `ranch.toml`. Any node can
+//! do this. With TLS, the machine also presents a certificate, which determines its id.
 
 use ranch_proto::ShardError;
 use ranch_proto::config::Config;
@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::replicas::Replicas;
 use crate::server::caller_role::CallerRole;
 
-/// The settings that a machine that joins must share with all nodes.
+/// The settings that a joining machine must share with all nodes.
 pub(crate) fn settings_of(config: &Config) -> RanchSettings {
     let cluster = &config.cluster;
     RanchSettings {
@@ -29,7 +29,7 @@ pub(crate) fn settings_of(config: &Config) -> RanchSettings {
     }
 }
 
-/// Admits a machine, or says why not. After an error it may ask again.
+/// Admits a machine, or returns the reason for its refusal. After an `Err`, the machine may retry.
 pub(crate) async fn admit(
     replicas: &Replicas,
     settings: &RanchSettings,
@@ -85,7 +85,7 @@ fn join_command(
     let cluster_id = cluster.cluster_id.clone();
     join_token::check(&request.token, &cluster_id).map_err(|error| error.to_string())?;
     let token = hash.0.to_vec().into();
-    // Without a certificate the ranch gives the id. The incarnation is new in any case.
+    // Without a certificate the ranch assigns the id. The incarnation is new in any case.
     let id = match caller {
         CallerRole::Unknown => 0,
         CallerRole::Router => {

@@ -2,7 +2,7 @@
 //! again. It has the format of `ranch.toml`, and users may edit it.
 //!
 //! The node keeps the addresses of the other nodes in it up to date, so that it still finds the
-//! ranch when all nodes that it once joined have been replaced.
+//! ranch after all the original nodes have been replaced.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

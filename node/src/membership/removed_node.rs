@@ -1,9 +1,10 @@
 //! Finds out that the ranch continues without this node: it was removed while it was away, or the
 //! machines at the addresses it knows belong to another ranch.
 //!
-//! Nobody connects to a node that is not a member, and it may keep believing in its last leader. So
-//! the node probes the others in turn, and all of them while it knows no leader. It always probes
-//! those without a connection, because the survivors of a recovery refuse its links.
+//! No peer connects to a node that is not a member, so the node may keep believing in its last
+//! leader. So the node probes the others in turn, and all of them while it knows no leader. It
+//! always probes peers to which it has no link, because the survivors of a recovery refuse its
+//! links.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,11 +30,11 @@ const CLEARING_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum wait for the answer to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// Marks the data of a node that a recovery has given up. The node then does not start, even if it
-/// cannot reach any survivor.
+/// Marks the data of a node that a recovery has declared lost. The node then does not start, even
+/// if it cannot reach any survivor.
 const LOST_MARKER: &str = "lost.txt";
 
-/// Fails if the node with this data directory has learned that a recovery gave it up.
+/// Fails if the node with this data directory has learned that a recovery declared it lost.
 pub(crate) fn check_marker(node: NodeId, dir: &Path) -> Result<(), NodeError> {
     if dir.join(LOST_MARKER).exists() { Err(lost_error(node, dir)) } else { Ok(()) }
 }
@@ -42,8 +43,8 @@ pub(crate) fn lost_error(id: NodeId, dir: &Path) -> NodeError {
     NodeError::Lost { id, dir: dir.to_owned() }
 }
 
-/// Asks all peers whether a recovery has given this node up. Call this before replicas run: with
-/// other lost nodes, they could form a majority and serve old data.
+/// Asks all peers whether a recovery has declared this node lost. Call this before the replicas
+/// start: together with other lost nodes, they could form a majority and serve old data.
 pub(crate) async fn check_not_lost(replicas: &Replicas) -> Result<(), NodeError> {
     let links = &replicas.context.links;
     let probes = links.peers().into_iter().map(|(node, _)| probe(links, node, PROBE_TIMEOUT));
@@ -71,7 +72,7 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
         tokio::time::sleep(INTERVAL).await;
         let Some(meta) = replicas.meta() else { continue };
         let mut peers = replicas.context.links.peers();
-        // Without a connection this node only remembers a leader.
+        // Without a connection to any peer, the known leader may be outdated.
         let is_connected = peers.iter().any(|(node, _)| replicas.is_connected(*node));
         let has_leader = is_connected && meta.core().leader().1.is_some();
         if has_leader && !peers.is_empty() {
@@ -141,8 +142,8 @@ fn reason_to_stop(
     })
 }
 
-/// Why this node shares no protocol version with any machine that answers. `None` if it shares one
-/// with some.
+/// Why this node shares no protocol version with any machine that answers. `None` if it shares a
+/// version with at least one.
 fn no_common_protocol(replies: &[(String, ProbeReply)]) -> Option<String> {
     let errors = replies.iter().map(|(addr, reply)| {
         let theirs = SupportedVersions::from_wire(reply.versions.as_ref());

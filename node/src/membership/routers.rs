@@ -14,14 +14,14 @@ type Followers = Arc<Mutex<BTreeMap<u64, RouterStatus>>>;
 
 #[derive(Default)]
 pub(crate) struct Routers {
-    /// The routers that follow this node.
+    /// The routers that follow this node's directory.
     followers: Followers,
     next_number: AtomicU64,
     /// The oldest router of each other node.
     reported: Mutex<BTreeMap<NodeId, Option<RouterStatus>>>,
 }
 
-/// Lists a router until it is dropped.
+/// Keeps a router in the list until this guard is dropped.
 pub(crate) struct Registration {
     followers: Followers,
     number: u64,
@@ -44,7 +44,8 @@ impl Routers {
         self.followers.lock().values().cloned().collect()
     }
 
-    /// The follower with the oldest formats, if they are older than those of this node.
+    /// Of the routers that follow this node, the one that supports the oldest formats, if these are
+    /// older than this node's.
     pub(crate) fn oldest_follower(&self) -> Option<RouterStatus> {
         let followers = self.followers.lock();
         let oldest = followers.values().min_by_key(|router| format_max(router))?;
@@ -64,7 +65,7 @@ impl Routers {
     }
 }
 
-/// 0 for routers that do not describe themselves.
+/// 0 for routers that do not report their formats.
 fn format_max(router: &RouterStatus) -> u32 {
     router.process.as_ref().map_or(0, |process| process.format_max)
 }

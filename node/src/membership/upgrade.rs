@@ -1,5 +1,6 @@
-//! Which cluster versions all nodes can write: by their records, and by what the running processes
-//! say. The two differ while a node is being upgraded. Stand-alone routers must support them, too.
+//! Determines which cluster versions all nodes can write, both from their records in the directory
+//! and from what their running processes report. The two differ while a node is being upgraded.
+//! Stand-alone routers must support a version, too.
 
 use ranch_net::link::{Lane, PeerInfo};
 use ranch_proto::schema::{MetaResult, MetaStatus, NodeRecord, RaiseVersion};
@@ -15,7 +16,7 @@ pub(crate) fn newest_recorded(replicas: &Replicas) -> u32 {
     recorded.min().unwrap_or(1).min(SupportedVersions::ours().formats.max)
 }
 
-/// Why the ranch cannot change to a cluster version now, as a sentence.
+/// Why the ranch cannot change to a cluster version now, as a message for the operator.
 pub(crate) fn blocking_reason(replicas: &Replicas, version: u32) -> Option<String> {
     let nodes: Vec<NodeRecord> =
         replicas.context.feed.directory().read().nodes.values().cloned().collect();
@@ -85,7 +86,7 @@ pub(crate) fn check_raise(
     raise: RaiseVersion,
 ) -> Result<Option<MetaResult>, ShardError> {
     let meta = replicas.meta().ok_or(ShardError::NoReplica)?;
-    // A node that does not lead refuses the proposal for that reason.
+    // Only the leader checks this. Any other node refuses the proposal because it does not lead.
     let reason = blocking_reason(replicas, raise.to).filter(|_| meta.core().is_leader());
     Ok(reason.map(|reason| {
         let status = MetaStatus::MetaExists.into();

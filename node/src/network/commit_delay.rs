@@ -1,9 +1,9 @@
 //! Tells followers about commits less often than openraft would.
 //!
 //! openraft sends an append without entries whenever the commit index advances, which doubles the
-//! number of messages, and has followers apply each entry by itself. Only stale reads depend on how
-//! soon a follower applies. openraft matches responses by log id, so it misses none for an append
-//! that was dropped.
+//! number of messages and makes followers apply entries one at a time. Only stale reads depend on
+//! how soon a follower applies. openraft matches responses by log id, so a dropped append does not
+//! leave it waiting for a response.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// Maximum delay of an append without entries.
 const DELAY_MAX: Duration = Duration::from_millis(20);
-/// Minimum time between two new commit indexes in appends with entries.
+/// Minimum time between two increases of the commit index in appends that carry entries.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 
 type Append = AppendEntriesRequest<TypeConfig>;

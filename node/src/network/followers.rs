@@ -1,4 +1,5 @@
-//! What a leader knows about its followers, and asks them before reads.
+//! What a leader knows about its followers, and the confirmation that it requests from them before
+//! a read.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -59,7 +60,8 @@ impl Followers for Network {
     async fn still_follows(&self, leader: Vote, at: ReplicaId) -> bool {
         let mut in_flight = self.followers.request_slot(at).lock_owned().await;
         if let Some(earlier) = &mut *in_flight {
-            // Its caller stopped waiting, and its answer is too old for this call.
+            // The caller of the earlier request has stopped waiting, and its reply is too old for
+            // this call.
             let _ = earlier.await;
             *in_flight = None;
         }

@@ -1,7 +1,7 @@
 //! Tells the links the addresses of the other nodes according to the directory.
 //!
-//! The links try every address that is known for a node: that of `ranch.toml` when this process
-//! started, that of the directory, and the one that the node itself announces. If all nodes have
+//! The links try every address that is known for a node: the one in `ranch.toml` when this process
+//! started, the one in the directory, and the one that the node itself announces. If all nodes have
 //! moved at once, the directory is wrong until a majority has connected to correct it.
 
 use std::collections::HashSet;

@@ -8,8 +8,8 @@ use ranch_proto::{NodeId, ReplicaId};
 
 use crate::replicas::Replicas;
 
-/// If a command creates a tenant, lists in it the shards without a connected majority. The state
-/// machine cannot know them.
+/// If a command creates a tenant, adds to the command the shards that have no connected majority.
+/// The state machine cannot determine them itself.
 pub(crate) fn add_to(command: &mut MetaCommand, replicas: &Replicas) {
     let dead_shards = match &mut command.action {
         Some(Action::AddTenant(put)) => &mut put.dead_shards,

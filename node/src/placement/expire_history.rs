@@ -16,18 +16,18 @@ use crate::replicas::Replicas;
 
 /// Time between two rounds. A shard gets further commands in each round until nothing is due.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Time on the wall clock after which a shard without expired versions is checked again,
-/// unless one of its tenants has a shorter retention.
+/// Wall-clock time after which a shard without expired versions is checked again, unless one of its
+/// tenants has a shorter retention.
 const RECHECK_MS: u64 = 10 * 60_000;
 const RECHECK_MIN_MS: u64 = 5_000;
 
 /// The retentions that differ from the default, in milliseconds.
 #[derive(Default)]
 struct Retentions {
-    /// The epoch of the directory that they come from.
+    /// The epoch of the directory from which the retentions were read.
     epoch: u64,
     by_tenant: Arc<HashMap<String, u64>>,
-    /// The shortest one on each shard, within the limits of the time between checks.
+    /// The shortest retention on each shard, clamped to the range of intervals between checks.
     shortest_ms: HashMap<GroupId, u64>,
 }
 

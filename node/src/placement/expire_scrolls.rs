@@ -17,7 +17,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::server::request_handler::RequestHandler;
 
-/// Time between two looks at the schedules, which are in memory.
+/// Time between two checks of the expiry schedules, which are in memory.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum tenants of a shard whose scrolls are deleted at a time.
 const CONCURRENT_MAX: usize = 32;

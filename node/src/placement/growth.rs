@@ -1,6 +1,7 @@
 //! Moves tenants to added shards, a few at a time, while this node leads the meta group.
 //!
-//! The ring and the directory say which tenants are left, so the next leader continues.
+//! The remaining tenants are derived from the hash ring and the directory, so the next leader can
+//! continue.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,11 +22,11 @@ const RUNNING_MAX: usize = 4;
 /// Maximum moves, including those that fail or wait for a shard.
 const RECORDED_MAX: usize = 64;
 
-/// The tenants that were left at the last search.
+/// The tenants that still had to move at the last search.
 #[derive(Default)]
 struct Queue {
     moves: Vec<MoveTenant>,
-    /// The number of shards then, and the time.
+    /// The number of shards at the last search, and its time.
     searched: Option<(usize, Instant)>,
 }
 

@@ -11,7 +11,8 @@ use ranch_raft::GroupCore;
 use crate::replicas::Replicas;
 use crate::replication::transfer_leadership::transfer_to_first;
 
-/// Minimum time for which a node leads, so that leadership does not follow an unstable node.
+/// Minimum time for which a node leads a shard before it transfers the leadership, so that an
+/// unstable node does not cause constant transfers.
 const LEADING_MIN: Duration = Duration::from_secs(3);
 
 /// Since when this node has led which shards.

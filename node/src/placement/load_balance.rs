@@ -16,7 +16,8 @@ use crate::server::request_handler::RequestHandler;
 
 /// Time between two measurements.
 const INTERVAL: Duration = Duration::from_secs(15);
-/// A measurement of work has the weight of one in this many, so that a burst moves no leader.
+/// Each new measurement of work enters the average with a weight of `1 / SMOOTHING`, so that a
+/// burst moves no leader.
 const SMOOTHING: u64 = 16;
 
 /// Runs until it is dropped.

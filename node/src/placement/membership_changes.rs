@@ -14,7 +14,7 @@ use super::Placement;
 use super::membership_plan::{Member, MembershipChange, TargetMembership, next_change};
 use crate::replication::transfer_leadership::transfer_to_first;
 
-/// Maximum time for one change. The next turn continues one that takes longer.
+/// Maximum time for one change. The next iteration continues one that takes longer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum voters of the meta group. Further nodes are learners.
 const META_VOTERS_MAX: usize = 5;

@@ -27,8 +27,8 @@ impl TargetMembership {
         Self { voters, learners: BTreeSet::new() }
     }
 
-    /// The members of the meta group: all nodes, of which at most `voters_max` vote. The current
-    /// voters are preferred, except over nodes in zones without a voter.
+    /// The members of the meta group: all nodes, of which at most `voters_max` vote. Nodes in zones
+    /// without a voter are preferred, and then the current voters.
     pub(super) fn of_meta(
         all: &[Member],
         current: &RaftMetrics<TypeConfig>,
@@ -92,7 +92,7 @@ impl fmt::Display for MembershipChange {
 
 /// The current members, and which of them have caught up.
 struct CurrentMembership {
-    /// More than one during a joint configuration.
+    /// The sets of voters: more than one during a joint configuration.
     voter_sets: Vec<BTreeSet<u64>>,
     learners: BTreeSet<u64>,
     caught_up: BTreeSet<u64>,

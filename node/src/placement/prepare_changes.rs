@@ -1,7 +1,7 @@
-//! Gives change rows to the scrolls that were stored before shards recorded changes.
+//! Creates change rows for the scrolls that were stored before shards recorded changes.
 //!
-//! The leader of each shard proposes one small entry after the other until all scrolls have theirs.
-//! The shard stores the progress, so that a new leader continues.
+//! The leader of each shard proposes one small entry after the other until every scroll has a
+//! change row. The shard stores the progress, so that a new leader continues.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! Purges deleted tenants: the leader of the meta group has their shards delete all rows, and then
-//! frees their ids. Each step can be repeated, so the next leader continues after a failure.
+//! Purges deleted tenants: the leader of the meta group asks their shards to delete all their rows,
+//! and then frees their ids. Each step can be repeated, so the next leader continues after a
+//! failure.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,9 +16,9 @@ use ranch_raft::MetaGroup;
 use crate::replicas::proposals::meta_command;
 use crate::server::request_handler::RequestHandler;
 
-/// Maximum wait for a shard. The next turn tries again.
+/// Maximum wait for a shard. The next iteration tries again.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum tenants purged in one turn.
+/// Maximum tenants purged in one iteration.
 const CONCURRENT_MAX: usize = 16;
 
 /// Purges tenants, if this node leads the meta group.

@@ -10,7 +10,7 @@ use ranch_proto::schema::{RaiseVersion, meta_command::Action};
 use crate::membership::upgrade;
 use crate::replicas::Replicas;
 
-/// Minimum time without changes among the processes.
+/// Minimum time for which the set of connected processes must be unchanged.
 const STABLE_MIN: Duration = Duration::from_secs(5);
 
 /// Remembers the connected processes, and since when they have been the same.

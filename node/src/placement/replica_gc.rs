@@ -1,9 +1,9 @@
 //! Deletes the replicas on this node that the directory no longer assigns to it.
 //!
 //! The directory alone does not suffice. A leader with an older directory may be making the replica
-//! a voter at this moment, and the deletion of a voter's log can break a majority's promises. So
-//! the replica is stopped first, after which no leader can bring it up to date. Then the shard's
-//! leader, confirmed by a majority, must say that the replica is not a member.
+//! a voter at this moment, and deleting a voter's log can lose entries or votes that a majority has
+//! acknowledged. So the replica is stopped first, after which no leader can bring it up to date.
+//! Then the shard's leader, confirmed by a majority, must say that the replica is not a member.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,11 +16,12 @@ use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
 use crate::storage::replica_manifest::LocalReplica;
 
-/// Maximum wait for the leader's answer. The next turn asks again.
+/// Maximum wait for the leader's answer. The next iteration asks again.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Deletes all unassigned replicas of shards. That includes those that are not open, such as one
-/// that had no data yet when the node stopped. It would block the next replica of its shard.
+/// that had no data yet when the node stopped. Such a replica would prevent this node from
+/// receiving another replica of the same shard.
 pub(super) async fn delete_unassigned(handler: &Arc<RequestHandler>) {
     let replicas = &handler.replicas;
     for (group, local) in replicas.context.manifest.live_replicas() {
@@ -41,8 +42,9 @@ pub(super) async fn delete_unassigned(handler: &Arc<RequestHandler>) {
     }
 }
 
-/// Returns the epoch of the directory if that does not assign the replica to this node. `None` also
-/// if the directory does not know the shard, or is older than the one that assigned the replica.
+/// Returns the directory's epoch if the directory does not assign the replica to this node. Returns
+/// `None` if it does, if it does not know the shard, or if it is older than the directory that
+/// assigned the replica.
 fn unassigned_since(replicas: &Replicas, group: GroupId, local: LocalReplica) -> Option<u64> {
     let directory = replicas.context.feed.directory().read();
     let is_current = directory.shards.contains_key(&group) && directory.epoch >= local.epoch;
@@ -57,7 +59,8 @@ async fn delete(
     replica: ReplicaId,
     epoch: u64,
 ) -> Result<bool, NodeError> {
-    // Asks before the replica is stopped, too, because a move may take a while.
+    // Also ask before the replica is stopped, because it may remain a member for a while during a
+    // move.
     if !is_not_member(handler, group, replica, epoch).await {
         return Ok(false);
     }
@@ -72,8 +75,8 @@ async fn delete(
     replicas.delete_tombstoned(group).await
 }
 
-/// Whether the shard's confirmed leader, with a directory that is no older, says that the replica
-/// is not a member. `false` without an answer.
+/// Whether the shard's confirmed leader says that the replica is not a member. The leader's
+/// directory must be at `epoch` or later. `false` if the leader does not respond.
 async fn is_not_member(
     handler: &RequestHandler,
     group: GroupId,

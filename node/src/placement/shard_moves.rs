@@ -1,8 +1,8 @@
-//! Decides how shards move between nodes: stores their goals, starts the next moves within the
-//! limits, and removes nodes from the directory that have no replicas left.
+//! Decides how shards move between nodes: stores their goals (target nodes), starts the next moves
+//! within the limits, and removes nodes from the directory that have no replicas left.
 //!
-//! Each turn derives all of this from the directory, and the decisions take effect through the meta
-//! group. So the next leader continues wherever the last one stopped.
+//! Each iteration derives all of this from the directory, and the decisions take effect through the
+//! meta group. So the next leader continues wherever the last one stopped.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -43,7 +43,7 @@ pub(super) struct ClusterView<'a> {
 }
 
 impl Absences {
-    /// Returns the commands that mark nodes as lost, or as found again.
+    /// Returns the commands that mark nodes as lost, or clear this mark.
     pub(super) fn update(&mut self, directory: &Directory, view: &ClusterView<'_>) -> Vec<Action> {
         let mut changes = Vec::new();
         self.since.retain(|node, _| !view.connected.contains(node));
@@ -92,7 +92,7 @@ fn can_have_replicas(node: &NodeRecord) -> bool {
 }
 
 /// Why a node cannot be removed while others are lost: the remaining nodes would be too few for all
-/// replicas. Everything else is decided by the meta group.
+/// replicas. The meta group checks all other conditions.
 pub(crate) fn why_not_remove(directory: &Directory, id: u32) -> Option<String> {
     let stays = |node: &&NodeRecord| node.id != id;
     let is_lost = |node: &&NodeRecord| node.lost && !node.leaving;

@@ -20,11 +20,11 @@ use self::mover::Mover;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
 
-/// Maximum time between two looks at the moves. A change of the directory causes one at once.
+/// Maximum time between two checks of the moves. A change of the directory causes one at once.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two searches for fences that belong to no move.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum moves that a node runs when it begins another one.
+/// A node begins a new move only while it runs fewer moves than this.
 const CONCURRENT_MAX: usize = 4;
 
 /// The progress of the attempts that this node runs, by tenant.
@@ -71,7 +71,8 @@ async fn start_movers(handler: &Arc<RequestHandler>) {
         let has_moves = !moves.is_empty();
         for record in moves {
             let source = replicas.shard(GroupId(record.from)).filter(|it| it.core().is_leader());
-            // An interrupted attempt may hold its tenant, so it never waits.
+            // An interrupted attempt may be blocking its tenant's requests, so it resumes without
+            // waiting.
             let must_wait = record.phase() == Phase::Waiting && running.len() >= CONCURRENT_MAX;
             if let Some(source) = source.filter(|_| !must_wait)
                 && running.insert(record.tenant.clone())

@@ -1,5 +1,5 @@
-//! Replicas of shards that move to a node and away from it: opened once they are listed in the
-//! manifest, closed, and deleted.
+//! The life cycle of shard replicas that move to or from this node: they are listed in the
+//! manifest, opened, closed and deleted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,7 +52,7 @@ impl Replicas {
     /// still in use.
     pub(crate) async fn delete_tombstoned(&self, group: GroupId) -> Result<bool, NodeError> {
         let deadline = Instant::now() + STOP_TIMEOUT;
-        // The state machine and its last readers keep the progress alive.
+        // The progress exists as long as the state machine or one of its readers does.
         while self.context.store.progress(group).is_some() {
             if Instant::now() >= deadline {
                 return Ok(false);

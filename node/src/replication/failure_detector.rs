@@ -6,13 +6,13 @@
 //! need not wait any longer. Nor does it wait for openraft's timer again after an election without
 //! a winner.
 //!
-//! If the leader's process has ended, because its port refuses connections or another process
-//! answers there, nobody needs to wait for the lease at all: this node ends it. The lease only
-//! prevents needless elections. Reads do not depend on it, since they ask a majority.
+//! If the leader's port refuses connections, or another process answers there, the leader's process
+//! has ended. This node then ends the lease at once. The lease only prevents needless elections.
+//! Reads do not depend on it, since they ask a majority.
 //!
-//! This is safe, because it only starts a Pre-Vote, which every voter refuses that still hears from
-//! the leader. The voters start one after the other, so that they do not split the vote. One that
-//! has voted waits for the result, which takes long on slow disks.
+//! This is safe, because it only starts a Pre-Vote, and a voter that still hears from the leader
+//! refuses it. The voters start one after the other, so that they do not split the vote. A replica
+//! that has voted waits for the result, which takes long on slow disks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,11 +30,11 @@ const INTERVAL: Duration = Duration::from_millis(40);
 const STAGGER: Duration = Duration::from_millis(80);
 /// Additional wait of a voter that applies entries late, so that another one is elected.
 const LAGGING_DELAY: Duration = Duration::from_millis(400);
-/// Added to the lease: a follower counts it from when it processed the leader's last message, which
-/// is slightly later than when the link received it.
+/// Added to the lease: a follower counts the lease from when it processed the leader's last
+/// message, which is slightly later than when the link received it.
 const LEASE_MARGIN: Duration = Duration::from_millis(20);
-/// Minimum silence of a sleeping leader that has failed, however short the lease is. Only gossip
-/// and pings show that it is alive.
+/// Minimum silence after which a sleeping leader counts as failed, however short the lease is. Only
+/// gossip and pings show that such a leader is alive.
 const ASLEEP_SILENCE_MIN: Duration = Duration::from_millis(600);
 /// Time from when this node notices that a process has ended to its first Pre-Vote. By then the
 /// other voters have noticed, too, and ended the lease.
@@ -159,7 +159,7 @@ fn detect_failure(replicas: &Replicas, core: &GroupCore) -> Option<Failure> {
     let led_since = context.leaders.since(core.group());
     // The port refuses connections, or another process answers there now.
     let ends = [link.refused_since(), link.peer_died_at()].into_iter().flatten();
-    // Failures from before its election do not count against this leader.
+    // Failures from before the leader's election do not count.
     let exited = ends.filter(|ended| led_since.is_some_and(|since| *ended >= since)).min();
     if let Some(exited) = exited {
         return Some(Failure::LeaderExited(leader, exited.elapsed()));
@@ -174,7 +174,7 @@ fn stagger_position(core: &GroupCore) -> Option<u32> {
     let leader = core.leader().1;
     let voters = core.status().voters.into_iter().map(ReplicaId);
     let mut remaining: Vec<_> = voters.filter(|voter| Some(voter.node()) != leader).collect();
-    // Another voter is first in each group, which distributes the leaderships.
+    // Each group starts with a different voter, which spreads the leaderships.
     let first = core.group().0 as usize % remaining.len().max(1);
     remaining.rotate_left(first);
     let position = remaining.iter().position(|voter| *voter == core.replica());

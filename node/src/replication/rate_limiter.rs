@@ -3,10 +3,10 @@
 //!
 //! A snapshot costs more than its bytes: it is read, hashed, sent, written, and compacted with
 //! existing data. Linux reports the fraction of time in which some task waited for a processor
-//! (pressure stall information, `Documentation/accounting/psi.rst`). The higher it is, the slower
-//! this node sends snapshots of low priority, but never below a quarter of the rate: a replica that
-//! replaces a lost one is needed, too. A replica that must catch up with writers gets the full
-//! rate, because otherwise it might never catch up.
+//! (pressure stall information, `Documentation/accounting/psi.rst`). The higher this pressure is,
+//! the slower this node sends snapshots of low priority, but never below a quarter of the rate: a
+//! replica that replaces a lost one is needed, too. A replica that must catch up with writers gets
+//! the full rate, because otherwise it might never catch up.
 
 use std::fs;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep_until};
 
 /// All fractions are in thousandths.
 const WHOLE: u64 = 1_000;
-/// Pressure up to which all snapshots get the full rate. Without requests it is lower.
+/// Pressure up to which all snapshots get the full rate. The pressure of a node without requests is
+/// below this.
 const PRESSURE_LOW: u64 = 100;
 /// Pressure from which snapshots of low priority get [`RATE_MIN`].
 const PRESSURE_HIGH: u64 = 400;
@@ -34,7 +35,7 @@ pub(crate) struct RateLimiter {
 struct State {
     /// For all bytes.
     all: Schedule,
-    /// For bytes of low priority, which wait here first, so that they do not delay others.
+    /// Low-priority senders wait here first, so that they do not delay the others.
     low_priority: Schedule,
     pressure: Pressure,
 }
@@ -64,7 +65,7 @@ impl RateLimiter {
     }
 }
 
-/// Gives out periods of time, one after the other.
+/// Hands out consecutive time slots.
 #[derive(Clone, Copy)]
 struct Schedule {
     next: Instant,

@@ -42,7 +42,8 @@ pub(crate) enum SendError {
     /// The receiver cannot be reached.
     #[error(transparent)]
     Shard(#[from] ShardError),
-    /// Another leader has taken over. Its entries must not be sent under this node's vote.
+    /// Another leader has taken over. The state may contain its entries, which must not be sent
+    /// under this node's vote.
     #[error("this node no longer leads the group")]
     Superseded,
     /// The receiver refused, or the stream broke.
@@ -260,7 +261,7 @@ impl IncomingSnapshot {
         Ok(Self { head, vote, meta })
     }
 
-    /// Receives and checks the rest, and installs the snapshot in the replica.
+    /// Receives and checks the remaining parts, and installs the snapshot in the replica.
     pub(crate) async fn install(
         self,
         mut parts: Streaming<SnapshotPart>,

@@ -1,5 +1,6 @@
-//! Authorizes callers by their certificates: a node may speak only for itself, and a router may not
-//! act as a node. Without TLS the caller is unknown and may do everything; see `[tls]`.
+//! Authorizes callers by their certificates: a node may send messages only in its own name, and a
+//! router may not act as a node. Without TLS the caller is unknown and may do everything; see
+//! `[tls]`.
 
 use ranch_net::tls::{Identity, Role};
 use ranch_proto::schema::{JoinNode, MetaCommand, Request, Vote, meta_command, request};
@@ -51,8 +52,7 @@ impl CallerRole {
         ))
     }
 
-    /// Checks that a message of a replica, and the vote it was sent under, come from that replica's
-    /// node.
+    /// Checks that a replica's message, and the vote in it, come from that replica's node.
     pub(crate) fn authorize_replica(self, from: u64, vote: Option<&Vote>) -> Result<(), String> {
         self.authorize_id(ReplicaId(from).node().0)?;
         let voted = vote.map_or(from, |vote| vote.replica);
@@ -109,8 +109,8 @@ impl CallerRole {
     }
 }
 
-/// Whether only nodes make a request. The match has no default, so that every new kind is decided
-/// here: a mistake would break routers only where `[tls]` is configured.
+/// Whether only nodes may make a request. The match has no wildcard arm, so that each new kind of
+/// request must be classified: a mistake would break routers only where `[tls]` is configured.
 fn is_for_nodes(body: &request::Body) -> bool {
     use request::Body;
 
@@ -142,7 +142,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
     }
 }
 
-/// Whether only nodes propose a command of the meta group. See [`is_for_nodes`].
+/// Whether only nodes may propose a command of the meta group. See [`is_for_nodes`].
 fn is_command_for_nodes(action: &meta_command::Action) -> bool {
     use meta_command::Action;
 

@@ -26,8 +26,8 @@ use ranch_proto::schema::{Reply, Request, frame, op, reply, request};
 /// Maximum pending requests that are not those of tenants. Beyond that the link is not read, and
 /// the peer's queue fills up.
 const INTERNAL_MAX: usize = 8_192;
-/// Bytes that the pending requests of tenants share, of which one flow gets half. Watches have as
-/// much again, because they wait for long.
+/// Memory shared by the pending requests of tenants, in bytes. One flow may use half of it. Watches
+/// have a separate budget of the same size, because they wait for a long time.
 const PENDING_BYTES_MAX: usize = 128 << 20;
 /// Memory of a pending request besides its encoded size, in bytes.
 const REQUEST_BYTES: usize = 4 << 10;
@@ -74,8 +74,8 @@ impl LinkRequests {
         self.internal < INTERNAL_MAX
     }
 
-    /// Records that a message or a part of one has arrived. If that goes on without any reply,
-    /// sends a pong: the caller's pings may be waiting behind its other messages.
+    /// Records that a message or a part of one has arrived. If messages keep arriving while no
+    /// reply is sent, sends a pong: the caller's pings may be waiting behind its other messages.
     pub(super) fn record_arrival(&mut self, now: Instant) {
         if now - *self.unanswered_since.get_or_insert(now) >= PROGRESS_INTERVAL {
             self.reply_at_once(0, reply::Body::Pong(true));

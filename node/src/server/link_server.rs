@@ -48,7 +48,7 @@ pub(crate) async fn serve(
         }
     }
     let remaining = async { while requests.finish_next().await.is_some() {} };
-    // The end of the link tells the peer that the other requests were not answered.
+    // Closing the link tells the peer that the remaining requests will get no reply.
     let _ = tokio::time::timeout(SHUTDOWN_GRACE, remaining).await;
 }
 
@@ -61,7 +61,7 @@ async fn receive(
     out: &FrameSender,
 ) -> Result<(), prost::DecodeError> {
     for frame in envelope.frames() {
-        // A peer that does not read its replies gets no further ones.
+        // Stop replying to a peer that does not read its replies.
         out.room(Flow::LINK).await;
         let Frame { id, body } = frame?;
         match body {
@@ -79,7 +79,7 @@ async fn receive(
     Ok(())
 }
 
-/// Returns [`REMOVED_GRACE`] after the node at the other end was removed from the ranch.
+/// Completes when [`REMOVED_GRACE`] has passed since the peer was removed from the ranch.
 async fn grace_of_removed_node(replicas: &Replicas, caller: CallerRole) {
     let CallerRole::Node(node) = caller else { return std::future::pending().await };
     let mut epochs = replicas.context.feed.epochs();

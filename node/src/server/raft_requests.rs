@@ -19,8 +19,8 @@ use ranch_raft::types::{TypeConfig, Vote};
 use crate::replicas::Replicas;
 use crate::replication::failure_detector::is_leader_alive;
 
-/// Whether a replica has voted for no other leader since this one. A node that has just started
-/// does not answer: it may find out that it has lost votes.
+/// Whether the replica has voted for no later leader than the one that asks. A node that has just
+/// started does not answer, because it may still find out that it has lost votes.
 pub(crate) fn still_follows(
     replicas: &Replicas,
     group: GroupId,
@@ -80,7 +80,7 @@ pub(crate) async fn vote(
     if !vote.leadership_transfer && !replicas.may_vote() {
         return Err(ShardError::unavailable("this node has just started and does not vote yet"));
     }
-    // openraft would agree, because the lease of a sleeping leader has expired.
+    // openraft would grant the pre-vote, because the lease of a sleeping leader has expired.
     if vote.pre_vote && core.is_asleep() && is_leader_alive(replicas, &core) {
         return Err(ShardError::unavailable("the group is asleep and has a leader"));
     }
@@ -102,7 +102,7 @@ pub(crate) async fn vote(
     })
 }
 
-/// Has a replica take over leadership.
+/// Tells a replica to take over leadership.
 pub(crate) async fn transfer(
     replicas: &Replicas,
     group: GroupId,

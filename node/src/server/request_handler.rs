@@ -1,7 +1,7 @@
 //! Handles requests, whether they arrive on a link or from a router in this process.
 //!
-//! Received fields are never trusted: a message that lacks a part, or is for another replica or for
-//! a tenant of another shard, is refused without any effect.
+//! Received fields are never trusted: a message that lacks a field, or is for another replica or
+//! for a tenant of another shard, is refused without any effect.
 
 use std::path::Path;
 use std::sync::{Arc, Once};
@@ -152,8 +152,8 @@ impl RequestHandler {
         self.replicas.shutdown(limit).await;
     }
 
-    /// Answers a request, or forwards it if another node leads. Does not wait for a leader to which
-    /// this node has no connection either.
+    /// Answers a request, or forwards it if another node leads. Fails at once if this node has no
+    /// connection to the leader either.
     async fn answer_or_forward(&self, request: Request) -> HandlerResult {
         let (leader, term) = match self.answer(request.clone()).await {
             Err(ShardError::NotLeader { leader: Some(leader), term }) => (leader, term),
@@ -312,7 +312,7 @@ impl RequestHandler {
         let admission = self.admit(tenant)?;
         generation.number = admission.generation;
         if generation.purge {
-            // Its last calls must not count for the next tenant with this id.
+            // The purged tenant's last calls must not count for the next tenant with this id.
             self.calls.shard(group).remove(&command.tenant);
         }
         if !context.feed.version().allows(Feature::ExactPaths)
@@ -372,7 +372,8 @@ impl RequestHandler {
         let TenantAdmission { limits, generation, weight, .. } = admission;
         admission.check_fence(&shard, &id, is_stale)?;
         if read.stale && !shard.has_generation(&id, generation) {
-            // This replica may still have the rows of a purged tenant. Others have caught up.
+            // This replica may still have the rows of a purged tenant. Other replicas have caught
+            // up and can answer.
             return Err(ShardError::unavailable(
                 "this replica has not applied the creation of the tenant yet",
             ));
@@ -401,8 +402,8 @@ impl RequestHandler {
         admit(&self.replicas.context.feed.directory().read(), tenant)
     }
 
-    /// Adds calls that were answered without this shard. If the request itself must be recorded, it
-    /// is refused when its tenant is over its limits.
+    /// Adds calls that were answered without contacting this shard. If the request is itself a
+    /// call, it is refused when its tenant is over its limits.
     fn pending_calls(
         &self,
         group: GroupId,
@@ -424,7 +425,8 @@ impl RequestHandler {
         }
         let counters = self.calls.shard(group);
         for calls in &pending.tenants {
-            // Calls of deleted tenants are dropped. The next flush passes on those of moved ones.
+            // Calls of deleted tenants are dropped. The next flush forwards the calls of moved
+            // tenants.
             let admitted = self.admit(TenantRef::current(group, &calls.tenant));
             if matches!(admitted, Ok(_) | Err(ShardError::Moving { .. })) {
                 counters.add(calls);
@@ -485,7 +487,7 @@ impl RequestHandler {
         Ok(())
     }
 
-    /// The members of a group led here.
+    /// The members of a group that this node leads.
     async fn members(&self, group: GroupId) -> HandlerResult {
         let core = self.replicas.core(group).ok_or(ShardError::NoReplica)?;
         // Read before the members, so that they are no older than this epoch.

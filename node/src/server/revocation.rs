@@ -19,7 +19,7 @@ pub(crate) fn is_revoked(feed: &MetaFeed, certificate: CertificateId) -> bool {
     feed.directory().read().revoked_certificates.contains_key(&certificate.0[..])
 }
 
-/// Returns when the certificate is revoked; never without one.
+/// Completes when the certificate is revoked. Never completes if there is no certificate.
 pub(crate) async fn revoked(feed: Arc<MetaFeed>, certificate: Option<CertificateId>) {
     let Some(certificate) = certificate else { return std::future::pending().await };
     let mut epochs = feed.epochs();
@@ -29,7 +29,7 @@ pub(crate) async fn revoked(feed: Arc<MetaFeed>, certificate: Option<Certificate
     }
 }
 
-/// Serves a link until its certificate is revoked, whatever the link waits for then.
+/// Serves a link until its certificate is revoked, even if the link is blocked at that moment.
 pub(crate) async fn limit_link(
     served: impl Future<Output = ()>,
     feed: Arc<MetaFeed>,

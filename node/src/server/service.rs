@@ -32,7 +32,7 @@ use crate::server::request_handler::RequestHandler;
 use crate::server::{link_server, raft_requests, revocation};
 use crate::storage::identity::Identity;
 
-/// Maximum time between two events of a watch, so that its follower knows that the stream works.
+/// Maximum time between two events of a watch, so that its subscriber knows that the stream works.
 const WATCH_KEEPALIVE: Duration = Duration::from_secs(1);
 /// Maximum wait for the hello of a peer.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
@@ -120,7 +120,7 @@ impl Service {
         self.replicas().context.feed.directory().read().removed_nodes.contains_key(&node)
     }
 
-    /// Refuses a node that a recovery has given up, with or without TLS.
+    /// Refuses a node that a recovery has declared lost, with or without TLS.
     fn check_not_lost(&self, node: NodeId) -> Result<(), Status> {
         if self.replicas().fence.contains(node) {
             return Err(Status::permission_denied(format!("node {node} was declared lost")));
@@ -327,8 +327,8 @@ fn clock_us() -> u64 {
     since.map_or(0, |since| since.as_micros() as u64)
 }
 
-/// Sends the changes of the directory since `epoch`, and all further changes, until the follower
-/// disconnects or this node is cut off from the meta group. The follower then turns to another
+/// Sends the changes of the directory since `epoch`, and all further changes, until the subscriber
+/// disconnects or this node is cut off from the meta group. The subscriber then turns to another
 /// node, so that it learns of revoked keys.
 async fn send_watch_events(
     replicas: Arc<Replicas>,

@@ -13,10 +13,10 @@ use crate::calls::CallLimits;
 pub(crate) struct TenantRef<'a> {
     pub(crate) group: GroupId,
     pub(crate) tenant: &'a str,
-    /// Distinguishes the tenants that have had this id. 0 is the current one, which is all that an
-    /// older router can ask for.
+    /// Distinguishes the tenants that have had this id. 0 means the current tenant; older routers
+    /// always send 0.
     pub(crate) generation: u64,
-    /// Distinguishes the shards on which the tenant has lived. `None` is the current one.
+    /// Distinguishes the tenant's tenures on shards. `None` means the current tenure.
     pub(crate) arrived: Option<u64>,
     /// The request purges the tenant.
     pub(crate) purge: bool,
@@ -38,7 +38,8 @@ pub(crate) struct TenantAdmission {
     pub(crate) weight: u32,
     pub(crate) generation: u64,
     pub(crate) arrived: u64,
-    /// The tenant has moved since the request was sent. The shard only answers retries then.
+    /// The tenant has moved since the request was sent. The shard then answers only retries of
+    /// commands that it has already applied.
     pub(crate) superseded: bool,
     /// The tenant is being restored from a backup that is not complete here yet.
     pub(crate) restoring: bool,

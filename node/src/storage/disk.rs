@@ -1,11 +1,12 @@
 //! Watches the free space on a node's disk, and keeps a reserve.
 //!
-//! A log that cannot write and a database that cannot flush both wait for space, and their groups
-//! with them. So a node rejects writes while the reserve is still free for what must continue:
-//! votes, flushes, and whatever frees space. A file occupies part of the reserve, to protect it
-//! from other processes that write to the disk. The file is removed when the disk fills up anyway.
+//! When the disk is full, the log and the database wait for space, and their groups stall. So a
+//! node rejects writes early, and keeps the reserve for work that must continue: votes, flushes,
+//! and anything that frees space. A file occupies part of the reserve, to protect it from other
+//! processes that write to the disk. The file is removed when the disk fills up anyway.
 //!
-//! The file grows with the data, because flushes and compactions need at most as much space.
+//! The file grows with the databases, because flushes and compactions need at most as much space as
+//! the databases occupy.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -25,30 +26,30 @@ use crate::error::NodeError;
 
 /// Time between two measurements.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The same while more than [`AMPLE_BYTES`] are free above the reserve.
+/// Time between two measurements while more than [`AMPLE_BYTES`] are free above the reserve.
 const AMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const AMPLE_BYTES: u64 = 32 << 30;
-/// Below this multiple of the reserve, databases give back free space without waiting for further
-/// writes.
+/// When the free space is below this multiple of the reserve, the databases release unused space
+/// without waiting for further writes.
 const SCARCE: u64 = 3;
 /// The file that occupies part of the reserve.
 const FILE: &str = "reserve";
 /// Minimum size of the file. Even a small database needs this on a full disk: the log keeps
 /// files for reuse, and allocates 4 MiB for each.
 const FILE_MIN: u64 = 24 << 20;
-/// The file occupies at most the reserve divided by this.
+/// The file occupies at most `reserve / FILE_PART` bytes.
 const FILE_PART: u64 = 2;
-/// The file is removed when less than the reserve divided by this is free.
+/// The file is removed when less than `reserve / REMOVE_PART` bytes are free.
 const REMOVE_PART: u64 = 4;
 /// Bytes that the databases may write between two measurements: some of their write buffers. The
 /// file is removed while these still fit on the disk.
 const BURST: u64 = 64 << 20;
-/// Entries are rejected when less than the size of the file divided by this is free.
+/// Entries are rejected when the free space is less than the file's size divided by this number.
 const EXHAUSTED_PART: u64 = 4;
 /// Number of free-space measurements between two measurements of the databases' size.
 const DATA_INTERVAL: u32 = 20;
-/// Consecutive measurements above the reserve after which a disk is no longer full, however small
-/// the margin.
+/// Consecutive measurements above the reserve after which a disk is no longer full, even if the
+/// free space is only slightly above the reserve.
 const RECOVERED_AFTER: u32 = 100;
 
 /// The kinds of writes that the free space allows.
@@ -56,9 +57,9 @@ const RECOVERED_AFTER: u32 = 100;
 pub(crate) enum Level {
     /// Everything.
     Free,
-    /// Only writes that free space, and those that they depend on. They use the reserve.
+    /// Only writes that free space, and the writes that these depend on. They use the reserve.
     Full,
-    /// Votes and flushes, and deletions while the log has space of its own for them.
+    /// Only votes and flushes, and deletions that fit into the log's preallocated space.
     Exhausted,
 }
 
@@ -124,7 +125,7 @@ impl Disk {
         }
     }
 
-    /// The level by the free space alone.
+    /// The level according to the free space alone.
     pub(crate) fn measured_level(&self) -> Level {
         match self.level.load(Relaxed) {
             0 => Level::Free,
@@ -138,7 +139,7 @@ impl Disk {
         self.level() != Level::Free
     }
 
-    /// The free space, for databases that decide when to give space back.
+    /// The free space, for databases that decide when to release unused space.
     pub(crate) fn space(&self) -> DiskSpace {
         let free_bytes = self.free_bytes();
         DiskSpace { free_bytes, scarce: free_bytes < self.reserve_bytes() * SCARCE }
@@ -229,10 +230,11 @@ impl Watcher {
         disk.reserve.store(usage.reserve, Relaxed);
         match action {
             FileAction::Remove => fs::remove_file(&self.file)?,
-            // The file returns before writes do, because the disk may fill up again at once.
+            // Allocate the file again before writes resume, because the disk may fill up again at
+            // once.
             FileAction::Allocate if (is_data_due || level != before) && self.can_allocate => {
                 match allocate(&self.file, usage.file_bytes) {
-                    // Another process was faster. A later measurement decides again.
+                    // Another process has taken the space first. A later measurement decides again.
                     Ok(()) | Err(Errno::NOSPC) => {}
                     Err(_) => {
                         tracing::info!("this file system cannot reserve disk space with a file");
@@ -336,9 +338,9 @@ enum FileAction {
 }
 
 impl DiskUsage {
-    /// Determines the level and what to do with the reserve file. A disk that was full needs a
-    /// quarter more than the reserve to change back at once, so that the level does not change with
-    /// every write.
+    /// Determines the level and what to do with the reserve file. A full disk returns to normal at
+    /// once only when its free space exceeds the reserve by a quarter, so that the level does not
+    /// flap with every write.
     fn assess(&self, before: Level) -> (Level, FileAction) {
         let Self { free, allocated, reserve, file_bytes, has_recovered } = *self;
         let total = free + allocated;

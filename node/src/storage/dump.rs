@@ -19,12 +19,12 @@ use serde_json::{Map, Value, json};
 use crate::error::NodeError;
 use crate::storage::stopped::StoppedNode;
 
-/// Fields of bytes that contain neither texts nor secrets.
+/// Byte fields that contain neither texts nor secrets.
 const ID_FIELDS: [&str; 3] = ["request_id", "upload", "cluster_id"];
-/// Fields of numbers that are ids of replicas.
+/// Numeric fields that contain replica ids.
 const REPLICA_FIELDS: [&str; 6] =
     ["replica", "replicas", "learners", "leader", "adding", "removing"];
-/// Bytes of a state key before its rest: the group and the kind.
+/// Length of the prefix of a state key: the group and the kind.
 const KEY_HEAD_BYTES: usize = 5;
 
 static POOL: LazyLock<Option<DescriptorPool>> =
@@ -39,7 +39,7 @@ pub struct DumpFilter {
     pub texts: bool,
 }
 
-/// Reads a stopped node, which cannot start while this exists.
+/// Reads a stopped node, which cannot start while this value exists.
 pub struct Dump {
     node: StoppedNode,
     filter: DumpFilter,
@@ -145,7 +145,7 @@ impl Dump {
                 "length": header.length,
             })
         };
-        // A version precedes these messages.
+        // A version byte precedes these messages.
         let message = |name| Some(encoded_json(name, value.get(1..)?, texts));
         match kind {
             Kind::Applied => message("SnapshotMeta"),

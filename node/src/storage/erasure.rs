@@ -1,8 +1,8 @@
 //! Erases the bytes of purged tenants and removed replicas from the state and the log of a node.
 //!
-//! The state database has a mark for each removed range. One round serves all marks, and removes
-//! them at its end. So a node that starts with marks begins a round at once, and needs no clock to
-//! keep the deadline across restarts.
+//! The state database has a mark for each removed range. One round of erasure covers all marks, and
+//! removes them when it ends. So a node that starts with marks begins a round at once, and needs no
+//! clock to keep the deadline across restarts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::replicas::Replicas;
 /// Maximum time between two checks for marks. It is also the time that followers get to receive
 /// the entries that are about to be purged.
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// Number of checks in the allowed time, if that is short.
+/// Number of checks within the erasure deadline, if the deadline is short.
 const CHECKS: u32 = 16;
 
 pub(crate) async fn run(replicas: Arc<Replicas>, within: Duration) {
@@ -47,7 +47,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>, within: Duration) {
 struct Round<'a> {
     replicas: &'a Arc<Replicas>,
     interval: Duration,
-    /// When it should be complete.
+    /// When the round should be complete.
     due: Instant,
 }
 
@@ -121,7 +121,7 @@ impl Round<'_> {
     }
 }
 
-/// Has a group's log purged up to an index. Returns whether that is done.
+/// Purges a group's log up to an index. Returns whether the purge is complete.
 async fn purge_log(
     replicas: &Arc<Replicas>,
     group: GroupId,

@@ -91,7 +91,7 @@ impl Identity {
     /// Deletes the identity of a machine that was refused, and the directory if that is empty.
     /// Otherwise the machine could not join later with another id.
     pub(crate) fn delete(&self) {
-        // Why the machine was refused matters more than a failure to delete.
+        // Ignore errors: the reason for the refusal matters more than a failed deletion.
         let _ = fs::remove_file(&self.path);
         let _ = self.path.parent().map(fs::remove_dir);
     }

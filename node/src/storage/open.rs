@@ -27,7 +27,7 @@ pub(crate) struct NodeData {
 }
 
 /// Opens a node's data as soon as the disk has space for that. Damaged data is set aside as soon as
-/// the other nodes can do without it.
+/// the other nodes no longer need it.
 pub(crate) async fn open_data(
     options: &NodeOptions,
     links: &Arc<Links>,

@@ -1,6 +1,7 @@
 //! Recovers a node whose data is damaged or lost. If every group has a leader without this node,
-//! the node sets its data aside and returns empty under a new incarnation, and the others refill
-//! it. Otherwise it may hold the last good copy of something, so it keeps everything and waits.
+//! the node sets its data aside and returns empty under a new incarnation, and the other nodes send
+//! it the data again. Otherwise it may hold the last good copy of something, so it keeps everything
+//! and waits.
 
 use std::fs;
 use std::io;
@@ -20,8 +21,8 @@ use crate::storage::identity::file_error;
 
 /// The file that says which damage was found while the node ran.
 const MARKER: &str = "damaged.txt";
-/// Directory for data that was set aside, and the file in it that says why. Only the newest set is
-/// kept.
+/// Directory for data that was set aside, and the file in it that records the reason. Only the
+/// newest set is kept.
 const ASIDE: &str = "damaged";
 const REASON: &str = "reason.txt";
 /// Files and directories to set aside, in order. The identity is last, because it records that a
@@ -31,7 +32,7 @@ const DATA: [&str; 4] = ["log", "state", "replicas.toml", "identity.toml"];
 const INTERVAL: Duration = Duration::from_millis(300);
 /// Minimum time between two log lines about waiting.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum wait for a leader to confirm itself, and for a directory.
+/// Maximum wait for a leader to confirm its leadership, and for a peer to send the directory.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The recovery of one node.
@@ -50,11 +51,11 @@ impl DataRecovery<'_> {
         DamageMarker::new(self.dir.join(MARKER))
     }
 
-    /// Sets the data aside that could not be opened, as soon as that is safe.
+    /// Sets aside the data that could not be opened, as soon as that is safe.
     ///
     /// # Errors
-    /// The given error, if it means no loss of data, or if there is no other node;
-    /// [`NodeError::Refused`] when this data is a copy of that of a node that runs.
+    /// Returns `error` if it does not mean a loss of data, or if there is no other node. Returns
+    /// [`NodeError::Refused`] if this data is a copy of the data of a running node.
     pub(crate) async fn recover(&self, error: NodeError) -> Result<(), NodeError> {
         let is_alone = self.links.peers().is_empty();
         let Some(loss) = error.data_loss().filter(|_| !is_alone) else { return Err(error) };
@@ -164,12 +165,13 @@ impl DataRecovery<'_> {
         tokio::time::timeout(REPLY_TIMEOUT, fetching).await.ok().flatten()
     }
 
-    /// Moves the node's data out of the way. After a crash in between, the next start continues.
+    /// Moves the node's data out of the way. If a crash interrupts this, the next start completes
+    /// it.
     fn set_aside(&self, loss: &str) -> io::Result<()> {
         let (marker, aside) = (self.marker(), self.dir.join(ASIDE));
         marker.write(loss)?;
-        // If log and identity are both still here, the existing set is an older one. Otherwise it
-        // belongs to this loss and is incomplete.
+        // If the log and the identity are both still in place, the data that was set aside is from
+        // an earlier loss. Otherwise it is from this loss, and incomplete.
         if self.dir.join(DATA[3]).exists() && self.dir.join(DATA[0]).exists() {
             remove(&aside)?;
         }
@@ -208,7 +210,7 @@ pub(crate) fn check_marker(dir: &Path) -> Result<(), NodeError> {
     }
 }
 
-/// Why data in `dir` was set aside, as "its log was …". Empty if none was.
+/// Why data in `dir` was set aside, in the form "its log was …". Empty if none was.
 pub(crate) fn data_loss(dir: &Path) -> String {
     fs::read_to_string(dir.join(ASIDE).join(REASON)).unwrap_or_default()
 }

@@ -3,8 +3,8 @@
 //!
 //! Invariants: a replica is listed, durably, before anything of it is stored, and it gets a
 //! tombstone before anything of it is deleted. So after a crash it is known to which replica the
-//! data in the databases belongs, and no deleted replica returns. The ranch's directory cannot say
-//! this: the copy here may be older than the databases beside it.
+//! data in the databases belongs, and no deleted replica returns. The ranch's directory cannot tell
+//! this, because this node's copy of it may be older than the databases.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,8 +24,8 @@ const VERSION: u32 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LocalReplica {
     pub(crate) replica: ReplicaId,
-    /// Epoch of the directory that assigned it to this node. An older directory says nothing about
-    /// it.
+    /// Epoch of the directory that assigned the replica to this node. An older directory does not
+    /// know about this replica.
     pub(crate) epoch: u64,
 }
 
@@ -33,7 +33,8 @@ pub(crate) struct LocalReplica {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Entry {
     local: Option<LocalReplica>,
-    /// The last replica deleted here. It and all before it never return.
+    /// The last replica that was deleted from this node. Neither it nor any earlier replica may
+    /// return.
     tombstone: Option<ReplicaId>,
 }
 
@@ -97,7 +98,7 @@ impl ReplicaManifest {
         self.entries.lock().values().all(|entry| entry.local.is_none())
     }
 
-    /// Groups whose replica has a tombstone and may not be deleted completely.
+    /// Groups whose replica has a tombstone and whose deletion may be incomplete.
     pub(crate) fn tombstoned(&self) -> Vec<GroupId> {
         let entries = self.entries.lock();
         let tombstoned = entries

@@ -18,10 +18,10 @@ use crate::storage::identity::{Identity, file_error};
 use crate::storage::recovery;
 use crate::storage::replica_manifest::ReplicaManifest;
 
-/// Applied entries that are read to find the time of the last command.
+/// Number of applied entries that are read to find the time of the last command.
 pub(crate) const STAMPED_ENTRIES: u64 = 64;
 
-/// The node cannot start while this exists.
+/// The node cannot start while this value exists.
 pub(crate) struct StoppedNode {
     pub(crate) dir: PathBuf,
     pub(crate) identity: Identity,
@@ -29,7 +29,7 @@ pub(crate) struct StoppedNode {
     pub(super) store: Arc<StateStore>,
 }
 
-/// The field that `ShardEntry` and `MetaEntry` have for their time.
+/// The timestamp field that `ShardEntry` and `MetaEntry` have in common.
 #[derive(Message)]
 struct Stamped {
     #[prost(uint64, tag = "2")]
@@ -83,7 +83,8 @@ impl StoppedNode {
         let own = ReplicaId::new(NodeId(self.identity.node), self.identity.incarnation);
         let manifest = ReplicaManifest::open(&self.dir)?;
         let listed = manifest.live_replicas().into_iter();
-        // The meta group is not in the manifest, nor are replicas that are older than that file.
+        // The meta group is not in the manifest, nor are replicas that were created before the
+        // manifest.
         let logged = self.log.groups().iter().map(|log| log.group);
         let unlisted = logged.filter(|group| manifest.local_replica(*group).is_none());
         let listed = listed.map(|(group, local)| (group, local.replica));

@@ -14,8 +14,8 @@ use crate::replicas::Replicas;
 
 /// Maximum wait for the status of another node.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Minimum time between two nodes that discard their data. After that time the first one does not
-/// answer, or is back and being refilled, so its replicas do not count as healthy.
+/// Minimum time between two permissions to discard data. After this time, the first node is either
+/// down or being refilled, so its replicas do not count as healthy.
 const DISCARD_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum entries that a healthy replica may lag behind.
 const LAG_MAX: u64 = 1_000;
@@ -59,8 +59,8 @@ async fn statuses_of_others(replicas: &Replicas) -> BTreeMap<NodeId, NodeStatusR
     join_all(statuses).await.into_iter().flatten().collect()
 }
 
-/// Why the groups of a node cannot do without it. `None` if each of them has a majority of healthy
-/// voters on other nodes.
+/// Why a node's groups still need its data. `None` if each of them has a majority of healthy voters
+/// on other nodes.
 fn blocking_reason(
     directory: &Directory,
     statuses: &BTreeMap<NodeId, NodeStatusReply>,

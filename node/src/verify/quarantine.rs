@@ -20,8 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum wait for an answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Waits until a replica here is quarantined. Then has this node end as one whose data is damaged,
-/// as soon as that is safe.
+/// Waits until a local replica is quarantined. Then stops this node as if its data were damaged, as
+/// soon as that is safe.
 pub(crate) async fn run(handler: Arc<RequestHandler>) {
     let (replicas, verifier) = (&handler.replicas, &handler.verifier);
     let mut logged = String::new();
@@ -34,7 +34,7 @@ pub(crate) async fn run(handler: Arc<RequestHandler>) {
         }
         transfer_leaderships(replicas, &groups).await;
         match ask_to_discard_data(&handler).await {
-            // The damage ends the node at once.
+            // Recording the damage stops the node at once.
             Ok(()) => replicas.context.damage.record(LOSS),
             Err(error) => {
                 let why = error.to_string();

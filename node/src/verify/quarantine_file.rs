@@ -1,5 +1,5 @@
 //! The quarantined replicas of a node: those known to differ from most others. They are listed in a
-//! file, so that a node that restarts before it could discard them does not serve from them.
+//! file, so that a node that restarts before it has discarded them does not serve their data.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! The leader's part: which group is compared when, at which index, and what follows from the
+//! The leader's part of a comparison: schedules each group, chooses the index, and acts on the
 //! result. A node compares one group at a time, so that this takes only a part of the disk's
 //! throughput.
 
@@ -28,14 +28,14 @@ const DIVERGENT_INTERVAL: Duration = Duration::from_mins(1);
 const ATTEMPTS_MAX: u32 = 12;
 /// Time over which writes are counted, to choose an index that no replica has passed.
 const COUNT_TIME: Duration = Duration::from_millis(100);
-/// Maximum wait for one answer, which may be that the hash takes longer.
+/// Maximum wait for one reply. The reply may say that the hash is not ready yet.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// A replica that does not answer this many times in a row is left out.
 const FAILURES_MAX: u32 = 4;
 /// Time between two requests to a replica that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Compares the groups led here: on request at once, and otherwise at this interval, or never if it
+/// Compares the groups that this node leads: at once on request, and periodically unless `interval`
 /// is zero.
 pub(crate) async fn run(handler: Arc<RequestHandler>, interval: Duration) {
     let mut due = BTreeMap::<GroupId, Instant>::new();
@@ -75,7 +75,8 @@ pub(crate) async fn run(handler: Arc<RequestHandler>, interval: Duration) {
     }
 }
 
-/// Compares the replicas of a group led here, and acts on the result. Returns whether they differ.
+/// Compares the replicas of a group that this node leads, and acts on the result. Returns whether
+/// they differ.
 async fn verify(handler: &RequestHandler, core: &GroupCore) -> bool {
     let group = core.group();
     handler.verifier.start(group);
@@ -172,7 +173,7 @@ async fn send(
     handler.call(replica.node(), request, Instant::now() + REPLY_TIMEOUT).await
 }
 
-/// Logs the result, and tells replicas that differ from a majority.
+/// Logs the result, and notifies the replicas that differ from a majority.
 async fn report_divergence(handler: &RequestHandler, group: GroupId, result: &VerifyResult) {
     let (index, verdict) = (result.index, result.verdict());
     if verdict != Verdict::Divergent {

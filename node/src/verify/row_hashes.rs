@@ -18,7 +18,8 @@ use super::POLL_TIMEOUT;
 
 /// Maximum wait for a replica to apply the index in question.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum duration of a hash. Meanwhile the database keeps all overwritten rows.
+/// Maximum time to compute a hash. Meanwhile its snapshot makes the database keep all overwritten
+/// rows.
 pub(super) const HASH_TIMEOUT: Duration = Duration::from_hours(2);
 /// Time between two checks whether a hash is still wanted.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -74,7 +75,8 @@ impl RowHashes {
         }
     }
 
-    /// Starts to hash rows unless that has been started. Stops the job for another index.
+    /// Starts to hash the rows, unless a job for them has already been started. Stops a job that
+    /// hashes the same group at another index.
     fn start(
         &self,
         store: &Arc<StateStore>,

@@ -1,4 +1,5 @@
-//! One attempt of a move up to the switch: copy, compare, catch up, hold, and send the last rows.
+//! One attempt of a move, up to the switch: copies the rows, compares them, catches up, holds the
+//! tenant's requests, and sends the last rows.
 
 use std::time::{Duration, Instant};
 
@@ -13,15 +14,17 @@ use super::mover::{MoveError, Mover};
 
 /// Maximum time for which an attempt holds the tenant before the switch. Routers wait longer.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
-/// Duration of a pass of catching up after which the tenant is held. The last pass is similar.
+/// The tenant is held once a catch-up pass takes no longer than this. The final pass then takes
+/// about as long.
 const CAUGHT_UP: Duration = Duration::from_millis(25);
-/// The accepted duration grows by [`CAUGHT_UP`] with each pass, up to this one.
+/// Upper limit of that threshold, which grows by [`CAUGHT_UP`] with each pass.
 const CAUGHT_UP_MAX: Duration = Duration::from_millis(750);
 /// Approximate bytes of keys and headers that the rows of a scroll have beyond its counted size.
 const SCROLL_OVERHEAD_BYTES: u64 = 250;
 
 impl Mover {
-    /// Makes the target a complete copy of the tenant. Returns since when the source holds it.
+    /// Copies the tenant completely to the target. Returns the time at which the source began to
+    /// hold the tenant's requests.
     pub(super) async fn copy_and_hold(&self) -> Result<Instant, MoveError> {
         let (from, to) = (GroupId(self.record.from), GroupId(self.record.to));
         let tenant = &self.record.tenant;
@@ -55,7 +58,7 @@ impl Mover {
         Ok(held)
     }
 
-    /// Sends a pass to the target, and returns how long that took.
+    /// Sends the rows of one pass to the target, and returns how long that took.
     async fn send_pass(
         &self,
         rows: &mut TenantSource,

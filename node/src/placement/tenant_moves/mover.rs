@@ -22,9 +22,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two requests of a step.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Time before the next attempt, for each earlier failure after the first.
+/// Pause before the next attempt, multiplied by the number of earlier failures after the first.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
-/// Number of failures after which that time stops growing.
+/// Number of failures after which the pause stops growing.
 const FAILURES_COUNTED_MAX: u32 = 60;
 
 /// Why a step or an attempt has failed. `ranch status` shows it.
@@ -121,7 +121,7 @@ impl Mover {
     }
 
     /// Whether the source has the only complete copy although the attempt has switched. This only
-    /// happens if `ranch recover` has set the target back.
+    /// happens if `ranch recover` has rolled the target back.
     async fn must_revert(&self) -> Result<bool, MoveError> {
         match self.step(GroupId(self.record.to), Step::Confirm(true)).await {
             Err(MoveError::Refused { .. }) => {}
@@ -154,8 +154,8 @@ impl Mover {
             }
             Err(error) => {
                 tracing::info!(tenant, from, to, "an attempt to move the tenant ends: {error}");
-                // Nobody else switches this attempt, so the tenant need not wait for the meta
-                // group. If this fails, the rollback repeats it.
+                // Only this mover can switch this attempt, so the tenant can resume before the meta
+                // group has recorded the failure. If this step fails, the rollback repeats it.
                 let _ = self.step(GroupId(from), Step::Resume(true)).await;
                 self.advance(Advance::Fail, error.to_string()).await
             }
@@ -184,7 +184,7 @@ impl Mover {
         }
     }
 
-    /// Has the source or the target apply a step.
+    /// Asks the source or the target shard to apply a step.
     pub(super) async fn step(&self, group: GroupId, step: Step) -> Result<(), MoveError> {
         let TenantMove { tenant, generation, attempt, .. } = &self.record;
         let arrived = {

@@ -1,5 +1,5 @@
 //! Repairs fences whose move the directory does not know. This only happens after `ranch recover`,
-//! which may set the meta group or a shard back.
+//! which may roll back the meta group or a shard.
 
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ async fn repair_shard(handler: &Arc<RequestHandler>, shard: &ShardGroup) -> Resu
     let directory = handler.replicas.context.feed.directory();
     for (tenant, fence) in shard.reader().fences().map_err(unavailable)? {
         let Some(repair) = choose(&directory.read(), group, &tenant, &fence) else { continue };
-        // A move ends after its last steps. If the fence is still the same after the directory has
-        // shown the end, these steps are lost.
+        // The directory shows the end of a move only after its last steps. If the fence is
+        // unchanged after that, the shard has lost these steps.
         shard.core().read_barrier().await?;
         if shard.reader().fence(&tenant).map_err(unavailable)? != fence {
             continue;
