@@ -12,11 +12,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
     config.boxed(".ranch.v1.Command.move_step");
-    // Rare and large, in messages that every write has.
+    // These fields are large and rarely set. Unboxed, they would enlarge the messages of every
+    // write.
     config.boxed(".ranch.v1.Command.range").boxed(".ranch.v1.CommandResult.range");
-    // Rare, and too large for every operation and change.
+    // These fields are rarely set. Unboxed, they would enlarge every operation and change.
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
-    // Contains a secret. `join_token` implements `Debug` for it.
+    // A join request contains a secret, so `join_token.rs` implements a `Debug` that omits it.
     config.skip_debug([".ranch.v1.JoinRequest"]);
     config.compile_fds(files)?;
     Ok(())

@@ -9,13 +9,12 @@ use subtle::ConstantTimeEq;
 pub struct Secret(String);
 
 impl Secret {
-    /// Wraps a secret text.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text, for code that must show or send it.
+    /// The secret text, for code that must show or send it.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0

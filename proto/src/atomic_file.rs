@@ -1,8 +1,8 @@
 //! Files that appear completely or not at all.
 //!
-//! The contents go to a temporary file in the same directory, which is synced and then renamed. Its
-//! name is short, so that the final name can have the maximum length, and hidden, so that an import
-//! ignores what a killed process leaves behind.
+//! The contents go to a temporary file in the same directory, which is synced and then renamed. The
+//! temporary name is short, so that the final name can have the maximum length. It is also hidden,
+//! so that an import ignores a temporary file that a killed process has left behind.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -15,14 +15,14 @@ pub const PRIVATE: u32 = 0o600;
 /// Mode of other files, which the umask restricts.
 pub const SHARED: u32 = 0o666;
 
-/// The future contents of a file. They are discarded unless they are committed.
+/// A temporary file that replaces its target on commit, and is discarded otherwise.
 pub struct AtomicFile {
     temporary: BufWriter<NamedTempFile>,
     path: PathBuf,
 }
 
 impl AtomicFile {
-    /// Begins a file for `path`. Windows ignores `mode`.
+    /// Creates the temporary file for `path`. Windows ignores `mode`.
     pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
         let mut builder = tempfile::Builder::new();
         builder.prefix(".ranch-").suffix(".part");

@@ -16,11 +16,12 @@ use crate::value::{SCROLL_MAX, scroll_cost};
 
 /// The version of records, and of chunks whose scrolls do not expire.
 const VERSION: u32 = 1;
-/// The version of other chunks. An earlier release would restore their scrolls without expiry.
+/// The version of chunks with expiring scrolls. An earlier release must not read them, because it
+/// would restore the scrolls without their expiry.
 const VERSION_WITH_EXPIRY: u32 = 2;
 /// Minimum size of a chunk, in bytes, unless it is the last one or precedes a large scroll.
 const CHUNK_BYTES_MIN: usize = 256 << 10;
-/// Average number of bytes after the minimum until a chunk ends.
+/// Average number of bytes by which a chunk exceeds [`CHUNK_BYTES_MIN`].
 const FURTHER_BYTES_AVERAGE: usize = 1 << 20;
 /// Size from which a chunk ends after any scroll, in bytes.
 const CHUNK_TARGET_BYTES: usize = 4 << 20;
@@ -39,7 +40,6 @@ pub const DIGEST_BYTES: usize = 32;
 /// The BLAKE3 hash that names a chunk.
 pub type Digest = [u8; DIGEST_BYTES];
 
-/// The digest of `bytes`.
 #[must_use]
 pub fn digest(bytes: &[u8]) -> Digest {
     *blake3::hash(bytes).as_bytes()
@@ -112,10 +112,7 @@ fn encode(scrolls: Vec<BackupScroll>) -> Chunk {
 pub enum BackupError {
     /// Malformed protobuf.
     #[error("it cannot be decoded ({reason})")]
-    Malformed {
-        /// The decoder's message.
-        reason: String,
-    },
+    Malformed { reason: String },
     /// An unknown format version.
     #[error("it has format {found}, which this binary cannot read: use the release that wrote it")]
     Version {
@@ -125,7 +122,7 @@ pub enum BackupError {
     /// A scroll is damaged.
     #[error("the scroll at {at} is damaged: {fault}")]
     Scroll {
-        /// Its coordinate, or `?` if that is unreadable.
+        /// The scroll's coordinate, or `?` if it is unreadable.
         at: String,
         /// What is damaged.
         fault: &'static str,
@@ -133,9 +130,6 @@ pub enum BackupError {
 }
 
 /// Decodes a chunk and checks each text against its stored hash.
-///
-/// # Errors
-/// See [`BackupError`].
 pub fn decode(bytes: Bytes) -> Result<Vec<BackupScroll>, BackupError> {
     let chunk = BackupChunk::decode(bytes)
         .map_err(|error| BackupError::Malformed { reason: error.to_string() })?;
@@ -182,9 +176,6 @@ pub fn encode_records(records: Vec<Record>) -> Bytes {
 }
 
 /// Decodes what [`encode_records`] returned.
-///
-/// # Errors
-/// See [`BackupError`].
 pub fn decode_records(bytes: Bytes) -> Result<Vec<Record>, BackupError> {
     let stored = BackupRecords::decode(bytes)
         .map_err(|error| BackupError::Malformed { reason: error.to_string() })?;

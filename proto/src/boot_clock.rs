@@ -1,8 +1,8 @@
 //! The clocks by which scrolls expire: the time since each machine has booted.
 //!
 //! Nobody can set such a clock, and it continues while a process restarts. But readings of two
-//! boots cannot be compared, so each reading names its boot. Nodes tell each other their readings,
-//! and so each node knows a lower bound of the other clocks, also after their machines have failed.
+//! boots cannot be compared, so each reading names its boot. Nodes exchange their readings, so each
+//! node knows a lower bound of every other clock, even after that clock's machine has failed.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,10 +12,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::schema::BootTime;
 
-/// Another clock is assumed to lose one millisecond in this many. NTP slews each by at most half.
+/// Another machine's clock is assumed to lose up to 1 ms in each period of this length. NTP slews
+/// each of the two clocks by at most half of that.
 const DRIFT_PERIOD_MS: u64 = 1_000;
 
-/// The clock of this machine, and what it knows of the others.
+/// The boot clock of this machine, and the known readings of other machines' clocks.
 pub struct BootClocks {
     boot: u64,
     read_ms: Box<dyn Fn() -> u64 + Send + Sync>,
@@ -37,13 +38,15 @@ impl Observation {
 }
 
 impl BootClocks {
-    /// A clock that `read_ms` reads. Clocks with the same `boot` must show the same time.
+    /// Creates a clock that calls `read_ms` for the time. Clocks with the same `boot` must show the
+    /// same time.
     #[must_use]
     pub fn new(boot: u64, read_ms: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self { boot, read_ms: Box::new(read_ms), others: Mutex::default() }
     }
 
-    /// The clock of the kernel. Where that is unavailable, a clock that ends with this process.
+    /// The kernel's boot clock. If that is unavailable, a clock that is valid only for this
+    /// process.
     #[must_use]
     pub fn of_this_machine() -> Self {
         Self::of_kernel().unwrap_or_else(|| {
@@ -76,7 +79,8 @@ impl BootClocks {
         BootTime { boot: self.boot, ms: (self.read_ms)() }
     }
 
-    /// Records a reading that another node has sent. A delayed one changes nothing.
+    /// Records a reading that another node has sent. A delayed reading never lowers the known
+    /// bound.
     pub fn observe(&self, reading: BootTime) {
         let mut others = self.others.lock();
         let new = Observation { theirs_ms: reading.ms, ours_ms: (self.read_ms)() };
@@ -86,8 +90,8 @@ impl BootClocks {
         }
     }
 
-    /// A time that the clock of `boot` had reached when this one showed `now`. `None` if this node
-    /// has never heard of that clock.
+    /// A lower bound of the clock `boot` at the moment when this machine's clock showed `now`.
+    /// `None` if this node has no reading of that clock.
     #[must_use]
     pub fn lower_bound(&self, boot: u64, now: BootTime) -> Option<BootTime> {
         if boot == now.boot {

@@ -128,8 +128,8 @@ impl Config {
         }
     }
 
-    /// The settings that a node uses, as `[cluster] shards` with `12`. Addresses and paths are left
-    /// out, because flags often override them.
+    /// The settings that a node uses, as pairs such as `[cluster] shards` and `12`. Addresses and
+    /// paths are left out, because flags often override them.
     #[must_use]
     pub fn node_settings(&self) -> BTreeMap<String, String> {
         let sections = [
@@ -157,7 +157,7 @@ impl Config {
         })
     }
 
-    /// The node that is named like a host: with its whole name, or else without its domain.
+    /// The node whose name is the full host name, or else the host name without its domain.
     #[must_use]
     pub fn node_of_host(&self, host: &str) -> Option<&NodeConfig> {
         self.node(host).or_else(|| {

@@ -57,7 +57,7 @@ pub enum Coordinate {
 )]
 pub struct CoordinateError {
     given: BoundedText,
-    /// Why it is not a path, if it looks like one.
+    /// Why the text is not a valid path, if it looks like a path.
     fault: Option<PathError>,
 }
 
@@ -88,9 +88,9 @@ impl Coordinate {
             .map_err(|fault| CoordinateError { given: BoundedText::new(text), fault })
     }
 
-    /// The coordinate at which versions before `Feature::ExactPaths` stored this one. They stored
-    /// different paths at one coordinate, such as `issue/7`, `issue/07` and `issue/7/1`. `None` for
-    /// a path that they refused.
+    /// The coordinate at which versions before `Feature::ExactPaths` stored this coordinate's
+    /// scroll. Those versions stored different paths at one coordinate, such as `issue/7`,
+    /// `issue/07` and `issue/7/1`. `None` for a path that they refused.
     #[must_use]
     pub fn to_legacy(&self) -> Option<Self> {
         match self {
@@ -100,8 +100,8 @@ impl Coordinate {
     }
 
     /// Whether this path spells a named coordinate in full, but with other separators of arms, such
-    /// as `1.1;notes.todo.1;1.1.1`. While such a path has no scroll of its own, reads find the one
-    /// at [`Coordinate::to_legacy`].
+    /// as `1.1;notes.todo.1;1.1.1`. While such a path has no scroll of its own, reads find the
+    /// scroll at [`Coordinate::to_legacy`].
     #[must_use]
     pub fn is_alias(&self) -> bool {
         let Self::Path(path) = self else { return false };
@@ -117,7 +117,7 @@ impl Coordinate {
     }
 
     /// The key under which versions before `Feature::ExactPaths` stored the path with this key, if
-    /// it was another one.
+    /// that key differs from this one.
     #[must_use]
     pub fn legacy_key(key: &[u8]) -> Option<Vec<u8>> {
         if !Self::is_path_key(key) {
@@ -135,8 +135,8 @@ impl Coordinate {
         Self::from_key(key).map_or(0, |at| at.to_string().len().saturating_sub(limit))
     }
 
-    /// The beginning of a numeric coordinate's key, with its first `components`. Exactly the keys
-    /// of coordinates with the same first components begin like this. `None` for other keys.
+    /// The prefix of a numeric coordinate's key that encodes the first `components`. A key has this
+    /// prefix if and only if its coordinate begins with the same components. `None` for other keys.
     #[must_use]
     pub fn numeric_key_start(key: &[u8], components: usize) -> Option<&[u8]> {
         key::numeric_start(key, components)

@@ -102,7 +102,7 @@ impl Directory {
         }
     }
 
-    /// All records. Applying them to an empty directory results in this one.
+    /// All records. Applying them to an empty directory reproduces this directory.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let cluster = self.cluster.iter().cloned().map(Entity::Cluster);
         let nodes = self.nodes.values().cloned().map(Entity::Node);
@@ -170,7 +170,7 @@ impl Directory {
         hashes.filter_map(|hash| self.keys.get(hash))
     }
 
-    /// Whether no admin key but this one is valid at a time.
+    /// Whether `key_id` is the only admin key that is valid at `now_ms`.
     #[must_use]
     pub fn is_last_admin_key(&self, key_id: &str, now_ms: u64) -> bool {
         let mut others = self.keys_of("").filter(|key| key.key_id != key_id);

@@ -22,7 +22,7 @@ pub enum TokenError {
     /// The text is not a token.
     #[error("this is no join token: they are made by `ranch node token`")]
     Malformed,
-    /// The token is of another ranch.
+    /// The token belongs to another ranch.
     #[error(
         "the token is of another ranch: make one with `ranch node token` in this one, or correct \
          the address"
@@ -40,11 +40,8 @@ pub fn generate(cluster_id: &[u8]) -> Result<Secret, getrandom::Error> {
     Ok(Secret::new(format!("{PREFIX}{}-{}", ranch_part(cluster_id), hex::encode(&random))))
 }
 
-/// Checks the form of a token and that it is of this ranch. Whether the ranch has issued it can
-/// only be checked by its hash.
-///
-/// # Errors
-/// See [`TokenError`].
+/// Checks the form of a token and that it names this ranch. Only the token's hash shows whether the
+/// ranch has issued it.
 pub fn check(token: &str, cluster_id: &[u8]) -> Result<(), TokenError> {
     let rest = token.strip_prefix(PREFIX).ok_or(TokenError::Malformed)?;
     let (ranch, random) = rest.split_once('-').ok_or(TokenError::Malformed)?;

@@ -50,19 +50,19 @@ pub enum Kind {
     /// A scroll. Rest as for [`Kind::Header`].
     Body = 0x21,
     /// A part of a large text. Rest as for [`Kind::Header`], then `part u32`; or `since u64 part
-    /// u32`, where `since` is the revision since which the text is in these parts. Parts of
-    /// an uploaded text have an empty phext and no coordinate.
+    /// u32`, where `since` is the revision at which the text was first stored in these parts. Parts
+    /// of an uploaded text have an empty phext and no coordinate.
     BodyPart = 0x22,
     /// A change that is older than the journal. Rest: `tenant 0x00 revision u64`.
     Change = 0x23,
     /// One of a tenant's latest deletions. Rest: `tenant 0x00 number u64`.
     Deletion = 0x24,
-    /// An earlier version of a scroll. Rest: that of its header, then `revision u64`.
+    /// An earlier version of a scroll. Rest as for [`Kind::Header`], then `revision u64`.
     Version = 0x25,
     /// A page of a tenant's latest changes. Rest: `tenant 0x00 page u64`.
     Journal = 0x26,
-    /// A chunk of what was appended to a text in parts. Rest: as for [`Kind::Header`], then `since
-    /// u64 chunk u32`.
+    /// A chunk of the bytes appended to a text that is stored in parts. Rest: as for
+    /// [`Kind::Header`], then `since u64 chunk u32`.
     AppendedChunk = 0x27,
     /// An empty row that orders a tenant's scrolls by their deadlines. Rest: `tenant 0x00
     /// expires_ms u64 phext 0x00 coordinate`.
@@ -85,7 +85,8 @@ pub enum Kind {
     Clock = 0x38,
     /// Which scrolls have [`Kind::Change`] rows. No rest.
     ChangesState = 0x39,
-    /// Which requests of a moved tenant are served. It outlives the tenant. Rest: `tenant`.
+    /// The fence that decides which requests of a moved tenant are served. It outlives the tenant.
+    /// Rest: `tenant`.
     Fence = 0x3A,
     /// A record of the directory. Rest: `type u8 id`.
     MetaRecord = 0x40,
@@ -93,7 +94,7 @@ pub enum Kind {
     MetaEpoch = 0x41,
     /// Request ids of the meta group. Rest: `index u64`.
     MetaDedup = 0x42,
-    /// A tenant's calls. Rest: `tenant`.
+    /// A tenant's call counters. Rest: `tenant`.
     Calls = 0x50,
 }
 
@@ -262,7 +263,7 @@ pub fn usage(group: GroupId, tenant: &str) -> Vec<u8> {
     built(|key| usage_into(key, group, tenant))
 }
 
-/// Key of a tenant's calls.
+/// Key of a tenant's call counters.
 #[must_use]
 pub fn calls(group: GroupId, tenant: &str) -> Vec<u8> {
     built(|key| {
@@ -317,7 +318,8 @@ pub fn body(group: GroupId, tenant: &str, phext: &str, coordinate: &[u8]) -> Vec
 }
 
 /// Key of a part of a text. `scroll` is the key of the scroll's header or body. `since` is the
-/// revision since which the text is in these parts, or 0 if it was stored before cluster version 3.
+/// revision at which the text was first stored in these parts, or 0 if the text was stored before
+/// cluster version 3.
 pub fn body_part_into(key: &mut Vec<u8>, scroll: &[u8], since: u64, part: u32) {
     key.clear();
     key.extend_from_slice(scroll);
@@ -342,7 +344,7 @@ pub fn uploaded_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
     body_part(&[start, &[TEXT_END, TEXT_END]].concat(), since, part)
 }
 
-/// Key of a chunk of what was appended to a text. The arguments are as for [`body_part_into`].
+/// Key of a chunk of the bytes appended to a text. The arguments are as for [`body_part_into`].
 #[must_use]
 pub fn appended_chunk(scroll: &[u8], since: u64, chunk: u32) -> Vec<u8> {
     let mut key = [scroll, &since.to_be_bytes(), &chunk.to_be_bytes()].concat();
@@ -379,7 +381,7 @@ pub fn journal(group: GroupId, tenant: &str, page: u64) -> Vec<u8> {
     built(|key| journal_into(key, group, tenant, page))
 }
 
-/// Key of the copy of a text, which has this number within the tenant.
+/// Key of a copied text, by its number within the tenant.
 #[must_use]
 pub fn copy(group: GroupId, tenant: &str, text: u64) -> Vec<u8> {
     built(|key| numbered(key, group, Kind::Copy, tenant, text))

@@ -13,7 +13,7 @@ const UNKNOWN_MACHINE_BYTES: u64 = 1 << 30;
 const ROUTER_DEFAULT_BYTES: u64 = 512 << 20;
 /// Processes that are assumed to share a machine without a limit: `ranch up` starts four.
 const PROCESSES_PER_MACHINE: u64 = 4;
-/// An embedded router gets this fraction of the limit of its node.
+/// An embedded router gets its node's memory limit divided by this number.
 const EMBEDDED_ROUTER_DIVISOR: u64 = 4;
 
 /// Memory of a node for its code, its links and the newest entries of its log, in bytes.
@@ -24,13 +24,13 @@ const BATCH_BYTES: u64 = 16 << 20;
 const COMMANDS_BYTES_MIN: u64 = 16 << 20;
 /// Memory for the bulk work of one processor, in bytes: two apply batches and four pages.
 const PROCESSOR_BYTES: u64 = 48 << 20;
-/// Processors for which a node always has memory.
+/// Minimum number of processors for which a node budgets memory.
 const PROCESSORS_MIN: u64 = 2;
 
 /// How a node divides its memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeMemory {
-    /// The least limit that the node can keep under any load, in bytes.
+    /// The smallest memory limit that the node can stay within under any load, in bytes.
     pub needed_bytes: u64,
     /// Memory for commands that wait or are in flight, in bytes.
     pub commands_bytes: u64,
@@ -39,17 +39,17 @@ pub struct NodeMemory {
 }
 
 impl NodeMemory {
-    /// The division for a node of this process.
+    /// The memory budget of a node that runs in this process.
     pub fn of_this_process(config: &Config, has_router: bool) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
         Self::new(config, node_bytes(&config.limits, has_router), processors)
     }
 
-    /// Divides `limit` bytes. Of what exceeds the need, a quarter is for commands and half for bulk
-    /// work. The rest is a margin for the allocator.
+    /// Divides `limit` bytes. Of the memory beyond `needed_bytes`, a quarter is for commands and
+    /// half is for bulk work. The rest is a margin for the allocator.
     pub fn new(config: &Config, limit: u64, processors: u64) -> Self {
         let storage = &config.storage;
-        // The database has a third buffer while two are flushed.
+        // The database fills a third write buffer while two are being flushed.
         let buffers_mb = storage.write_buffer_mb * 3 / 2;
         let caches = (storage.block_cache_mb + buffers_mb + storage.search_index_mb) << 20;
         // One large command at a time is in memory as parts, as rows, and briefly in a buffer.

@@ -4,7 +4,7 @@ use crate::schema::patch_tenant::Field;
 use crate::schema::{PatchTenant, TenantRecord};
 
 impl PatchTenant {
-    /// Changes the listed fields of `tenant`. Returns `false` if one is unknown. The tenant may
+    /// Changes the listed fields of `tenant`. Returns `false` if a field is unknown. The tenant may
     /// then have been changed in part, so the caller must discard it.
     #[must_use]
     pub fn apply(&self, tenant: &mut TenantRecord) -> bool {

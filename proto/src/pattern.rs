@@ -30,7 +30,7 @@ pub type KeyRange = (Vec<u8>, Option<Vec<u8>>);
 pub struct Pattern {
     /// The original text. Empty for [`Pattern::ALL`].
     text: String,
-    /// The pattern as versions before `Feature::ExactPaths` read it, if it is valid for them.
+    /// The pattern as versions before `Feature::ExactPaths` read it, if those versions accept it.
     form: Option<Form>,
     /// The words with which matching paths begin, if the text can be read as a path.
     words: Option<Vec<Word>>,
@@ -96,7 +96,8 @@ impl Pattern {
     }
 
     /// Whether the pattern is useless without `Feature::Wildcards`. Earlier versions read `*` only
-    /// as a whole word or component. `agent.*` means something to them, and `*.md` hardly does.
+    /// as a whole word or component. So `agent.*` is a useful pattern in those versions, but `*.md`
+    /// is not.
     #[must_use]
     pub fn needs_wildcards(&self) -> bool {
         let is_extension = self.text.rsplit('/').next().is_some_and(|last| last.starts_with("*."));
@@ -117,9 +118,10 @@ impl Pattern {
         by_arms || self.words.as_deref().is_some_and(by_words)
     }
 
-    /// Whether the pattern matches `coordinate` only in a way that may not be meant. Deletions
-    /// leave such scrolls alone: all paths for `1` or `1.1`, library 7 for the folder `7/`, and the
-    /// named coordinate `example.com.au/inbox/todo` for `example.com`.
+    /// Whether the pattern matches `coordinate` only in a way that the user may not have intended.
+    /// Deletions skip such scrolls. Examples: `1` and `1.1` match all paths, the folder `7/`
+    /// matches library 7, and `example.com` matches the named coordinate
+    /// `example.com.au/inbox/todo`.
     #[must_use]
     pub fn matches_by_accident(&self, coordinate: &Coordinate) -> bool {
         self.matches(coordinate) && !self.matches_strictly(coordinate)
@@ -150,7 +152,7 @@ impl Pattern {
             && (!(has_name || is_folder) || arms.iter().enumerate().all(is_whole))
     }
 
-    /// Whether a coordinate may match both patterns. If not, none does.
+    /// Whether some coordinate may match both patterns. `false` guarantees that none does.
     #[must_use]
     pub fn may_overlap(&self, other: &Self) -> bool {
         let is_common = |one: &[Part], other: &[Part]| {
@@ -181,8 +183,9 @@ impl Pattern {
             || (has_paths_by_arms(other) && self.words.is_some())
     }
 
-    /// Whether arms apply to coordinates that represent paths, whose first arm is `1.1`. This is
-    /// the case for `1`, `1.1` and `1.1/notes`, but not for `1/notes`, which is a path itself.
+    /// Whether the pattern's arms can match coordinates that represent paths, whose first arm is
+    /// `1.1`. This is the case for `1`, `1.1` and `1.1/notes`, but not for `1/notes`, which is a
+    /// path itself.
     fn can_match_arms_of_paths(&self, arms: &[Vec<Part>]) -> bool {
         match arms {
             [] => true,
@@ -248,8 +251,8 @@ impl Pattern {
         let Some(Word::Literal(first)) = words.first() else { return vec![vec![CLASS_NAMED]] };
         let mut below = coordinate::PATH_ROOT.to_vec();
         for word in words.iter().map_while(Word::literal) {
-            // Leading zeros are encoded after the number, and scrolls of earlier versions lack
-            // them.
+            // Leading zeros are encoded after the number, and scrolls of earlier versions were
+            // stored without them.
             if coordinate::encode_word_start(word, &mut below) > 0 {
                 break;
             }
@@ -314,7 +317,7 @@ fn numeric_prefix(form: &Form) -> Option<Vec<u8>> {
 }
 
 /// The common key prefix of all named matches. An arm may continue after the given components, so
-/// only the first one contributes.
+/// only the first arm contributes to the prefix.
 fn named_prefix(form: &Form) -> Vec<u8> {
     let (mut prefix, parts) = match form {
         Form::Arms(arms) => (vec![CLASS_NAMED], arms.first().map_or(&[][..], Vec::as_slice)),

@@ -1,7 +1,7 @@
-//! Operations on many scrolls at once: their limits, and the addresses that moves and copies give.
+//! Operations on many scrolls at once: their limits, and the target addresses of moves and copies.
 //!
-//! A move replaces the beginning of printed coordinates. Unlike a pattern, that beginning is
-//! literal, and it has one reading: `1.1` does not select paths, and `*` is a character.
+//! A move replaces the beginning of printed coordinates. Unlike a pattern, this prefix is literal
+//! and unambiguous: `1.1` does not select paths, and `*` is a character.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ pub const ATOMIC_SCROLLS_MAX: u32 = 10_000;
 /// Maximum changes that a dry run lists.
 pub const PREVIEW_SCROLLS_MAX: usize = 100;
 
-/// Bytes of long texts that a step with this limit of scrolls copies.
+/// Bytes of long texts that one step copies, given the step's limit of scrolls.
 #[must_use]
 pub fn step_copy_bytes(limit: u32) -> u64 {
     (u64::from(limit) * INLINE_MAX).min(4 << 20)
@@ -64,7 +64,8 @@ impl Prefix {
         if self.text.is_empty() { Ok(Pattern::ALL) } else { Pattern::parse(&self.to_string()) }
     }
 
-    /// What follows the prefix in a coordinate, with its separator; `None` without this prefix.
+    /// What follows the prefix in a coordinate, with its separator; `None` if the coordinate does
+    /// not have this prefix.
     #[must_use]
     pub fn strip_from(&self, at: &Coordinate) -> Option<String> {
         let printed = at.to_string();
@@ -81,8 +82,8 @@ impl Prefix {
         is_whole.then(|| rest.to_owned())
     }
 
-    /// The prefix that takes the place of `from`. As with `mv`, a folder receives a source that
-    /// does not end with a slash under its last word.
+    /// The prefix that replaces `from`. As with `mv`, if the target is a folder and `from` does not
+    /// end with a slash, the last word of `from` is appended to the folder.
     #[must_use]
     pub fn as_target_of(&self, from: &Self) -> Self {
         let name = from.text.rsplit('/').next().unwrap_or_default();
@@ -103,7 +104,7 @@ impl Prefix {
     }
 
     /// The new address of `source`, given its `rest` after the old prefix. `None` if that is not a
-    /// coordinate of the same kind. Different rests never get the same address.
+    /// coordinate of the same kind. Different values of `rest` never get the same address.
     #[must_use]
     pub fn target(&self, source: &Coordinate, rest: &str) -> Option<Coordinate> {
         let text = match self.text.as_str() {
@@ -153,7 +154,8 @@ impl RangeProgress {
 mod tests {
     use super::*;
 
-    /// The address that a move gives a scroll: `-` if it stays, `!` if it has no valid one.
+    /// The address that a move gives a scroll: `-` if the scroll stays, `!` if the new address is
+    /// invalid.
     fn moved(from: &str, to: &str, at: &str) -> String {
         let from = Prefix::parse(from).unwrap();
         let to = Prefix::parse(to).unwrap().as_target_of(&from);

@@ -25,14 +25,11 @@ pub enum ShardError {
     NoReplica,
     /// The group has no leader, or the node is starting, stopping or unreachable.
     #[error("the shard is not available: {detail}")]
-    Unavailable {
-        /// The cause.
-        detail: String,
-    },
+    Unavailable { detail: String },
     /// The tenant is moving to or from this shard, or has left it.
     #[error("the tenant is moving to another shard")]
     Moving {
-        /// No copy of the command has been or will be applied by this shard.
+        /// This shard has never applied the command and never will, not even a retry of it.
         is_final: bool,
     },
     /// The request may have taken effect.
@@ -49,10 +46,7 @@ pub enum ShardError {
     },
     /// The request is invalid. A retry does not help.
     #[error("the request is invalid: {detail}")]
-    Invalid {
-        /// Why it is invalid.
-        detail: String,
-    },
+    Invalid { detail: String },
     /// The disk of a node that is needed for a majority is full.
     #[error("the disk of node {node} is full")]
     DiskFull { node: NodeId },
@@ -62,7 +56,7 @@ pub enum ShardError {
         /// Time until the next call is allowed.
         retry_after_ms: u32,
     },
-    /// The tenant has used up its calls of the day.
+    /// The tenant has reached its daily limit of calls.
     #[error("the tenant has no calls left today; try again in {retry_after_ms} ms")]
     CallsExhausted {
         /// Time until the next day.
@@ -71,7 +65,6 @@ pub enum ShardError {
 }
 
 impl ShardError {
-    /// The request is invalid.
     pub fn invalid(detail: impl Into<String>) -> Self {
         Self::Invalid { detail: detail.into() }
     }

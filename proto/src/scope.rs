@@ -1,8 +1,9 @@
 //! Scopes: the scrolls of a tenant that a key may read and write.
 //!
-//! A rule selects what a list with its phext and pattern shows, but only in the reading that the
-//! pattern suggests ([`Pattern::matches_strictly`]). And it never selects a scroll because versions
-//! before `Feature::ExactPaths` stored a matching path there.
+//! A rule selects the scrolls that a list request with the same phext and pattern returns, with two
+//! exceptions. The pattern must match strictly ([`Pattern::matches_strictly`]). And a rule never
+//! selects a scroll merely because versions before `Feature::ExactPaths` stored a matching path at
+//! its coordinate.
 
 use std::sync::Arc;
 
@@ -29,8 +30,8 @@ struct Rule {
 }
 
 impl KeyRecord {
-    /// Whether the key is limited to a scope. The role says so, because routers that do not know
-    /// scopes ignore the rules, but refuse a key with an unknown role.
+    /// Whether the key is limited to a scope. The role encodes this, because routers that do not
+    /// know scopes ignore the rules, but refuse a key with an unknown role.
     pub fn is_scoped(&self) -> bool {
         matches!(self.role(), Role::ScopedReadWrite | Role::ScopedReadOnly)
     }
@@ -73,7 +74,7 @@ impl Scope {
         Ok(Self { rules: Some(rules.collect::<Result<_, PatternError>>()?) })
     }
 
-    /// The scope of a request to a shard, which has no rules if its key has no scope.
+    /// The scope of a request to a shard. No rules mean that the key is not limited to a scope.
     pub fn of_request(rules: &[ScopeRule]) -> Result<Self, PatternError> {
         if rules.is_empty() { Ok(Self::ALL) } else { Self::new(rules) }
     }
@@ -96,14 +97,15 @@ impl Scope {
         self.is_all() || self.patterns(phext).any(|pattern| *pattern == Pattern::ALL)
     }
 
-    /// Whether a path may lead to a scroll that it shares with others, and that is outside the
-    /// scope.
+    /// Whether a path may lead to a scroll outside the scope, because earlier versions stored
+    /// several paths at one coordinate.
     pub fn excludes_shared(&self, phext: &str, coordinate: &[u8]) -> bool {
         !self.is_all()
             && Coordinate::legacy_key(coordinate).is_some_and(|old| !self.contains(phext, &old))
     }
 
-    /// Whether a pattern may select a scroll of the scope: in a phext, or in any if that is empty.
+    /// Whether a pattern may select a scroll of the scope in `phext`, or in any phext if `phext` is
+    /// empty.
     pub fn may_overlap(&self, phext: &str, pattern: &Pattern) -> bool {
         let Some(rules) = &self.rules else { return true };
         let is_about =

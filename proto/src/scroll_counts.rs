@@ -24,7 +24,7 @@ pub struct CountedScroll {
 ///
 /// The scrolls of a folder follow each other, with one exception: a path such as `agent.1.1/x` is
 /// stored apart from named coordinates in `agent.1.1/`. Such a folder has two counts, which the
-/// caller adds.
+/// caller sums.
 #[derive(Debug)]
 pub struct ScrollCounter {
     /// Number of components by which numeric coordinates are counted. 0 counts all scrolls
@@ -33,7 +33,7 @@ pub struct ScrollCounter {
     /// The words of the prefix.
     prefix: Vec<String>,
     counts: Vec<ScrollCount>,
-    /// All keys that begin with this belong to the current count, if it is known.
+    /// The key prefix of the scrolls that belong to the current count, if it is known.
     current: Option<Vec<u8>>,
     /// Key of the last scroll.
     last: Vec<u8>,
@@ -83,7 +83,7 @@ impl ScrollCounter {
         self.counts
     }
 
-    /// Makes the count of the scroll with this key the last one.
+    /// Ensures that the last count is the one to which the scroll with this key belongs.
     fn find(&mut self, key: &[u8]) -> Result<(), KeyError> {
         if self.components == 0 {
             self.current = Some(Vec::new());

@@ -1,13 +1,14 @@
 //! Divides a limited resource, such as memory or connections, among owners by dynamic thresholds.
 //!
 //! An owner may hold at most a multiple of what remains free. So an owner that is alone gets most
-//! of the resource, and any number of greedy owners leave some of it. An owner's only share is
-//! exempt from the threshold, so that one large request can proceed beside a greedy owner. When
-//! space is released, the waiting owner that holds least is served first.
+//! of the resource, and any number of greedy owners leave some of the resource free. If an owner
+//! holds only one share, that share is exempt from the threshold, so that one large request can
+//! proceed beside a greedy owner. When space is released, the waiting owner that holds least is
+//! served first.
 //!
-//! A share that grows step by step names the size that it will reach, and grows only while all of
-//! the remainder would fit. So growing shares never wait for each other in a circle, although only
-//! their current size is reserved.
+//! A share that grows step by step declares its final size, and grows only while the whole
+//! remainder would fit. So growing shares never deadlock, although only their current size is
+//! reserved.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// An owner's only share leaves at least this fraction of the free amount.
+/// A share that is exempt from the threshold must leave at least the free amount divided by this
+/// number.
 const SPARED_DIVISOR: u64 = 16;
 
 /// The party that a share is counted for.
@@ -101,7 +103,7 @@ impl Shares {
         self.0.lock().used
     }
 
-    /// A share of nothing, which can grow.
+    /// An empty share, which can grow later.
     pub fn empty(&self, owner: Owner) -> Share {
         Share { shares: self.clone(), owner, amount: 0 }
     }
@@ -131,7 +133,7 @@ impl Shares {
             }
         }
         let granted = state.grant_to_waiters();
-        // A share that cannot be delivered is dropped, which takes the lock.
+        // Dropping a share that cannot be delivered takes the lock, so release the lock first.
         drop(state);
         for (owner, Waiter { growth, grant, .. }) in granted {
             let amount = growth.to - growth.from;
@@ -146,8 +148,8 @@ impl Share {
         self.owner
     }
 
-    /// Waits until the share has `amount`, on its way to `goal`. Amounts count as at most three
-    /// quarters of the capacity, so that every request can be served some time. Cancel-safe.
+    /// Waits until the share has grown to `amount`; `goal` is its final size. Both are capped at
+    /// three quarters of the capacity, so that every request can be served eventually. Cancel-safe.
     pub async fn grow(&mut self, amount: u64, goal: u64) {
         let granted = {
             let mut state = self.shares.0.lock();
@@ -161,7 +163,7 @@ impl Share {
             }
             state.enqueue(self.owner, growth)
         };
-        // The sender is dropped only after it has sent, or after this receiver.
+        // The sender is dropped only after it has sent, or after this receiver is dropped.
         if let Ok(mut added) = granted.await {
             self.amount += std::mem::take(&mut added.amount);
         }
@@ -242,7 +244,7 @@ impl State {
         granted
     }
 
-    /// Serves all waiters that fit, each time one of the owner that holds least.
+    /// Serves all waiters whose requests fit, always beginning with the owner that holds least.
     fn grant_to_waiters(&mut self) -> Vec<(Owner, Waiter)> {
         let mut granted = Vec::new();
         if self.waiting.is_empty() {
@@ -271,7 +273,7 @@ impl State {
         granted
     }
 
-    /// The waiting owner that holds least, and of equal ones the one that has waited longest.
+    /// The waiting owner that holds least. Ties go to the owner that has waited longest.
     fn neediest(&self, except: &HashSet<Owner>) -> Option<Owner> {
         let owners = self.waiting.iter().filter(|(owner, _)| !except.contains(*owner));
         let neediest = owners.min_by_key(|(owner, queue)| {

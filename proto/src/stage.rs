@@ -41,7 +41,7 @@ pub struct CommandParts {
     segments: Vec<Bytes>,
     length: usize,
     hash: Bytes,
-    /// The operation and its idempotency key, if the segments are its text instead.
+    /// The operation and its idempotency key, if the segments contain only the operation's text.
     write: Option<(Op, Option<Idempotency>)>,
     operations: u32,
 }

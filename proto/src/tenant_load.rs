@@ -1,8 +1,9 @@
 //! Counts the work, waiting time and rejections of each tenant in one process, so that an operator
-//! can see who is loud. Also the weights by which tenants share a node.
+//! can see which tenants cause the load. Also defines the weights by which tenants share a node.
 //!
 //! Only tenants that were active recently have counters. Besides its totals, each has a recent work
-//! and waiting time, which decay. They rank the tenants, and a tenant is forgotten when both are 0.
+//! and waiting time, which decay. These values rank the tenants, and a tenant is forgotten when
+//! both are 0.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -21,7 +22,8 @@ const TENANTS_MAX: usize = 8_192;
 /// Time in which recent work and waiting time are halved. A second of work is forgotten after 15
 /// minutes.
 const HALF_LIFE: Duration = Duration::from_secs(30);
-/// Recent work that a rejection counts as, so that a tenant that is only rejected is loud, too.
+/// Recent work that is counted for a rejection, so that a tenant whose requests are all rejected
+/// still ranks as busy.
 const REJECTION_WORK: Duration = Duration::from_millis(1);
 
 impl TenantRecord {
@@ -42,13 +44,13 @@ impl LoadCounters {
         self.recent_wait_ns = self.recent_wait_ns.saturating_add(other.recent_wait_ns);
     }
 
-    /// The steady work that results in this recent work, in microseconds per second.
+    /// The constant rate of work that would result in this recent work, in microseconds per second.
     pub fn recent_work_us_per_s(&self) -> u64 {
         // The mean lifetime is the half-life divided by ln 2.
         self.recent_work_ns / (HALF_LIFE.as_secs() * 1_443)
     }
 
-    /// Sort key that is larger for a tenant that has been louder recently.
+    /// Sort key that is larger for a tenant that has caused more load recently.
     #[must_use]
     pub fn loudness(&self) -> (u64, u64) {
         (self.recent_work_ns, self.recent_wait_ns)

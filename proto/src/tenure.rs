@@ -1,7 +1,7 @@
 //! The tenure of a tenant: the epoch of the directory at which it began to live on its shard.
 //!
-//! Each request carries the tenure that its router knows. Tenures of one tenant id only grow, also
-//! over purges, so a shard recognizes an outdated request by one comparison. See decision 041.
+//! Each request carries the tenure that its router knows. Tenures of one tenant id only grow, even
+//! across purges, so a shard recognizes an outdated request by one comparison. See decision 041.
 
 use crate::ShardError;
 use crate::schema::{TenantFence, TenantRecord, tenant_fence::State};

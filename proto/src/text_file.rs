@@ -10,13 +10,13 @@ pub const UTF8_MARK: &[u8] = b"\xEF\xBB\xBF";
 /// Why a file is not a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextFileError {
-    /// It has no mark of another encoding, and is not UTF-8.
+    /// The file has no byte order mark of another encoding, and is not valid UTF-8.
     #[error("it is not UTF-8 at byte {offset}; save it as UTF-8")]
     NotUtf8 {
         /// Offset of the first invalid byte.
         offset: usize,
     },
-    /// It looks like UTF-16, and is not valid.
+    /// The file looks like UTF-16, but is not valid UTF-16.
     #[error("it looks like UTF-16, but is damaged; save it as UTF-8")]
     NotUtf16,
 }
@@ -41,7 +41,7 @@ impl Utf16 {
         }
     }
 
-    /// The encoding of a file without a mark that begins with an ASCII character.
+    /// Detects UTF-16 in a file that has no byte order mark and begins with an ASCII character.
     fn unmarked(text: &[u8]) -> Option<Self> {
         match text {
             [first, 0, ..] if *first != 0 => Some(Self::LittleEndian),
@@ -66,9 +66,6 @@ impl Utf16 {
 
 /// Decodes a file that begins with an ASCII character, as settings and keys do, and removes its
 /// byte order mark.
-///
-/// # Errors
-/// See [`TextFileError`].
 pub fn decode(text: &[u8]) -> Result<Cow<'_, str>, TextFileError> {
     match Utf16::unmarked(text) {
         Some(encoding) => encoding.decode(text).map(Cow::Owned),
@@ -78,9 +75,6 @@ pub fn decode(text: &[u8]) -> Result<Cow<'_, str>, TextFileError> {
 
 /// Decodes a file that may begin with any character, also with NUL, and removes its byte order
 /// mark. UTF-16 is recognized only by its mark.
-///
-/// # Errors
-/// See [`TextFileError`].
 pub fn decode_marked(text: &[u8]) -> Result<Cow<'_, str>, TextFileError> {
     if let Some(encoding) = Utf16::marked(text) {
         return encoding.decode(&text[2..]).map(Cow::Owned);

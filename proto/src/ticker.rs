@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-/// Ticks at once, and then at this interval. Missed ticks are skipped.
+/// Ticks immediately, and then at this interval. Missed ticks are skipped.
 ///
 /// All tickers of a process count from the same instant, so their ticks coincide. In an idle
 /// process, waking a thread takes longer than the work of a tick.

@@ -37,20 +37,20 @@ pub const CHUNK_BYTES: usize = 32 << 10;
 pub const WHOLE_MAX: u64 = PART_BYTES as u64;
 /// Size of all parts of a text except the last one, in bytes.
 pub const PART_BYTES: usize = 1 << 20;
-/// The same for a text that was uploaded in its parts. Each part is one command.
+/// Size of the parts of an uploaded text, in bytes. Each part is sent as one command.
 pub const UPLOADED_PART_BYTES: usize = 256 << 10;
 /// Maximum size of a scroll, in bytes.
 pub const SCROLL_MAX: u64 = SCROLL_BYTES_MAX as u64;
-/// Bytes that each scroll counts against the quota in addition to its text. They cover as many
-/// bytes of its names; see [`name_cost`].
+/// Bytes that each scroll counts against the quota in addition to its text. This also covers the
+/// same number of bytes of its phext name and address; see [`name_cost`].
 pub const SCROLL_COST: u64 = 64;
 
 /// The version of all rows except manifests.
 const VERSION: u8 = 1;
 /// The version of manifests.
 const VERSION_IN_PARTS: u8 = 2;
-/// The version of a manifest with the revision since which the text is in its parts. Parts of
-/// earlier texts can stay beside them.
+/// The version of a manifest that has a `since` revision, which lets the parts of earlier texts be
+/// stored beside the current ones.
 const VERSION_IN_PARTS_SINCE: u8 = 3;
 /// The version of a header without a hash.
 const VERSION_WITHOUT_HASH: u8 = 4;
@@ -81,23 +81,24 @@ pub struct ScrollHeader {
     pub expires_ms: u64,
 }
 
-/// Where a text with rows of its own is stored: first in parts, as it was written, and then in
-/// chunks, as it was appended. Stored bytes never change, so the same rows also hold each earlier
-/// version that the text begins with.
+/// Where a text with rows of its own is stored: the written bytes are in parts, followed by the
+/// appended bytes in chunks. Stored bytes never change, so the same rows also hold each earlier
+/// version that is a prefix of the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextRows {
-    /// The revision since which the text is in these rows; 0 for texts from before cluster version
+    /// The revision at which the text was first stored in these rows; 0 for texts from before
+    /// cluster version
     /// 3. It distinguishes the texts of a scroll. An uploaded text has a number with the highest
-    /// bit instead, because its rows were written before it had a revision.
+    ///    bit set instead, because its rows were written before it had a revision.
     pub since: u64,
-    /// Bytes in parts.
+    /// Number of bytes that are stored in parts.
     pub written: u32,
 }
 
 impl TextRows {
     const UPLOADED: u64 = 1 << 63;
 
-    /// The rows of an upload with a number that is unique in its shard.
+    /// The rows of an uploaded text. `number` must be unique in the shard.
     #[must_use]
     pub fn uploaded(number: u64, length: u32) -> Self {
         Self { since: Self::UPLOADED | number, written: length }
@@ -137,7 +138,6 @@ impl TextRows {
 /// A decoded header row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeaderRow<'a> {
-    /// The scroll's header.
     pub header: ScrollHeader,
     /// The beginning of the text up to the first line feed, at most [`FIRST_LINE_MAX`] bytes.
     pub first_line: &'a str,
@@ -171,10 +171,7 @@ pub enum ValueError {
     },
     /// The flag after the header is neither 0 nor 1.
     #[error("the row of a scroll has the unknown flag {found:#04x}")]
-    Flag {
-        /// The flag.
-        found: u8,
-    },
+    Flag { found: u8 },
     /// The first line is not UTF-8, or too long.
     #[error("the first line of a stored scroll is damaged")]
     FirstLine,
@@ -225,7 +222,7 @@ impl ScrollHeader {
         }
     }
 
-    /// This header with the hash of its whole `text`, which is computed unless it is stored.
+    /// Returns this header with a hash. If none is stored, it is computed from the whole `text`.
     #[must_use]
     pub fn with_hash(self, text: &[u8]) -> Self {
         Self { hash: self.hash.or_else(|| Some(xxh3_128(text))), ..self }
@@ -302,8 +299,8 @@ pub fn encode_header_row(header: &ScrollHeader, text: &[u8], out: &mut Vec<u8>) 
 }
 
 /// Writes the header row of a scroll to which text was appended, replacing the contents of `out`.
-/// `before` is the previous header row. Its text must have continued after the first line, so that
-/// this line has not changed.
+/// `before` is the previous header row. The previous text must have continued after the first line,
+/// so that this line has not changed.
 ///
 /// # Errors
 /// As [`decode_header_row`].

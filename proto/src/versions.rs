@@ -73,8 +73,9 @@ pub enum Feature {
     LogSegments,
     /// Admin keys, certificates and join tokens can be revoked. Revoked keys outlive their tenant.
     Revocations,
-    /// Shards store a long text once and append to it in chunks. They limit what an entry loads,
-    /// count long names towards the quota, and let earlier versions expire without writes.
+    /// Shards store a long text once and append to it in chunks. They limit the bytes that a log
+    /// entry loads, count long names towards the quota, and let earlier versions expire without
+    /// writes.
     TextRows,
     /// Scrolls can expire, and changes are recorded with their details.
     Expiry,
@@ -92,7 +93,8 @@ pub enum Feature {
     TenantMoves,
     /// Nodes limit lists of phexts and replies about many scrolls by their bytes.
     PagedReplies,
-    /// A shard that begins to refuse commands by their age accepts those that it still remembers.
+    /// When a shard begins to refuse commands by their age, it still accepts commands whose request
+    /// ids it remembers.
     RememberedCommandAge,
     /// Routers divide a batch with an idempotency key into commands with keys of their own.
     SplitKeyedBatches,
@@ -136,9 +138,7 @@ impl Feature {
 /// A range of versions, bounds included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
-    /// The oldest.
     pub min: u32,
-    /// The newest.
     pub max: u32,
 }
 
@@ -193,8 +193,8 @@ impl SupportedVersions {
         }
     }
 
-    /// Converts from the protobuf message. Only the first release omits it, which supports version
-    /// 1 only.
+    /// Converts from the protobuf message. Only the first release omits the message; that release
+    /// supports only version 1.
     #[must_use]
     pub fn from_wire(versions: Option<&Versions>) -> Self {
         let Some(versions) = versions else {
@@ -237,7 +237,7 @@ impl SupportedVersions {
 pub struct NoCommonProtocol {
     /// Release version of the other binary.
     pub version: String,
-    /// Protocols that it supports.
+    /// Protocols that the other binary supports.
     pub theirs: VersionRange,
     /// Protocols that this binary supports.
     pub ours: VersionRange,
@@ -255,7 +255,6 @@ impl Default for ClusterVersion {
 }
 
 impl ClusterVersion {
-    /// The current value.
     #[must_use]
     pub fn get(&self) -> u32 {
         self.0.load(Ordering::Relaxed)

@@ -79,7 +79,7 @@ where
             let item = |item: &str| Value::String(item.trim().to_owned());
             Value::Array(text.split(',').map(item).collect())
         }
-        // A string, or an optional key without a value: all of those are strings.
+        // The key is a string, or is optional and unset. All optional keys are strings.
         _ => Value::String(text.to_owned()),
     };
     table.insert(key.to_owned(), value);

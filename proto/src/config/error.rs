@@ -8,24 +8,18 @@ use std::path::{Path, PathBuf};
 pub enum ConfigError {
     /// The file could not be read.
     #[error("cannot read the configuration {}: {source}", path.display())]
-    Read {
-        /// The path of the file.
-        path: PathBuf,
-        /// The error of the system.
-        source: std::io::Error,
-    },
+    Read { path: PathBuf, source: std::io::Error },
     /// The text is not TOML, or a value has the wrong type.
     #[error("{location}: {detail}")]
     Malformed {
         /// Where the parser failed.
         location: Location,
-        /// The parser's message.
         detail: String,
     },
     /// An unknown section or key.
     #[error("{location}: unknown {subject}; {remedy}")]
     Unknown {
-        /// Where the name is.
+        /// The position of the unknown name.
         location: Location,
         /// What is unknown, such as "key `shard` in [cluster]".
         subject: String,

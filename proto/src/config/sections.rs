@@ -45,7 +45,8 @@ section! {
         /// Minimum time without a heartbeat after which a follower stands for election, in
         /// milliseconds.
         election_min_ms: u64 = 300,
-        /// Maximum of that time, in milliseconds. Each follower chooses a random time in between.
+        /// Maximum of this election timeout, in milliseconds. Each follower chooses a random time
+        /// in between.
         election_max_ms: u64 = 600,
         /// Has no effect. Accepted because configuration files of earlier versions have it.
         read_mode: Option<ReadMode> = None,
@@ -93,10 +94,10 @@ section! {
         /// Interval at which the leader of a shard compares the rows of its replicas, in seconds. 0
         /// disables it; `ranch verify-state` still works.
         verify_interval_s: u64 = 3_600,
-        /// Maximum rate at which a node reads rows for that, in MiB per second.
+        /// Maximum rate at which a node reads rows for this comparison, in MiB per second.
         verify_rate_mb_s: u64 = 32,
-        /// Time within which the bytes of a purged tenant leave a node's files, in seconds. The
-        /// node begins to erase them after half of it.
+        /// Time within which the bytes of a purged tenant are erased from a node's files, in
+        /// seconds. The node begins to erase them after half of this time.
         erase_within_s: u64 = 3_600,
     }
 }
@@ -156,7 +157,7 @@ section! {
         /// Timeout for receiving further bytes of a body, in milliseconds. The router then returns
         /// 408.
         body_timeout_ms: u64 = 30_000,
-        /// Maximum number of small writes waiting at one shard. Routers hold further ones.
+        /// Maximum number of small writes waiting at one shard. Further writes wait in the routers.
         max_queue: u32 = 4_096,
         /// Maximum number of tenants with metrics of their own. The largest tenants have them; the
         /// others share one series.
@@ -232,7 +233,8 @@ pub struct NodeConfig {
     pub name: String,
     /// Address at which other nodes and routers reach the node, `host:port`.
     pub addr: String,
-    /// Address on which the node listens for them, `host:port`, if it differs from `addr`.
+    /// Address on which the node listens for other nodes and routers, `host:port`, if it differs
+    /// from `addr`.
     #[serde(default)]
     pub bind: Option<String>,
     /// Data directory, relative to the working directory of the process.

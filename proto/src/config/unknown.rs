@@ -72,7 +72,7 @@ fn unknown_key(
     ConfigError::Unknown { location, subject, remedy }
 }
 
-/// The known name that is most similar to `name`. There always is one, as no section is empty.
+/// The known name that is most similar to `name`. A result always exists, as no section is empty.
 fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> &'static str {
     let similarity = |candidate: &str| strsim::jaro_winkler(name, candidate);
     known.max_by(|a, b| similarity(a).total_cmp(&similarity(b))).unwrap_or_default()

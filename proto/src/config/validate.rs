@@ -108,7 +108,7 @@ impl Config {
         Ok(())
     }
 
-    /// The addresses of all routers, with their keys.
+    /// The addresses of all routers, with the names of their configuration keys.
     fn http_listeners(&self) -> impl Iterator<Item = (String, &str)> {
         let embedded = self
             .nodes
@@ -237,7 +237,8 @@ fn nodes(nodes: &[NodeConfig]) -> Result<(), ConfigError> {
     )
 }
 
-/// The addresses at which a node is reached and listens, with their keys.
+/// The addresses at which a node is reached and listens, with the names of their configuration
+/// keys.
 fn link_addresses(node: &NodeConfig) -> impl Iterator<Item = (String, &str)> {
     let bind = node.bind.as_deref().map(|bind| (key_of(node, "bind"), bind));
     std::iter::once((key_of(node, "addr"), node.addr.as_str())).chain(bind)
@@ -253,8 +254,8 @@ fn address(key: &str, addr: &str) -> Result<(), ConfigError> {
     ensure(host_and_port(addr).is_some(), key, addr, rule)
 }
 
-/// Returns an error for the second of two equal values. Addresses with port 0 may repeat, because
-/// the system chooses a free port for each.
+/// Returns an error for the first duplicate value. Addresses with port 0 may repeat, because the
+/// system chooses a free port for each.
 fn unique<V: Eq + Hash + Display>(
     values: impl Iterator<Item = (String, V)>,
 ) -> Result<(), ConfigError> {

@@ -152,7 +152,7 @@ pub(super) fn printed_bytes_max(key: &[u8]) -> usize {
     total
 }
 
-/// The beginning of a numeric key, with its first `components`.
+/// The prefix of a numeric key that encodes the first `components`.
 pub(super) fn numeric_start(key: &[u8], components: usize) -> Option<&[u8]> {
     let mut rest = key.strip_prefix(&[CLASS_NUMERIC])?;
     for _ in 0..components {

@@ -10,8 +10,8 @@ use super::component::{COMPONENTS_MAX, Component};
 /// Minimum components of the second and third arm. Shorter arms are padded with `1`.
 const PADDED_LEN: usize = 3;
 
-/// See the module. Arms have 1 to 16 components. The second and third have at least three, because
-/// a text may omit trailing `1`s there.
+/// The three arms have 1 to 16 components. The second and third have at least three, because a text
+/// may omit trailing `1`s there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NamedCoordinate {
     arms: [Vec<Component>; 3],
@@ -51,8 +51,9 @@ impl NamedCoordinate {
         &self.arms
     }
 
-    /// The words of the path that this coordinate represents, if it does. They do not include the
-    /// padding: `a/b/1` is another path than `a/b` and is stored as a `PathCoordinate`.
+    /// The words of the path that this coordinate represents, if it represents one. The words do
+    /// not include the padding: `a/b/1` is a different path from `a/b` and is stored as a
+    /// `PathCoordinate`.
     pub(crate) fn path_words(&self) -> Option<&[Component]> {
         const ONE: Component = Component::Number(1);
         let [root, words, end] = &self.arms;

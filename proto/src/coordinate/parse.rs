@@ -100,8 +100,8 @@ pub(super) fn nearest(malformed: &BoundedText) -> Option<[u32; 9]> {
 }
 
 /// The named coordinate that a text represents. If the first arm has three components, every
-/// spelling counts. Otherwise, the text must be exactly what the coordinate is printed as, in arms
-/// or as a path.
+/// spelling is accepted. Otherwise, the text must be exactly what the coordinate is printed as, in
+/// arms or as a path.
 pub(super) fn named(text: &str) -> Option<NamedCoordinate> {
     legacy(text)
         .filter(|named| !named.is_path() || named.to_string() == text || named.in_arms() == text)

@@ -25,8 +25,8 @@ pub const PATH_BYTES_MAX: usize = 1024;
 pub struct PathCoordinate(Box<str>);
 
 impl PathCoordinate {
-    /// The caller must have checked `text` with [`check`], and that no named coordinate represents
-    /// it.
+    /// The caller must have checked `text` with [`check`], and must know that no named coordinate
+    /// represents it.
     pub(super) fn new(text: &str) -> Self {
         Self(text.into())
     }
@@ -81,7 +81,7 @@ pub(crate) fn normalized(text: &str) -> Cow<'_, str> {
 }
 
 /// Checks a normalized path. The result must not depend on the version of Unicode, because replicas
-/// with different binaries must store the same.
+/// with different binaries must store the same rows.
 pub(crate) fn check(path: &str) -> Result<(), PathError> {
     if path.len() > PATH_BYTES_MAX {
         return Err(PathError::Long);

@@ -24,7 +24,8 @@ pub fn shard_bounds(group: GroupId) -> Bounds {
 /// Beginning of the keys that mark ranges for erasure. They belong to no group.
 pub(super) const ERASURE: [u8; 5] = [0xFF; 5];
 
-/// The mark of a range that begins with `low`. `sequence` distinguishes marks of the same range.
+/// The key that marks a range for erasure. The range begins with `low`, and `sequence`
+/// distinguishes several marks of the same range.
 #[must_use]
 pub fn erasure(sequence: u64, low: &[u8]) -> Vec<u8> {
     [&ERASURE[..], &sequence.to_be_bytes(), low].concat()
@@ -130,16 +131,15 @@ pub fn changes_after(group: GroupId, tenant: &str, revision: u64) -> Bounds {
     (low, tenant_bounds(Kind::Change, group, tenant).1)
 }
 
-/// The deletions of a tenant from a number on.
+/// The deletion rows of a tenant, starting at `number`.
 #[must_use]
 pub fn deletions_from(group: GroupId, tenant: &str, number: u64) -> Bounds {
     let low = deletion(group, tenant, number);
     (low, tenant_bounds(Kind::Deletion, group, tenant).1)
 }
 
-/// The earlier versions, with revisions from `from` to before `to`, of the scroll whose header or
-/// body `scroll` is the key of. No coordinate is the beginning of another, so they are of that
-/// scroll alone.
+/// The earlier versions of a scroll with revisions in `from..to`. `scroll` is the key of its header
+/// or body. No encoded coordinate is a prefix of another, so the range contains no other scroll.
 #[must_use]
 pub fn version_bounds(scroll: &[u8], from: u64, to: u64) -> Bounds {
     (version(scroll, from), version(scroll, to))

@@ -26,7 +26,7 @@ pub fn expiry_queue(scroll: ScrollKey<'_>, expires_ms: u64) -> Vec<u8> {
     })
 }
 
-/// The expiry queue of a tenant from a deadline on.
+/// The part of a tenant's expiry queue that starts at the deadline `expires_ms`.
 #[must_use]
 pub fn expiry_queue_from(group: GroupId, tenant: &str, expires_ms: u64) -> Bounds {
     let low = built(|key| numbered(key, group, Kind::ExpiryQueue, tenant, expires_ms));

@@ -1,4 +1,5 @@
-//! Decoding of state keys, without copying their parts.
+//! Decoding of state keys, without copying their parts. A function returns an error if the key is
+//! malformed or has an unexpected kind.
 
 use super::{KIND_AT, KeyError, Kind, REST_AT, TEXT_END};
 use crate::ids::GroupId;
@@ -6,11 +7,8 @@ use crate::ids::GroupId;
 /// The parts of a [`Kind::Header`] or [`Kind::Body`] key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrollKey<'a> {
-    /// The shard.
     pub group: GroupId,
-    /// The tenant's id.
     pub tenant: &'a str,
-    /// The phext's name.
     pub phext: &'a str,
     /// The encoded coordinate, which has not been checked.
     pub coordinate: &'a [u8],
@@ -68,9 +66,6 @@ pub(super) fn number(rest: &mut &[u8], part: &'static str) -> Result<u64, KeyErr
 }
 
 /// The parts of a [`Kind::Header`] or [`Kind::Body`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_scroll(key: &[u8]) -> Result<ScrollKey<'_>, KeyError> {
     let (group, mut rest) = rest(key, &[Kind::Header, Kind::Body], "a scroll")?;
     let tenant = ended_text(&mut rest, "tenant")?;
@@ -79,10 +74,7 @@ pub fn read_scroll(key: &[u8]) -> Result<ScrollKey<'_>, KeyError> {
 }
 
 /// The encoded coordinate of a [`Kind::Header`] or [`Kind::Body`] key. Does not check the strings
-/// before it.
-///
-/// # Errors
-/// Any other key.
+/// before the coordinate.
 pub fn coordinate_part(key: &[u8]) -> Result<&[u8], KeyError> {
     let (_, mut rest) = rest(key, &[Kind::Header, Kind::Body], "a scroll")?;
     for part in ["tenant", "phext"] {
@@ -93,27 +85,18 @@ pub fn coordinate_part(key: &[u8]) -> Result<&[u8], KeyError> {
 }
 
 /// The tenant of a [`Kind::Usage`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_usage(key: &[u8]) -> Result<&str, KeyError> {
     let (_, rest) = rest(key, &[Kind::Usage], "a tenant's usage")?;
     text(rest, "tenant")
 }
 
 /// The tenant of a [`Kind::Calls`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_calls(key: &[u8]) -> Result<&str, KeyError> {
     let (_, rest) = rest(key, &[Kind::Calls], "a tenant's calls")?;
     text(rest, "tenant")
 }
 
 /// Tenant and name of a [`Kind::Phext`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_phext(key: &[u8]) -> Result<(&str, &str), KeyError> {
     let (_, mut rest) = rest(key, &[Kind::Phext], "a phext")?;
     let tenant = ended_text(&mut rest, "tenant")?;
@@ -121,9 +104,6 @@ pub fn read_phext(key: &[u8]) -> Result<(&str, &str), KeyError> {
 }
 
 /// The index of a [`Kind::Dedup`] or [`Kind::MetaDedup`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_index(key: &[u8]) -> Result<u64, KeyError> {
     let (_, mut rest) = rest(key, &[Kind::Dedup, Kind::MetaDedup], "a dedup row")?;
     let index = number(&mut rest, "index")?;
@@ -131,9 +111,6 @@ pub fn read_index(key: &[u8]) -> Result<u64, KeyError> {
 }
 
 /// Expiry, tenant and hash of a [`Kind::IdempotentExpiry`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_expiry(key: &[u8]) -> Result<(u64, &str, [u8; 16]), KeyError> {
     let (_, mut rest) = rest(key, &[Kind::IdempotentExpiry], "an expiry")?;
     let stamp_ms = number(&mut rest, "stamp")?;
@@ -147,9 +124,6 @@ pub fn read_expiry(key: &[u8]) -> Result<(u64, &str, [u8; 16]), KeyError> {
 }
 
 /// Tenant and id of a [`Kind::Upload`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_upload(key: &[u8]) -> Result<(&str, [u8; 16]), KeyError> {
     let (_, mut rest) = rest(key, &[Kind::Upload], "an upload")?;
     let tenant = ended_text(&mut rest, "tenant")?;
@@ -158,9 +132,6 @@ pub fn read_upload(key: &[u8]) -> Result<(&str, [u8; 16]), KeyError> {
 }
 
 /// Record type and id of a [`Kind::MetaRecord`] key.
-///
-/// # Errors
-/// Any other key.
 pub fn read_meta_record(key: &[u8]) -> Result<(u8, &[u8]), KeyError> {
     let (_, rest) = rest(key, &[Kind::MetaRecord], "a directory record")?;
     let (&record_type, id) = rest.split_first().ok_or(KeyError::Truncated { part: "type" })?;
@@ -168,19 +139,13 @@ pub fn read_meta_record(key: &[u8]) -> Result<(u8, &[u8]), KeyError> {
 }
 
 /// The part of a [`Kind::Header`] or [`Kind::Body`] key after the tenant: `phext 0x00 coordinate`.
-///
-/// # Errors
-/// Any other key.
 pub fn scroll_part(key: &[u8]) -> Result<&[u8], KeyError> {
     let (_, rest) = rest(key, &[Kind::Header, Kind::Body], "a scroll")?;
     let end = rest.iter().position(|&byte| byte == TEXT_END);
     Ok(&rest[end.ok_or(KeyError::Truncated { part: "tenant" })? + 1..])
 }
 
-/// Phext and encoded coordinate of what [`scroll_part`] gives.
-///
-/// # Errors
-/// Anything else.
+/// Splits the result of [`scroll_part`] into phext and encoded coordinate.
 pub fn split_scroll_part(mut part: &[u8]) -> Result<(&str, &[u8]), KeyError> {
     let phext = ended_text(&mut part, "phext")?;
     Ok((phext, part))
@@ -191,10 +156,7 @@ pub fn read_copy(key: &[u8]) -> Result<&str, KeyError> {
     ended_text(&mut key.get(REST_AT..).unwrap_or_default(), "tenant")
 }
 
-/// The number that keys of [`Kind::Change`], [`Kind::Deletion`] and [`Kind::Version`] end with.
-///
-/// # Errors
-/// A key that is too short.
+/// The number at the end of a [`Kind::Change`], [`Kind::Deletion`] or [`Kind::Version`] key.
 pub fn last_number(key: &[u8]) -> Result<u64, KeyError> {
     let number = key.last_chunk().ok_or(KeyError::Truncated { part: "number" })?;
     Ok(u64::from_be_bytes(*number))

@@ -3,10 +3,10 @@
 use super::{Bounds, KIND_AT, Kind, Owner, REST_AT, TEXT_END, built, start, tenant_bounds, text};
 use crate::ids::GroupId;
 
-/// How the rows of a kind get to the next shard of their tenant.
+/// How the rows of a kind are transferred when their tenant moves to another shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transfer {
-    /// Copied unchanged while the tenant writes, and compared.
+    /// Copied unchanged while the tenant still writes, and then compared with the source.
     Verbatim,
     /// Copied while the tenant writes. The target converts their times to its own clock.
     Rebased,

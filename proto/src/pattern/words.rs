@@ -32,8 +32,8 @@ impl Word {
     }
 }
 
-/// Parses the words of a path. A text of numbers only is not a path if it is malformed as arms
-/// (`is_arms` is false), unless it clearly names a folder or the beginning of a word.
+/// Parses the words of a path. `is_arms` says whether the text is also valid as arms. If not, a
+/// text of numbers only is rejected, unless it clearly names a folder or the beginning of a word.
 pub(super) fn parse(text: &str, is_arms: bool) -> Option<Vec<Word>> {
     let text = coordinate::normalized_path(text);
     let is_numeric = coordinate::looks_numeric(&text);
@@ -44,7 +44,7 @@ pub(super) fn parse(text: &str, is_arms: bool) -> Option<Vec<Word>> {
     }
     let path = if text.ends_with('/') { format!("{text}*") } else { text.into_owned() };
     coordinate::check_path(&path).ok()?;
-    // In `*.2`, the star is a component.
+    // In `*.2`, the star stands for a component of an arm, not for characters of a word.
     let has_globs = !(is_numeric && is_arms);
     let word = |word: &str| match word {
         "*" => Word::Any,
@@ -63,7 +63,7 @@ pub(super) fn parse(text: &str, is_arms: bool) -> Option<Vec<Word>> {
 /// Whether a path begins with these words.
 pub(super) fn begin(words: &[Word], path: &str) -> bool {
     let mut rest = path.split('/');
-    // The first match of each run leaves the most words for the later runs.
+    // Taking the earliest match of each run of words leaves the most words for the later runs.
     for (index, run) in words.split(|word| *word == Word::Folders).enumerate() {
         loop {
             let mut actual = rest.clone();
@@ -90,7 +90,7 @@ pub(super) fn may_overlap(one: &[Word], other: &[Word]) -> bool {
     })
 }
 
-/// What the last `*` of a glob matches; `None` if the word does not match.
+/// The characters that the last `*` of a glob matches; `None` if the word does not match.
 fn last_star<'a>(glob: &str, word: &'a str) -> Option<&'a str> {
     let mut pieces = glob.split('*');
     let inner = word.strip_prefix(pieces.next()?)?.strip_suffix(pieces.next_back()?)?;

@@ -9,7 +9,6 @@ pub struct Checksum {
 }
 
 impl Checksum {
-    /// Starts with an empty text.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

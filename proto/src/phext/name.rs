@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The phext of requests that name none.
+/// The phext that a request uses if it names no phext.
 pub const DEFAULT_PHEXT: &str = "index";
 /// Maximum length of a name, in bytes.
 pub const PHEXT_NAME_BYTES_MAX: usize = 200;
@@ -21,10 +21,7 @@ pub enum PhextNameError {
     Traversal,
     /// The text is malformed.
     #[error("malformed phext name: {fault}")]
-    Invalid {
-        /// Why it is malformed.
-        fault: PhextNameFault,
-    },
+    Invalid { fault: PhextNameFault },
 }
 
 /// Why a name is malformed.
@@ -62,7 +59,6 @@ impl PhextName {
         Err(PhextNameError::Invalid { fault })
     }
 
-    /// The name as a string slice.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

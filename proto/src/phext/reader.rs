@@ -62,9 +62,6 @@ impl PhextReader {
 
     /// Consumes `piece` up to the end of the next scroll and returns that scroll. Returns `None`
     /// once the whole piece is consumed. Do not use the reader after an error.
-    ///
-    /// # Errors
-    /// See [`PhextReadError`].
     pub fn read(
         &mut self,
         piece: &mut &[u8],

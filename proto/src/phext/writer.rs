@@ -16,7 +16,7 @@ pub struct PhextWriter {
 /// Why a scroll cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PhextWriteError {
-    /// The coordinate does not come after the one before it.
+    /// The coordinate does not come after the previous coordinate.
     #[error("scrolls are out of order: {next:?} comes after {last:?}")]
     OutOfOrder {
         /// The coordinate of the last scroll.

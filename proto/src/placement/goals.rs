@@ -32,7 +32,7 @@ pub fn goals(directory: &Directory) -> Vec<ShardPlacement> {
     directory.shards.iter().map(|(id, shard)| (*id, shard.goal_nodes())).collect()
 }
 
-/// The tenants that must still move to added shards, with these shards.
+/// The tenants that must still move to added shards, each with its target shard.
 pub fn tenants_to_grow(directory: &Directory) -> Vec<(&TenantRecord, GroupId)> {
     let Some(growth) = directory.cluster.as_ref().and_then(|cluster| cluster.growth) else {
         return Vec::new();

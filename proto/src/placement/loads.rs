@@ -1,14 +1,15 @@
 //! The recorded loads of shards and capacities of nodes.
 //!
 //! Plans use recorded values, never the latest measurements. A record changes only when its
-//! measurement has left a band around it, so values that fluctuate within the band move nothing.
+//! measurement has left a band around it, so values that fluctuate within the band cause no moves.
 
 use crate::ids::{GroupId, NodeId};
 use crate::schema::{Loads, NodeCapacity, ShardLoad};
 
-/// Bytes that weigh as much as one more replica. Smaller shards are placed by their number.
+/// Size of a shard that adds the weight of one more replica, in bytes. Smaller shards are balanced
+/// by count.
 pub const SIZE_UNIT_BYTES: u64 = 64 << 20;
-/// Work that weighs as much as one more leadership, in microseconds per second.
+/// Work that adds the weight of one more leadership, in microseconds per second.
 pub const WORK_UNIT_US: u64 = 50_000;
 
 impl Loads {

@@ -4,11 +4,11 @@
 //!
 //! 1. Replicas stay on their nodes if these are still available.
 //! 2. A missing replica goes to a node with space in a zone that the shard is not in yet, and of
-//!    these to the one with the least weight.
+//!    these to the node with the least weight.
 //! 3. Replicas leave nodes whose disks are nearly full.
-//! 4. A replica moves to a lighter node if the two differ by clearly more than it weighs. So a new
-//!    node gets its fair share, and nothing else moves. Large shards are spread first, regardless
-//!    of the small ones, which then fill the gaps.
+//! 4. A replica moves to a lighter node if the two differ by clearly more than the replica's
+//!    weight. So a new node gets its fair share, and nothing else moves. Large shards are spread
+//!    first, regardless of the small ones, which then fill the gaps.
 //! 5. Busy shards spread their leaders by work, and the other shards by number.
 //!
 //! Each move of steps 4 and 5 lowers a sum of squared weights, so the plan ends and never returns
@@ -31,7 +31,7 @@ use crate::schema::{Loads, ShardLoad};
 const FILL_PERCENT: u64 = 80;
 /// Percentage of its capacity above which replicas leave a node.
 const FULL_PERCENT: u64 = 90;
-/// A shard is large if this many of its replicas weigh more than a mean node.
+/// A shard is large if this many of its replicas weigh more than all replicas of an average node.
 const LARGE_PER_NODE: u64 = 4;
 
 /// A shard and its nodes, including those to which replicas are already moving. The preferred
@@ -74,7 +74,7 @@ struct Replan {
     capacity: Vec<Option<u64>>,
     shards: Vec<ShardLoad>,
     placed: Vec<Vec<usize>>,
-    /// The shards, their weight and their bytes on each node.
+    /// For each node: its shards, their total weight, and their total bytes.
     hosted: Vec<Vec<usize>>,
     load: Vec<u64>,
     bytes: Vec<u64>,
@@ -112,8 +112,8 @@ impl Replan {
         self.is_within(node, self.shards[at].bytes, FILL_PERCENT)
     }
 
-    /// Keeps a shard on its current nodes, as far as they are available. Of too many, it keeps
-    /// those in different zones.
+    /// Keeps a shard on its current nodes, as far as they are available. If there are too many, it
+    /// prefers nodes in different zones.
     fn keep(&mut self, at: usize, current: &[NodeId], replicas: usize) {
         let current: Vec<usize> =
             current.iter().filter_map(|id| self.index_of.get(id).copied()).collect();
@@ -180,7 +180,7 @@ impl Replan {
         let weigh =
             |hosted: &Vec<usize>| hosted.iter().map(|&at| weights[at]).filter(counted).sum::<u64>();
         let mut load: Vec<u64> = self.hosted.iter().map(weigh).collect();
-        // The difference between two nodes from which a replica moves.
+        // The minimum difference in weight between two nodes at which a replica moves.
         let gap = |&weight: &u64| (is_large(weight) == large).then_some(weight + 1 + weight / 4);
         let gaps: Vec<Option<u64>> = weights.iter().map(gap).collect();
         let mut order: BTreeSet<_> = (0..load.len()).map(|n| (load[n], self.ids[n], n)).collect();
@@ -194,8 +194,9 @@ impl Replan {
         }
     }
 
-    /// A shard, and the nodes between which its replica should move: from the heaviest node that
-    /// can give one to the lightest that can take it. `order` has the nodes by their weights.
+    /// The next shard whose replica should move, with source and target: the heaviest node that can
+    /// give up a replica, and the lightest node that can take it. `order` lists the nodes by
+    /// weight.
     fn next_move(
         &self,
         order: &BTreeSet<(u64, NodeId, usize)>,
@@ -214,7 +215,8 @@ impl Replan {
         })
     }
 
-    /// Whether a replica may move. It must not join another one in its zone unless it had one.
+    /// Whether a replica may move. It must not move into a zone with another replica of its shard,
+    /// unless it already shares a zone.
     fn can_move(&self, at: usize, from: usize, to: usize) -> bool {
         !self.placed[at].contains(&to)
             && (self.shares_zone(at, from, Some(from)) || !self.shares_zone(at, to, Some(from)))

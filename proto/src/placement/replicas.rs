@@ -108,10 +108,10 @@ fn choose_leaders(placed: &mut [Vec<usize>], nodes: usize) {
 /// Reorders the nodes of shards until the preferred leaders, which are first, are distributed as
 /// evenly as possible. `leaders` counts them by node.
 ///
-/// While a node can pass a leadership, along a chain of shards, to a node that has at least two
-/// fewer, it does. If no node can, the distribution is optimal. This is the augmenting-path method
-/// of Harvey, Ladner, Lovász and Tamir, "Semi-matchings for bipartite graphs and load balancing",
-/// 2006.
+/// A node passes a leadership along a chain of shards to a node with at least two leaderships
+/// fewer. When no such chain is left, the distribution is optimal. This is the augmenting-path
+/// method of Harvey, Ladner, Lovász and Tamir, "Semi-matchings for bipartite graphs and load
+/// balancing", 2006.
 pub(super) fn balance_leaders(placed: &mut [Vec<usize>], leaders: &mut [usize]) {
     let mut is_changed = true;
     while std::mem::take(&mut is_changed) {
@@ -125,7 +125,8 @@ pub(super) fn balance_leaders(placed: &mut [Vec<usize>], leaders: &mut [usize]) 
     }
 }
 
-/// Passes one leadership from node `from` to a node with at least two fewer, and returns that node.
+/// Passes one leadership from node `from` to a node with at least two leaderships fewer, and
+/// returns that node.
 fn pass_leadership(placed: &mut [Vec<usize>], leaders: &[usize], from: usize) -> Option<usize> {
     if leaders.iter().all(|other| other + 2 > leaders[from]) {
         return None;
@@ -136,8 +137,8 @@ fn pass_leadership(placed: &mut [Vec<usize>], leaders: &[usize], from: usize) ->
             led[leader].push(number);
         }
     }
-    // For each node that the search has reached: the shard through which, and the node's index
-    // there.
+    // For each node that the search has reached: the shard that led to it, and the node's index in
+    // that shard.
     let mut via = vec![None; leaders.len()];
     let mut queue = VecDeque::from([from]);
     let to = 'search: loop {

@@ -36,7 +36,7 @@ impl ShardRing {
     }
 }
 
-/// A point on the ring. Its hash is that of shard and number, both u32 big-endian.
+/// A point on the ring. It is hashed as shard and number, both u32 big-endian.
 #[derive(Clone, Copy, Debug)]
 struct VNode {
     shard: GroupId,
@@ -50,7 +50,8 @@ impl Hash for VNode {
     }
 }
 
-/// A tenant on the ring. Its hash is that of the bytes of its id. `str` would hash one byte more.
+/// A tenant on the ring. Only the bytes of its id are hashed; the `Hash` of `str` would add one
+/// byte.
 struct TenantKey<'a>(&'a str);
 
 impl Hash for TenantKey<'_> {
@@ -59,7 +60,7 @@ impl Hash for TenantKey<'_> {
     }
 }
 
-/// XXH3-64 of the written bytes. Both types above write once.
+/// XXH3-64 of the written bytes. `VNode` and `TenantKey` write all their bytes in one call.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct StableHash;
 

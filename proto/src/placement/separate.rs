@@ -11,14 +11,14 @@ use crate::schema::ShardLoad;
 
 /// Multiple of the mean cost from which a shard is overloaded.
 const OVERLOADED: f64 = 1.5;
-/// Maximum cost of the target after a move, as a fraction of that of the source before.
+/// Maximum cost of the target after a move, as a fraction of the source's cost before the move.
 const IMPROVED: f64 = 0.8;
 /// Minimum fraction of its shard's cost for which a tenant is moved.
 const SHARE_MIN: f64 = 0.05;
 /// A tenant with fewer bytes and less work than these is never moved.
 const BYTES_MIN: u64 = 1 << 20;
 const WORK_US_MIN: u64 = 10_000;
-/// Smaller totals count as these, so that the shares of a nearly empty or idle cluster are small.
+/// Lower bounds for the totals, so that the shares in a nearly empty or idle cluster stay small.
 const TOTAL_BYTES_MIN: u64 = 4 << 20;
 const TOTAL_WORK_US_MIN: u64 = 500_000;
 
@@ -50,7 +50,7 @@ struct Scale {
 }
 
 impl Scale {
-    /// Also returns the mean cost of a shard.
+    /// Computes the totals, and the mean cost of a shard.
     fn of(shards: &[ShardLoad]) -> (Self, f64) {
         let bytes: u64 = shards.iter().map(|load| load.bytes).sum();
         let work_us: u64 = shards.iter().map(|load| load.work_us).sum();

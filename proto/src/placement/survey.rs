@@ -16,7 +16,7 @@ use crate::shards::Shards;
 
 /// Maximum wait for a node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time after a move in which a tenant is not moved for balance, in milliseconds.
+/// Time after a move during which a tenant is not moved again for load balancing, in milliseconds.
 const REST_MS: u64 = 6 * 3_600_000;
 
 /// What the nodes that respond have reported.
@@ -52,7 +52,7 @@ impl Survey {
         Some(disk.free_bytes.saturating_sub(disk.reserve_bytes))
     }
 
-    /// The current loads. The recorded values stand in for those of nodes that did not respond.
+    /// The current loads. For nodes that did not respond, the recorded values are used.
     pub fn loads(&self, directory: &Directory) -> Loads {
         let recorded = directory.loads.clone().unwrap_or_default();
         let size = |status: &GroupStatus| status.bytes + status.history_bytes;

@@ -19,7 +19,6 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub struct AnyShards(Box<dyn DynShards>);
 
 impl AnyShards {
-    /// Wraps an implementation.
     #[must_use]
     pub fn new(shards: Arc<impl Shards>) -> Self {
         Self(Box::new(shards))

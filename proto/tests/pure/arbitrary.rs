@@ -36,7 +36,8 @@ pub fn named_text() -> impl Strategy<Value = String> {
         |(mut arms, arm, at, name)| {
             let at = at.index(arms[arm].len());
             arms[arm][at] = name;
-            // A dot distinguishes arms from a path; without one, a padded arm means the same.
+            // A dot distinguishes arms from a path; if there is no dot, padding an arm adds one
+            // without changing the meaning.
             if arms.iter().all(|arm| arm.len() == 1) {
                 arms[2].push("1".to_owned());
             }
@@ -45,7 +46,7 @@ pub fn named_text() -> impl Strategy<Value = String> {
     )
 }
 
-/// A word of a path: often one that earlier versions confused with another.
+/// A word of a path: often one that earlier versions confused with another word.
 pub fn word() -> impl Strategy<Value = String> {
     let alike =
         ["1", "01", "7", "07", "007", "0", "a", "A", "a.md", "ä", "a\u{308}", "a b", "a ", "%31"];

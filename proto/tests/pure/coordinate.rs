@@ -36,7 +36,7 @@ fn spellings_of_named_coordinates() {
         ("agent/x.1.1/1.1.1", "agent/x.1.1/1.1.1"),
         ("1.2.3.4/1.1.1/a.1.1", "1.2.3.4/1.1.1/a.1.1"),
         ("1.1/notes.x.1/5.5.5", "1.1/notes.x.1/5.5.5"),
-        // Some stand for paths.
+        // Some named coordinates represent paths.
         ("1.1/notes.todo.1/1.1.1", "notes/todo"),
         ("1.1/a.b.c.d/1.1.1", "a/b/c/d"),
     ] {

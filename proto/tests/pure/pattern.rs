@@ -315,7 +315,8 @@ proptest! {
         }
     }
 
-    /// Whole arms of numbers, then some components of the next: the range alone decides.
+    /// For whole arms of numbers followed by some components of the next arm, the key range
+    /// contains exactly the matches.
     #[test]
     fn literal_beginnings_select_exactly_by_range(
         origin in near(), other in near(), length in 1..=9_usize,

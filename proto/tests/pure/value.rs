@@ -62,7 +62,7 @@ fn manifests_are_these_bytes() {
     }
     row.push(0);
     assert_eq!(decode_body_row(&row), Err(ValueError::Length { expected: length, found: 1 }));
-    // A text that short never has a manifest of this form.
+    // Such a short text never has a manifest of this version.
     let short = [b"\x02", &HEADER[1..]].concat();
     assert_eq!(decode_body_row(&short), Err(ValueError::Length { expected: 5, found: 0 }));
 }
