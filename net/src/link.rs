@@ -12,8 +12,8 @@
 //! - No request and no reply ends the connection, whatever its size.
 //!
 //! [`Links`] holds the links of a process by peer and lane. [`RemoteShards`] implements
-//! [`Shards`](ranch_proto::Shards) on top of them, for a router outside of any node. Below a link
-//! is a [`Connection`], which uses TLS or not.
+//! [`Shards`](ranch_proto::Shards) on top of them, for a router outside of any node. Each link runs
+//! on a [`Connection`], with or without TLS.
 
 mod active_connection;
 mod addresses;
@@ -74,8 +74,8 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 const REPLY_BYTES_MAX: usize = 32 << 20;
 /// Maximum size of the first message, which has the hello, in bytes.
 const HELLO_BYTES_MAX: usize = 4 << 10;
-/// Time after which bytes that keep arriving count as a sign of life, although their message or its
-/// reply is not complete.
+/// Interval at which an incomplete message or a pending reply counts as a sign of life, as long as
+/// bytes keep arriving.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between HTTP/2 pings, which both ends of a connection send. Without them, a process
 /// that only waits for a reply would never notice that the other machine has disappeared.
@@ -83,7 +83,7 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which an unanswered HTTP/2 ping closes the connection.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a process introduces itself on its links, and how it protects them.
+/// The identity that a process sends in its hello, and its TLS settings.
 #[derive(Clone, Debug)]
 pub struct LinkOptions {
     /// Id of the node; 0 for a router.
@@ -92,9 +92,9 @@ pub struct LinkOptions {
     pub version: String,
     /// Random number that the process chose when it started.
     pub boot: u64,
-    /// Empty until it is known.
+    /// Empty until the process knows the id of its cluster.
     pub cluster_id: Arc<RwLock<bytes::Bytes>>,
-    /// Protection of all connections.
+    /// Whether and how connections use TLS.
     pub security: Security,
 }
 
@@ -165,7 +165,8 @@ impl Link {
     ///
     /// # Errors
     /// [`ShardError::Unavailable`] if the link is not connected, [`ShardError::Overloaded`] if its
-    /// flow has no room, and [`ShardError::Invalid`] if it is too large. It is not sent then.
+    /// flow has no room, and [`ShardError::Invalid`] if it is too large. The request is not sent in
+    /// these cases.
     pub fn send(&self, request: Request) -> Result<PendingReply, ShardError> {
         let (connection, flow) = (self.connection()?, Flow::of(&request));
         if !connection.queue.has_room(flow) {
@@ -197,7 +198,7 @@ impl Link {
     }
 
     /// Time since the peer last sent anything, replies to pings included, accurate to a few
-    /// milliseconds. Counts from the start of the link if the peer never has.
+    /// milliseconds. Counts from the start of the link if the peer has never sent anything.
     #[must_use]
     pub fn silence(&self) -> Duration {
         self.state.liveness.silence()
@@ -209,8 +210,9 @@ impl Link {
         self.state.liveness.died_at()
     }
 
-    /// Since when nothing listens where the peer answered last, so that its process must have
-    /// ended. `None` if that is not known, for example if the whole machine cannot be reached.
+    /// The time since which the peer's last working address refuses connections, which shows that
+    /// its process has ended. `None` if that is not known, for example if the whole machine is
+    /// unreachable.
     #[must_use]
     pub fn refused_since(&self) -> Option<Instant> {
         self.state.liveness.refused_since()

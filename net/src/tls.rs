@@ -4,7 +4,7 @@
 //! certificates, [`Material`] is their loaded form, and [`Reloadable`] reloads them when the files
 //! change. Invariants:
 //!
-//! - Both sides of a connection must have a certificate of the ranch's own CA.
+//! - Both sides of a connection must have a certificate signed by the ranch's own CA.
 //! - The side that connects checks that it has reached the intended node.
 //! - Only TLS 1.3 is used.
 //! - Sessions are not resumed, because they could outlive the certificates.
@@ -61,7 +61,7 @@ impl Security {
         }
     }
 
-    /// Describes problems with the certificates, in a sentence each.
+    /// Error messages for the operator, one for each problem with the certificates.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
         self.credentials().map(|credentials| credentials.problems()).unwrap_or_default()

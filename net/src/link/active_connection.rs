@@ -16,7 +16,7 @@ use super::frame_queue::{FrameSender, Outgoing};
 use super::pending_requests::PendingRequests;
 use super::{not_connected, unknown};
 
-/// A connection on which the peer has introduced itself.
+/// A connection on which the peer's hello has arrived.
 pub(super) struct ActiveConnection {
     pub(super) queue: FrameSender,
     pub(super) pending: PendingRequests,
@@ -25,8 +25,8 @@ pub(super) struct ActiveConnection {
     protocol: u32,
 }
 
-/// A request that has been queued. The future resolves to its reply. Dropping it earlier cancels
-/// the request, if that is a read or command of a tenant.
+/// A request that has been queued. The future resolves to its reply. Dropping the future earlier
+/// cancels the request, if the request is a tenant's read or command.
 pub struct PendingReply {
     id: u64,
     flow: Flow,
@@ -126,7 +126,8 @@ mod tests {
         request::Body::Read(ReadRequest { tenant: tenant.to_owned(), ..ReadRequest::default() })
     }
 
-    /// The frames that follow a request whose caller leaves after it was sent.
+    /// The frames that the link sends when the caller stops waiting for a request that was already
+    /// sent.
     async fn after_leaving(protocol: u32, body: request::Body, is_answered: bool) -> Vec<Frame> {
         let (connection, mut sent) = connect(protocol);
         let pending = send(&connection, body).unwrap();

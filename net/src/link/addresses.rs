@@ -1,12 +1,12 @@
 //! The known addresses of a peer.
 //!
 //! The configuration, the directory and the peer itself may name different addresses, because nodes
-//! can change them and even exchange them. The process that answers says which node it is, so the
+//! can change them and even exchange them. The process that answers reports its node id, so the
 //! links try all addresses in turn until the peer itself answers.
 
 use parking_lot::Mutex;
 
-/// Maximum addresses per peer. A further one replaces the oldest.
+/// Maximum addresses per peer. A further address replaces the oldest.
 const KNOWN_MAX: usize = 4;
 
 /// The addresses of one peer. Its links share them.

@@ -2,8 +2,9 @@
 //!
 //! A relative expiry would begin again wherever a request is delayed. So a request names a moment
 //! on the clock of the process that holds it, and a link translates that to the clock of its peer.
-//! The translation never makes the moment later, however long messages take, as long as no clock
-//! runs slower than another by more than [`DRIFT_DIVISOR`] allows. The time of day takes no part.
+//! The translation never moves the expiry to a later moment, however long messages take, as long as
+//! no clock runs slower than another by more than [`DRIFT_DIVISOR`] allows. The wall clock is not
+//! used.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -11,9 +12,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use ranch_proto::schema::Request;
 
-/// The peer's clock may run slower than ours by one part in this many.
+/// The peer's clock may run slower than ours by at most `1 / DRIFT_DIVISOR`.
 const DRIFT_DIVISOR: u64 = 10;
-/// The first reading of every clock. 0 stands for no time.
+/// The first reading of every clock. The value 0 is reserved for "no time".
 const START_US: u64 = 1;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -46,7 +47,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// The least that the peer's clock shows when ours shows `own_us`.
+    /// A lower bound of the peer's clock at the moment when ours shows `own_us`.
     fn peer_us_min(self, own_us: u64) -> u64 {
         let Some(elapsed) = own_us.checked_sub(self.own_us) else { return START_US };
         self.peer_us.saturating_add(elapsed - elapsed.div_ceil(DRIFT_DIVISOR))
@@ -54,8 +55,8 @@ impl Reading {
 }
 
 impl PeerClock {
-    /// Records a reading that has arrived `now`. One that was delayed does not replace a better
-    /// one.
+    /// Records a reading that has arrived `now`. A delayed reading does not replace a higher lower
+    /// bound.
     pub(super) fn record(&self, peer_us: u64, now: Instant) {
         let (own_us, mut best) = (clock_us(now), self.0.lock());
         if peer_us >= best.map_or(START_US, |best| best.peer_us_min(own_us)) {
@@ -63,8 +64,8 @@ impl PeerClock {
         }
     }
 
-    /// Translates the expiry of a request to the peer's clock. A peer that sends no readings gets
-    /// the time that is left.
+    /// Translates the expiry of a request to the peer's clock. If the peer sends no clock readings,
+    /// the request carries the remaining time instead.
     pub(super) fn translate(&self, request: &mut Request) {
         let own_us = std::mem::take(&mut request.expires_at_us);
         if own_us == 0 {

@@ -1,6 +1,6 @@
 //! A connection between two processes, with or without TLS, on either side. With TLS, the handshake
-//! identifies the other process. Faults are logged in words that name the remedy, each kind once a
-//! minute.
+//! identifies the other process. Each kind of fault is logged at most once a minute, with its
+//! remedy.
 
 use std::io;
 use std::net::SocketAddr;
@@ -38,7 +38,6 @@ const TLS_ALERT: u8 = 0x15;
 /// The process at the other end of an accepted connection.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
-    /// Its address.
     pub addr: Option<SocketAddr>,
     /// The identity in its certificate; `None` without TLS.
     pub identity: Option<Identity>,
@@ -50,8 +49,8 @@ pub struct Caller {
 pub struct Connection {
     stream: Stream,
     caller: Caller,
-    /// Set until the first byte arrives on a connection without TLS: the byte that a peer that uses
-    /// TLS would send first.
+    /// On a connection without TLS, the byte that a peer using TLS would send first. `None` once
+    /// the first byte has arrived.
     first_tls_byte: Option<u8>,
     faults: FaultReporter,
 }
@@ -65,7 +64,7 @@ pub(super) struct FaultReporter {
     last: Arc<Mutex<Option<PeerFault>>>,
 }
 
-/// Why a peer cannot be talked to, as a sentence with "it" for the peer.
+/// Why communication with a peer fails. In the message, "it" refers to the peer.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub(super) struct PeerFault {
@@ -107,10 +106,10 @@ fn peer_fault(message: impl Into<String>) -> io::Error {
 fn configure(stream: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
-        /// Maximum unsent bytes in the kernel, where no frame can overtake them.
+        /// Maximum unsent bytes in the kernel's buffer, where urgent frames cannot overtake them.
         const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
-        // Without the option, small frames only wait longer on a busy link.
+        // An error is harmless: without the option, small frames wait longer on a busy link.
         let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
     }
     stream.set_nodelay(true)
@@ -197,7 +196,8 @@ impl Connection {
         Ok(Self { stream: stream.into(), caller, first_tls_byte: None, faults })
     }
 
-    /// Whether the caller begins a framed link and not HTTP/2. Consumes the preface of the former.
+    /// Whether the caller begins a framed link instead of HTTP/2. If so, consumes the link's
+    /// preface.
     ///
     /// # Errors
     /// If the connection fails, or the caller sends nothing.

@@ -28,7 +28,7 @@ pub(super) struct Dialer {
     throttle: Arc<LogThrottle>,
 }
 
-/// A channel to a node that remembers what was wrong with its connection.
+/// A gRPC channel to a node, with the last fault of its connection.
 #[derive(Clone)]
 pub(super) struct PeerChannel {
     pub(super) inner: Channel,

@@ -56,7 +56,7 @@ fn decode_frame(rest: &mut Bytes) -> Result<Option<Frame>, DecodeError> {
     Ok(None)
 }
 
-/// Lets gRPC pass the bytes on.
+/// Makes gRPC send and receive the encoded bytes unchanged.
 impl Message for Envelope {
     fn encode_raw(&self, buf: &mut impl BufMut) {
         buf.put_slice(&self.0);

@@ -9,8 +9,9 @@ use xxhash_rust::xxh3::xxh3_64;
 const SMALL_OPS_MAX: usize = 20;
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
-/// Requests, or their replies, that keep their order on a link. Tenants are given by a hash of
-/// their ids. Each has several flows, so that its small requests overtake its own bulk work.
+/// A sequence of requests, or of their replies, that keeps its order on a link. A tenant is
+/// identified by the hash of its id. Each tenant has several flows, so that its small requests
+/// overtake its own bulk work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Flow {
     /// The ranch's own messages about a group, including those of Raft.
@@ -59,7 +60,8 @@ impl Flow {
         }
     }
 
-    /// Whether these are reads or commands of a tenant. Only those have shares and are cancelled.
+    /// Whether these are reads or commands of a tenant. Only such flows have shares, and only their
+    /// requests can be cancelled.
     #[must_use]
     pub fn is_tenant(self) -> bool {
         !matches!(self, Self::Internal(_) | Self::Export(_))
@@ -72,14 +74,14 @@ fn is_small(command: &Command) -> bool {
         && command.ops.iter().map(|op| op.text.len()).sum::<usize>() <= SMALL_BYTES_MAX
 }
 
-/// A number of bytes that flows share. A flow may grow while it holds less than a fraction of what
-/// is free, so busy flows always leave room for another one.
+/// A byte budget that flows share. A flow may grow while it holds less than a fraction of the free
+/// bytes, so busy flows always leave room for another flow.
 #[derive(Debug)]
 pub struct FlowShares {
     limit: usize,
     divisor: usize,
     total: usize,
-    /// Has no flow without bytes.
+    /// Contains only flows that hold bytes.
     held: HashMap<Flow, usize>,
 }
 

@@ -23,7 +23,7 @@ use super::clock::clock_us;
 use super::envelope::{Envelope, encode_frame};
 use super::flow::{Flow, FlowShares};
 
-/// Maximum size of a frame in bytes. Its message also has a reading of the clock.
+/// Maximum size of a frame in bytes. The rest of a message is reserved for a clock reading.
 const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;
 /// Maximum frames per message.
 const MESSAGE_FRAMES_MAX: usize = 256;
@@ -32,7 +32,7 @@ const MESSAGE_TARGET_BYTES: usize = 512 << 10;
 /// Bytes that the frames of all tenants share, of which one flow gets a ninth.
 const TENANT_BYTES_MAX: usize = 32 << 20;
 const TENANT_SHARE_DIVISOR: usize = 8;
-/// Maximum number of other frames. Their senders limit the bytes in flight.
+/// Maximum number of frames that belong to no tenant. Their senders limit the bytes in flight.
 const INTERNAL_FRAMES_MAX: usize = 16_384;
 
 /// A frame that is small enough to be sent.
@@ -43,7 +43,7 @@ pub struct Outgoing {
     pub(super) frame: Box<Frame>,
 }
 
-/// A frame that no peer would accept.
+/// Error for a frame that exceeds the size limit of every peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{bytes} bytes exceed the limit of {FRAME_BYTES_MAX} for a message between processes")]
 pub struct FrameTooLarge {
@@ -100,17 +100,18 @@ struct Queue {
     shrunk: Notify,
 }
 
-/// The place of a frame in the queue: the bytes that its flow will have sent with it, counted on a
-/// scale that all flows share, and its number.
+/// The position of a frame in the fair queue: its virtual finish time in bytes, and a sequence
+/// number that breaks ties.
 type Turn = (u64, u64);
 
 struct State {
     frames: BTreeMap<Turn, Outgoing>,
-    /// The last turn of each flow that has frames, and their number.
+    /// For each flow with queued frames: the turn of its last frame, and the number of its frames.
     flows: HashMap<Flow, (Turn, usize)>,
-    /// The frames of tenants by their ids.
+    /// The turns of the tenants' frames, by frame id.
     turns: HashMap<u64, Turn>,
-    /// Bytes in the turn of the frame that was sent last. A flow without frames continues here.
+    /// The virtual time: the finish time of the last frame sent. A flow without queued frames
+    /// starts from this value.
     sent: u64,
     added: u64,
     tenants: FlowShares,

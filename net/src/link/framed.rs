@@ -32,21 +32,22 @@ const READ_BYTES: usize = 64 << 10;
 pub type Inbound = Pin<Box<dyn Stream<Item = Result<Envelope, Status>> + Send>>;
 
 /// Sends the frames of `queue` on a connection, and returns the messages that arrive on it. The
-/// connection is closed when these and all senders of the queue are dropped. A message longer than
-/// `bytes_max` is an error.
+/// connection is closed when the returned stream and all senders of the queue are dropped. A
+/// message longer than `bytes_max` is an error.
 pub fn start_framed(
     connection: impl AsyncRead + AsyncWrite + Send + 'static,
     queue: FrameReceiver,
     bytes_max: usize,
 ) -> Inbound {
     let (reader, writer) = tokio::io::split(connection);
-    // After an error of the writer, the reader sees the error or silence.
+    // If writing fails, the reader detects that as an error or as silence.
     tokio::spawn(write_messages(writer, queue));
     let messages = FramedRead::with_capacity(reader, EnvelopeDecoder::new(bytes_max), READ_BYTES);
     Box::pin(messages.map_err(Status::from))
 }
 
-/// Splits bytes into messages. While a message arrives slowly, it yields empty ones.
+/// Splits bytes into messages. While a message arrives slowly, the decoder yields empty envelopes
+/// as a sign of life.
 struct EnvelopeDecoder {
     codec: LengthDelimitedCodec,
     /// Limit of the messages after the hello.

@@ -2,7 +2,7 @@
 //!
 //! In a container network, the name of a node may resolve only while that node runs, and only some
 //! seconds after its start. Links try to connect many times a second, so all of them share one
-//! query for each name, and the time between queries grows while they keep asking.
+//! query for each name, and the time between queries grows while links keep asking.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -22,8 +22,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Time without a query after which the interval of a name begins at its minimum again.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
-/// Maximum wait until the name of this machine resolves. DNS servers cache that a name is missing,
-/// those of Kubernetes for 30 s.
+/// Maximum wait until the name of this machine resolves. DNS servers cache negative answers; in
+/// Kubernetes, for 30 s.
 const LISTEN_TIMEOUT: Duration = Duration::from_mins(2);
 
 static RESOLVER: LazyLock<Resolver> =

@@ -23,10 +23,7 @@ pub enum JoinCallError {
     },
     /// A temporary failure. A retry may succeed.
     #[error("{detail}")]
-    Unanswered {
-        /// What failed.
-        detail: String,
-    },
+    Unanswered { detail: String },
 }
 
 impl From<LinkError> for JoinCallError {
@@ -44,9 +41,6 @@ impl From<LinkError> for JoinCallError {
 
 /// Asks the node at `addr` to add a node to its ranch. With TLS, the node at `addr` must belong to
 /// the ranch that the certificate in `security` is for.
-///
-/// # Errors
-/// [`JoinCallError`].
 pub async fn ask_to_join(
     addr: &str,
     security: &Security,

@@ -43,7 +43,8 @@ struct PeerLinks {
 }
 
 impl Links {
-    /// Without peers; add them with [`Links::add_peer`]. A link is started when it is first used.
+    /// Starts without peers; add them with [`Links::add_peer`]. A link is started when it is first
+    /// used.
     #[must_use]
     pub fn new(options: LinkOptions) -> Self {
         let dialer = Dialer::new(options.security.clone());
@@ -160,8 +161,8 @@ impl Links {
         Ok(client_on(&channel))
     }
 
-    /// As [`Links::client`], but accepts any node of the ranch that answers at an address of this
-    /// one.
+    /// As [`Links::client`], but accepts any node of the ranch that answers at one of this peer's
+    /// addresses.
     ///
     /// # Errors
     /// As [`Links::client`].

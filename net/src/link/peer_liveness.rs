@@ -12,7 +12,7 @@ use ranch_proto::versions::{NoCommonProtocol, SupportedVersions};
 pub struct PeerInfo {
     /// Release version of its binary.
     pub version: String,
-    /// Random number that it chose when it started.
+    /// Random number that the process chose when it started.
     pub boot: u64,
     pub support: SupportedVersions,
     /// The negotiated protocol version.
@@ -29,8 +29,8 @@ pub(super) struct PeerLiveness {
     /// When the previous process of the peer last sent anything, in milliseconds since `start`,
     /// plus one; 0 if there was none.
     died_ms: AtomicU64,
-    /// Since when nothing has listened at the peer's address, in milliseconds since `start`, plus
-    /// one; 0 if that is not known.
+    /// The time since which the peer's address refuses connections, in milliseconds since `start`,
+    /// plus one; 0 if that is not known.
     refused_ms: AtomicU64,
     peer: Mutex<Option<PeerInfo>>,
 }
@@ -51,8 +51,8 @@ impl PeerLiveness {
         self.last_message_ms.store(self.start.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// Records that the port refused a connection at which the peer had answered before. Returns
-    /// whether it is the first refusal since then.
+    /// Records a refused connection at an address where the peer had answered before. Returns
+    /// whether this is the first refusal since the peer's last answer.
     pub(super) fn record_refusal(&self) -> bool {
         let now_ms = self.start.elapsed().as_millis() as u64;
         // Keeps the time of the first refusal.

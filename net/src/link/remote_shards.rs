@@ -155,7 +155,7 @@ impl Follower {
     /// Adds or removes the links to a node when its record changes.
     fn update_peers(&self, record: &ranch_proto::schema::Record) {
         if let Some(record::Entity::RemovedNode(node)) = &record.entity {
-            // The configuration of this router may still list it.
+            // The configuration of this router may still list the removed node.
             self.links.remove_peer(NodeId(node.id));
         }
         let Some(record::Entity::Node(node)) = &record.entity else { return };

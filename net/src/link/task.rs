@@ -22,19 +22,20 @@ use super::{
 };
 use crate::service::ranch_client::RanchClient;
 
-/// Time between two checks of the silence.
+/// Interval at which the link checks how long the peer has been silent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Silence of the peer after which the link sends a ping.
 const PING_AFTER: Duration = Duration::from_millis(210);
-/// Silence of the peer after which the link disconnects, to which the time of a round trip is
-/// added.
+/// Silence of the peer after which the link disconnects. The round-trip time is added to this
+/// value.
 const DEAD_AFTER: Duration = Duration::from_millis(500);
 /// Timeout for opening the stream on a new connection, and for the peer's hello.
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
-/// Delay between attempts to connect, to which up to half of it is added.
+/// Delay between attempts to connect. Up to half of this value is added as jitter.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// The same after the end of a connection that lasted at least [`STABLE_AFTER`]: whether the peer
-/// still listens shows whether its process has ended.
+/// Delay before the first attempt after the end of a connection that lasted at least
+/// [`STABLE_AFTER`]. It is short, because a refused connection shows that the peer's process has
+/// ended.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(5);
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
@@ -47,7 +48,7 @@ pub(super) struct LinkTask {
     pub(super) state: Arc<LinkState>,
 }
 
-/// A connection on which the peer has introduced itself.
+/// A connection on which the peer's hello has arrived.
 struct NewConnection {
     active: Arc<ActiveConnection>,
     inbound: Inbound,
@@ -148,8 +149,8 @@ impl LinkTask {
         self.deliver_replies(&active, inbound, DEAD_AFTER + round_trip).await
     }
 
-    /// Connects with gRPC, which every version speaks and which explains refusals. Changes to a
-    /// framed link if the peer supports that.
+    /// Connects with gRPC, which every version supports and which reports the reason for a refusal.
+    /// Switches to a framed link if the peer supports that.
     async fn connect(&self, addr: &str) -> Result<NewConnection, LinkError> {
         if !self.filter.can_connect() {
             return Err(LinkError::Blocked);

@@ -69,7 +69,7 @@ impl Certificate {
     /// Parses a certificate.
     ///
     /// # Errors
-    /// A sentence that says what is wrong with it.
+    /// A message that describes the defect.
     pub fn parse(der: CertificateDer<'static>) -> Result<Self, String> {
         let parsed = x509_cert::Certificate::from_der(&der);
         let tbs = parsed.map_err(|error| format!("not a certificate: {error}"))?.tbs_certificate;

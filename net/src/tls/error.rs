@@ -13,26 +13,13 @@ pub enum TlsError {
          single one with `ranch certs issue`, and copy them here",
         path.display()
     )]
-    Missing {
-        /// The file.
-        path: PathBuf,
-    },
+    Missing { path: PathBuf },
     /// A file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The error of the system.
-        source: std::io::Error,
-    },
+    Read { path: PathBuf, source: std::io::Error },
     /// A file cannot be parsed.
     #[error("{} cannot be parsed: {detail}", path.display())]
-    Malformed {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        detail: String,
-    },
+    Malformed { path: PathBuf, detail: String },
     /// A key does not belong to its certificate.
     #[error(
         "the key in {} does not belong to the certificate in {}: copy both from the same place",
@@ -47,11 +34,9 @@ pub enum TlsError {
     /// A certificate is not valid now.
     #[error("the certificate in {} {when}: {remedy}", path.display())]
     Time {
-        /// The file.
         path: PathBuf,
         /// Such as "expired 3 days ago".
         when: String,
-        /// What to do.
         remedy: &'static str,
     },
     /// A certificate is for another process.
@@ -61,7 +46,6 @@ pub enum TlsError {
         path.display()
     )]
     WrongIdentity {
-        /// The file.
         path: PathBuf,
         /// The process that needs a certificate.
         expected: Identity,
@@ -75,7 +59,6 @@ pub enum TlsError {
         path.display()
     )]
     NoNode {
-        /// The file.
         path: PathBuf,
         /// The process that the certificate is for.
         found: String,
@@ -96,9 +79,8 @@ pub enum TlsError {
     /// The TLS library does not accept a file.
     #[error("{} cannot be used: {detail}", path.display())]
     Unusable {
-        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The library's error message.
         detail: String,
     },
 }

@@ -1,4 +1,5 @@
-//! Explanations of TLS errors for operators. "It" is the process at the other end.
+//! Explanations of TLS errors for operators. In the messages, "it" refers to the process at the
+//! other end.
 
 use std::io;
 
@@ -60,7 +61,7 @@ fn explain_refusal(error: &CertificateError) -> String {
 /// Explains why the other process has ended the handshake.
 fn explain_alert(alert: AlertDescription) -> String {
     match alert {
-        // DecryptError if the CAs have the same name but different keys.
+        // The alert is `DecryptError` if the CAs have the same name but different keys.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
             "it refuses our certificate, which is not of a CA in its \
              ca.crt: both machines need the ca.crt and certificates of one ranch"

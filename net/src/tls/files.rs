@@ -16,7 +16,6 @@ impl CertFiles {
         Self { dir: dir.into() }
     }
 
-    /// The directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -29,8 +28,7 @@ impl CertFiles {
         self.dir.join(format!("{stem}.crt"))
     }
 
-    /// The private key of a process. The one for `CA_STEM` must not be on any machine of the
-    /// ranch.
+    /// The private key of a process. The key for `CA_STEM` must not be on any machine of the ranch.
     #[must_use]
     pub fn key(&self, stem: &str) -> PathBuf {
         self.dir.join(format!("{stem}.key"))

@@ -19,7 +19,6 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_'
 pub struct Identity {
     /// Name of the ranch, as in `[cluster] name`.
     pub cluster: String,
-    /// The role of the process.
     pub role: Role,
 }
 

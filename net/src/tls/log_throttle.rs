@@ -20,7 +20,7 @@ pub struct LogThrottle {
 #[derive(Debug)]
 struct LoggedWarning {
     at: Instant,
-    /// How often the warning was suppressed since then.
+    /// How often the warning was suppressed since it was last logged.
     suppressed: u64,
 }
 

@@ -120,7 +120,6 @@ impl Material {
         Ok(Self { identity: identity.clone(), provider, roots, own, server, expiries })
     }
 
-    /// The identity of this process.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity

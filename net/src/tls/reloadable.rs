@@ -4,8 +4,8 @@
 //!
 //! - If the new files cannot be used, the current certificates stay in use, and this is logged
 //!   once.
-//! - New files are loaded when two successive checks found the same contents. Otherwise, one of
-//!   them may still be being copied.
+//! - New files are loaded when two successive checks found the same contents. Otherwise, a file
+//!   could be loaded while it is still being copied.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -74,7 +74,6 @@ impl<T: HasExpiry> Reloadable<T> {
         Ok(Self { paths, load: Box::new(load), current, state, failures: AtomicU64::new(0) })
     }
 
-    /// The current value.
     #[must_use]
     pub fn current(&self) -> Arc<T> {
         Arc::clone(&self.current.read())
@@ -130,7 +129,7 @@ impl<T: HasExpiry> Reloadable<T> {
 
 /// Reports the state of certificates.
 pub trait CertificateHealth: Send + Sync {
-    /// Describes problems, in a sentence each.
+    /// Error messages for the operator, one for each problem.
     fn problems(&self) -> Vec<String>;
 
     /// Metrics of the remaining validity, and of failures to load new certificates.

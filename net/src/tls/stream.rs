@@ -16,7 +16,6 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// The TCP connection.
     pub fn tcp(&mut self) -> &mut TcpStream {
         match self {
             Self::Plain(stream) => stream,

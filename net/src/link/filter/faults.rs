@@ -9,7 +9,7 @@
 //!
 //! Frames keep their order on a connection, even if some are delayed. A dropped request counts as
 //! sent: its caller gets `Unknown` when the link breaks, and nothing before that. Pings are
-//! requests too, so the link considers a peer dead whose replies are dropped.
+//! requests too, so the link considers a peer dead if its replies are dropped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,7 +102,7 @@ impl LinkFilter {
     }
 }
 
-/// The filtered queue of a connection. The connection ends when it is dropped.
+/// The filtered queue of a connection. Dropping the queue ends the connection.
 pub(in crate::link) struct OutgoingQueue {
     filter: LinkFilter,
     /// Frames with the time at which to send them.

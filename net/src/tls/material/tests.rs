@@ -189,7 +189,7 @@ fn both_sides_refuse_a_certificate_of_another_ca() {
     let (ours, theirs) = (Ca::new(), Ca::new());
     let errors = handshake(&ours.node(1), &theirs.node(2), Identity::node("r", NodeId(2)));
     assert_errors(&errors, "not of a CA in our ca.crt", "not of a CA in its ca.crt");
-    // A client that trusts both is still refused by a server that does not.
+    // A client that trusts both CAs is still refused by a server that does not.
     std::fs::write(ours.files().cert("ca"), format!("{}{}", ours.pem, theirs.pem)).unwrap();
     let errors = handshake(&ours.node(1), &theirs.node(2), Identity::node("r", NodeId(2)));
     assert_errors(&errors, "not of a CA in its ca.crt", "not of a CA in our ca.crt");
