@@ -18,6 +18,7 @@ pub mod history_retention;
 pub mod ids;
 pub mod join_token;
 pub mod keys;
+pub mod limit;
 pub mod memory;
 pub mod metrics;
 mod patch;

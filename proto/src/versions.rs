@@ -26,6 +26,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::limit::Limit;
 use crate::schema::{Hello, Versions};
 
 /// Formats that this binary supports. A ranch with an older cluster version must first upgrade to a
@@ -179,7 +180,8 @@ impl SupportedVersions {
     /// The versions that this binary supports.
     #[must_use]
     pub fn ours() -> Self {
-        test_override().unwrap_or(Self { formats: FORMATS, protocols: PROTOCOLS })
+        let formats = VersionRange { max: Limit::Format.of(FORMATS.max), ..FORMATS };
+        test_override().unwrap_or(Self { formats, protocols: PROTOCOLS })
     }
 
     /// Converts to the protobuf message.

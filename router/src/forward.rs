@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use ranch_net::link::clock_us;
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::{
     Command, CommandResult, ListUsages, MetaCommand, MetaResult, OpResult, OpStatus, PendingCalls,
     ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
@@ -130,7 +131,7 @@ impl<S: Shards> Forward<S> {
         self.authorize(location, &mut command)?;
         crate::access::note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
-        if command.encoded_len() + ADDED_BYTES_MAX > COMMAND_BYTES_MAX {
+        if command.encoded_len() + ADDED_BYTES_MAX > Limit::CommandBytes.of(COMMAND_BYTES_MAX) {
             // This path is rare and its future is large. With the box, the future of a plain write
             // stays small.
             return Box::pin(self.staged(location, command)).await;

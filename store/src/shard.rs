@@ -218,6 +218,7 @@ impl ShardMachine {
         if command.sent_after.is_some_and(forgotten) && self.dedup.find(&id).is_none() {
             // Checked before the staged parts are taken: the router may need them for a new
             // command.
+            tracing::debug!("rejecting a command that is older than the window of request ids");
             let status = OpStatus::OpTooOld;
             // A command without operations needs a result that tells its router, too.
             let no_ops = command.ops.is_empty();
@@ -356,6 +357,7 @@ impl ShardMachine {
             return Ok(postponed());
         }
         if let Some(outcome) = self.dedup.find(&id) {
+            tracing::debug!("repeating the result of a known request id");
             let outcome = outcome.clone();
             return self.repeat_answer(command, &outcome);
         }
@@ -593,6 +595,7 @@ fn single_status(status: OpStatus) -> CommandResult {
 }
 
 fn postponed() -> CommandResult {
+    tracing::debug!("postponing a command");
     single_status(OpStatus::OpPostponed)
 }
 

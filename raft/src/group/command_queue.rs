@@ -8,6 +8,8 @@
 
 use std::time::{Duration, Instant};
 
+use ranch_proto::limit::Limit;
+
 use super::flow_control::{BULK_BACKLOG_MAX, SMALL_BACKLOG_MAX};
 use crate::admission::{FairQueue, Flow, work};
 
@@ -106,7 +108,7 @@ impl<T> CommandQueue<T> {
     /// The class of the next entry; `None` if no command may be proposed now.
     pub(super) fn next_class(&self, pressure: Pressure) -> Option<Class> {
         let is_ready = |queue: &ClassQueue<T>| {
-            !queue.waiting.is_empty() && queue.entries_in_flight < IN_FLIGHT_MAX
+            !queue.waiting.is_empty() && queue.entries_in_flight < Limit::EntriesInFlight.of(IN_FLIGHT_MAX)
         };
         if pressure.backlog >= SMALL_BACKLOG_MAX {
             return None;

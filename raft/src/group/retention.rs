@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use openraft::RaftMetrics;
 use parking_lot::Mutex;
+use ranch_proto::limit::Limit;
 use ranch_proto::{NodeId, ReplicaId};
 
 use crate::types::TypeConfig;
@@ -200,7 +201,8 @@ impl Retention {
         let retained = without_members.unwrap_or(0).saturating_sub(kept_after);
         self.retained_for_members.store(retained, Relaxed);
 
-        let many = excess_unneeded.filter(|upto| *upto + 1 >= first + PURGE_ENTRIES_MIN);
+        let entries_min = Limit::PurgedEntries.of(PURGE_ENTRIES_MIN);
+        let many = excess_unneeded.filter(|upto| *upto + 1 >= first + entries_min);
         // A few entries can have many bytes, and then the minimum number does not apply.
         let large = excess_unneeded.min(limits.purge_lagging);
         let upto = many.max(large).max(replicated).max(always).filter(|upto| *upto >= first)?;

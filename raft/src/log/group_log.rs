@@ -199,6 +199,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         let (removed, freed) = tail.truncate(last_log_id);
         self.store.shared().cache.shrink(freed);
         if !removed.is_empty() {
+            tracing::debug!("truncating entries that the leader does not have");
             let group = Arc::clone(&self.state);
             self.state.begin_truncation();
             self.queue(&tail, Write::Truncate { group, removed })?;

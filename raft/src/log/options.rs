@@ -1,5 +1,6 @@
 //! Options of the log store.
 
+use ranch_proto::limit::Limit;
 use ranch_store::rocks;
 use ranch_store::rocks::blob_gc::BlobOptions;
 
@@ -49,7 +50,7 @@ impl Default for LogOptions {
         Self {
             batch_bytes_max: 4 << 20,
             queue_bytes_max: 32 << 20,
-            cache_bytes_max: 16 << 20,
+            cache_bytes_max: Limit::LogCacheBytes.of(16 << 20),
             read_bytes_max: 1 << 20,
             segment_bytes: 4 << 20,
             write_buffer_bytes: 8 << 20,

@@ -54,6 +54,7 @@ impl<S: Shards> Forward<S> {
         let mib = u32::try_from(cut.length() >> 20).unwrap_or(u32::MAX);
         let until = Instant::now() + self.deadline + TIME_PER_MIB * mib;
         for _ in 0..ROUNDS {
+            tracing::debug!(shard = %location.shard, "staging a command");
             self.stage(location, &cut, until).await?;
             let mut commit = Command { key_id: key_id.clone(), ..cut.commit() };
             // Read after staging, because that takes long. Earlier rounds were refused.

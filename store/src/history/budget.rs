@@ -1,5 +1,6 @@
 //! What a tenant's history may keep, and how much of it one command may drop.
 
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::Command;
 
 use crate::db::totals_rows::ChangeTotals;
@@ -50,7 +51,7 @@ impl Budget {
             || (peak_bytes + peak_bytes / HISTORY_QUOTA_DIVISOR).max(HISTORY_BYTES_MIN),
             |quota| quota.saturating_sub(used_bytes).saturating_add(quota / HISTORY_QUOTA_DIVISOR),
         );
-        Self::of_command(command, bytes, expiry, false)
+        Self::of_command(command, Limit::HistoryBytes.of(bytes), expiry, false)
     }
 
     /// The budget while a restore takes several steps. The restored scrolls and the versions that
@@ -67,7 +68,7 @@ impl Budget {
             || used_bytes.max(HISTORY_BYTES_MIN),
             |quota| quota / HISTORY_QUOTA_DIVISOR,
         );
-        Self::of_command(command, bytes, expiry, true)
+        Self::of_command(command, Limit::HistoryBytes.of(bytes), expiry, true)
     }
 
     /// Drops expired versions only.

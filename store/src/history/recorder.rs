@@ -17,6 +17,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ranch_proto::limit::Limit;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::value::{TextRows, parts_of};
@@ -40,10 +41,14 @@ use crate::scrolls::row_writer::NewText;
 use crate::scrolls::stored_text::StoredText;
 
 /// Number of deletions that a tenant's feed remembers.
-pub(crate) const DELETIONS_KEPT: u64 = 4_096;
+const DELETIONS_KEPT: u64 = 4_096;
 /// On average, one in so many small versions that are overwritten gets a row. To find a version,
 /// a reader looks up about as many records of the journal.
 const VERSIONS_PER_ROW: u64 = 8;
+
+pub(crate) fn deletions_kept() -> u64 {
+    Limit::Deletions.of(DELETIONS_KEPT)
+}
 
 /// A change of a scroll by an operation.
 pub(crate) struct Change {
@@ -200,7 +205,7 @@ impl History {
             if let Some(number) = change.deletion {
                 DeletionRow { revision, stamp_ms, replaced, details, scroll }.encode(&mut self.row);
                 batch.put(keys::deletion(self.group, name, number), &self.row);
-                if let Some(oldest) = number.checked_sub(DELETIONS_KEPT) {
+                if let Some(oldest) = number.checked_sub(deletions_kept()) {
                     batch.delete(keys::deletion(self.group, name, oldest));
                 }
             }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use ranch_proto::limit::Limit;
 use ranch_proto::directory::{Directory, SharedDirectory};
 use ranch_proto::schema::{Record, WatchEvent};
 use ranch_proto::versions::ClusterVersion;
@@ -89,7 +90,7 @@ impl MetaFeed {
         records.iter().cloned().for_each(|record| directory.apply(record));
         self.version.learn(directory.version());
         recent.push_back(WatchEvent { epoch, full: false, records, leaders: Vec::new() });
-        if recent.len() > RECENT_MAX {
+        if recent.len() > Limit::DirectoryChanges.of(RECENT_MAX) {
             recent.pop_front();
         }
         epoch

@@ -11,6 +11,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use ranch_proto::limit::Limit;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
@@ -27,7 +28,7 @@ use crate::history::change_log::ChangeLog;
 use crate::history::change_rows::{ChangeKind, ChangeRow, DeletionRow};
 use crate::history::earlier_versions::EarlierVersions;
 use crate::history::journal_rows::Record;
-use crate::history::recorder::DELETIONS_KEPT;
+use crate::history::recorder::deletions_kept;
 use crate::read::appended_texts::AppendedTexts;
 use crate::read::reader::usage_row;
 use crate::read::scroll_history::Versions;
@@ -136,7 +137,7 @@ pub(crate) fn page(
         return Ok(too_old());
     }
     let deletions = deletions.between(deletions_after, reply.as_of)?;
-    let limit = list.limit as usize;
+    let (limit, limit_max) = (list.limit as usize, Limit::PageChanges.of(PAGE_CHANGES));
     let page = Page {
         view,
         group,
@@ -151,7 +152,7 @@ pub(crate) fn page(
         deletions_after,
         last_deletions: deletions.iter().map(|next| (&next.scroll[..], next.revision)).collect(),
         earlier_revisions: HashMap::new(),
-        limit: if limit == 0 { PAGE_CHANGES } else { limit.min(PAGE_CHANGES) },
+        limit: if limit == 0 { limit_max } else { limit.min(limit_max) },
         bytes: 0,
         rows: 0,
         reply,
@@ -162,7 +163,7 @@ pub(crate) fn page(
 impl Deletions<'_> {
     /// Number of the oldest deletion that has a row.
     fn oldest(&self) -> u64 {
-        self.totals.deletions.saturating_sub(DELETIONS_KEPT)
+        self.totals.deletions.saturating_sub(deletions_kept())
     }
 
     fn revision(&self, number: u64) -> Result<u64, StateError> {
@@ -173,7 +174,7 @@ impl Deletions<'_> {
 
     /// The first revision after which all deletions are recorded, and take at most half the rows.
     fn resumable_from(&self) -> Result<u64, StateError> {
-        match self.totals.deletions.checked_sub(DELETIONS_KEPT / 2 + 1) {
+        match self.totals.deletions.checked_sub(deletions_kept() / 2 + 1) {
             Some(number) => Ok(self.revision(number)?.max(self.totals.since)),
             None => Ok(self.totals.since),
         }
@@ -407,7 +408,7 @@ impl Page<'_> {
         let details = change.details.as_ref().map_or(0, prost::Message::encoded_len);
         let names = change.phext.len() + change.coordinate.len();
         let bytes = self.bytes + text + names + details + CHANGE_BYTES;
-        if bytes > PAGE_BYTES && !self.reply.changes.is_empty() {
+        if bytes > Limit::PageBytes.of(PAGE_BYTES) && !self.reply.changes.is_empty() {
             return false;
         }
         self.bytes = bytes;

@@ -1,6 +1,7 @@
 //! Pages of scrolls in key order, with limits on bytes and rows.
 
 use bytes::Bytes;
+use ranch_proto::limit::Limit;
 use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind};
@@ -59,13 +60,13 @@ pub(crate) fn page(
     let bounds = bounds(group, kind, tenant, &pattern, scan, scope);
     let all = pattern == Pattern::ALL;
     let pattern = if all { None } else { Some((pattern, usage_row(&view, group, tenant)?)) };
-    let requested = scan.max_bytes as usize;
+    let (requested, bytes_max) = (scan.max_bytes as usize, Limit::PageBytes.of(PAGE_BYTES));
     let mut page = Page {
         view: &view,
         pattern,
         scan,
         scope,
-        bytes_max: if requested == 0 { PAGE_BYTES } else { requested.min(PAGE_BYTES) },
+        bytes_max: if requested == 0 { bytes_max } else { requested.min(bytes_max) },
         bytes: 0,
         rows: 0,
         loaded_bytes: 0,

@@ -13,6 +13,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use ranch_proto::limit::Limit;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::versions::Feature;
@@ -157,6 +158,7 @@ impl DedupWindow {
         if !self.current.is_empty() {
             self.store_entry(index, stamp_ms, batch);
         }
+        let bytes_max = Limit::RequestIdBytes.of(DEDUP_BYTES_MAX);
         while let Some(first) = self.entries.front() {
             let old = first.stamp_ms.saturating_add(DEDUP_WINDOW_MS) < stamp_ms;
             let spare = self.ops - first.ops >= OPS_MIN;
@@ -164,7 +166,7 @@ impl DedupWindow {
                 None => self.ops > DEDUP_OPS_MAX,
                 // The newest entry stays, however large, because its commands may be retried at
                 // once.
-                Some(_) => self.bytes > DEDUP_BYTES_MAX && self.entries.len() > 1,
+                Some(_) => self.bytes > bytes_max && self.entries.len() > 1,
             };
             if !(full || (old && spare)) {
                 break;

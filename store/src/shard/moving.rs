@@ -46,6 +46,7 @@ impl ShardMachine {
             Ok(()) => return Ok(None),
             Err(error) => error == ShardError::Moving { is_final: true },
         };
+        tracing::debug!(is_final, "a command met the fence of a move");
         Ok(Some(if is_final {
             self.answer_after_move(command, time)
         } else {

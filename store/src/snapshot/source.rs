@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ranch_proto::limit::Limit;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd, SnapshotMeta};
@@ -142,7 +143,7 @@ fn read(
     let send = |chunk| out.blocking_send(Ok(SnapshotPiece::Chunk(chunk))).is_ok();
     while let Some((key, value)) = rows.item() {
         let key = &key[GROUP_BYTES..];
-        if bytes > 0 && bytes + key.len() + value.len() > CHUNK_BYTES {
+        if bytes > 0 && bytes + key.len() + value.len() > Limit::TransferBytes.of(CHUNK_BYTES) {
             crash_point("state-snapshot-chunk-out");
             bytes = 0;
             if !send(std::mem::take(&mut chunk)) {

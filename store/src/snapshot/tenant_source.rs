@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ranch_proto::limit::Limit;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Transfer};
 use ranch_proto::schema::{Handover, HashTenantRows, MovedRow, MovedRows};
@@ -197,11 +198,12 @@ struct RowSender<'a> {
 
 impl RowSender<'_> {
     fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StateError> {
-        let mut parts = value.unwrap_or_default().chunks(COMMAND_BYTES);
+        let bytes_max = Limit::TransferBytes.of(COMMAND_BYTES);
+        let mut parts = value.unwrap_or_default().chunks(bytes_max);
         let first = value.map(|_| parts.next().unwrap_or_default());
         let rest = parts.map(|part| (Some(part), true));
         for (part, continues) in std::iter::once((first, false)).chain(rest) {
-            if self.bytes + key.len() + part.map_or(0, <[u8]>::len) > COMMAND_BYTES {
+            if self.bytes + key.len() + part.map_or(0, <[u8]>::len) > bytes_max {
                 self.flush()?;
             }
             self.add(key, part, continues);

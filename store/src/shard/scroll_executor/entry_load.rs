@@ -9,6 +9,7 @@
 //! The count follows from the entry and the rows, never from what a batch has in memory. So all
 //! replicas postpone the same commands.
 
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Command, Op, op::Kind};
 use ranch_proto::value::INLINE_MAX;
 
@@ -28,7 +29,7 @@ impl ScrollExecutor {
 
     /// Whether the current entry has reached its limit.
     pub(in crate::shard) fn is_entry_full(&self) -> bool {
-        self.scrolls.has_text_rows && self.entry_bytes >= ENTRY_LOAD_BYTES_MAX
+        self.scrolls.has_text_rows && self.entry_bytes >= Limit::EntryLoadBytes.of(ENTRY_LOAD_BYTES_MAX)
     }
 
     /// Finds the scrolls of a command, and moves their long texts out of body rows. Returns false

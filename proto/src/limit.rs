@@ -1,0 +1,50 @@
+//! Built-in limits that the simulation lowers, so that a small load reaches them.
+//!
+//! Outside the simulation, each limit is its constant. The simulation gives all nodes of a run the
+//! same limits for their state machines, so that replicas still compute the same rows.
+
+/// A limit that can be lowered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Limit {
+    /// Memory of a shard's window of request ids, in bytes.
+    RequestIdBytes,
+    /// Budget of a tenant's history, in bytes.
+    HistoryBytes,
+    /// Number of deletions that a tenant's change feed remembers.
+    Deletions,
+    /// Bytes that a log entry loads before it postpones commands.
+    EntryLoadBytes,
+    /// Number of changes on a page.
+    PageChanges,
+    /// Size of a page of changes or scrolls, in bytes.
+    PageBytes,
+    /// Number of changes that a router keeps for the watchers of a tenant.
+    FeedChanges,
+    /// Number of changes of the directory that a node keeps for routers.
+    DirectoryChanges,
+    /// Size of a command that is sent in one piece, in bytes.
+    CommandBytes,
+    /// Size of a piece of a snapshot or of a moving tenant, in bytes.
+    TransferBytes,
+    /// Number of entries that a leader has proposed and not applied.
+    EntriesInFlight,
+    /// Minimum number of log entries to purge at once.
+    PurgedEntries,
+    /// Memory for the newest log entries, in bytes.
+    LogCacheBytes,
+    /// The newest format that the binary supports. Lowering it simulates an earlier release.
+    Format,
+}
+
+impl Limit {
+    /// The value in effect, given the built-in one.
+    #[inline]
+    #[must_use]
+    pub fn of<T: Ord + TryFrom<u64>>(self, built_in: T) -> T {
+        let lowered: Option<u64> = None;
+        match lowered.and_then(|lowered| T::try_from(lowered).ok()) {
+            Some(lowered) => lowered.min(built_in),
+            None => built_in,
+        }
+    }
+}
