@@ -24,6 +24,7 @@ const BANK: &str = "chaos/bugs";
 const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
 /// Maximum time for a git command.
 const GIT_TIMEOUT: Duration = Duration::from_mins(2);
+const SIMULATION_TIMEOUT: Duration = Duration::from_mins(15);
 /// Exit code of `ranch-chaos run` if a scenario cannot be run.
 const NOT_RUN: i32 = 2;
 
@@ -41,6 +42,18 @@ pub struct Manifest {
     pub says: String,
     /// The test or scenario that must catch it.
     pub catcher: Catcher,
+    /// Present if the simulation alone catches the bug, too.
+    pub simulation: Option<Simulation>,
+}
+
+/// How the simulation catches a bug.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Simulation {
+    /// One of the seeds from 1 to this one must fail.
+    pub seeds: u64,
+    /// Text that it prints if it fails for the right reason.
+    pub says: String,
 }
 
 /// A test or scenario that must fail if the bug is present.
@@ -59,6 +72,8 @@ pub enum Catcher {
         /// Duration of the faults.
         minutes: f64,
     },
+    /// The simulation, with the seeds from 1 to `seeds`.
+    Simulation { seeds: u64 },
 }
 
 /// A bug of the bank.
@@ -136,6 +151,16 @@ impl Bug {
         Ok(Self { name, patch, manifest })
     }
 
+    /// This bug with the simulation as its catcher, if the manifest says that it catches the bug.
+    #[must_use]
+    pub fn in_simulation(&self) -> Option<Self> {
+        let Simulation { seeds, says } = self.manifest.simulation.clone()?;
+        let catcher = Catcher::Simulation { seeds };
+        let within_s = SIMULATION_TIMEOUT.as_secs();
+        let manifest = Manifest { within_s, says, catcher, ..self.manifest.clone() };
+        Some(Self { manifest, ..self.clone() })
+    }
+
     /// Whether `asked` is the name or the number of this bug.
     #[must_use]
     pub fn is(&self, asked: &str) -> bool {
@@ -172,6 +197,10 @@ impl Bug {
             Catcher::Scenario { name, seed, minutes } => (
                 workspace.cargo(["build", "--workspace", "--locked", "--bins"]),
                 workspace.scenario(name, *seed, *minutes),
+            ),
+            Catcher::Simulation { seeds } => (
+                workspace.cargo(["build", "--workspace", "--locked", "--bin", "ranch-sim"]),
+                workspace.simulation(*seeds),
             ),
         };
         if !build.run(&log, BUILD_TIMEOUT)?.is_good() {
@@ -247,6 +276,11 @@ impl Workspace {
         step.args(["run", name, "--seed", &seed, "--minutes", &minutes, "--slack", "10"])
             .args([OsStr::new("--report"), report.as_os_str()])
             .env("TMPDIR", self.tmp())
+    }
+
+    fn simulation(&self, seeds: u64) -> Step {
+        let step = Step::new(self.target.join("debug/ranch-sim")).within(&self.tree);
+        step.args(["--seed", "1", "--seeds", &seeds.to_string()])
     }
 
     fn tmp(&self) -> PathBuf {

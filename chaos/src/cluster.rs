@@ -9,6 +9,8 @@ use crate::error::HarnessError;
 /// The state of a cluster.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Cluster {
+    #[serde(default)]
+    pub cluster_version: u32,
     /// Machines.
     pub nodes: Vec<Node>,
     /// Shards, by id.

@@ -31,6 +31,15 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Maximum time to learn the outcome of a request, or to read the final state.
 const OUTCOME_TIMEOUT: Duration = Duration::from_mins(3);
 
+/// How much the clients write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Size {
+    /// Every operation takes one step.
+    Small,
+    /// The first client has many scrolls, and the others have some long texts.
+    Large,
+}
+
 #[derive(Debug)]
 pub struct FolderClients {
     stop: Arc<AtomicBool>,
@@ -39,7 +48,7 @@ pub struct FolderClients {
 
 impl FolderClients {
     #[must_use]
-    pub fn start(router: SocketAddr, key: &str, count: u32, seed: u64) -> Self {
+    pub fn start(router: SocketAddr, key: &str, count: u32, seed: u64, size: Size) -> Self {
         let (stop, mut tasks) = (Arc::<AtomicBool>::default(), JoinSet::new());
         for number in 0..count {
             let phext = format!("folders-{number}");
@@ -47,7 +56,8 @@ impl FolderClients {
                 client: Client::new(router, Some(key)),
                 rng: Rng::with_seed(seed ^ (u64::from(number) << 40)),
                 phext: phext.clone(),
-                is_large: number == 0,
+                size,
+                is_large: number == 0 && size == Size::Large,
                 steps: Vec::new(),
             };
             let (reader, stop) = (Client::new(router, Some(key)), Arc::clone(&stop));
@@ -106,6 +116,7 @@ struct Writer {
     client: Client,
     rng: Rng,
     phext: String,
+    size: Size,
     is_large: bool,
     steps: Vec<Step>,
 }
@@ -156,8 +167,8 @@ impl Writer {
         for number in numbers {
             let lines = match self.rng.u8(..100) {
                 _ if self.is_large => 1,
-                0 => 150_000,
-                1..20 => 1_000,
+                0 if self.size == Size::Large => 150_000,
+                0..20 => 1_000,
                 _ => 1,
             };
             let (path, text) =

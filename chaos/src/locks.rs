@@ -26,8 +26,8 @@ use check::{LockHistory, Sighting, Tenure};
 const PHEXT: &str = "locks";
 const LOCKS: usize = 2;
 const TTL: Duration = Duration::from_secs(2);
-/// Pause between two requests of a client.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The usual pause between two requests of a client.
+pub const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time to read the logs at the end, including retries.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -41,7 +41,14 @@ pub struct Lockers {
 impl Lockers {
     /// Starts `count` clients. Their times count from `began`.
     #[must_use]
-    pub fn start(router: SocketAddr, key: &str, count: u32, seed: u64, began: Instant) -> Self {
+    pub fn start(
+        router: SocketAddr,
+        key: &str,
+        count: u32,
+        seed: u64,
+        began: Instant,
+        pause: Duration,
+    ) -> Self {
         let (stop, mut tasks) = (Arc::<AtomicBool>::default(), JoinSet::new());
         for number in 0..count {
             let locker = Locker {
@@ -49,6 +56,7 @@ impl Lockers {
                 rng: Rng::with_seed(seed ^ (u64::from(number) << 32)),
                 lock: number as usize % LOCKS,
                 began,
+                pause,
                 history: LockHistory::default(),
             };
             tasks.spawn(locker.run(Arc::clone(&stop)));
@@ -80,6 +88,7 @@ struct Locker {
     rng: Rng,
     lock: usize,
     began: Instant,
+    pause: Duration,
     history: LockHistory,
 }
 
@@ -90,7 +99,7 @@ impl Locker {
                 self.hold(&mut tenure).await;
                 self.history.tenures.push(tenure);
             }
-            sleep(PAUSE.mul_f64(0.5 + self.rng.f64())).await;
+            sleep(self.pause.mul_f64(0.5 + self.rng.f64())).await;
         }
         self.history
     }
@@ -123,7 +132,7 @@ impl Locker {
         for _ in 0..self.rng.u32(1..6) {
             // As a pause of the garbage collector would: some end just before the lock expires.
             let is_stalled = self.rng.u32(..12) == 0;
-            sleep(if is_stalled { TTL.mul_f64(0.7 + self.rng.f64()) } else { PAUSE }).await;
+            sleep(if is_stalled { TTL.mul_f64(0.7 + self.rng.f64()) } else { self.pause }).await;
             self.write_fenced(tenure).await;
             let sent = self.began.elapsed();
             let renewed = self.send(Method::POST, "touch", condition, "").await;

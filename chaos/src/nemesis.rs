@@ -381,7 +381,8 @@ fn pick(spec: &FaultSpec, all: &[u32], leader: Option<u32>, down: &BTreeSet<u32>
 
 /// Whether every node is up, every replica votes, and none is further behind than is normal under
 /// load.
-pub(crate) fn is_healthy(cluster: &Cluster) -> bool {
+#[must_use]
+pub fn is_healthy(cluster: &Cluster) -> bool {
     let full = cluster.shards.iter().all(|shard| {
         shard.voters.len() == shard.replicas.len() && shard.lag.is_some_and(|lag| lag <= LAG_MAX)
     });

@@ -10,12 +10,12 @@ use crate::check::{SCROLL_COST, Violation, check, recovery};
 use crate::disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, Need};
-use crate::folders::{self, FolderClients};
+use crate::folders::{self, FolderClients, Size};
 use crate::footprint::Footprint;
 use crate::growth::RunningGrowth;
 use crate::history::Operation;
 use crate::layout::Layout;
-use crate::locks::Lockers;
+use crate::locks::{self, Lockers};
 use crate::neighbour::{self, Turn};
 use crate::nemesis::{Nemesis, RECOVERY_WAIT};
 use crate::ranch::{ADMIN_KEY, OLD_BACKUP, Ranch};
@@ -107,7 +107,6 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     let indexed_mib = if load.quota_kb.is_none() { INDEXED_MIB } else { 0 };
     let ballast_bytes = store_ballast(&ranch, &tenants[0].1, indexed_mib).await?;
     let workload = Workload {
-        routers: vec![ranch.addr()],
         tenants,
         admin: Some(ADMIN_KEY.to_owned()),
         clients: load.clients,
@@ -121,7 +120,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
         flood: load.flood,
         watchers: load.watchers,
         ballast_bytes,
-        canary: false,
+        ..Workload::new(ranch.addr(), "", "")
     };
     let (first_tenant, first_key) = workload.tenants[0].clone();
     let running = workload.start();
@@ -172,7 +171,8 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
     }
     let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R17);
     if let Some(((_, verdict), locks)) = promise.zip(locks) {
-        *verdict = locks.judge(&outcome.faults, plan.slack);
+        let outages: Vec<_> = outcome.faults.iter().map(FaultRecord::outage).collect();
+        *verdict = locks.judge(&outages, plan.slack);
     }
     let per_minute = f64::from(plan.scenario.ranch.snapshots_per_minute);
     let least = per_minute * plan.duration.as_secs_f64() / 60.0;
@@ -186,7 +186,7 @@ pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessEr
 async fn start_folder_clients(plan: &Plan, ranch: &Ranch) -> Result<FolderClients, HarnessError> {
     let count = plan.scenario.workload.folder_clients;
     let key = if count == 0 { String::new() } else { ranch.add_tenant("folders").await? };
-    Ok(FolderClients::start(ranch.addr(), &key, count, plan.seed))
+    Ok(FolderClients::start(ranch.addr(), &key, count, plan.seed, Size::Large))
 }
 
 async fn start_lockers(
@@ -199,7 +199,8 @@ async fn start_lockers(
         return Ok(None);
     }
     let key = ranch.add_tenant("locks").await?;
-    Ok(Some(Lockers::start(ranch.addr(), &key, count, plan.seed, running.began())))
+    let (router, began) = (ranch.addr(), running.began());
+    Ok(Some(Lockers::start(router, &key, count, plan.seed, began, locks::PAUSE)))
 }
 
 async fn launch(plan: &Plan) -> Result<Ranch, HarnessError> {

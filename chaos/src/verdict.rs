@@ -10,6 +10,7 @@ mod write_requests;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -63,6 +64,13 @@ pub struct FaultRecord {
 }
 
 impl FaultRecord {
+    /// The time from its beginning until the cluster had recovered.
+    #[must_use]
+    pub fn outage(&self) -> Range<Duration> {
+        let end = self.recovered_us.map_or(Duration::MAX, Duration::from_micros);
+        Duration::from_micros(self.began_us)..end
+    }
+
     /// Whether it had no effect.
     #[must_use]
     pub fn is_ineffective(&self) -> bool {

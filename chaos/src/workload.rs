@@ -69,6 +69,10 @@ pub struct Workload {
     pub flood: u32,
     /// Maximum number of tenants with a watcher.
     pub watchers: u32,
+    /// Maximum number of events after which a watcher interrupts itself.
+    pub watch_events_max: u32,
+    /// Percentage of a watcher's requests with which it begins again, and lists all scrolls.
+    pub relist_percent: u32,
     /// Makes one client delete scrolls without recording it, as if the ranch had lost them. The
     /// checker must always notice this canary.
     pub canary: bool,
@@ -94,6 +98,8 @@ impl Workload {
             rate_per_s: None,
             flood: 0,
             watchers: 1,
+            watch_events_max: 2_000,
+            relist_percent: 0,
             canary: false,
             ballast_bytes: 0,
         }

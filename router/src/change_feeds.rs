@@ -13,8 +13,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use ranch_proto::limit::Limit;
 use ranch_proto::api_key::KeyHash;
+use ranch_proto::limit::Limit;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinHandle;
 
@@ -92,7 +92,8 @@ impl ChangeFeeds {
             return feed;
         }
         feeds.retain(|_, feed| feed.strong_count() > 0);
-        let window = Arc::new(Mutex::new(Window::new(revision, Limit::FeedChanges.of(CHANGES_MAX))));
+        let window =
+            Arc::new(Mutex::new(Window::new(revision, Limit::FeedChanges.of(CHANGES_MAX))));
         let (sender, end) = watch::channel(revision);
         let reader = start(Publisher { window: Arc::clone(&window), end: sender });
         let feed = Arc::new(Feed { window, end, reader: tokio::spawn(reader) });

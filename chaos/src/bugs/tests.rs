@@ -43,7 +43,7 @@ fn every_manifest_says_what_it_must() {
 fn only_a_failure_for_the_right_reason_counts() {
     let catcher = Catcher::Test { suite: "s".into(), name: "n".into() };
     let (what, promise, says) = (String::new(), "R1".to_owned(), "lost it".to_owned());
-    let manifest = Manifest { what, promise, within_s: 1, says, catcher };
+    let manifest = Manifest { what, promise, within_s: 1, says, catcher, simulation: None };
     let bug = Bug { name: "00-x".into(), patch: PathBuf::new(), manifest };
     let took = Duration::from_secs(1);
     let judged = |code, output: &str| {
@@ -53,6 +53,20 @@ fn only_a_failure_for_the_right_reason_counts() {
     assert_eq!(judged(Some(101), "no such test"), CatchOutcome::OtherReason("l".into()));
     assert_eq!(judged(Some(0), "lost it"), CatchOutcome::Missed);
     assert_eq!(judged(None, "lost it"), CatchOutcome::TimedOut);
+}
+
+#[test]
+fn a_manifest_can_name_the_simulation_as_a_second_catcher() {
+    let text = "what = 'w'\npromise = 'R3'\nwithin_s = 1\nsays = 'panicked'\n\
+                [catcher.test]\nsuite = 's'\nname = 'n'\n";
+    let simulated = |text: &str| {
+        let manifest = toml::from_str(text).unwrap();
+        Bug { name: "00-x".into(), patch: PathBuf::new(), manifest }.in_simulation()
+    };
+    assert!(simulated(text).is_none());
+    let bug = simulated(&format!("{text}[simulation]\nseeds = 40\nsays = 'R3: '")).unwrap();
+    assert_eq!(bug.manifest.catcher, Catcher::Simulation { seeds: 40 });
+    assert_eq!(bug.manifest.says, "R3: ");
 }
 
 #[test]

@@ -6,9 +6,10 @@
 //! 4. Without a fault, a lock is gone within a second of its deadline.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::time::Duration;
 
-use crate::verdict::{FaultRecord, Verdict};
+use crate::verdict::Verdict;
 
 /// Maximum time by which a scroll outlives its deadline.
 const LATE_MAX: Duration = Duration::from_secs(1);
@@ -58,7 +59,7 @@ pub struct Sighting {
 impl LockHistory {
     /// `slack` is the factor for promised times.
     #[must_use]
-    pub fn judge(&self, faults: &[FaultRecord], slack: f64) -> Verdict {
+    pub fn judge(&self, outages: &[Range<Duration>], slack: f64) -> Verdict {
         let mut broken = Vec::new();
         for (lock, log) in self.logs.iter().enumerate() {
             let mut tenures: Vec<_> = self.tenures.iter().filter(|one| one.lock == lock).collect();
@@ -67,7 +68,7 @@ impl LockHistory {
             broken.extend(tenures.windows(2).filter_map(|pair| overlap(pair[0], pair[1])));
             broken.extend(wrong_log(&tenures, log));
         }
-        let latest = self.latest_sighting(faults);
+        let latest = self.latest_sighting(outages);
         if let Some((late, token)) = latest.filter(|(late, _)| *late > LATE_MAX.mul_f64(slack)) {
             broken.push(format!("token {token} was still held {late:?} after its deadline"));
         }
@@ -88,12 +89,12 @@ impl LockHistory {
     }
 
     /// The longest time for which a lock was overdue while there was no fault, with its token.
-    fn latest_sighting(&self, faults: &[FaultRecord]) -> Option<(Duration, u64)> {
+    fn latest_sighting(&self, outages: &[Range<Duration>]) -> Option<(Duration, u64)> {
         let due: HashMap<_, _> = self.tenures.iter().map(|one| (one.token, one.due_by)).collect();
         let overdue = self.sightings.iter().filter_map(|&Sighting { token, sent }| {
-            let begun = faults.iter().filter(|it| Duration::from_micros(it.began_us) <= sent);
-            let calm_since = begun.map(|fault| fault.recovered_us.unwrap_or(u64::MAX)).max();
-            let since = Duration::from_micros(calm_since.unwrap_or(0)).max(*due.get(&token)?);
+            let begun = outages.iter().filter(|outage| outage.start <= sent);
+            let calm_since = begun.map(|outage| outage.end).max();
+            let since = calm_since.unwrap_or_default().max(*due.get(&token)?);
             Some((sent.checked_sub(since)?, token))
         });
         overdue.max()

@@ -26,8 +26,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 const AFTER_REFUSAL: Duration = Duration::from_millis(200);
 /// Maximum time of a long poll, in seconds.
 const POLL_S: u32 = 5;
-/// Maximum number of events after which a watcher interrupts itself.
-const EVENTS_MAX: u32 = 2_000;
 
 #[derive(Debug)]
 pub(super) struct Watcher {
@@ -96,6 +94,9 @@ impl Watcher {
 
     /// Sends one request and records its events until the response ends.
     async fn follow(&mut self) {
+        if self.rng.u32(0..100) < self.workload.relist_percent {
+            self.begin_again();
+        }
         let received =
             if self.rng.u8(0..4) == 0 { self.poll(POLL_S).await } else { self.stream().await };
         let pause = match received {
@@ -128,9 +129,13 @@ impl Watcher {
         let is_gone = failed.outcome == Outcome::Refused { status: GONE };
         self.operations.push(failed);
         if is_gone {
-            self.number += self.workload.watched_tenants();
-            self.revision = 0;
+            self.begin_again();
         }
+    }
+
+    fn begin_again(&mut self) {
+        self.number += self.workload.watched_tenants();
+        self.revision = 0;
     }
 
     /// Receives events until the stream ends.
@@ -146,7 +151,7 @@ impl Watcher {
             target.push_str("&from=");
             target.push_str(&last);
         }
-        let mut left = self.rng.u32(1..EVENTS_MAX);
+        let mut left = self.rng.u32(1..=self.workload.watch_events_max);
         let invoked_us = self.elapsed_us();
         let opened = self.client.events(&target, &headers).await;
         let mut stream = opened.map_err(|error| self.unanswered(invoked_us, &error))?;

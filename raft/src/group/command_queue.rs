@@ -108,7 +108,8 @@ impl<T> CommandQueue<T> {
     /// The class of the next entry; `None` if no command may be proposed now.
     pub(super) fn next_class(&self, pressure: Pressure) -> Option<Class> {
         let is_ready = |queue: &ClassQueue<T>| {
-            !queue.waiting.is_empty() && queue.entries_in_flight < Limit::EntriesInFlight.of(IN_FLIGHT_MAX)
+            !queue.waiting.is_empty()
+                && queue.entries_in_flight < Limit::EntriesInFlight.of(IN_FLIGHT_MAX)
         };
         if pressure.backlog >= SMALL_BACKLOG_MAX {
             return None;

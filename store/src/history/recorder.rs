@@ -17,9 +17,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ranch_proto::limit::Limit;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
+use ranch_proto::limit::Limit;
 use ranch_proto::value::{TextRows, parts_of};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use ranch_proto::limit::Limit;
 use ranch_proto::directory::{Directory, SharedDirectory};
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Record, WatchEvent};
 use ranch_proto::versions::ClusterVersion;
 use tokio::sync::watch;

@@ -11,10 +11,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use ranch_proto::limit::Limit;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
+use ranch_proto::limit::Limit;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{self, Change, ChangeDetails, ChangesReply, ListChanges};
 use ranch_proto::scope::Scope;

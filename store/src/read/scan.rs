@@ -1,10 +1,10 @@
 //! Pages of scrolls in key order, with limits on bytes and rows.
 
 use bytes::Bytes;
-use ranch_proto::limit::Limit;
 use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind};
+use ranch_proto::limit::Limit;
 use ranch_proto::pattern::{KeyRange, Pattern};
 use ranch_proto::schema::{ScanReply, ScanScrolls, Scroll};
 use ranch_proto::scope::Scope;

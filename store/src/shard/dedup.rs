@@ -13,9 +13,9 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use ranch_proto::limit::Limit;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::keys::{self, Kind};
+use ranch_proto::limit::Limit;
 use ranch_proto::versions::Feature;
 
 use crate::db::batch::ApplyBatch;

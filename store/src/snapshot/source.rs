@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ranch_proto::limit::Limit;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd, SnapshotMeta};
 use rocksdb::{DB, SnapshotWithThreadMode};
 use tokio::sync::{mpsc, oneshot};

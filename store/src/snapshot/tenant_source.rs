@@ -8,9 +8,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ranch_proto::limit::Limit;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Transfer};
+use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Handover, HashTenantRows, MovedRow, MovedRows};
 use tokio::sync::mpsc;
 

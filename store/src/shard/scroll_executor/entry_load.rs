@@ -29,7 +29,8 @@ impl ScrollExecutor {
 
     /// Whether the current entry has reached its limit.
     pub(in crate::shard) fn is_entry_full(&self) -> bool {
-        self.scrolls.has_text_rows && self.entry_bytes >= Limit::EntryLoadBytes.of(ENTRY_LOAD_BYTES_MAX)
+        self.scrolls.has_text_rows
+            && self.entry_bytes >= Limit::EntryLoadBytes.of(ENTRY_LOAD_BYTES_MAX)
     }
 
     /// Finds the scrolls of a command, and moves their long texts out of body rows. Returns false
