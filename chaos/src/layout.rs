@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net as unix;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
@@ -278,23 +280,30 @@ fn refuse_memory(path: &Path) -> Result<(), HarnessError> {
     Ok(())
 }
 
-/// Finds free loopback ports. All are held until the last one is found, so they differ. The search
-/// starts at a random port, so parallel harnesses rarely collide.
+/// Finds free loopback ports, and reserves them until this process ends. So no other harness takes
+/// the port of a node that is stopped or has not started yet.
 ///
 /// # Errors
 /// When the range has too few free ports.
 pub fn free_ports(count: usize) -> Result<Vec<SocketAddr>, HarnessError> {
     let start = fastrand::u16(PORTS);
     let candidates = (start..PORTS.end).chain(PORTS.start..start);
-    let held: Vec<TcpListener> = candidates
-        .filter_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
+    let ports: Vec<SocketAddr> = candidates
+        .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+        .filter(|addr| reserve(addr.port()) && TcpListener::bind(addr).is_ok())
         .take(count)
         .collect();
-    let ports: Vec<SocketAddr> = held.iter().filter_map(|held| held.local_addr().ok()).collect();
     if ports.len() < count {
         return Err(HarnessError::NoPort { low: PORTS.start, high: PORTS.end - 1 });
     }
     Ok(ports)
+}
+
+/// Reserves a port with an abstract socket of its name. Returns false if it is reserved already.
+/// The kernel frees the name when this process ends.
+fn reserve(port: u16) -> bool {
+    let name = unix::SocketAddr::from_abstract_name(format!("ranch-test-port-{port}"));
+    name.and_then(|name| unix::UnixDatagram::bind_addr(&name)).map(std::mem::forget).is_ok()
 }
 
 #[cfg(test)]
@@ -308,6 +317,7 @@ mod tests {
         assert_eq!(ports.iter().collect::<HashSet<_>>().len(), 20);
         for port in ports {
             TcpListener::bind(port).unwrap();
+            assert!(!reserve(port.port()), "{port} is not reserved");
         }
     }
 

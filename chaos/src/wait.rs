@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 
 use crate::error::HarnessError;
 
-/// Pause between two checks of a condition.
-const PAUSE: Duration = Duration::from_millis(10);
+/// First pause between two checks of a condition.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// Longest pause. The pauses grow, because a check may start a process or ask every node.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// Calls `probe` until it returns a value, and returns that value.
 ///
@@ -18,6 +20,7 @@ pub async fn until<T>(
     mut probe: impl AsyncFnMut() -> Option<T>,
 ) -> Result<T, HarnessError> {
     let deadline = Instant::now() + limit;
+    let mut pause = PAUSE_MIN;
     loop {
         if let Some(value) = probe().await {
             return Ok(value);
@@ -25,7 +28,8 @@ pub async fn until<T>(
         if Instant::now() >= deadline {
             return Err(HarnessError::TimedOut { what: what.to_owned(), limit });
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(pause).await;
+        pause = PAUSE_MAX.min(pause + pause / 8);
     }
 }
 
