@@ -5,13 +5,13 @@ use std::time::Duration;
 use ranch_chaos::history::Outcome;
 
 use crate::support::ranch_with;
-use crate::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
+use crate::{LIMIT, TENANT, full_load, judge, leader_and_follower, wait_until_healthy};
 
 /// R1, R2, R3, R6: the leader of the tenant's shard is killed, twice, under load.
 #[tokio::test]
 async fn a_killed_leader_loses_and_duplicates_nothing() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = load(&ranch, &key, 11).await;
+    let running = full_load(&ranch, &key, 11).await;
     for _ in 0..2 {
         let (leader, _) = leader_and_follower(&ranch).await;
         ranch.node(leader).unwrap().kill().unwrap();
@@ -29,7 +29,7 @@ async fn a_killed_leader_loses_and_duplicates_nothing() {
 #[tokio::test]
 async fn no_request_fails_because_of_a_killed_follower() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = load(&ranch, &key, 12).await;
+    let running = full_load(&ranch, &key, 12).await;
     let (_, follower) = leader_and_follower(&ranch).await;
     ranch.node(follower).unwrap().kill().unwrap();
     running.progress(300, LIMIT).await.expect("requests succeed");
@@ -44,7 +44,7 @@ async fn no_request_fails_because_of_a_killed_follower() {
 #[tokio::test]
 async fn no_data_is_lost_if_all_nodes_are_killed() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = load(&ranch, &key, 13).await;
+    let running = full_load(&ranch, &key, 13).await;
     ranch.kill_all_nodes().unwrap();
     ranch.start_all().unwrap();
     ranch.wait_ready().await.expect("every shard has a leader again");
@@ -68,7 +68,7 @@ async fn no_data_is_lost_if_all_nodes_are_killed() {
 #[tokio::test]
 async fn a_paused_leader_serves_no_stale_reads() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = load(&ranch, &key, 14).await;
+    let running = full_load(&ranch, &key, 14).await;
     for _ in 0..2 {
         let (leader, _) = leader_and_follower(&ranch).await;
         ranch.node(leader).unwrap().pause().unwrap();
@@ -88,7 +88,7 @@ async fn a_paused_leader_serves_no_stale_reads() {
 #[tokio::test]
 async fn nodes_can_be_restarted_one_after_another() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = load(&ranch, &key, 15).await;
+    let running = full_load(&ranch, &key, 15).await;
     for id in ranch.node_ids() {
         let stopped = ranch.node(id).unwrap().stop(LIMIT).await.expect("SIGTERM ends a node");
         assert!(stopped.success(), "node {id}: {stopped}");
@@ -108,10 +108,13 @@ async fn a_minority_refuses_writes_or_reports_an_unknown_outcome() {
     let (leader, follower) = leader_and_follower(&ranch).await;
     ranch.node(leader).unwrap().kill().unwrap();
     ranch.node(follower).unwrap().kill().unwrap();
-    let refused = client.write("p", at, "after").await.unwrap();
+    // Together, because each request waits until its deadline.
+    let mut reader = ranch.client(Some(&key)).with_limit(LIMIT);
+    let (refused, read) = tokio::join!(client.write("p", at, "after"), reader.read("p", at));
+    let refused = refused.unwrap();
     assert_eq!(refused.status, 503, "{}", refused.text());
     assert!(!refused.header("retry-after").is_empty());
-    assert_eq!(client.read("p", at).await.unwrap().status, 503);
+    assert_eq!(read.unwrap().status, 503);
     let ready = ranch_chaos::wait::until("not ready", Duration::from_secs(20), async || {
         let answer = ranch.client(None).get("/health/ready").await.ok()?;
         (answer.status == 503).then_some(())

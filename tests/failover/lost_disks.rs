@@ -7,7 +7,7 @@ use ranch_chaos::cluster::Shard;
 use ranch_chaos::{Cluster, Ranch};
 
 use crate::support::ranch_with;
-use crate::{LIMIT, TENANT, judge, leader_and_follower, load, wait_until_healthy};
+use crate::{LIMIT, TENANT, full_load, judge, leader_and_follower, load, wait_until_healthy};
 
 /// Number of writes after which the log no longer has the first ones, even if each entry has a
 /// command of every client.
@@ -26,7 +26,7 @@ fn was_sent_a_snapshot(ranch: &mut Ranch, id: u32) -> bool {
 #[tokio::test]
 async fn a_node_with_a_lost_disk_gets_its_data_again() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = load(&ranch, &key, 21).await;
+    let running = full_load(&ranch, &key, 21).await;
     let (leader, follower) = leader_and_follower(&ranch).await;
     for lost in [follower, leader] {
         ranch.node(lost).unwrap().kill().unwrap();
@@ -54,7 +54,7 @@ async fn a_node_with_a_lost_disk_gets_its_data_again() {
 #[tokio::test]
 async fn a_node_catches_up_by_snapshot() {
     let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = load(&ranch, &key, 22).await;
+    let running = full_load(&ranch, &key, 22).await;
     let (leader, follower) = leader_and_follower(&ranch).await;
     ranch.node(follower).unwrap().kill().unwrap();
     running.progress(MANY, MANY_LIMIT).await.expect("requests succeed");

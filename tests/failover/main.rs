@@ -36,6 +36,11 @@ async fn load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
     support::load(ranch, TENANT, key, seed, LIMIT).await
 }
 
+/// As [`load`], but see [`support::full_load`].
+async fn full_load(ranch: &Ranch, key: &str, seed: u64) -> RunningWorkload {
+    support::full_load(ranch, TENANT, key, seed, LIMIT).await
+}
+
 /// The node that leads the tenant's shard, and another one.
 async fn leader_and_follower(ranch: &Ranch) -> (u32, u32) {
     let led = |cluster: &Cluster| cluster.leader_of(TENANT).is_some();

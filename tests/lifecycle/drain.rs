@@ -3,14 +3,14 @@
 use ranch_chaos::Layout;
 
 use crate::growing_ranch::{GrowingRanch, leads, shards};
-use crate::support::{cli, refusal, stdout};
-use crate::{LIMIT, judge, load};
+use crate::support::{cli, full_load, refusal, stdout};
+use crate::{LIMIT, TENANT, judge};
 
 /// R7: nodes are drained, restarted and undrained one after another, and no request fails.
 #[tokio::test]
 async fn no_request_fails_during_a_rolling_restart_with_drains() {
     let (mut growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
-    let running = load(&growing.ranch, &key, 41).await;
+    let running = full_load(&growing.ranch, TENANT, &key, 41, LIMIT).await;
     for id in 1..=3_u32 {
         let name = format!("node{id}");
         let drained = cli(&growing.ranch, &key, ["node", "drain", &name]).await;
@@ -44,7 +44,7 @@ async fn no_request_fails_during_a_rolling_restart_with_drains() {
 #[tokio::test]
 async fn no_request_fails_because_of_many_transfers() {
     let (growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
-    let running = load(&growing.ranch, &key, 42).await;
+    let running = full_load(&growing.ranch, TENANT, &key, 42, LIMIT).await;
     let mut refused = 0;
     for attempt in 0..30_u32 {
         let (shard, to) = (1 + attempt % 4, 1 + attempt % 3);

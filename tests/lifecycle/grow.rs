@@ -3,14 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
-use ranch_chaos::Layout;
+use ranch_chaos::{Layout, Workload};
 use ranch_proto::{NodeId, ReplicaId};
 use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::growing_ranch::{GrowingRanch, leads, loads, shards};
-use crate::support::{cli, stdout};
-use crate::{LIMIT, judge, load, load_of_a_hundred};
+use crate::support::{cli, start_workload, stdout};
+use crate::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 
 /// After this time, applied state is on disk (`flush_interval_ms`).
 const FLUSHED: Duration = Duration::from_secs(4);
@@ -20,7 +20,9 @@ const FLUSHED: Duration = Duration::from_secs(4);
 #[tokio::test]
 async fn a_ranch_that_grew_to_three_machines_survives_the_loss_of_the_first() {
     let (mut growing, key) = GrowingRanch::launch(&Layout::default(), 1).await;
-    let running = load(&growing.ranch, &key, 31).await;
+    let workload = Workload::new(growing.ranch.addr(), TENANT, &key);
+    let workload = Workload { seed: 31, rate_per_s: Some(500.0), ..workload };
+    let running = start_workload(workload, LIMIT).await;
     running.progress(2_000, LIMIT).await.expect("shards have a log");
     sleep(FLUSHED).await;
     growing.add(2);

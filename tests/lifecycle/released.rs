@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
 use http::Method;
 use ranch_chaos::client::endpoint;
 use ranch_chaos::process::{Process, Recipe};
@@ -363,8 +364,9 @@ async fn roll(ranch: &mut Ranch, release: Option<&Release>, loads: &[&RunningWor
         install(node, release);
         node.start().unwrap();
         ranch.wait_cluster("the node to catch up", LIMIT, has_caught_up).await.unwrap();
+        let progress = loads.iter().map(|running| running.progress(50, LIMIT));
+        try_join_all(progress).await.expect("requests succeed");
         for running in loads {
-            running.progress(50, LIMIT).await.expect("requests succeed");
             assert_eq!(running.failed(), 0, "no request failed until node {id} was restarted");
         }
     }

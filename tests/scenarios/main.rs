@@ -19,13 +19,16 @@ use crate::support::{BINARY, ranch_with};
 /// Factor for promised times, because these are debug builds on any machine.
 const SLACK: f64 = 10.0;
 const FAULTS: Duration = Duration::from_secs(20);
+/// Requests per second in scenarios without a rate, which would use the whole machine.
+const RATE_PER_S: u32 = 400;
 
 /// Runs a scenario, and fails unless each of its promises was tested and kept.
 async fn check_promises(name: &str, seed: u64) {
     check_scenario(Scenario::find(name).expect("it is in the catalogue"), seed, FAULTS).await;
 }
 
-async fn check_scenario(scenario: Scenario, seed: u64, duration: Duration) {
+async fn check_scenario(mut scenario: Scenario, seed: u64, duration: Duration) {
+    scenario.workload.rate_per_s.get_or_insert(RATE_PER_S);
     let plan = Plan {
         scenario,
         seed,

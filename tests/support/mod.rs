@@ -19,6 +19,10 @@ use ranch_chaos::{Cluster, Layout, Ranch, Response, Workload, check};
 /// Path of the tested binary.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_ranch");
 
+/// Requests per second of the usual load. It leaves most of two cores to the tests that run at the
+/// same time.
+const LOAD_RATE_PER_S: f64 = 200.0;
+
 /// Starts a ranch of the default layout with one tenant. Returns it and the tenant's key.
 pub async fn ranch_with(tenant: &str) -> (Ranch, String) {
     launch(&Layout::default(), tenant).await
@@ -68,8 +72,20 @@ pub async fn load(
     seed: u64,
     limit: Duration,
 ) -> RunningWorkload {
-    let workload = Workload { seed, ..Workload::new(ranch.addr(), tenant, key) };
-    start_workload(workload, limit).await
+    let workload = Workload::new(ranch.addr(), tenant, key);
+    start_workload(Workload { seed, rate_per_s: Some(LOAD_RATE_PER_S), ..workload }, limit).await
+}
+
+/// As [`load`], but clients do not pause, so that a fault always interrupts requests. This uses the
+/// whole machine: add the test to the group `heavy` in `.config/nextest.toml`.
+pub async fn full_load(
+    ranch: &Ranch,
+    tenant: &str,
+    key: &str,
+    seed: u64,
+    limit: Duration,
+) -> RunningWorkload {
+    start_workload(Workload { seed, ..Workload::new(ranch.addr(), tenant, key) }, limit).await
 }
 
 /// Starts `workload` and waits, for at most `limit`, until requests succeed.
