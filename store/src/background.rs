@@ -7,9 +7,10 @@ use std::{fs, io, thread};
 
 use rustix::process::{Pid, getpid, getpriority_process, setpriority_process};
 
-/// Added to the nice value of background threads. When they compete with a request for a processor,
-/// they get about a tenth of its time, since each step changes the weight by a factor of 1.25 (see
-/// sched(7)). A larger value could starve them while a request waits for a lock that they hold.
+/// Added to the nice value of background threads. When these threads compete with a request for a
+/// processor, they get about a tenth of the request's time, since each step changes the weight by a
+/// factor of 1.25 (see sched(7)). A larger value could starve them while a request waits for a lock
+/// that they hold.
 const NICE_STEPS: i32 = 10;
 /// Name of `RocksDB`'s threads for compactions.
 const COMPACTION_THREADS: &str = "rocksdb:low";
@@ -30,7 +31,8 @@ pub fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> io::Result<J
 }
 
 /// Lowers the priority of the threads for compactions. Call this after opening a database, when all
-/// of its threads exist. (`RocksDB` itself can only lower it by 19 steps, to about a seventieth.)
+/// of its threads exist. (`RocksDB` itself can only lower the priority by 19 steps, to about a
+/// seventieth of the normal share.)
 pub fn lower_compaction_priority() {
     for (thread, name) in threads() {
         if name == COMPACTION_THREADS {
@@ -51,7 +53,7 @@ fn threads() -> Vec<(Pid, String)> {
 }
 
 /// Lowers the priority of a thread, by default the current one. Despite the function's name, Linux
-/// sets the priority of a single thread. The work is done even if this fails.
+/// sets the priority of a single thread. If this fails, the thread runs at its normal priority.
 fn lower_priority(thread: Option<Pid>) {
     let _ = setpriority_process(thread, *PROCESS_NICE + NICE_STEPS);
 }

@@ -23,17 +23,13 @@ pub enum StateError {
         "the state in {path} is in use by another process: stop that one first, \
          or give this node a data_dir of its own"
     )]
-    InUse {
-        /// The directory.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// Files are missing or damaged.
     #[error(
         "the state in {path} is damaged ({detail}); a node in a cluster sets it aside by itself \
          and gets a copy from the other nodes; a single node needs its backup"
     )]
     Corrupt {
-        /// The directory.
         path: PathBuf,
         /// What is damaged.
         detail: String,
@@ -44,7 +40,6 @@ pub enum StateError {
          start the version that wrote it, or a newer one"
     )]
     UnknownVersion {
-        /// The directory.
         path: PathBuf,
         /// The format in its version file.
         found: String,
@@ -56,9 +51,7 @@ pub enum StateError {
     Io {
         /// The operation, in the infinitive.
         action: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The error of the system.
         source: io::Error,
     },
     /// The database refused an operation.
@@ -66,7 +59,6 @@ pub enum StateError {
     Engine {
         /// The operation, in the infinitive.
         action: &'static str,
-        /// The error of the database.
         source: rocksdb::Error,
     },
     /// A malformed key.
@@ -74,7 +66,6 @@ pub enum StateError {
     Key {
         /// Kind of row.
         what: &'static str,
-        /// What is wrong with the key.
         source: KeyError,
     },
     /// A malformed value that `ranch_proto` decodes.
@@ -82,7 +73,6 @@ pub enum StateError {
     Value {
         /// Kind of row.
         what: &'static str,
-        /// What is wrong with the value.
         source: ValueError,
     },
     /// A malformed value that this crate decodes.
@@ -99,11 +89,7 @@ pub enum StateError {
     TotalsMismatch { tenant: String },
     /// A malformed log entry.
     #[error("log entry {index} does not decode: {source}")]
-    MalformedEntry {
-        index: u64,
-        /// The error of the decoder.
-        source: prost::DecodeError,
-    },
+    MalformedEntry { index: u64, source: prost::DecodeError },
     /// A log entry of a cluster version that this binary does not support.
     #[error(
         "log entry {index} was written at cluster version {found}, but this binary supports \
@@ -147,8 +133,8 @@ pub enum StateError {
 }
 
 impl StateError {
-    /// What the replica has lost because of this error, as a sentence for the damage record; `None`
-    /// if nothing is lost.
+    /// What the replica has lost because of this error, as the message for the damage record;
+    /// `None` if nothing is lost.
     #[must_use]
     pub fn loss(&self) -> Option<&'static str> {
         match self {
@@ -238,13 +224,13 @@ pub enum ReadError {
     /// The request is of a kind that this version does not know.
     #[error("the request is of an unknown kind: upgrade this node")]
     UnknownRequest,
-    /// The tenant has more phexts than one answer holds.
+    /// The tenant has more phexts than fit into one reply.
     #[error("too many phexts for one reply: upgrade the router")]
     TooManyPhexts,
     /// Some scrolls were stored before changes were recorded, and have no change rows yet.
     #[error("the change feed is being prepared: try again soon")]
     NotPrepared,
-    /// A stale read asks for changes after one that this replica has not applied yet.
+    /// A stale read asks for changes after a revision that this replica has not applied yet.
     #[error("this replica is behind: try again soon, or ask without stale")]
     Behind,
     /// The database failed.

@@ -19,7 +19,8 @@ use crate::shard::Clock;
 use crate::state_machine::{Entry, StateMachine};
 
 impl StateStore {
-    /// The last entry that is applied to the stored rows of a group, and the membership then.
+    /// The last entry that is applied to the stored rows of a group, and the membership at that
+    /// entry.
     pub fn applied_meta(&self, group: GroupId) -> Result<SnapshotMeta, StateError> {
         let row = self.get(&keys::applied(group))?;
         row.map_or_else(|| Ok(nothing_applied()), |row| decode_applied(&row))
@@ -39,8 +40,8 @@ impl StateStore {
         self.for_each(bounds, |key, value| Ok(visit(key, value)))
     }
 
-    /// The directory after further entries of the meta group. They are applied to a copy of its
-    /// rows in the empty folder `scratch`. Blocks on the disk.
+    /// The directory after further entries of the meta group. The entries are applied to a copy of
+    /// the group's rows in the empty folder `scratch`. Blocks on the disk.
     pub fn directory_after(
         &self,
         entries: Vec<Entry>,

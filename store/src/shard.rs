@@ -5,9 +5,9 @@
 //!    tenant.
 //! 2. If its request id was seen within the window, the command gets its first answer again.
 //!    Refusals are remembered too: an answer must stay true, so a late duplicate in the log must
-//!    not do what its first copy refused. Commands that only read are not remembered. A command
-//!    older than the window is refused, because it may have been applied; see [`dedup`].
-//! 3. If its idempotency key was used before, the command gets the answer from then, or
+//!    not succeed where its first copy was refused. Commands that only read are not remembered. A
+//!    command older than the window is refused, because it may have been applied; see [`dedup`].
+//! 3. If its idempotency key was used before, the command gets the stored answer, or
 //!    `OP_KEY_REUSED` if its content differs. A key is used only when a command changes something.
 //! 4. [`scroll_executor`] runs its operations.
 //!
@@ -15,7 +15,7 @@
 //! That answer is not remembered, and no client gets it.
 //!
 //! A command too large for one log entry arrives in parts, see [`staging`]. The entry that commits
-//! it applies these rules to the whole command, under the request id that it always had.
+//! it applies these rules to the whole command, under the command's original request id.
 //!
 //! When a command is repeated, its reads return their texts only while the scrolls have the same
 //! revisions. After that they answer `OP_ABORTED` rather than a later text.
@@ -216,11 +216,12 @@ impl ShardMachine {
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
         if command.sent_after.is_some_and(forgotten) && self.dedup.find(&id).is_none() {
-            // Checked before the staged parts are taken: the router may need them for a new
-            // command.
+            // Checked before the staged parts are taken: the router may need them to resend the
+            // command with a new request id.
             tracing::debug!("rejecting a command that is older than the window of request ids");
             let status = OpStatus::OpTooOld;
-            // A command without operations needs a result that tells its router, too.
+            // A command without operations also needs one result, to report the status to its
+            // router.
             let no_ops = command.ops.is_empty();
             return Ok(if no_ops { single_status(status) } else { refuse(command, status) });
         }
@@ -233,7 +234,8 @@ impl ShardMachine {
         self.run(command, id, time, batch)
     }
 
-    /// Answers with the refusal that a large command would get now, or without any result.
+    /// Runs a trial: returns the refusal that the large command would get now, or no result if it
+    /// would be accepted.
     fn try_out(
         &mut self,
         command: &Command,
@@ -299,8 +301,8 @@ impl ShardMachine {
         Ok(result)
     }
 
-    /// Answers a commit whose parts are missing. The read operations were in them, so a repeated
-    /// result has no texts.
+    /// Answers a commit whose parts are missing. The read operations were in those parts, so a
+    /// repeated result has no texts.
     fn answer_without_parts(&self, command: &Command) -> CommandResult {
         let first = dedup_id(command).and_then(|id| self.dedup.find(&id));
         first.map_or_else(|| single_status(OpStatus::OpNotStaged), repeated_answer_without_texts)
@@ -411,7 +413,7 @@ impl ShardMachine {
         outcome: &Outcome,
     ) -> Result<CommandResult, StateError> {
         if outcome.ops().len() != command.ops.len() {
-            // Another command under the same id, which no retry is.
+            // A different command with the same request id, so not a retry.
             return Ok(refuse(command, OpStatus::OpInvalid));
         }
         let mut results = Vec::with_capacity(command.ops.len());
@@ -432,8 +434,9 @@ impl ShardMachine {
         Ok(repeated_answer(results))
     }
 
-    /// Counts calls. Those of purged tenants are dropped. Returns a result for each tenant whose
-    /// calls were not counted because it is moving, with its position as the revision.
+    /// Counts calls. Calls of purged tenants are dropped. Returns a result for each tenant whose
+    /// calls were not counted because it is moving, with the tenant's position in the list as the
+    /// result's revision.
     fn record_calls(
         &mut self,
         calls: &[TenantCalls],
@@ -452,7 +455,8 @@ impl ShardMachine {
         Ok(moving)
     }
 
-    /// Deletes all rows of a tenant, unless its id has been given to another one since.
+    /// Deletes all rows of a tenant, unless its id has been given to another tenant in the
+    /// meantime.
     fn purge(&mut self, command: &Command, batch: &mut ApplyBatch) -> Result<(), StateError> {
         let tenant = command.tenant.as_str();
         let Some(usage) = self.executor.end_generation(tenant, generation_of(command))? else {
@@ -520,8 +524,8 @@ impl Machine for ShardMachine {
         Ok(ApplyResult::Commands(results))
     }
 
-    /// A batch holds scrolls in the form of one cluster version, and a range is read from the
-    /// database.
+    /// A new batch is needed when the cluster version changes the format of scrolls, and for a
+    /// range operation, which reads from the database.
     fn begins_batch(&self, payload: &Bytes) -> bool {
         if self.clock.has_history_clock() {
             return range::has_range(payload);
@@ -549,14 +553,14 @@ impl Machine for ShardMachine {
 
 const OK: i32 = OpStatus::OpOk as i32;
 
-/// Whether a phext name can be part of keys: not empty, not too long, and without the byte that
-/// ends it there.
+/// Whether a phext name can be part of keys: not empty, not too long, and without the terminator
+/// 0x00.
 pub(crate) fn is_storable_phext(name: &str) -> bool {
     (1..=PHEXT_NAME_BYTES_MAX).contains(&name.len()) && !name.as_bytes().contains(&0)
 }
 
 /// The id under which a command is remembered: its request id mixed with its tenant, so that no
-/// tenant gets an answer of another. `None` if the request id or tenant is malformed.
+/// tenant gets another tenant's answer. `None` if the request id or tenant is malformed.
 pub fn dedup_id(command: &Command) -> Option<RequestId> {
     let RequestId(id) = RequestId::from_slice(&command.request_id)?;
     if !is_tenant_id(&command.tenant) {

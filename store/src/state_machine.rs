@@ -89,7 +89,8 @@ impl StateMachine {
         Self::new(store, GroupId::META, open_machine)
     }
 
-    /// Records damage that it finds: without the record, every start of the node would fail here.
+    /// Records any damage found while opening: without the record, every start of the node would
+    /// fail here.
     fn new(
         store: &Arc<StateStore>,
         group: GroupId,
@@ -243,7 +244,7 @@ impl StateMachine {
         }
     }
 
-    /// Whether the entries before this one are written without it.
+    /// Whether this entry must begin a new batch.
     fn begins_batch(&self, entry: &Entry) -> bool {
         let index = entry.log_id.index;
         let is_required = match &entry.payload {

@@ -1,9 +1,10 @@
-//! Which scrolls have change rows.
+//! Backfills change rows for scrolls that were stored before changes were recorded.
 //!
 //! A shard records changes from its first entry of `Feature::Changes` on, and does not stop, even
-//! if a later leader has not learnt the cluster version yet. Scrolls from before get their rows
-//! step by step. The leader requests each step with a command. The next entry takes it, because
-//! then all rows are in the database. The state is stored, so any leader can continue.
+//! if a later leader has not learnt the cluster version yet. Older scrolls get their rows step by
+//! step. The leader requests each step with a command. The following log entry executes the step,
+//! because all earlier rows are in the database by then. The state is stored, so any leader can
+//! continue.
 //!
 //! ```text
 //! state = 0x01 0x00            all scrolls have change rows
@@ -32,7 +33,7 @@ const VERSION: u8 = 1;
 const DONE: u8 = 0;
 const WAITING: u8 = 1;
 const REQUESTED: u8 = 2;
-/// Position of the rest in a key.
+/// Offset of the part of a key that follows the group and the kind.
 const REST_AT: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +46,7 @@ enum State {
     },
 }
 
-/// Whether a shard records changes, and which scrolls from before have change rows.
+/// Whether a shard records changes, and which older scrolls have change rows.
 pub(crate) struct ChangesState {
     store: Arc<StateStore>,
     group: GroupId,
@@ -61,7 +62,7 @@ impl ChangesState {
     }
 
     /// Begins an entry, and returns whether its changes are recorded. `is_first` says that the
-    /// shard has applied no entry before. All entries of a batch get the same answer.
+    /// shard has applied no entry before. All entries of a batch get the same result.
     pub(crate) fn begin_entry(
         &mut self,
         version: u32,
@@ -113,7 +114,7 @@ impl ChangesState {
         let (mut low, high) = keys::kind_bounds(self.group, Kind::Header);
         if !last.is_empty() {
             low.extend_from_slice(last);
-            // The smallest key after it.
+            // The smallest key after `last`.
             low.push(0);
         }
         let mut tenant = String::new();
@@ -166,7 +167,7 @@ impl ChangesState {
 }
 
 impl Component for ChangesState {
-    /// The state belongs to the group.
+    /// This state belongs to the group, so there is nothing to forget.
     fn forget_tenant(&mut self, _tenant: &str) {}
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {

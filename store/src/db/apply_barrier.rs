@@ -1,8 +1,9 @@
-//! Apply barriers: a thread that needs a group's rows as of one index has the state machine pause
+//! Apply barriers: a thread that needs a group's rows as of one index makes the state machine pause
 //! at that index until the thread has its database snapshot.
 //!
 //! No barrier is missed. A thread registers its barrier before it reads the applied index, and the
-//! state machine looks for barriers after it has written a batch, so one of them sees the other.
+//! state machine checks for barriers after it has written a batch. So either the thread sees the
+//! new index, or the state machine sees the barrier.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -83,19 +84,20 @@ impl ApplyBarriers {
         BarrierHandle { barriers: self, id, reached }
     }
 
-    /// Whether the lowest barrier is at the entry before `index`, so that a batch must end there.
+    /// Whether the lowest barrier is at the entry before `index`, so that a batch must end at the
+    /// barrier.
     pub(crate) fn is_just_before(&self, index: u64) -> bool {
         self.lowest.load(Relaxed).checked_add(1) == Some(index)
     }
 
-    /// Whether a barrier is at or below `applied`, which has been written.
+    /// Whether a barrier is at or below `applied`, the index of the last written entry.
     pub(crate) fn is_reached(&self, applied: u64) -> bool {
-        // An atomic load would not order this after a registration that came before the write.
+        // Takes the lock, because an atomic load could miss a registration that preceded the write.
         self.list.lock().barriers.iter().any(|barrier| barrier.index <= applied)
     }
 
     /// Notifies all threads with a barrier at or below `applied`, and waits until each has its
-    /// snapshot. Threads with a lower barrier find out by themselves that they are late. Blocks.
+    /// snapshot. A thread with a lower barrier detects by itself that its index has passed. Blocks.
     pub(crate) fn pause(&self, applied: u64) {
         let reached = {
             let mut list = self.list.lock();

@@ -2,7 +2,8 @@
 //!
 //! Flushed files are small if the same scrolls are overwritten, or if the texts are in blob files.
 //! Rewriting a large base level would then be most of the work of compactions. But with a small
-//! one, new rows pass through more levels, which makes storing new scrolls a tenth slower.
+//! base level, new rows pass through more levels, which makes storing new scrolls about 10 %
+//! slower.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,18 +13,20 @@ use crate::error::StateError;
 /// Maximum size of the base level, with which a database is opened. With `RocksDB`'s default of
 /// 256 MiB, rewriting it took a fifth of the processor time under load.
 pub(crate) const BASE_LEVEL_BYTES: u64 = 48 << 20;
-/// The same while flushed files are small.
+/// Maximum size of the base level while flushed files are small.
 const SMALL_BASE_LEVEL_BYTES: u64 = 16 << 20;
 /// Size of a file of the base level. It doubles with further levels.
 pub(crate) const BASE_FILE_BYTES: u64 = 16 << 20;
-/// The same while flushed files are small. Their rows are in a few narrow ranges of keys, and a
-/// compaction rewrites each file that overlaps one.
+/// Size of a file of the base level while flushed files are small. The flushed rows are then in a
+/// few narrow key ranges, and a compaction rewrites each file that overlaps such a range.
 const SMALL_BASE_FILE_BYTES: u64 = 4 << 20;
-/// Number of small files in level 0 from which the base level shrinks. That costs a compaction.
+/// Number of small files in level 0 from which the base level shrinks. Shrinking it costs a
+/// compaction.
 const SMALL_FILES_MIN: u64 = 8;
-/// Average size of flushed files up to which they are small, in MiB.
+/// Average size up to which flushed files count as small, in MiB.
 const SMALL_FILE_MIB: u64 = 2;
-/// Average size from which they are large, in MiB. In between, the level keeps its size.
+/// Average size from which flushed files count as large, in MiB. Between the two thresholds, the
+/// base level keeps its size.
 const LARGE_FILE_MIB: u64 = 4;
 
 impl StateStore {
@@ -58,7 +61,7 @@ impl StateStore {
     }
 }
 
-/// Whether so many files of this total size are small; `None` if that is not clear.
+/// Whether `files` flushed files with a total of `mib` count as small; `None` if that is undecided.
 fn has_small_flushes(files: u64, mib: u64) -> Option<bool> {
     if files >= SMALL_FILES_MIN && mib <= files * SMALL_FILE_MIB {
         return Some(true);

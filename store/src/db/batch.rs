@@ -20,9 +20,9 @@ use crate::error::StateError;
 
 /// Maximum entries in a batch.
 const ENTRIES_MAX: usize = 256;
-/// Bytes of memory that entries and their rows hold after which a batch is written.
+/// A batch is written once its entries and their rows hold this many bytes of memory.
 const BYTES_MAX: usize = 4 << 20;
-/// Bytes that a new batch has room for, so that the rows of most batches are not moved as it grows.
+/// Initial capacity of a batch, in bytes, so that most batches never reallocate.
 const RESERVED_BYTES: usize = 16 << 10;
 /// Size of an entry or a batch that can have thousands of operations, in bytes.
 pub(crate) const SLOW_BYTES: usize = 128 << 10;
@@ -128,8 +128,8 @@ impl ApplyBatch {
         self.removed.ranges.push((low, high));
     }
 
-    /// As [`ApplyBatch::delete_range`], for a range that this batch has added nothing to. Deletes
-    /// few rows one by one, because thousands of range tombstones slow down all reads.
+    /// As [`ApplyBatch::delete_range`], for a range that this batch has added nothing to. A small
+    /// range is deleted row by row, because thousands of range tombstones slow down all reads.
     pub(crate) fn delete_stored(
         &mut self,
         store: &StateStore,
@@ -155,9 +155,10 @@ impl ApplyBatch {
         Ok(())
     }
 
-    /// Has the node erase from its files whatever the rows of a range contained before.
+    /// Marks a range, so that the node later erases the previous contents of its rows from the
+    /// files.
     pub(crate) fn mark_for_erasure(&mut self, range: Bounds) {
-        // A move starts again, so that its target erases what it has received.
+        // This restarts a move in progress, so that the target also erases what it has received.
         self.tracked.note_range(&range.0);
         self.removed.ranges.push(range);
     }

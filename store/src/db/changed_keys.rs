@@ -1,5 +1,5 @@
-//! Collects the keys that batches change of a tenant that is moving, so that their rows are sent
-//! again. The keys are only in memory: if they are lost, the move starts again.
+//! Tracks which keys of a moving tenant change, so that their rows are sent to the target again.
+//! The keys are only in memory: if they are lost, the move starts again.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -85,8 +85,8 @@ impl Changes {
 }
 
 impl KeyTracker {
-    /// Takes the keys that have changed since the last call. `open_view` sees exactly the batches
-    /// that they come from, and the earlier ones.
+    /// Takes the keys that have changed since the last call. The view that `open_view` opens
+    /// includes exactly the batches that changed these keys, and all earlier batches.
     pub(crate) fn take<V>(
         &self,
         open_view: impl FnOnce() -> V,

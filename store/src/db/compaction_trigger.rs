@@ -1,6 +1,6 @@
 //! Decides after how many flushes a compaction begins, and notices when compactions fall behind.
 //!
-//! Each one rewrites the whole base level, including the rows that have not changed. Fewer
+//! Each compaction rewrites the whole base level, including the rows that have not changed. Fewer
 //! compactions save processor time, but replaced and deleted rows keep their space for longer.
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,12 +9,14 @@ use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::rocks::blob_gc::DiskSpace;
 
-/// `RocksDB`'s default, with which a database is opened.
+/// Number of flushes after which a compaction begins: `RocksDB`'s default, with which a database is
+/// opened.
 const FLUSHES: &str = "4";
-/// The same while more than [`AMPLE_BYTES`] are free. Large files begin a compaction earlier.
+/// Number of flushes after which a compaction begins while more than [`AMPLE_BYTES`] are free.
+/// Large files begin a compaction earlier.
 const AMPLE_FLUSHES: &str = "12";
 const AMPLE_BYTES: u64 = 2 << 30;
-/// Flushed files from which bulk writes wait. `RocksDB` slows down all writes from 20 on.
+/// Number of uncompacted files from which bulk writes wait. `RocksDB` slows down all writes at 20.
 const UNCOMPACTED_FILES_MAX: u64 = 18;
 /// Full write buffers from which bulk writes wait. `RocksDB` stops all writes at the third.
 const FULL_BUFFERS_MAX: u64 = 2;
@@ -39,7 +41,8 @@ impl StateStore {
     /// Whether flushes or compactions are so far behind that `RocksDB` would soon stall writes.
     pub fn is_stall_near(&self) -> bool {
         let value = |name: &str| self.db().property_int_value(name).ok().flatten().unwrap_or(0);
-        // Without disk space, compactions may wait for the very deletions that this would delay.
+        // On a nearly full disk, compactions may depend on deletions, so deletions must not be
+        // delayed until compactions catch up.
         let awaits_compactions = self.compacts_rarely.load(Relaxed);
         value("rocksdb.num-immutable-mem-table") >= FULL_BUFFERS_MAX
             || (awaits_compactions && value("rocksdb.num-files-at-level0") >= UNCOMPACTED_FILES_MAX)
@@ -77,7 +80,8 @@ mod tests {
         };
         store.adjust_compactions(DiskSpace::default()).unwrap();
         for _ in 0..8 {
-            // Files of a single row never overlap, so `RocksDB` would move them without merging.
+            // Writes two rows, because `RocksDB` would move non-overlapping files without merging
+            // them.
             store.db().put(b"first", b"text").unwrap();
             store.db().put(b"last", b"text").unwrap();
             store.flush().unwrap();

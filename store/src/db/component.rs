@@ -5,8 +5,8 @@ use crate::error::StateError;
 
 /// A component of the state machine that owns some kinds of rows.
 ///
-/// While entries are applied, a component keeps in memory those rows of the current batch that
-/// later entries need and the database does not have yet.
+/// While entries are applied, a component caches the rows of the current batch, because later
+/// entries need them before the database has them.
 pub(crate) trait Component {
     /// Deletes the rows that have expired at this age of the shard.
     ///

@@ -19,7 +19,8 @@ use crate::rocks::blob_gc::DiskSpace;
 /// The ranges that were marked at one moment.
 #[derive(Debug, Default)]
 pub struct Erasure {
-    /// The groups of the ranges. Their logs may still have the entries that wrote the rows.
+    /// The groups to which the ranges belong. Their logs may still have the entries that wrote the
+    /// rows.
     pub groups: BTreeSet<GroupId>,
     marks: Vec<Vec<u8>>,
     /// In order, without overlaps.
@@ -61,8 +62,8 @@ impl StateStore {
         Ok(Some(erasure).filter(|erasure| !erasure.marks.is_empty()))
     }
 
-    /// Rewrites the tables that have removed rows. Returns false if it must be repeated later.
-    /// Blocks on the disk for long.
+    /// Rewrites the tables that contain removed rows. Returns false if it must be repeated later.
+    /// Blocks on the disk, possibly for a long time.
     pub fn erase_from_tables(&self, erasure: &Erasure) -> bool {
         let oldest_snapshot = self.property("rocksdb.oldest-snapshot-sequence");
         if (1..erasure.sequence).contains(&oldest_snapshot) || !self.has_space_to_flush() {
@@ -74,8 +75,9 @@ impl StateStore {
         self.background_errors() == errors && !self.writer.is_closing()
     }
 
-    /// After [`Self::erase_from_tables`], frees the blob files that have removed values by moving
-    /// their other values. Returns false if it must be repeated later. Blocks on the disk for long.
+    /// After [`Self::erase_from_tables`], frees the blob files that contain removed values, by
+    /// relocating their live values. Returns false if it must be repeated later. Blocks on the
+    /// disk, possibly for a long time.
     ///
     /// # Errors
     /// When a file cannot be read, or the database refuses.
@@ -96,7 +98,7 @@ impl StateStore {
                 return Ok(false);
             }
             // RocksDB relocates from the oldest file on. If the disk has no space for that, the
-            // older files are freed first, whose keys may be anywhere.
+            // older files are freed first. Their keys may be in any range.
             let spans = if fitting > newest {
                 files.iter().filter_map(|file| affected.get(&file.number).cloned()).collect()
             } else {
@@ -108,7 +110,7 @@ impl StateStore {
         }
     }
 
-    /// The first and the last key of each blob file that has removed values, by its number.
+    /// The first and the last key of each blob file that contains removed values, by file number.
     fn affected_blob_files(&self, erasure: &Erasure) -> io::Result<HashMap<u64, Bounds>> {
         let mut affected = HashMap::new();
         let files = blob_files::list(self.db())?;
@@ -126,7 +128,7 @@ impl StateStore {
             });
             match read {
                 Ok(()) => affected.extend(is_affected.then_some((file.number, span))),
-                // A compaction has freed it meanwhile.
+                // A compaction has deleted the file in the meantime.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -155,8 +157,8 @@ fn fitting_files(files: &[BlobFile], disk: DiskSpace) -> usize {
     files.iter().take_while(fits).count()
 }
 
-/// Sorts ranges, and joins neighbours if `are_joined` says so for the end of one and the beginning
-/// of the next.
+/// Sorts ranges, and merges two neighbours if `are_joined` returns true for the end of the first
+/// and the beginning of the second.
 pub(crate) fn join_ranges(
     mut ranges: Vec<Bounds>,
     are_joined: impl Fn(&[u8], &[u8]) -> bool,

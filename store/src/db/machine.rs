@@ -10,7 +10,7 @@ use crate::db::batch::ApplyBatch;
 use crate::error::StateError;
 
 /// An entry whose index is a multiple of this begins a batch on every replica. The database then
-/// has all rows of earlier entries, so all replicas find the same expired ones.
+/// has all rows of earlier entries, so all replicas find the same expired rows.
 pub(crate) const BATCH_ALIGNMENT: u64 = 256;
 
 /// Defines what entries mean. Implementations read no clock and no randomness: the same entries
@@ -58,8 +58,8 @@ impl fmt::Display for ApplyResult {
     }
 }
 
-/// Refuses entries with a version that this binary does not know. It is the cluster version that
-/// the leader knew when it proposed the entry.
+/// Refuses entries with a version that this binary does not know. An entry's version is the cluster
+/// version that the leader knew when it proposed the entry.
 pub(crate) fn check_entry(index: u64, version: u32) -> Result<(), StateError> {
     let known = SupportedVersions::ours().formats;
     if known.contains(version) {

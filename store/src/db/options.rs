@@ -22,7 +22,8 @@ pub struct StateOptions {
     pub large_batches_max: usize,
     /// Maximum files kept open.
     pub open_files_max: i32,
-    /// Size of a blob file, in bytes. Less garbage than that is not collected.
+    /// Size of a blob file, in bytes. Garbage is not collected while there is less than this
+    /// amount.
     pub blob_file_bytes: u64,
     /// Maximum bytes per second that flushes and compactions write.
     pub compaction_bytes_per_s: u64,
@@ -50,7 +51,7 @@ impl Default for StateOptions {
 /// Size from which texts are stored in blob files, so that compactions do not rewrite them.
 const BLOB_MIN_BYTES: u64 = 8 << 10;
 /// Share of garbage in blob files from which it is collected. With 0.5, reclaiming a byte writes
-/// one to three bytes; with 0.3, it wrote two to six, because shards that leave a node leave
+/// one to three bytes; with 0.3, it writes two to six, because shards that leave a node leave
 /// garbage in all files.
 const GARBAGE_SHARE_MIN: f64 = 0.5;
 const BLOOM_BITS: f64 = 10.0;
@@ -118,14 +119,16 @@ fn tables(cache: &Cache, compaction_bytes_per_s: u64) -> Options {
     // Without this, filters and indexes of many files would exceed the cache.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
-    // Whole ones would fill the cache, and each read would load them again.
+    // Partitions indexes and filters. Unpartitioned ones would fill the cache, and each read would
+    // load them again.
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = rocks::options(compaction_bytes_per_s);
     options.set_block_based_table_factory(&blocks);
-    // Also in the last level, which a small database rewrites after every few flushes: with Zstd,
-    // that takes a tenth of the processor time under load. Files with Zstd can still be read.
+    // LZ4 is also used in the last level, which a small database rewrites after every few flushes.
+    // With Zstd, that takes a tenth of the processor time under load. Files with Zstd can still be
+    // read.
     options.set_compression_type(DBCompressionType::Lz4);
     options
 }

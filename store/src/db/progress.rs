@@ -40,7 +40,6 @@ impl Progress {
         }
     }
 
-    /// The group whose state this is.
     pub fn group(&self) -> GroupId {
         self.group
     }

@@ -15,13 +15,15 @@ use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::rocks::blob_gc::DiskSpace;
 
-/// Maximum ranges to remember. With more, they are compacted even if they held little.
+/// Maximum ranges to remember. Beyond this number, the ranges are compacted even if they held few
+/// bytes.
 const RANGES_MAX: usize = 1_024;
 /// Calls of [`StateStore::reclaim_removed_rows`] between the first two attempts to compact the same
 /// ranges. The number doubles with each attempt.
 const RETRY_CALLS: u32 = 4;
-/// Maximum attempts to compact the same ranges, which take about four minutes. Ordinary compactions
-/// do the rest. By then, a new tenant may have the same id, with rows in the same range.
+/// Maximum attempts to compact the same ranges, which take about four minutes in total. Ordinary
+/// compactions do the rest. By then, a new tenant may have the same id, with rows in the same
+/// range.
 const ATTEMPTS_MAX: u32 = 7;
 /// Bytes of rows that do not justify another attempt, such as the totals row of a purged tenant.
 const RESIDUE_BYTES: u64 = 32 << 10;
@@ -84,9 +86,10 @@ impl StateStore {
         sizes.iter().sum::<u64>() > RESIDUE_BYTES
     }
 
-    /// Reclaims the disk space of purged tenants on a thread of its own, if it is at least that of
-    /// one file or the disk is `scarce`. Otherwise ordinary compactions do it in time; but these
-    /// follow writes, which a full disk refuses. The caller repeats this every second.
+    /// Reclaims the disk space of purged tenants on a separate thread, if that space is at least
+    /// the size of one file or the disk is `scarce`. Otherwise ordinary compactions reclaim it
+    /// eventually. A full disk cannot rely on those, because only writes trigger them. The caller
+    /// repeats this every second.
     ///
     /// # Errors
     /// When the system has no more threads.
@@ -145,7 +148,7 @@ impl StateStore {
         Ok(())
     }
 
-    /// Cancels all compactions for good; the database does not flush afterwards either. Call it
+    /// Cancels all compactions permanently; the database does not flush afterwards either. Call it
     /// before the process ends if a thread may still have the database open: `RocksDB`'s background
     /// work must not outlive its globals.
     pub fn cancel_compactions(&self) {

@@ -12,7 +12,7 @@ pub(crate) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     use tokio::runtime::{Handle, RuntimeFlavor};
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        // Without a runtime, or on one of a single thread, no other thread could take the tasks.
+        // Without a multi-threaded runtime, no other thread could take over the tasks.
         _ => work(),
     }
 }

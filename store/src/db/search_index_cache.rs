@@ -1,7 +1,7 @@
 //! The search indexes of a node: which tenants have one, and when it is dropped.
 //!
 //! Only searches create entries. Any index may be dropped at any time, because a scan finds the
-//! same. Time is counted in calls of [`IndexCache::tick`], one each second.
+//! same results. Time is counted in calls of [`IndexCache::tick`], one each second.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,8 +20,8 @@ use crate::error::{ReadError, StateError};
 
 /// Time without a search after which an index is dropped, in seconds.
 const IDLE_S_MAX: u32 = 3_600;
-/// Time without a search after which an index gives way to another, in seconds. Without it, tenants
-/// whose indexes do not fit together would build them in turn for ever.
+/// Time without a search after which an index may be evicted for another one, in seconds. Without
+/// this delay, tenants whose indexes do not fit together would build them in turn for ever.
 const EVICTABLE_AFTER_S: u32 = 60;
 /// Time after a failure in which a tenant gets no index, in seconds.
 const RETRY_AFTER_S: u32 = 600;
@@ -29,7 +29,7 @@ const RETRY_AFTER_S: u32 = 600;
 /// A tenant with its shard.
 pub(crate) type IndexKey = (GroupId, String);
 
-/// Why a tenant has no index.
+/// Why building or updating an index failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IndexingError {
     #[error("the search indexes are full; raise [storage] search_index_mb")]
@@ -57,8 +57,8 @@ pub(crate) struct TenantIndex {
 }
 
 impl TenantIndex {
-    /// Whether the change feed leads from this index to these totals. A purge or a restore begins
-    /// another feed.
+    /// Whether the change feed can bring this index up to the totals `now`. A purge or a restore
+    /// begins a new feed.
     pub(crate) fn precedes(&self, now: &UsageRow) -> bool {
         let feed = |usage: &UsageRow| (usage.generation, usage.change_totals().since);
         feed(&self.usage) == feed(now) && self.usage.revision <= now.revision
@@ -83,7 +83,7 @@ struct Entry {
 }
 
 impl IndexCache {
-    /// Indexes with their files in `dir`. With no memory, there are none.
+    /// Creates a cache that stores its files in `dir`. If `memory_bytes` is 0, no index is built.
     pub(crate) fn new(dir: PathBuf, memory_bytes: usize) -> Self {
         Self {
             entries: Mutex::default(),
@@ -94,7 +94,8 @@ impl IndexCache {
         }
     }
 
-    /// The index of a tenant. Call this before taking a view, so that the index is not the newer.
+    /// The index of a tenant. Call this before taking a view, so that the index is not newer than
+    /// the view.
     pub(crate) fn get(&self, key: &IndexKey) -> Option<Arc<TenantIndex>> {
         let mut entries = self.entries.lock();
         let entry = entries.get_mut(key).filter(|entry| entry.index.is_some())?;
@@ -102,7 +103,7 @@ impl IndexCache {
         entry.index.clone()
     }
 
-    /// Replaces an index by a newer one, unless another thread was faster.
+    /// Replaces an index by a newer one, unless another thread has already replaced it.
     pub(crate) fn advance(&self, key: &IndexKey, old: &Arc<TenantIndex>, new: &Arc<TenantIndex>) {
         let mut entries = self.entries.lock();
         let index = entries.get_mut(key).and_then(|entry| entry.index.as_mut());
@@ -135,7 +136,7 @@ impl IndexCache {
         self.set(key, None);
     }
 
-    /// Stores a segment, in the place of the least recently used indexes if necessary.
+    /// Stores a segment, and evicts the least recently used indexes if necessary.
     pub(crate) fn store(
         &self,
         bytes: Vec<u8>,
@@ -167,7 +168,8 @@ impl IndexCache {
         !self.is_closed.load(Relaxed) && !self.is_disk_scarce.load(Relaxed)
     }
 
-    /// Drops the indexes that are idle or not `is_valid`, and on a scarce disk all.
+    /// Drops the indexes that are idle or not `is_valid`. If disk space is scarce, drops all
+    /// indexes.
     pub(crate) fn tick(
         &self,
         is_disk_scarce: bool,
@@ -189,7 +191,7 @@ impl IndexCache {
         self.entries.lock().retain(|key, _| key.0 != group);
     }
 
-    /// Cancels builds for good, and waits until the current one has ended.
+    /// Cancels builds permanently, and waits until the current one has ended.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Relaxed);
         drop(self.building.lock());

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const DISK_PER_MEMORY: usize = 16;
 /// Size from which a segment is stored in a file, in bytes.
 const FILE_BYTES_MIN: usize = 256 << 10;
-/// Minimum bytes that a file counts, which limits the number of open files.
+/// Minimum bytes that are charged for a file, which limits the number of open files.
 const FILE_COST_MIN: usize = 4 << 20;
 
 /// The bytes of memory and disk space that are left.

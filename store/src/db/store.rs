@@ -39,7 +39,7 @@ const VERSION_FILE: &str = "VERSION";
 const VERSION_LABEL: &str = "ranch-state ";
 const DATABASE_DIR: &str = "db";
 const STAGING_DIR: &str = "staging";
-/// Disk space that a flush needs beside that for its rows, in bytes.
+/// Disk space that a flush needs in addition to the size of its rows, in bytes.
 const FLUSH_OVERHEAD_BYTES: u64 = 1 << 20;
 
 /// The state database of a node, shared by the state machines and readers of its groups.
@@ -83,7 +83,7 @@ impl StateStore {
         Self::open_with_clocks(path, options, BootClocks::of_this_machine())
     }
 
-    /// As [`StateStore::open`], with other clocks than those of this machine.
+    /// As [`StateStore::open`], with the given clocks instead of this machine's.
     pub fn open_with_clocks(
         path: impl AsRef<Path>,
         options: StateOptions,
@@ -102,7 +102,7 @@ impl StateStore {
     /// disk.
     pub fn open_read_only(root: &Path) -> Result<Arc<Self>, StateError> {
         let database = root.join(DATABASE_DIR);
-        // Without a database, the check of the version would create its file.
+        // Fails if there is no database. The version check would otherwise create the version file.
         fs::metadata(&database).map_err(StateError::io("read", &database))?;
         check_version(root, &database)?;
         let options = StateOptions::default();
@@ -258,7 +258,7 @@ impl StateStore {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
-    /// Reads all rows, and records damage. Blocks on the disk for long.
+    /// Reads all rows, and records damage. Blocks on the disk, possibly for a long time.
     ///
     /// # Errors
     /// When a row cannot be read.
@@ -324,7 +324,7 @@ impl StateStore {
 
 /// Aborts the process if a test has set the failpoint `name` to `return`.
 pub(crate) fn crash_point(name: &'static str) {
-    // The macro uses it only when failpoints are compiled in.
+    // The macro uses `name` only when failpoints are compiled in.
     let _ = name;
     fail::fail_point!(name, |_| std::process::abort());
 }
@@ -377,7 +377,7 @@ fn clear_staging(staging: &Path) -> Result<(), StateError> {
     fs::create_dir_all(staging).map_err(StateError::io("create", staging))
 }
 
-/// Distinguishes the failures to open the database that need different actions of the operator.
+/// Converts an error from opening the database into the [`StateError`] that names the right remedy.
 fn classify(root: &Path, error: rocksdb::Error) -> StateError {
     let path = root.to_owned();
     let detail = error.to_string();

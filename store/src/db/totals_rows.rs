@@ -22,7 +22,7 @@ use crate::error::StateError;
 
 /// How long the history keeps a version after it was replaced, unless its tenant has a setting.
 pub const HISTORY_MS: u64 = HISTORY_S_DEFAULT * 1_000;
-/// How long the history is kept after a step of a restore, so that the next step finds it.
+/// How long the history is kept after a step of a restore, so that the next step can still read it.
 const PINNED_MS: u64 = 5 * 60_000;
 
 const VERSION: u8 = 1;
@@ -39,13 +39,15 @@ pub(crate) struct UsageRow {
     pub(crate) storage_bytes: u64,
     pub(crate) scrolls: u64,
     pub(crate) phexts: u64,
-    /// The last revision. It stays when all scrolls are deleted, so that none is used twice.
+    /// The last revision. It stays when all scrolls are deleted, so that no revision is used twice.
     pub(crate) revision: u64,
     pub(crate) last_write_ms: u64,
-    /// The generation of the tenant with this id. Commands for earlier ones are refused. All that
-    /// stays of a purged tenant is a row with this number and [`UsageRow::changes_of_successor`].
+    /// The generation of the tenant with this id. Commands for earlier generations are refused. All
+    /// that remains of a purged tenant is a row with this number and
+    /// [`UsageRow::changes_of_successor`].
     pub(crate) generation: u64,
-    /// The last revision before each path got a scroll of its own. `None` until a write after that.
+    /// The last revision at which several paths could share a scroll. `None` until the first write
+    /// with exact paths.
     pub(crate) paths_shared_until: Option<u64>,
     /// `None` until a change is recorded.
     pub(crate) changes: Option<ChangeTotals>,
@@ -54,13 +56,13 @@ pub(crate) struct UsageRow {
 }
 
 /// The totals that cluster version 4 adds: the size of a tenant's long names, its largest recent
-/// size, and what reading and restoring its past need.
+/// size, and the state needed to read and restore earlier revisions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SizeTotals {
-    /// The names of scrolls with later revisions are counted. Earlier scrolls were stored without
-    /// counting them, so their next change has nothing to subtract.
+    /// The names of scrolls with revisions after this one count against the quota. Earlier scrolls
+    /// were stored without counting them, so their next change has nothing to subtract.
     pub(crate) names_after: u64,
-    /// Sum of `name_cost` over these scrolls.
+    /// Sum of `name_cost` over the scrolls with revisions after `names_after`.
     pub(crate) name_bytes: u64,
     /// Peak usage in the current period. A period lasts as long as versions are kept.
     peak_bytes: u64,
@@ -92,12 +94,13 @@ impl SizeTotals {
         self.pinned_until_ms = now_ms.saturating_add(PINNED_MS);
     }
 
-    /// Whether a restore in progress needs the history. A clock set back does not extend this.
+    /// Whether a restore in progress needs the history. Setting the clock back does not extend the
+    /// pin.
     pub(crate) fn is_pinned(&self, now_ms: u64) -> bool {
         (1..=2 * PINNED_MS).contains(&self.pinned_until_ms.saturating_sub(now_ms))
     }
 
-    /// Records a size of the tenant, and returns its largest one in this period and the previous.
+    /// Records the tenant's size, and returns its peak size in this period and the previous one.
     /// The tenant keeps versions for `history_ms`.
     pub(crate) fn record_peak(&mut self, used_bytes: u64, now_ms: u64, history_ms: u64) -> u64 {
         if now_ms.abs_diff(self.period_start_ms) >= history_ms.max(HISTORY_MS) {
@@ -130,7 +133,7 @@ impl ChangeTotals {
         Self { since: revision, history_start: revision, ..Self::default() }
     }
 
-    /// The journal has all changes after this revision. Their revisions have a gap after a purge of
+    /// The journal has all changes after this revision. The revisions have a gap after a purge of
     /// the tenant's predecessor, and after a recovery.
     pub(crate) fn journal_start(&self) -> u64 {
         self.history_start
@@ -245,7 +248,7 @@ impl UsageRow {
     pub(crate) fn history_covers(&self, time_ms: u64) -> bool {
         let ChangeTotals { history_start, history_since_ms, .. } = self.change_totals();
         let start_ms = match self.sizes.map_or(0, |sizes| sizes.history_start_ms) {
-            // Without a change in the history, it covers the time since the last write.
+            // If the history has no change, it covers the time since the last write.
             _ if history_since_ms == 0 => self.last_write_ms,
             0 => history_since_ms,
             start_ms => start_ms,
@@ -258,8 +261,8 @@ impl UsageRow {
         self.revision.max(self.change_totals().since) + 1
     }
 
-    /// The changes with which the next tenant of this id begins. Its revisions follow those of this
-    /// one after a gap, so the feed refuses every revision that a watcher of this one has.
+    /// The initial change totals of the next tenant with this id. Its revisions continue after a
+    /// gap, so the feed refuses every revision that a watcher of the purged tenant may hold.
     pub(crate) fn changes_of_successor(&self) -> Option<ChangeTotals> {
         let since = self.next_revision();
         (since > 1).then_some(ChangeTotals { since, ..ChangeTotals::default() })
@@ -317,7 +320,7 @@ impl PhextRow {
         Ok(Self { scrolls, storage_bytes, ..Self::default() })
     }
 
-    /// The row in a report of the tenant's phexts.
+    /// Converts the row to an entry of the tenant's list of phexts.
     pub(crate) fn info(self, name: &str) -> PhextInfo {
         let Self { scrolls, storage_bytes, revision, modified_ms } = self;
         PhextInfo { name: name.to_owned(), scrolls, storage_bytes, revision, modified_ms }

@@ -62,7 +62,7 @@ impl<'a> View<'a> {
         rows.status().map_err(StateError::engine("read rows"))
     }
 
-    /// As [`View::for_each`], but leaves the cache as it is: for long scans.
+    /// As [`View::for_each`], but does not fill the block cache. For long scans.
     pub(crate) fn for_each_uncached(
         &self,
         bounds: Bounds,
@@ -71,7 +71,7 @@ impl<'a> View<'a> {
         for_each_row(self.rows(bounds), visit)
     }
 
-    /// An iterator over the rows of `bounds` that leaves the cache as it is.
+    /// An iterator over the rows of `bounds` that does not fill the block cache.
     pub(crate) fn rows(&self, bounds: Bounds) -> DBRawIteratorWithThreadMode<'_, DB> {
         let mut options = StateStore::range(bounds);
         options.fill_cache(false);
@@ -101,7 +101,7 @@ pub(crate) fn decode_body(row: &[u8]) -> Result<BodyRow<'_>, StateError> {
     value::decode_body_row(row).map_err(|source| StateError::Value { what: "body", source })
 }
 
-/// The key of a scroll's body, from that of its header.
+/// The key of a scroll's body, given the key of its header.
 pub(crate) fn body_key(header_key: &[u8]) -> Vec<u8> {
     let mut key = header_key.to_vec();
     keys::set_kind(&mut key, Kind::Body);

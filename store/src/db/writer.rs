@@ -1,6 +1,7 @@
-//! Writes to the state database and leaves the worker thread of the runtime before a long wait.
+//! Writes to the state database. Before a long wait, the runtime's other tasks move to another
+//! thread.
 //!
-//! A write waits behind large ones, and for seconds while `RocksDB` stalls writes because flushes
+//! A write waits behind large writes, and for seconds while `RocksDB` stalls writes because flushes
 //! or compactions are behind. If the other tasks of its thread waited too, the node would send no
 //! heartbeats and lose its leaderships.
 //!
@@ -23,11 +24,11 @@ const COPIED_BYTES_MAX: usize = 8 << 20;
 /// Whether the state database accepts writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DatabaseStatus {
-    /// It does, or only delays them.
+    /// The database accepts writes, possibly with a delay.
     Running,
-    /// It resumes by itself when the disk has free space.
+    /// The disk is full. The database resumes by itself when there is free space.
     AwaitsSpace,
-    /// It must be opened again.
+    /// The database must be reopened.
     Failed,
 }
 
@@ -91,7 +92,8 @@ impl Writer {
     fn write_waiting(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         let is_copied = batch.size_in_bytes() <= COPIED_BYTES_MAX;
         loop {
-            // In place of a larger batch, an empty one waits until the database accepts writes.
+            // A larger batch is not copied. Instead, an empty batch is retried until the database
+            // accepts writes.
             let attempt =
                 if is_copied { WriteBatch::from_data(batch.data()) } else { WriteBatch::default() };
             match db.write_opt(attempt, &self.waiting) {
@@ -105,7 +107,7 @@ impl Writer {
     }
 }
 
-/// The bindings have no kind for this error.
+/// The Rust bindings have no error kind for a full disk.
 fn is_no_space(error: &rocksdb::Error) -> bool {
     error.kind() == ErrorKind::IOError && error.as_ref().contains("No space left on device")
 }

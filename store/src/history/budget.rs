@@ -6,19 +6,22 @@ use ranch_proto::schema::Command;
 use crate::db::totals_rows::ChangeTotals;
 use crate::history::clock::Expiry;
 
-/// Share of a tenant's quota that its history may take, beside the part that scrolls do not use.
+/// A tenant's history may use its quota divided by this number, in addition to the part of the
+/// quota that scrolls do not use.
 pub const HISTORY_QUOTA_DIVISOR: u64 = 10;
 /// Minimum budget of a tenant without a quota, in bytes.
 pub const HISTORY_BYTES_MIN: u64 = 64 << 20;
 /// Multiple of a tenant's quota or size that its history may take during a restore.
 const PINNED_FACTOR: u64 = 3;
-/// Changes whose versions one command may drop, beside two for each of its operations. It bounds
-/// the time that a command takes after the budget has shrunk.
+/// Maximum changes whose versions one command may drop, plus two for each of its operations. This
+/// bounds the time that a command takes after the budget has shrunk.
 const DROPPED_MAX: usize = 1_024;
-/// The same for a command that frees disk space. It takes up to a few tenths of a second.
+/// Maximum changes whose versions a command may drop to free disk space. Such a command takes up to
+/// a few tenths of a second.
 const DROPPED_TO_FREE_SPACE_MAX: usize = 32_768;
 /// A command may exceed its limit up to this many changes, until it has freed [`EXTRA_BYTES_MAX`].
-/// Each trim writes a row for each scroll that it meets, so small versions are cheaper in bulk.
+/// Each trim writes a row for each affected scroll, so it is cheaper to drop small versions in
+/// bulk.
 const EXTRA_DROPPED_MAX: usize = 4_096;
 const EXTRA_BYTES_MAX: u64 = 4 << 20;
 /// Bytes of keys and change rows after which a command drops no further version.
@@ -44,8 +47,8 @@ impl Budget {
         is_legacy: true,
     };
 
-    /// The budget of a tenant that uses `used_bytes`, and has recently used up to `peak_bytes`. It
-    /// has room for all scrolls, should they be deleted.
+    /// The budget of a tenant that uses `used_bytes`, and has recently used up to `peak_bytes`. The
+    /// budget is large enough to keep all scrolls if they are deleted.
     pub(crate) fn new(command: &Command, used_bytes: u64, peak_bytes: u64, expiry: Expiry) -> Self {
         let bytes = command.quota_bytes.map_or_else(
             || (peak_bytes + peak_bytes / HISTORY_QUOTA_DIVISOR).max(HISTORY_BYTES_MIN),
@@ -55,7 +58,7 @@ impl Budget {
     }
 
     /// The budget while a restore takes several steps. The restored scrolls and the versions that
-    /// they replace must not displace those that later steps need.
+    /// they replace must not evict the versions that later steps need.
     pub(crate) fn pinned(command: &Command, peak_bytes: u64, expiry: Expiry) -> Self {
         let bytes = command.quota_bytes.unwrap_or(0).max(peak_bytes).max(HISTORY_BYTES_MIN);
         let expiry = expiry.keeping(Some(u64::MAX));
@@ -87,17 +90,18 @@ impl Budget {
         totals.history_bytes > self.bytes || self.expiry.is_due(totals.history_since_ms)
     }
 
-    /// Whether a trim would drop a version of this cost even after all older ones.
+    /// Whether a version of this cost exceeds the budget even after all older versions are dropped.
     pub(crate) fn cannot_keep(self, cost: u64, totals: &ChangeTotals) -> bool {
         !self.is_legacy && totals.history_bytes > self.bytes && cost > self.trimmed_bytes()
     }
 
-    /// Whether a command that has dropped so many changes and bytes may drop another one.
+    /// Whether a command that has already dropped `changes` and `bytes` may drop another version.
     pub(crate) fn allows_more(self, changes: usize, bytes: u64) -> bool {
         changes < self.dropped_max || (changes < EXTRA_DROPPED_MAX && bytes < EXTRA_BYTES_MAX)
     }
 
-    /// Whether a command that has added so many bytes to the batch by dropping may drop more.
+    /// Whether a command may drop more versions after its trimming has added `written_bytes` to the
+    /// batch.
     pub(crate) fn allows_writing(self, written_bytes: usize) -> bool {
         self.is_legacy || written_bytes < WRITTEN_BYTES_MAX
     }

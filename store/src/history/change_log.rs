@@ -50,7 +50,8 @@ impl<'a> ChangeLog<'a> {
     }
 
     /// Calls `visit` with each change after a revision, in order, until it returns false. Returns
-    /// whether it reached the end. The journal begins after `journal_start` and ends with `last`.
+    /// whether the walk reached the end. The journal begins after `journal_start` and ends with
+    /// `last`.
     pub(crate) fn for_each(
         &self,
         mut after: u64,

@@ -26,7 +26,8 @@ use ranch_proto::value::{TextRows, WHOLE_MAX};
 
 use crate::error::StateError;
 
-/// Bytes that a version counts beside its text, for its rows, unless its change says otherwise.
+/// Bytes that are charged for a version's rows in addition to its text, unless its change row has
+/// another overhead.
 pub const VERSION_COST: u64 = 128;
 
 const VERSION: u8 = 1;
@@ -57,11 +58,12 @@ pub(crate) struct ChangeRow<'a> {
     pub(crate) stamp_ms: u64,
     /// Revision of the version that the history keeps because of this change; 0 if there is none.
     pub(crate) replaced: u64,
-    /// Bytes of that version's own text; 0 if the next text begins with it.
+    /// Bytes of that version's own text; 0 if it is a prefix of the next version's text.
     pub(crate) kept_bytes: u32,
-    /// Bytes that the version counts beside its text.
+    /// Bytes that are charged for the version in addition to its text.
     pub(crate) overhead: u16,
-    /// The rows of that text, if it has its own. Without `kept_bytes`, it was dropped at once.
+    /// The rows of the replaced text, if it has its own. If `kept_bytes` is 0, the text was dropped
+    /// immediately.
     pub(crate) rows: Option<TextRows>,
     pub(crate) details: Details<'a>,
     /// The part of the scroll's key after the tenant.
@@ -101,16 +103,16 @@ pub(crate) enum VersionText<'a> {
     Whole(&'a [u8]),
     /// At the beginning of these rows.
     InParts(TextRows),
-    /// The text of the next version begins with it.
+    /// The text is a prefix of the next version's text.
     Beginning,
-    /// In the journal, with the change that ended the version.
+    /// In the journal, with the change that replaced or deleted the version.
     InJournal,
     /// Nowhere, because the tenant has erased it.
     Erased,
 }
 
 impl<'a> Details<'a> {
-    /// Encodes the details of the change that an operation makes. The version that it ends had the
+    /// Encodes the details of the change that an operation makes. The replaced version had the
     /// deadline `replaced_expires_ms`.
     pub(crate) fn encode(command: &Command, op: &Op, replaced_expires_ms: u64) -> Vec<u8> {
         let (key_id, origin) = (command.key_id.clone(), op.origin.clone());
@@ -150,7 +152,7 @@ impl ChangeRow<'_> {
         if self.replaced > 0 { u64::from(self.overhead) + u64::from(self.kept_bytes) } else { 0 }
     }
 
-    /// Replaces `out` by the row.
+    /// Writes the row to `out`, replacing its contents.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
         out.extend_from_slice(&[VERSION, self.kind as u8]);
@@ -213,7 +215,7 @@ impl ChangeRow<'_> {
 }
 
 impl DeletionRow<'_> {
-    /// Replaces `out` by the row.
+    /// Writes the row to `out`, replacing its contents.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
         out.push(VERSION);
@@ -238,7 +240,7 @@ impl DeletionRow<'_> {
 }
 
 impl VersionRow<'_> {
-    /// Replaces `out` by the row.
+    /// Writes the row to `out`, replacing its contents.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
         out.push(match self.text {

@@ -59,7 +59,7 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Is notified of the changes after its first poll or `enable`.
+    /// A future that is woken by the changes that follow its first poll or `enable`.
     pub fn notified(&self) -> tokio::sync::futures::Notified<'_> {
         self.notify.notified()
     }

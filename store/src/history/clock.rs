@@ -1,13 +1,13 @@
 //! The clock by which earlier versions expire.
 //!
-//! Versions carry the stamps of their entries, so this clock normally is the stamp too. But a
+//! Versions carry the stamps of their entries, so this clock normally equals the stamp. But a
 //! leader whose clock jumps ahead must not erase the history. After a jump, the clock therefore
 //! continues from where it was for [`HISTORY_MS`], and then adopts the stamps. By then all versions
 //! from before the jump have expired anyway, whichever time was right.
 
 use crate::db::totals_rows::HISTORY_MS;
 
-/// Maximum time after which expired versions are dropped, so that most writes drop none.
+/// Maximum delay until expired versions are dropped. The delay lets most writes skip trimming.
 const SLACK_MS: u64 = 3_600_000;
 /// Maximum time between two entries that is not a jump. A jump ages versions by this much.
 pub const CLOCK_JUMP_MS: u64 = 25 * 3_600_000;
@@ -27,14 +27,15 @@ pub(crate) struct HistoryClock {
 #[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
 pub(crate) struct Expiry {
     pub(crate) now_ms: u64,
-    /// Later stamps are from a clock that was ahead, and was corrected [`HISTORY_MS`] ago or more.
+    /// Stamps later than this come from a clock that was ahead and was corrected at least
+    /// [`HISTORY_MS`] ago.
     future_ms: u64,
     /// How long versions are kept.
     pub(crate) history_ms: u64,
 }
 
 impl HistoryClock {
-    /// Nothing is known about earlier jumps.
+    /// Starts the clock at a stamp, without any knowledge of earlier jumps.
     pub(crate) fn starting_at(stamp_ms: u64) -> Self {
         Self { now_ms: stamp_ms, unsettled_ms: HISTORY_MS }
     }
@@ -76,7 +77,8 @@ impl Expiry {
         stamp_ms.saturating_add(self.history_ms) < self.now_ms || stamp_ms > self.future_ms
     }
 
-    /// Whether to trim a history whose first change has this stamp, which is 0 without a change.
+    /// Whether to trim a history whose first change has this stamp. The stamp is 0 if there is no
+    /// change.
     pub(crate) fn is_due(self, stamp_ms: u64) -> bool {
         let slack_ms = (self.history_ms / 8).clamp(1_000, SLACK_MS);
         let earlier = Self { now_ms: self.now_ms.saturating_sub(slack_ms), ..self };

@@ -1,8 +1,8 @@
 //! Finds the earlier versions of a scroll.
 //!
-//! Most small versions that were overwritten have no row. The journal describes each in the record
-//! of the change that replaced it, which made the next version. So they form chains backwards from
-//! the current version and from those with rows.
+//! Most small versions that were overwritten have no row. The journal describes each of them in the
+//! record of the change that replaced it. So these versions form chains that lead backwards from
+//! the current version and from each version with a row.
 
 use ranch_proto::keys;
 use ranch_proto::value::{ScrollHeader, TextRows};
@@ -63,7 +63,7 @@ impl<'a> EarlierVersions<'a> {
         Self { view: changes.view(), changes, scroll }
     }
 
-    /// The version that follows them, unless the scroll is deleted.
+    /// The current version, unless the scroll is deleted.
     pub(crate) fn current(self) -> Result<Option<ScrollHeader>, StateError> {
         let mut key = self.scroll.to_vec();
         keys::set_kind(&mut key, keys::Kind::Header);
@@ -73,7 +73,7 @@ impl<'a> EarlierVersions<'a> {
         Ok(Some(header))
     }
 
-    /// The newest one before a revision.
+    /// The newest earlier version before a revision.
     pub(crate) fn last_before(self, before: u64) -> Result<Option<EarlierVersion>, StateError> {
         let mut last = None;
         self.for_each_before(before, |version| {
@@ -95,7 +95,7 @@ impl<'a> EarlierVersions<'a> {
         Ok(first)
     }
 
-    /// The one with this revision.
+    /// The earlier version with this revision.
     pub(crate) fn get(self, revision: u64) -> Result<Option<EarlierVersion>, StateError> {
         let key = keys::version(self.scroll, revision);
         if let Some(row) = self.view.get(&key)? {
@@ -111,7 +111,8 @@ impl<'a> EarlierVersions<'a> {
         Ok(found)
     }
 
-    /// Calls `visit` with each one before a revision, newest first, until it returns false.
+    /// Calls `visit` with each earlier version before a revision, newest first, until it returns
+    /// false.
     pub(crate) fn for_each_before(
         self,
         before: u64,
@@ -129,8 +130,9 @@ impl<'a> EarlierVersions<'a> {
         })
     }
 
-    /// The revision from which on all versions with rows were written after a time; `None` if the
-    /// newest was not. It lets a reader skip their chains.
+    /// The revision of the oldest version row such that it and all later version rows were written
+    /// after `time_ms`; `None` if the newest row is not that recent. A reader can skip the chains
+    /// of these rows.
     pub(crate) fn first_row_after(self, time_ms: u64) -> Result<Option<u64>, StateError> {
         let mut first = None;
         let bounds = keys::version_bounds(self.scroll, 0, u64::MAX);

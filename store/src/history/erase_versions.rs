@@ -24,15 +24,15 @@ const TEXT_BYTES_MAX: u64 = 256 << 20;
 #[derive(Default)]
 pub(crate) struct Erased {
     pub(crate) versions: u64,
-    /// By how much the history has shrunk.
+    /// Bytes by which the history has shrunk.
     pub(crate) bytes: u64,
     /// The revision before which the next step continues; `None` at the end.
     pub(crate) next: Option<u64>,
 }
 
 impl Past<'_> {
-    /// Erases up to `limit` versions before a revision. `scroll` is the key of the header. The
-    /// database must have all of the tenant's rows, also before its next command.
+    /// Erases up to `limit` versions before a revision. `scroll` is the key of the header. All of
+    /// the tenant's rows must be in the database, both now and before the tenant's next command.
     pub(crate) fn erase(
         &self,
         scroll: &[u8],
@@ -102,7 +102,7 @@ impl Past<'_> {
         Ok(bytes)
     }
 
-    /// Has the node remove from its files whatever texts the scroll has had.
+    /// Marks the scroll's rows, so that the node erases all its earlier texts from the files.
     pub(crate) fn erase_from_files(&self, scroll: &[u8], batch: &mut ApplyBatch) {
         for kind in [Kind::Header, Kind::Body, Kind::BodyPart, Kind::Version, Kind::AppendedChunk] {
             let mut low = scroll.to_vec();
@@ -128,7 +128,7 @@ fn erase_text(
     let row = ChangeRow::decode(change)?;
     if let Some(rows) = row.rows {
         StoredText::new(scroll, rows, row.kept_bytes).keys().for_each(|key| batch.delete(key));
-        // Older versions may name these rows until a later step erases them.
+        // Older versions may refer to these rows until a later step erases them.
         batch.put(keys::dropped_text(scroll, rows.since), b"");
     }
     ChangeRow { kept_bytes: 0, ..row }.encode(out);

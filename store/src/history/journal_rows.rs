@@ -58,7 +58,7 @@ impl<'a> Record<'a> {
                 | self.replaced_ms.map_or(0, |_| HAS_REPLACED_MS),
         );
         out.extend_from_slice(&self.revision.to_be_bytes());
-        // Both are at most a few KiB.
+        // Both lengths are at most a few KiB.
         out.extend_from_slice(&(self.change.len() as u32).to_be_bytes());
         out.extend_from_slice(&(self.text.len() as u32).to_be_bytes());
         if let Some(length) = self.length {
@@ -121,7 +121,7 @@ pub(crate) fn split_after(records: &[u8], revision: u64) -> Result<(&[u8], &[u8]
     Ok(records.split_at(records.len() - after.len()))
 }
 
-/// The last revision on the page of this one.
+/// The last revision on the same page as this revision.
 pub(crate) fn page_end(revision: u64) -> u64 {
     page_of(revision) * PAGE_REVISIONS + (PAGE_REVISIONS - 1)
 }

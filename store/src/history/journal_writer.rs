@@ -42,7 +42,7 @@ impl JournalWriter {
         self.pending.get(tenant).map_or(&[], Vec::as_slice)
     }
 
-    /// Removes the records of a journal that begins after revision `start`, up to `last`.
+    /// Removes the records up to revision `last` from a journal that begins after revision `start`.
     pub(crate) fn remove(
         &mut self,
         tenant: &str,

@@ -1,4 +1,4 @@
-//! A tenant as it was at a revision.
+//! Reads a tenant's scrolls as they were at a revision.
 //!
 //! The last version of a deleted scroll always has a row. So the header rows and the version rows
 //! together name every scroll that has existed since the start of the history, in key order.
@@ -23,10 +23,10 @@ use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlac
 use crate::history::journal_rows::{Record, page_of, split_after};
 use crate::history::version_text::Source;
 
-/// Scrolls whose version rows are read ahead. Header rows are read only up to the last of them,
-/// because after a mass deletion the next header may lie behind very many tombstones.
+/// Number of scrolls whose version rows are read ahead. Header rows are read only up to the last of
+/// them, because after a mass deletion the next header may lie behind very many tombstones.
 const WINDOW_SCROLLS: usize = 256;
-/// Version rows of a scroll that take as long to read as a seek to its last one.
+/// Number of version rows that take as long to read as one seek to a scroll's last version row.
 const ROWS_PER_SEEK: usize = 16;
 /// Greater than every revision, so it ends the version rows of a scroll.
 const PAST_VERSIONS: [u8; 9] = [0xFF; 9];
@@ -82,7 +82,7 @@ pub(crate) struct Past<'a> {
     pub(crate) tenant: &'a str,
     pub(crate) usage: UsageRow,
     pub(crate) changes: &'a ChangeLog<'a>,
-    /// No pattern matches a scroll outside it.
+    /// Scrolls outside this scope match no pattern.
     pub(crate) scope: &'a Scope,
 }
 
@@ -176,7 +176,7 @@ impl Past<'_> {
             return Ok(Some(Version::Current(header)));
         }
         let last = match at.newest.filter(|newest| newest.revision <= revision) {
-            // Versions without rows may follow it, unless the scroll is deleted.
+            // Versions without rows may follow `newest`, unless the scroll is deleted.
             Some(newest) if revision < newest.until || at.header.is_none() => Some(newest),
             _ => self.versions(at.key).last_before(revision.saturating_add(1))?,
         };

@@ -6,13 +6,14 @@
 //! of its own, which stays as long as the version that it made. So the latest change of a scroll is
 //! always stored, and clients that read the changes in order miss no scroll.
 //!
-//! The history drops the versions that were replaced first. The next version to drop is that of
-//! the first change after [`ChangeTotals::history_start`], which may follow a gap. A text
-//! with rows of its own stays there and is never copied: the next text gets new rows. If it is too
-//! large for the budget, it is dropped at once and alone, and a marker takes its place.
+//! The history drops the versions that were replaced first. The next version to drop is the one
+//! replaced by the first change after [`ChangeTotals::history_start`], which may follow a gap. A
+//! text with rows of its own stays there and is never copied: the next text gets new rows. A text
+//! that is too large for the budget is dropped immediately, without evicting other versions, and a
+//! marker takes its place.
 //!
-//! All rows follow from each operation alone, however entries are batched. Those of a command are
-//! held back until it succeeds.
+//! All rows follow from each operation alone, however entries are batched. The rows of a command
+//! are held back until the command succeeds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,8 +43,8 @@ use crate::scrolls::stored_text::StoredText;
 
 /// Number of deletions that a tenant's feed remembers.
 const DELETIONS_KEPT: u64 = 4_096;
-/// On average, one in so many small versions that are overwritten gets a row. To find a version,
-/// a reader looks up about as many records of the journal.
+/// On average, one of this many overwritten small versions gets a row. To find a version, a reader
+/// looks up about this many records of the journal.
 const VERSIONS_PER_ROW: u64 = 8;
 
 pub(crate) fn deletions_kept() -> u64 {
@@ -61,9 +62,9 @@ pub(crate) struct Change {
     pub(crate) length: u32,
     /// The version that the history is to keep.
     pub(crate) old: Option<(ScrollMeta, OldText)>,
-    /// Bytes that this version counts beside its text.
+    /// Bytes that are charged for the old version in addition to its text.
     pub(crate) overhead: u16,
-    /// What the change adds to rows of text.
+    /// The bytes that the change adds to the rows of a long text.
     pub(crate) added: Option<NewText>,
     /// A version that a restored scroll replaces, and whether its text has rows of its own. It is
     /// not kept.
@@ -100,9 +101,10 @@ impl Change {
         }
     }
 
-    /// When the replaced version was written, if it needs no row: the journal has its text, and the
-    /// next version leads to it. Some get a row anyway, so that chains are short. The choice
-    /// depends on the time too, so no pattern of writes avoids it.
+    /// When the replaced version was written, if it needs no row: the journal has its text, and
+    /// readers reach it from the next version. Some versions get a row anyway, to keep chains
+    /// short. The choice also depends on the time, so that no pattern of writes can cause long
+    /// chains.
     fn replaced_ms(&self) -> Option<u64> {
         let (old, _) = self.old.as_ref()?;
         let hash = xxh3_64_with_seed(&self.revision.to_be_bytes(), self.stamp_ms);
@@ -156,8 +158,8 @@ impl History {
         self.changes.clear();
     }
 
-    /// Writes the rows of the current command's changes. Those up to the start of the history come
-    /// from a backup. Returns the bytes of the keys that it has deleted.
+    /// Writes the rows of the current command's changes. Changes with revisions up to the start of
+    /// the history come from a backup. Returns the bytes of the keys that it has deleted.
     pub(crate) fn write(
         &mut self,
         name: &str,
@@ -332,7 +334,7 @@ struct Trimming<'a> {
     bytes_before: u64,
     /// Changes dropped so far.
     dropped: usize,
-    /// Time of the last of them.
+    /// Time of the last dropped change.
     last_ms: Option<u64>,
     /// Bytes of the keys and change rows that were collected so far.
     written_bytes: usize,
@@ -344,8 +346,8 @@ struct Trimming<'a> {
 }
 
 impl Trimming<'_> {
-    /// Drops the version that a change replaced, and the change that had made it. Returns false if
-    /// they stay.
+    /// Drops the version that a change replaced, and the change that had created that version.
+    /// Returns false if both must be kept.
     fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
         let row = ChangeRow::decode(record.change)?;
         let freed = self.bytes_before - self.totals.history_bytes;
@@ -400,7 +402,7 @@ impl Trimming<'_> {
         self.deleted_rows.push(key);
     }
 
-    /// Adds the changes of rows to the batch, in the order of their keys, which is faster.
+    /// Adds the collected puts and deletions to the batch. Key order makes this faster.
     fn finish(mut self, batch: &mut ApplyBatch) {
         self.deleted_rows.sort_unstable();
         for key in self.deleted_rows {

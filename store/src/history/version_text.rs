@@ -1,8 +1,8 @@
 //! Finds and reads the text of a version.
 //!
-//! A long version names the rows of its text, which it shares with the versions that appends have
-//! made of it. The text of a short version to which something was appended is the beginning of the
-//! next version that has a text, which may be the current one.
+//! A long version refers to the rows of its text, and shares them with the later versions that
+//! appends created. A short version that was appended to stores no text. Its text is a prefix of
+//! the next version that stores one, which may be the current version.
 
 use bytes::Bytes;
 use ranch_proto::keys;
@@ -58,8 +58,8 @@ impl EarlierVersions<'_> {
         })
     }
 
-    /// A part of a text that is the first `length` bytes of `source`. It is empty after the end of
-    /// the text, and `None` if the text was dropped.
+    /// A part of a text that is the first `length` bytes of `source`. The result is empty after the
+    /// end of the text, and `None` if the text was dropped.
     pub(crate) fn part(
         self,
         source: &Source,

@@ -12,11 +12,11 @@ use tokio::sync::watch;
 
 /// Maximum changes to keep. A follower that is further behind gets the whole directory.
 const RECENT_MAX: usize = 1_024;
-/// Epochs that a recovery skips: more than lost entries can have used.
+/// Number of epochs that a recovery skips: more than the lost entries can have used.
 const EPOCHS_SKIPPED: u64 = 1_000_000_000;
 
-/// The directory and its changes. The meta group's state machine on this node writes it. Without
-/// one it is empty.
+/// The directory and its changes. The meta group's state machine on this node writes it. On a node
+/// without that state machine, the feed is empty.
 #[derive(Debug)]
 pub struct MetaFeed {
     directory: SharedDirectory,
@@ -72,8 +72,8 @@ impl MetaFeed {
         *self.directory.write() = directory;
     }
 
-    /// Continues beyond all epochs that lost entries may have used. Every follower then gets the
-    /// whole directory, because its own may include such entries.
+    /// Raises the epoch beyond all epochs that lost entries may have used. Every follower then gets
+    /// the whole directory, because the follower's copy may include such entries.
     pub(super) fn skip_epochs(&self) {
         let mut recent = self.recent.lock();
         recent.clear();

@@ -41,8 +41,8 @@ impl Plan {
     }
 }
 
-/// Why a command is refused. Replicas store the reason and compare their rows, also while some of
-/// them run an older version. So released texts never change.
+/// Why a command is refused. Replicas store the reason and compare their rows, even while some of
+/// them run an older version. So a reason that has been released must never be reworded.
 #[derive(Debug, PartialEq)]
 pub(super) struct Refusal {
     pub(super) status: MetaStatus,

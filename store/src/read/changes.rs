@@ -1,8 +1,8 @@
 //! Pages of changes: the latest of each scroll after a revision, in order.
 //!
-//! The changes are read in order. A change counts if its scroll had that revision at the revision
-//! as of which the page is read. That can be an earlier one than the last, so that a slow client
-//! reaches a consistent state while the tenant keeps changing.
+//! The changes are read in order. A page is read as of a revision (`as_of`), and includes a change
+//! if it was its scroll's latest at that revision. `as_of` can be earlier than the tenant's last
+//! revision, so that a slow client reaches a consistent state while the tenant keeps changing.
 //!
 //! Deletions that the history covers are among the changes. The latest deletions also have rows of
 //! their own, which are merged in where the history does not reach. See [`super::shard`] for how
@@ -129,7 +129,7 @@ pub(crate) fn page(
     }
     let deletions_after = match (list.after, list.deletions_after) {
         (0, 0) => u64::MAX,
-        // A client at revision 0 has no scroll from before the feed began.
+        // A client that began at revision 0 has no scroll that was deleted before the feed began.
         (0, after) => after.max(totals.since),
         (reached, after) => after.max(reached),
     };
@@ -172,7 +172,8 @@ impl Deletions<'_> {
         Ok(DeletionRow::decode(&row)?.revision)
     }
 
-    /// The first revision after which all deletions are recorded, and take at most half the rows.
+    /// The first revision after which all deletions are recorded, and these deletions use at most
+    /// half of the deletion rows.
     fn resumable_from(&self) -> Result<u64, StateError> {
         match self.totals.deletions.checked_sub(deletions_kept() / 2 + 1) {
             Some(number) => Ok(self.revision(number)?.max(self.totals.since)),
@@ -290,7 +291,7 @@ impl Page<'_> {
         Ok(Some(header))
     }
 
-    /// Adds a change if it is asked for. Returns false if the page ends before it.
+    /// Adds a change if the request selects it. Returns false if the page ends before this change.
     fn add(&mut self, record: Record<'_>) -> Result<bool, StateError> {
         if self.is_full() {
             return Ok(false);
@@ -330,8 +331,9 @@ impl Page<'_> {
             }
         };
         if self.list.texts && text.is_none() && u64::from(length) <= WHOLE_MAX {
-            // The history had no room for this text, so a later version must take its place. If it
-            // was the one at `as_of`, the next page is read as of the last revision.
+            // The history had no room for this text, so a later version must take its place. If
+            // this version was the current one at `as_of`, the next page is read as of the last
+            // revision.
             if !is_replaced {
                 self.reply.as_of = self.usage.revision;
             }
@@ -371,8 +373,8 @@ impl Page<'_> {
         }))
     }
 
-    /// A change of this scroll without its details, if the scroll is asked for. `revision` is that
-    /// of the version concerned.
+    /// A change of this scroll without its details, if the request selects the scroll. `revision`
+    /// identifies the version concerned.
     fn matching(&self, scroll: &[u8], revision: u64) -> Result<Option<Change>, StateError> {
         let malformed = |source| StateError::Key { what: "scroll", source };
         let (phext, coordinate) = keys::split_scroll_part(scroll).map_err(malformed)?;

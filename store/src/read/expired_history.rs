@@ -12,8 +12,8 @@ use crate::shard::{Clock, CopyRow};
 
 /// Maximum commands at once.
 const COMMANDS_MAX: usize = 256;
-/// Time after which an idle shard gets an entry, so that its clock does not take the pause for a
-/// jump.
+/// Time after which an idle shard gets an entry, so that its clock does not mistake the pause for a
+/// clock jump.
 const IDLE_MS: u64 = 3_600_000;
 
 /// The commands that the leader should propose when its wall clock shows `now_ms`.

@@ -1,4 +1,5 @@
-//! Tells how long scrolls have left, and finds those that the leader should delete.
+//! Computes the remaining lifetime of scrolls, and finds the expired scrolls that the leader should
+//! delete.
 
 use std::sync::Arc;
 
@@ -50,8 +51,9 @@ impl ShardExpiry {
         self.totals.expiry.timer().now_ms(self.store.clocks())
     }
 
-    /// Whether the leader should propose an entry only for its clock: the timer still refers to the
-    /// clock of another machine, which later leaders may not know, or it is out of date.
+    /// Whether the leader should propose an entry only to record its clock. This is the case if the
+    /// timer is out of date, or if it still refers to another machine's clock, which later leaders
+    /// may not know.
     pub fn needs_entry(&self) -> bool {
         let (last, now) = (self.totals.expiry.timer().last, self.store.clocks().now());
         self.totals.expiry.next_due_ms().is_some()

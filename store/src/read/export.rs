@@ -1,8 +1,8 @@
 //! Exports the scrolls of a shard for a backup, tenant by tenant, all as of one moment.
 //!
 //! A thread holds a database snapshot. It reads when the first piece is requested, one piece ahead,
-//! and ends after the last piece or when the receiver is gone. The rows that it read of a tenant
-//! must match the tenant's totals, because a backup that lacks scrolls is worthless.
+//! and ends after the last piece or when the receiver is gone. The rows that it has read for a
+//! tenant must match the tenant's totals, because a backup that lacks scrolls is worthless.
 //!
 //! The totals of all tenants are known from the start, so a backup can select those that changed.
 
@@ -77,7 +77,7 @@ impl ShardExport {
             if let Err(error) = &last {
                 store.record_damage(error);
             }
-            // The receiver of the last piece may close the store.
+            // Drops the store first, because the receiver of the last piece may close it.
             drop(store);
             // Sending fails if the receiver was dropped, and then nobody needs the result.
             let _ = last.transpose().map(|last| out.blocking_send(last).is_ok());
@@ -177,7 +177,7 @@ fn tenants(
         let mut totals = Usage::default();
         usage.fill(&mut totals);
         fill_usage(TenantClock::read(view, group, tenant)?, timer_ms, &mut totals);
-        // Which names count depends on when a scroll was stored, which a restore changes.
+        // Omits the cost of names: it depends on when a scroll was stored, which a restore changes.
         (totals.storage_bytes, totals.name_bytes) = (usage.storage_bytes, 0);
         let (tenant, generation) = (tenant.to_owned(), usage.generation);
         tenants.push((ExportedTenant { tenant, generation, totals: Some(totals) }, usage));

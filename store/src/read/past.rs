@@ -1,7 +1,9 @@
-//! Reads of a tenant as it was: pages of scrolls, single scrolls, deleted scrolls and differences.
+//! Reads of a tenant at an earlier revision: pages of scrolls, single scrolls, deleted scrolls and
+//! differences.
 //!
-//! All but deleted scrolls require that the history covers the revision. Otherwise the reply says
-//! only that, because a part of the scrolls could be taken for all of them.
+//! Except for the list of deleted scrolls, these reads require that the history covers the
+//! revision. Otherwise the reply is `dropped`, because a client could mistake a partial result for
+//! a complete one.
 
 use std::collections::BTreeSet;
 
@@ -93,7 +95,7 @@ pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls) -> Result<Reply, ReadErr
     Ok(if is_lost { DROPPED } else { Reply::Scan(page) })
 }
 
-/// The scrolls at `many.at`. `key_of` gives the key of the scroll whose history an address has.
+/// The scrolls at `many.at`. `key_of` maps an address to the key under which its history is stored.
 pub(crate) fn many(
     past: &Past<'_>,
     many: &GetMany,
@@ -199,7 +201,8 @@ fn has_addresses(past: &Past<'_>, phext: &str) -> Result<bool, StateError> {
     Ok(!past.walk(selection, |at| Ok(!past.is_in_scope(at.key)?))?)
 }
 
-/// A version without its coordinate. Without its text, the caller reads it in parts.
+/// Converts a version to a scroll without a coordinate. If the text is omitted, the caller reads it
+/// in parts.
 fn scroll(
     past: &Past<'_>,
     key: &[u8],
@@ -215,7 +218,7 @@ fn scroll(
     Ok(Scroll { revision, modified_ms, length, text, parts, ..Scroll::default() })
 }
 
-/// A requested limit, of which 0 stands for the cap.
+/// Caps a requested limit. A limit of 0 requests the cap.
 fn at_most(requested: u32, cap: usize) -> usize {
     if requested == 0 { cap } else { cap.min(requested as usize) }
 }

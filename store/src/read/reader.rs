@@ -1,8 +1,8 @@
-//! Reads the state of a shard. Any number of readers read the database directly, past the state
-//! machine.
+//! Reads the state of a shard. Any number of readers read the database directly, bypassing the
+//! state machine.
 //!
-//! Every key is built from the tenant of the request, whose id cannot contain the byte that ends it
-//! in keys. So no request can read a row of another tenant.
+//! Every key is built from the tenant of the request, whose id cannot contain its terminator, 0x00.
+//! So no request can read a row of another tenant.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -64,7 +64,7 @@ pub struct ShardReader {
 }
 
 impl ShardReader {
-    /// Records damage for the next start of the node, if `error` is due to it.
+    /// Records damage for the next start of the node, if `error` indicates damage.
     pub fn record_damage(&self, error: &ReadError) {
         if let ReadError::State(error) = error {
             self.store.record_damage(error);
@@ -80,7 +80,7 @@ impl ShardReader {
         Self { store, progress, totals, waiters, scope: Scope::ALL }
     }
 
-    /// A reader for a request with these rules of a scope.
+    /// A reader that is limited to the scope with these rules.
     pub fn within(&self, rules: &[ScopeRule]) -> Result<Self, ReadError> {
         Ok(Self { scope: Scope::of_request(rules)?, ..self.clone() })
     }
@@ -198,13 +198,13 @@ impl ShardReader {
         Ok(ReadReply { applied, kind: Some(kind) })
     }
 
-    /// The scrolls that expire, and the time by which they do.
+    /// The scrolls that expire, and the clock by which they expire.
     pub fn expiry(&self) -> ShardExpiry {
         let (store, totals) = (Arc::clone(&self.store), Arc::clone(&self.totals));
         ShardExpiry { store, group: self.group(), totals }
     }
 
-    /// Reads a snapshot of a tenant with its history.
+    /// Reads a tenant and its history from one database snapshot.
     fn read_past(
         &self,
         tenant: &str,
@@ -258,7 +258,7 @@ impl ShardReader {
     /// As [`ShardReader::read`].
     pub fn many(&self, tenant: &str, many: &GetMany) -> Result<ManyReply, ReadError> {
         let view = View::snapshot(&self.store);
-        // Texts that the request has no room for count as sent.
+        // A smaller limit of the request is applied by counting the difference as already sent.
         let room = Some(u64::from(many.max_bytes)).filter(|bytes| *bytes > 0);
         let mut bytes = room.map_or(0, |room| MANY_BYTES_MAX.saturating_sub(room));
         let replies = many.scrolls.iter().map(|get| {
@@ -272,8 +272,8 @@ impl ShardReader {
         Ok(ManyReply { scrolls: replies.collect::<Result<_, ReadError>>()? })
     }
 
-    /// A part of the text that a scroll had at a revision. If the scroll has changed since, it
-    /// comes from the history; `None` if that does not have it.
+    /// A part of the text that a scroll had at a revision. If the scroll has changed since, the
+    /// part comes from the history; `None` if the history does not have it.
     ///
     /// # Errors
     /// As [`ShardReader::read`].
@@ -284,8 +284,8 @@ impl ShardReader {
         Ok(Versions::new(&changes, &scroll).part_at(part.revision, part.part)?)
     }
 
-    /// The key of the body that a path leads to: its own, or if there is none, that of a scroll
-    /// which it shares with other paths (see `shard/scroll_executor/compat.rs`).
+    /// The key of the body that a path leads to: its own, or if there is none, the body of a scroll
+    /// that it shares with other paths (see `shard/scroll_executor/compat.rs`).
     fn body_key(
         &self,
         view: &View<'_>,
@@ -385,8 +385,8 @@ impl ShardReader {
         Ok(Versions::new(&changes, &scroll).get(get, &usage)?)
     }
 
-    /// The key of the scroll whose history a path has: its own, or if there is none, that of a
-    /// scroll which it shared with other paths.
+    /// The key under which a path's history is stored: the key of its own scroll, or if there is
+    /// none, the key of a scroll that it shared with other paths.
     fn history_key(
         &self,
         view: &View<'_>,
@@ -478,7 +478,8 @@ impl ShardReader {
         Ok(row.map_or_else(|| Ok(UsageRow::default()), |row| UsageRow::decode(&row))?.generation)
     }
 
-    /// Whether any tenant has moved from or to the shard. It lags while a snapshot is installed.
+    /// Whether any tenant has moved from or to the shard. The value is outdated while a snapshot is
+    /// installed.
     pub fn has_fences(&self) -> bool {
         self.totals.has_fences.load(SeqCst)
     }

@@ -31,7 +31,7 @@ const SCROLL_BYTES: usize = 64;
 /// A page under construction.
 struct Page<'a> {
     view: &'a View<'a>,
-    /// With the tenant's totals, which tell scrolls that several paths share from others.
+    /// The pattern, with the tenant's totals, which identify the scrolls that several paths share.
     pattern: Option<(Pattern, UsageRow)>,
     scan: &'a ScanScrolls,
     scope: &'a Scope,
@@ -53,7 +53,8 @@ pub(crate) fn page(
     scan: &ScanScrolls,
     scope: &Scope,
 ) -> Result<ScanReply, ReadError> {
-    // Texts, whole lines and hashes are read from further rows, which must match the first.
+    // Texts, whole lines and hashes are read from further rows, which must be consistent with the
+    // header row.
     let view = View::snapshot(store);
     let kind = if scan.texts { Kind::Body } else { Kind::Header };
     let pattern = Pattern::parse(&scan.pattern)?;
@@ -129,7 +130,7 @@ fn ranges(pattern: &Pattern, scan: &ScanScrolls) -> Vec<KeyRange> {
     let mut ranges = if all { vec![(Vec::new(), None)] } else { pattern.key_ranges() };
     for (first, past) in &mut ranges {
         if !scan.after.is_empty() {
-            // The smallest key after it.
+            // The smallest key after `scan.after`.
             let next = [scan.after.as_ref(), &[0]].concat();
             *first = std::mem::take(first).max(next);
         }
@@ -263,7 +264,7 @@ fn may_be_cut(row: &HeaderRow<'_>) -> bool {
 }
 
 /// The first line of a text, whether more text follows, and whether the line itself is cut at
-/// [`LINE_MAX`]. `key` is that of the body.
+/// [`LINE_MAX`]. `key` is the key of the body row.
 fn whole_line(view: &View<'_>, key: &[u8]) -> Result<Option<(String, bool, bool)>, StateError> {
     let Some(row) = view.get(key)? else { return Ok(None) };
     Ok(Some(match decode_body(&row)? {

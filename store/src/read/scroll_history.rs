@@ -1,7 +1,7 @@
 //! Reads the history of a scroll.
 //!
-//! Each earlier version knows the revision that ended it. If that is not the revision of the next
-//! version, the scroll was deleted then.
+//! Each earlier version knows the revision that replaced or deleted it. If that is not the revision
+//! of the next version, the scroll was deleted at that revision.
 
 use bytes::Bytes;
 use ranch_proto::schema::{
@@ -43,7 +43,7 @@ impl<'a> Versions<'a> {
         let requested = list.limit as usize;
         let limit = if requested == 0 { PAGE_VERSIONS } else { requested.min(PAGE_VERSIONS) };
         let mut reply = VersionsReply::default();
-        // The revision of the item before on the page, or the upper bound.
+        // The revision of the previous item on the page, or the upper bound.
         let mut newer = if list.before == 0 { u64::MAX } else { list.before };
         if let Some(header) = self.earlier.current()?.filter(|header| header.revision < newer) {
             newer = header.revision;
@@ -77,7 +77,7 @@ impl<'a> Versions<'a> {
         Ok(reply)
     }
 
-    /// Where the oldest version came from, if a move has made it.
+    /// Where the oldest version came from, if a move has created it.
     fn origin(&self) -> Result<Option<Origin>, StateError> {
         let Some(first) = self.earlier.first_revision()? else { return Ok(None) };
         let details = self.changes.details(first)?.filter(|it| it.cause() == Cause::Move);
@@ -149,7 +149,7 @@ impl<'a> Versions<'a> {
         Ok((version.length, self.earlier.part(&source, version.length, 0)?))
     }
 
-    /// The text that appends have made of a version, or the first part of that text.
+    /// The text that results from the appends to a version, or the first part of that text.
     fn appended_text(
         &self,
         version: EarlierVersion,
@@ -161,7 +161,7 @@ impl<'a> Versions<'a> {
         let (owner, appends) = self.earlier.with_own_text(version)?;
         let text = match self.earlier.own_source(owner)? {
             Source::Whole(text) => text,
-            // The versions that end in chunks name their rows, so they do not get here.
+            // Versions with appended chunks refer to their rows directly, so they never get here.
             Source::InParts(rows) => {
                 StoredText::new(self.scroll, rows, rows.written).part(self.view, 0)?
             }
@@ -211,7 +211,7 @@ impl<'a> Versions<'a> {
     }
 
     fn change(&self, revision: u64, modified_ms: u64, length: u32) -> Result<Change, StateError> {
-        // Scrolls from before changes were recorded may have none yet.
+        // Scrolls from before changes were recorded may have no change row yet.
         let kind = self.changes.get(revision)?.map(|(kind, _)| wire_kind(kind));
         let kind = kind.unwrap_or(schema::ChangeKind::ChangeWrite).into();
         let (length, details) = (length.into(), self.changes.details(revision)?);
@@ -226,7 +226,7 @@ impl<'a> Versions<'a> {
     }
 }
 
-/// What was at a scroll's coordinate.
+/// The result of looking up a scroll at a revision or time.
 enum VersionLookup {
     Current(ScrollHeader),
     Earlier(EarlierVersion),

@@ -3,7 +3,8 @@
 //! Header rows say which scrolls to search ([`Candidates`]), and have the whole text of the
 //! shortest ones. Threads take batches of scrolls in key order and read the other texts. Whatever
 //! matches, memory is bounded: texts over 1 MiB are read in pieces, and `ranch_search` keeps only
-//! the best matches. If the tenant has an index, that says which scrolls to search ([`indexed`]).
+//! the best matches. If the tenant has an index, the index selects the scrolls to search
+//! ([`indexed`]).
 //!
 //! Results are identified by the rest of their key after the tenant: `phext 0x00 coordinate`.
 
@@ -136,7 +137,8 @@ struct Texts<'a> {
     view: &'a View<'a>,
     /// The tenant's body rows.
     bounds: Bounds,
-    /// The member of JSON objects that is searched in their place; empty for whole texts.
+    /// The member of JSON objects that is searched instead of the whole text; empty for whole
+    /// texts.
     field: &'a str,
 }
 
@@ -239,7 +241,7 @@ impl Texts<'_> {
         [self.bounds.0.as_slice(), key].concat()
     }
 
-    /// A range of a text, or what there is of it.
+    /// A range of a text, clamped to the text's length.
     fn read(&self, key: &[u8], range: Range<u64>) -> Result<Vec<u8>, StateError> {
         let key = self.body_key(key);
         let row = self.view.get(&key)?.ok_or(StateError::IncompleteScroll)?;

@@ -17,7 +17,7 @@ use rustix::fs::{Advice, fadvise};
 const HEADER_BYTES: u64 = 30;
 const FOOTER_BYTES: u64 = 32;
 const RECORD_HEADER_BYTES: usize = 32;
-/// Size above which a key is taken for damage, in bytes.
+/// Size above which a key counts as damage, in bytes.
 const KEY_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug)]

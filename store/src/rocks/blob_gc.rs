@@ -46,7 +46,7 @@ const SCARCE_FILE_DIVISOR: u64 = 8;
 pub struct BlobOptions {
     /// Minimum size of a value in a blob file.
     pub min_bytes: u64,
-    /// Size of one blob file. Less garbage than that is not collected.
+    /// Size of one blob file. Garbage is not collected while there is less than this amount.
     pub file_bytes: u64,
     /// Fraction of garbage in blob files at which collection starts. It stops at half of that.
     pub garbage_ratio: f64,
@@ -62,7 +62,7 @@ impl BlobOptions {
         options.set_min_blob_size(self.min_bytes);
         options.set_blob_file_size(self.file_bytes);
         // `BlobGc::adjust` enables collection while the database is open. At this fraction of
-        // garbage, RocksDB starts a compaction of the oldest files for it.
+        // garbage, RocksDB starts a compaction of the oldest files.
         options.set_enable_blob_gc(false);
         options.set_blob_gc_force_threshold(self.garbage_ratio);
     }
@@ -83,7 +83,7 @@ struct GcSettings {
     /// values a compaction relocates.
     age_cutoff: f64,
     /// `blob_garbage_collection_force_threshold`: fraction of garbage in these files at which
-    /// `RocksDB` starts a compaction for it.
+    /// `RocksDB` starts a compaction to collect the garbage.
     force_threshold: f64,
 }
 
@@ -124,7 +124,7 @@ impl BlobGc {
             bytes: read("rocksdb.live-blob-file-size"),
             garbage: read(BLOB_GARBAGE),
         };
-        // `relocating` holds the lock for long.
+        // `relocating` may hold the lock for a long time.
         let Some(mut current) = self.settings.try_lock() else { return Ok(()) };
         let settings = self.options.gc_settings(usage, disk, *current);
         if settings == *current {

@@ -31,10 +31,11 @@ pub(crate) struct ScrollMeta {
     pub(crate) modified_ms: u64,
     /// Bytes of the text.
     pub(crate) length: u64,
-    /// The revision since which the text is in its parts; 0 if it is not, or if it was stored
-    /// before changes were recorded. Known once the scroll was found with its text.
+    /// The revision at which the text was first stored in its parts; 0 if the text is not in parts,
+    /// or was stored before changes were recorded. Valid only after a `find` that requested the
+    /// text.
     pub(crate) since: u64,
-    /// Bytes of the text that are in chunks. Known like `since`.
+    /// Bytes of the text that are in chunks. Valid only when `since` is.
     pub(crate) appended: u64,
     /// The deadline on the tenant's clock; 0 if the scroll does not expire.
     pub(crate) expires_ms: u64,
@@ -63,11 +64,11 @@ pub(crate) enum OldText {
     Whole(Bytes),
     /// In rows of its own. The parts from the given offset on are not stored yet.
     InParts(Option<(u64, Bytes)>),
-    /// In the rows of the new text, which begins with it.
+    /// In the rows of the new text, of which it is a prefix.
     Shared,
     /// In no row, because it was too large for the history.
     Dropped,
-    /// The new text begins with it.
+    /// A prefix of the new text.
     Beginning,
 }
 
@@ -95,9 +96,10 @@ enum Text {
     InRows {
         /// Bytes that the database has.
         stored: u64,
-        /// What this batch has added after them, by operation.
+        /// The bytes that this batch has appended, one element for each operation.
         added: Vec<Bytes>,
-        /// Present if this batch has adopted the text. Operations cannot read such a large one.
+        /// Present if this batch has adopted the text. Such a text is too large for read
+        /// operations.
         uploaded: Option<Box<UploadedText>>,
     },
 }
@@ -138,8 +140,8 @@ pub(crate) struct BatchScrolls {
 }
 
 impl BatchScrolls {
-    /// The slot of a scroll, valid until [`BatchScrolls::finish_batch`]. `key` is that of its
-    /// header; afterwards it may be that of its body.
+    /// The slot of a scroll, valid until [`BatchScrolls::finish_batch`]. `key` is the key of the
+    /// header; the call may change it to the key of the body.
     pub(crate) fn find(
         &mut self,
         store: &StateStore,
@@ -192,9 +194,9 @@ impl BatchScrolls {
         Ok(Some((meta, load_tail(store, key, rows.since, meta.length)?)))
     }
 
-    /// Moves the text of a scroll that was found with it to rows of its own, if an earlier cluster
-    /// version has left a long text in the body row. Returns the bytes moved. Clients notice
-    /// nothing, so this is not reverted with a command.
+    /// Moves a long text that an earlier cluster version has left in the body row to rows of its
+    /// own. The scroll must have been found with its text. Returns the bytes moved. Clients notice
+    /// nothing, so the move is not reverted when a command fails.
     pub(crate) fn move_to_rows(&mut self, slot: usize, batch: &mut ApplyBatch) -> u64 {
         let Slot { key, scroll: Some((meta, text)), dirty, .. } = &mut self.slots[slot] else {
             return 0;
@@ -210,12 +212,13 @@ impl BatchScrolls {
         meta.length
     }
 
-    /// Whether the text of a scroll that was found with it has rows to which chunks can be added.
+    /// Whether the text has rows to which chunks can be added. The scroll must have been found with
+    /// its text.
     pub(crate) fn is_in_rows(&self, slot: usize) -> bool {
         matches!(self.slots[slot].scroll, Some((_, Text::InRows { .. })))
     }
 
-    /// What the names of the scroll count against the quota.
+    /// Bytes that the scroll's names count against the quota.
     pub(crate) fn name_cost(&self, slot: usize) -> u64 {
         let at = keys::read_scroll(&self.slots[slot].key).ok().filter(|_| self.has_text_rows);
         at.map_or(0, |at| ranch_proto::value::name_cost(at.phext, at.coordinate))
@@ -231,7 +234,7 @@ impl BatchScrolls {
         self.slots[slot].scroll.as_ref().map(|(meta, _)| *meta)
     }
 
-    /// The whole text of a scroll that was found with it; `None` if there is no scroll.
+    /// The whole text; `None` if there is no scroll. The scroll must have been found with its text.
     pub(crate) fn text(
         &mut self,
         store: &StateStore,
@@ -259,8 +262,8 @@ impl BatchScrolls {
         Ok(Some(text.into()))
     }
 
-    /// The text of a scroll that was found with it, for the history. `new` is the text that
-    /// replaces it, if there is one.
+    /// The current text, for the history. The scroll must have been found with its text. `new` is
+    /// the text that replaces it, if there is one.
     pub(crate) fn old_text(
         &mut self,
         slot: usize,
@@ -387,7 +390,8 @@ impl BatchScrolls {
 
     /// Forgets the scrolls with header keys in `bounds`, because the current batch deletes them.
     pub(crate) fn forget_range(&mut self, (low, high): &Bounds) {
-        // Revisions may start again from 1, so a hash of an old text could be taken for a new one.
+        // Revisions may start again from 1, so a hash of an old text could be mistaken for the hash
+        // of a new text.
         self.writer.forget_hashes();
         for (key, &slot) in &self.slot_of {
             if (low.as_slice()..high).contains(&&**key) {
@@ -442,7 +446,8 @@ impl BatchScrolls {
                     };
                     self.writer.put_manifest(key, meta, written, store, batch)?;
                 }
-                // Every change of a scroll comes with its text.
+                // Every change of a scroll loads its text, so a changed scroll without one is an
+                // error.
                 Some((_, Text::NotLoaded)) => return Err(StateError::IncompleteScroll),
             }
         }
@@ -466,7 +471,7 @@ fn requeue(key: &[u8], old_ms: u64, new_ms: u64, batch: &mut ApplyBatch) -> Resu
     Ok(())
 }
 
-/// Loads the end of a text in parts, from its last full part on. `key` is that of the body.
+/// Loads the end of a text in parts, from its last full part on. `key` is the key of the body row.
 fn load_tail(store: &StateStore, key: &[u8], since: u64, length: u64) -> Result<Text, StateError> {
     let offset = length / PART_BYTES as u64 * PART_BYTES as u64;
     let tail = if offset == length {

@@ -1,8 +1,8 @@
 //! When the leader of a shard must look for expired scrolls of each tenant.
 //!
-//! The schedule is only in memory and decides nothing: a check may come too early, but never too
-//! late. The state machine adds a check for each new deadline, and the leader takes the checks that
-//! are due. So a shard whose scrolls expire later gets no entries, and can sleep.
+//! The schedule is only in memory and does not affect results: a check may come too early, but
+//! never too late. The state machine adds a check for each new deadline, and the leader takes the
+//! checks that are due. So a shard whose scrolls expire later gets no entries, and can sleep.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,13 +14,13 @@ use crate::scrolls::shard_timer::ShardTimer;
 pub(crate) struct Check {
     /// Time of the check on the shard's timer.
     pub(crate) due_ms: u64,
-    /// Deadline at which the check begins to read the tenant's queue. It skips the tombstones of
-    /// earlier rows.
+    /// Deadline at which the check begins to read the tenant's queue. Starting there skips the
+    /// tombstones of earlier rows.
     pub(crate) from_ms: u64,
 }
 
 impl Check {
-    /// A check that does the work of both.
+    /// One check that covers both `self` and `other`.
     pub(crate) fn merged(self, other: Self) -> Self {
         Self { due_ms: self.due_ms.min(other.due_ms), from_ms: self.from_ms.min(other.from_ms) }
     }

@@ -61,7 +61,7 @@ pub(crate) struct GrownText<'a> {
     pub(crate) tail: &'a [u8],
 }
 
-/// Adds the rows of scrolls to batches. All keys that it takes are those of headers.
+/// Adds the rows of scrolls to batches. All keys that it takes are header keys.
 #[derive(Default)]
 pub(crate) struct ScrollRowWriter {
     row: Vec<u8>,
@@ -107,8 +107,9 @@ impl ScrollRowWriter {
         self.delete_parts(key, parts..old_length.map_or(0, parts_of), batch);
     }
 
-    /// Writes header and manifest of a scroll whose text is in its rows. `written` has the start
-    /// and the hash of the text in its parts, unless the database has the scroll with that text.
+    /// Writes header and manifest of a scroll whose text is in its rows. `written` has the
+    /// beginning and the hash of the text in the parts. It is `None` if the database already has
+    /// the scroll with that text.
     pub(crate) fn put_manifest(
         &mut self,
         key: &[u8],
@@ -198,8 +199,8 @@ impl ScrollRowWriter {
         }
     }
 
-    /// Deletes parts of a text that was stored before changes were recorded. Later texts leave
-    /// theirs to the history.
+    /// Deletes parts of a text that was stored before changes were recorded. The parts of later
+    /// texts are kept for the history.
     fn delete_parts(&mut self, key: &[u8], parts: std::ops::Range<u32>, batch: &mut ApplyBatch) {
         for part in parts {
             keys::body_part_into(&mut self.part_key, key, 0, part);

@@ -27,7 +27,7 @@ impl ShardTotals {
 
     /// Adds the difference between a tenant's totals before and after a batch.
     pub(crate) fn add_change(&self, before: &UsageRow, after: &UsageRow) {
-        // Both operations wrap around, so this subtracts as well.
+        // Both operations wrap around, so this also handles a decrease.
         self.scrolls.fetch_add(after.scrolls.wrapping_sub(before.scrolls), Relaxed);
         self.bytes.fetch_add(after.used_bytes().wrapping_sub(before.used_bytes()), Relaxed);
         let history_bytes = after.history_bytes().wrapping_sub(before.history_bytes());

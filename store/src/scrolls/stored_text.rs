@@ -36,7 +36,7 @@ impl<'a> StoredText<'a> {
         Self { scroll, rows, length }
     }
 
-    /// The pieces of a range of the text, or of what there is of the range, in order.
+    /// The pieces of a range of the text, in order. The range is clamped to the text's length.
     pub(crate) fn pieces(self, range: Range<u64>) -> impl Iterator<Item = Piece> + 'a {
         let TextRows { since, written } = self.rows;
         let written = written as usize;
@@ -69,7 +69,7 @@ impl<'a> StoredText<'a> {
         self.pieces(0..u64::MAX).map(|piece| piece.key)
     }
 
-    /// A range of the text, or what there is of it.
+    /// A range of the text, clamped to the text's length.
     pub(crate) fn read(self, view: &View<'_>, range: Range<u64>) -> Result<Vec<u8>, StateError> {
         let bytes = range.end.min(self.length.into()).saturating_sub(range.start);
         let mut text = Vec::with_capacity(bytes as usize);
@@ -81,7 +81,7 @@ impl<'a> StoredText<'a> {
         self.read(view, 0..u64::MAX).map(Bytes::from)
     }
 
-    /// A part of the text as clients number them.
+    /// A part of the text, in the numbering that clients use.
     pub(crate) fn part(self, view: &View<'_>, part: u32) -> Result<Bytes, StateError> {
         let start = u64::from(part) * PART_BYTES as u64;
         self.read(view, start..start + PART_BYTES as u64).map(Bytes::from)

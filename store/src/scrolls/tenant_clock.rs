@@ -16,12 +16,12 @@ use crate::scrolls::totals_table::TotalsRow;
 
 const VERSION: u8 = 1;
 /// Time by which a scroll outlives its deadline. The deadline counts from the proposal of a write,
-/// and a client may count from the response.
+/// but a client may count from the response.
 pub const EXPIRY_GRACE_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TenantClock {
-    /// The tenant's time minus that of the shard, modulo 2^64.
+    /// The tenant's time minus the shard's time, modulo 2^64.
     pub(crate) offset_ms: u64,
     /// Number of times that a deadline was set. Backups recognize renewals by it.
     pub(crate) changes: u64,

@@ -9,7 +9,8 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::{PhextRow, UsageRow};
 use crate::error::StateError;
 
-/// Maximum rows kept between batches. With more, all are dropped and read again when needed.
+/// Maximum rows kept between batches. Beyond this number, all are dropped and read again when
+/// needed.
 const ROWS_MAX: usize = 4_096;
 
 /// A row of totals.
@@ -89,7 +90,7 @@ impl<T: TotalsRow> TotalsTable<T> {
         self.slots[slot].row
     }
 
-    /// Sets a row. Nothing remains of an empty one, as on a replica that reads it from the
+    /// Sets a row. An empty row is reset to the default, as on a replica that reads it from the
     /// database.
     pub(crate) fn set(&mut self, slot: usize, row: T) {
         let current = &mut self.slots[slot];

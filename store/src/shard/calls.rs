@@ -34,7 +34,7 @@ pub(crate) struct CallsRow {
 
 impl CallsRow {
     /// Adds calls that the leader reported at `stamp_ms`. A stamp of the day before the row's
-    /// counts for the row's day, because the clock of a new leader may be slightly behind at
+    /// counts towards the row's day, because the clock of a new leader may be slightly behind at
     /// midnight. An earlier stamp means that the row's day is wrong: it came from a clock that had
     /// jumped ahead.
     fn add(&mut self, calls: &[MethodCalls], stamp_ms: u64) {

@@ -5,7 +5,7 @@
 //! remembered for twenty minutes would expire at once, and a retry would apply a second time. So
 //! each entry ages the shard by at most [`STEP_MAX_MS`], and the age never decreases. If entries
 //! are rare, the age falls behind, and things are remembered longer. Earlier versions of scrolls
-//! must not stay longer, so they have a [`HistoryClock`].
+//! must not be kept longer, so they have a [`HistoryClock`].
 //!
 //! ```text
 //! clock = 0x01 stamp_ms u64 age_ms u64                                 big-endian
@@ -46,7 +46,7 @@ struct ClockState {
     age_ms: u64,
     /// Present from the shard's first entry of `Feature::TextRows` on.
     history: Option<HistoryClock>,
-    /// Runs from the first entry with a clock on, which needs the history clock.
+    /// Runs from the first entry that has an `EntryClock`. Requires the history clock.
     timer: Option<ShardTimer>,
 }
 
@@ -75,7 +75,7 @@ impl Clock {
         self.last.map_or(0, |last| last.stamp_ms)
     }
 
-    /// The age of a shard, from the row of its clock.
+    /// The age of a shard, from its clock row.
     pub(crate) fn age_in(row: &[u8]) -> Result<u64, StateError> {
         decode(row).map(|state| state.age_ms)
     }
@@ -96,7 +96,8 @@ impl Clock {
         self.last.and_then(|last| last.timer).unwrap_or_default()
     }
 
-    /// Adds the clock of an entry. Returns false if the entry or the shard is too old to have one.
+    /// Adds the clock of an entry. Returns false if the entry has no clock, or the shard's format
+    /// has no timer yet.
     pub(super) fn advance_timer(&mut self, clock: Option<EntryClock>) -> bool {
         let last = self.last.as_mut().filter(|last| last.history.is_some());
         let Some((last, clock)) = last.zip(clock) else { return false };
@@ -125,7 +126,7 @@ impl Clock {
 }
 
 impl Component for Clock {
-    /// The clock belongs to the group.
+    /// The clock belongs to the group, so there is nothing to forget.
     fn forget_tenant(&mut self, _tenant: &str) {}
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {

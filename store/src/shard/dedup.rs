@@ -5,11 +5,11 @@
 //! by one, depending on their stamps and on the memory that the window takes, so all replicas have
 //! the same window. The state in memory always matches the rows.
 //!
-//! No window is long enough for every retry, so it also records the last entry that it has
+//! No window is long enough for every retry, so the window also records the last entry that it has
 //! forgotten. A command names an entry that had been applied before the router first sent it
 //! (`Command::sent_after`), so all copies of the command are applied by later entries. If one of
-//! these may be forgotten, the command is refused. So a command applies at most once, however late
-//! its copies arrive, and clocks only decide how long it can be retried.
+//! these entries may be forgotten, the command is refused. So a command applies at most once,
+//! however late its copies arrive, and clocks only decide how long it can be retried.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -120,7 +120,7 @@ impl DedupWindow {
     }
 
     /// Whether a command that was first sent after the entry `sent_after` may have been applied and
-    /// forgotten. `index` is that of the current entry. A command cannot have been sent after it,
+    /// forgotten. `index` is the index of the current entry. `sent_after` is always below `index`,
     /// unless the group was restarted from older data.
     pub(super) fn may_have_forgotten(&self, sent_after: u64, index: u64) -> bool {
         sent_after < self.forgotten.unwrap_or(0) || sent_after >= index
@@ -138,7 +138,8 @@ impl DedupWindow {
     }
 
     /// Starts to refuse commands by their age from the entry `index` on, which has this cluster
-    /// version. Entries forgotten before were not recorded, but they precede those in the window.
+    /// version. Entries forgotten before were not recorded, but they all precede the entries in the
+    /// window.
     pub(super) fn begin_refusing(&mut self, index: u64, version: u32) {
         if self.forgotten.is_some() {
             return;
@@ -191,7 +192,7 @@ impl DedupWindow {
         self.row.extend_from_slice(&stamp_ms.to_be_bytes());
         let (mut ops, mut bytes) = (0, 0);
         for id in &self.current {
-            // `remember` has added all of them.
+            // `remember` has added all of these ids.
             let Some(outcome) = self.seen.get(id) else { continue };
             self.row.extend_from_slice(&id.0);
             outcome.encode(&mut self.row);
@@ -206,7 +207,8 @@ impl DedupWindow {
 }
 
 impl Component for DedupWindow {
-    /// The window belongs to the group. Its ids are mixed with those of tenants, and expire soon.
+    /// The window belongs to the group. Its request ids are hashed together with tenant ids, and
+    /// expire soon.
     fn forget_tenant(&mut self, _tenant: &str) {}
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {

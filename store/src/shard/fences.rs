@@ -44,7 +44,8 @@ impl Fences {
         Ok(Self { store, group, totals, by_tenant, changed: Vec::new() })
     }
 
-    /// The fence of a tenant. That of a tenant which never moved admits everything.
+    /// The fence of a tenant. A tenant that has never moved has the default fence, which admits all
+    /// requests.
     pub(super) fn get(&self, tenant: &str) -> TenantFence {
         self.by_tenant.get(tenant).copied().unwrap_or_default()
     }

@@ -20,7 +20,8 @@ use crate::shard::outcome::Outcome;
 
 /// How long an idempotency key is remembered: twice the promised ten minutes, as clocks may differ.
 pub const IDEMPOTENCY_MS: u64 = 20 * 60 * 1000;
-/// Maximum keys deleted at once, which bounds the time it takes. More than can arrive in between.
+/// Maximum keys deleted at once, which bounds the time of one deletion. The limit exceeds the
+/// number of keys that can arrive between two deletions.
 const DELETED_MAX: usize = 16_384;
 
 const VERSION: u8 = 1;
@@ -38,7 +39,7 @@ pub(super) struct KeyRow {
 }
 
 impl KeyRow {
-    /// A row for a command that was carried out when the shard had this age.
+    /// Creates the row; `age_ms` is the shard's clock at execution.
     pub(super) fn new(content: [u8; 16], outcome: Outcome, age_ms: u64) -> Self {
         let expires_ms = age_ms.saturating_add(IDEMPOTENCY_MS);
         Self { content, expires_ms, outcome, progress: Vec::new() }
@@ -105,8 +106,8 @@ impl IdempotencyKeys {
         self.pending.insert(row_key, row);
     }
 
-    /// Takes over a row from a shard that had the age `source_ms`. The key stays for as long as it
-    /// would have stayed there.
+    /// Adopts a row from the source shard of a move, whose age was `source_ms`. The key keeps its
+    /// remaining lifetime.
     pub(super) fn adopt(
         &mut self,
         (tenant, generation): (&str, u64),
@@ -127,7 +128,7 @@ impl IdempotencyKeys {
     }
 
     /// Deletes an expired key before it is remembered again. Otherwise, its old expiry row would
-    /// later delete the new one.
+    /// later delete the new row.
     pub(super) fn delete(
         &mut self,
         tenant: &str,

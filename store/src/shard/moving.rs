@@ -1,8 +1,8 @@
 //! Applies the steps of a tenant's move, and refuses the commands that its fence excludes.
 //!
 //! Request ids stay in the shard that applied them. The source answers a retry from its window even
-//! after the tenant has left, and otherwise says that it will never apply the command. Only then
-//! does the router send the command to the target. See decision 041.
+//! after the tenant has left, and answers any other command with the guarantee that it will never
+//! apply it. Only then does the router send the command to the target. See decision 041.
 
 use ranch_proto::ShardError;
 use ranch_proto::ids::is_tenant_id;
@@ -23,7 +23,8 @@ use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 
 impl ShardMachine {
-    /// The result of a command that is a step of a move, or that must not run because of one.
+    /// The result of a command that is a step of a move, or that must not run because its tenant is
+    /// moving.
     pub(super) fn intercept_for_move(
         &mut self,
         command: &Command,
@@ -56,12 +57,13 @@ impl ShardMachine {
 
     /// Tells the router whether this shard has applied a command before its tenant left.
     fn answer_after_move(&self, command: &Command, time: EntryTime) -> CommandResult {
-        // The progress of an operation on many scrolls has moved, so its steps can be sent again.
+        // The progress of an operation on many scrolls has moved with the tenant, so its steps can
+        // be sent again.
         let id = dedup_id(command).filter(|_| command.range.is_none());
         if let Some(first) = id.and_then(|id| self.dedup.find(&id)) {
             let mut repeated = repeated_answer_without_texts(first);
             for (op, result) in command.ops.iter().zip(&mut repeated.results) {
-                // The text has left with the tenant.
+                // The text has moved to another shard with the tenant.
                 if op.kind() == op::Kind::Read && result.status == OK && result.revision != 0 {
                     result.set_status(OpStatus::OpAborted);
                 }
@@ -138,7 +140,8 @@ impl ShardMachine {
                     || (fence.floor < attempt && state == State::Incoming) =>
             {
                 self.remove_tenant(tenant, true, batch)?;
-                // The next epoch is no tenure of this tenant, but may be that of its successor.
+                // The next epoch is not a tenure of this tenant, but may be the tenure of its
+                // successor.
                 TenantFence { floor: attempt + 1, ..fresh }
             }
             Step::Discard(_) if is_new => TenantFence { attempt, ..fence },
@@ -150,7 +153,8 @@ impl ShardMachine {
         Ok(OpStatus::OpOk)
     }
 
-    /// Stores rows, and returns the fence after them. `None` if they do not follow the last ones.
+    /// Stores moved rows, and returns the updated fence. `None` if the rows do not follow the last
+    /// ones received.
     fn receive_rows(
         &mut self,
         command: &Command,
@@ -209,7 +213,8 @@ impl ShardMachine {
         Ok(Some(fence))
     }
 
-    /// Deletes all rows of a tenant. `is_stored` says that the batch has added none.
+    /// Deletes all rows of a tenant. `is_stored` says that the batch has added no rows of the
+    /// tenant.
     fn remove_tenant(
         &mut self,
         tenant: &str,
@@ -236,7 +241,7 @@ fn tenure_of(command: &Command) -> u64 {
     generation_of(command).max(command.arrived.unwrap_or(0))
 }
 
-/// The hash of all rows of an attempt, from that of the rows before these.
+/// The hash of all rows of an attempt so far. `before` is the hash of the rows that precede `rows`.
 pub(crate) fn digest_after(before: u64, rows: &[MovedRow]) -> u64 {
     let mut hash = Xxh3Default::new();
     hash.update(&before.to_be_bytes());

@@ -1,9 +1,9 @@
 //! Operations on many scrolls: moving, copying, deleting and restoring them.
 //!
-//! A command names the scrolls by a prefix or pattern. Its step [plans](plan) from the database
-//! which scrolls to write and to delete, and executes this like an atomic batch. So the database
-//! must have all rows of the tenant: the entry has a batch of its own, and the tenant's other
-//! commands in it are postponed.
+//! A command names the scrolls by a prefix or pattern. Each step reads the database to [plan](plan)
+//! which scrolls to write and to delete, and executes the plan like an atomic batch. So the
+//! database must have all rows of the tenant: the entry has a batch of its own, and the tenant's
+//! other commands in it are postponed.
 //!
 //! An operation that exceeds one step first checks all scrolls, and then changes them. Its progress
 //! is stored under the command's idempotency key, and each command with this key continues it.
@@ -122,7 +122,7 @@ impl ShardMachine {
             self.idempotency_keys.remember(tenant, generation_of(command), key, row, batch);
         }
         if !op.dry_run {
-            // A late duplicate must not do what its first copy refused.
+            // A late duplicate must not succeed where its first copy was refused.
             let (revision, bytes) = (progress.revision, progress.state.unsigned_abs().into());
             self.dedup.remember(id, Outcome::of(&[OpResult { revision, bytes, ..done() }]));
         }
@@ -266,7 +266,7 @@ impl ShardMachine {
     }
 }
 
-/// Adds a plan to what the check has found, and returns the next state.
+/// Adds a plan to the totals of the checking phase, and returns the next state.
 fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress, is_first: bool) -> State {
     let op = step.op;
     if is_first && plan.next.is_some() && op.limit < ATOMIC_SCROLLS_MAX {
@@ -298,7 +298,8 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress, is_fir
     }
 }
 
-/// As for any command, a tenant that is over its quota may do what does not make it larger.
+/// As for any command, a tenant that is over its quota may still run operations that do not
+/// increase its usage.
 fn exceeds_quota(step: &Step<'_>, growth: i64) -> bool {
     growth > 0 && is_over_quota(step.command, step.past.usage.used_bytes() + growth.unsigned_abs())
 }

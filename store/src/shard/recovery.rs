@@ -1,4 +1,4 @@
-//! Continues a tenant after its shard has lost the end of its log.
+//! Lets a tenant continue after its shard has lost the end of its log.
 
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{Command, TenantGeneration, tenant_fence::State};
@@ -10,14 +10,15 @@ use crate::error::StateError;
 
 impl ShardMachine {
     /// Skips the revisions that the lost entries may have used. If these entries purged an earlier
-    /// tenant with the same id, repeats that first.
+    /// tenant with the same id, repeats that purge first.
     pub(super) fn skip_revisions(
         &mut self,
         command: &Command,
         stamp_ms: u64,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        // A tenant that is held for a move may resume here, so only one without totals is omitted.
+        // A tenant that is held for a move may resume here. So only a tenant without totals, which
+        // has left or is still arriving, is omitted.
         let fence = self.fences.get(&command.tenant);
         let has_left = fence.target != 0 && generation_of(command) < fence.floor;
         if !is_tenant_id(&command.tenant) || has_left || fence.state() == State::Incoming {

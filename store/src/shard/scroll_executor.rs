@@ -1,9 +1,9 @@
 //! Executes the operations of commands on scrolls, and counts what tenants and phexts store.
 //!
 //! Every change of a scroll goes through [`ScrollExecutor::apply_change`], one operation at a time,
-//! with the scroll as it was and as it becomes. Rows derived from changes belong there. They must
-//! not depend on where batches end, and [`ScrollExecutor::roll_back`] must be able to revert them;
-//! see [`super::history`].
+//! with the scroll before and after the change. Rows derived from changes belong in that function.
+//! They must not depend on where batches end, and [`ScrollExecutor::roll_back`] must be able to
+//! revert them; see [`super::history`].
 //!
 //! Storage is counted in the same step as the write, so two writers cannot exceed a quota together.
 //! A command is refused for its quota only if the tenant's usage would grow, so a tenant that is
@@ -45,8 +45,8 @@ use crate::shard::{EntryTime, is_storable_phext};
 pub use entry_load::ENTRY_LOAD_BYTES_MAX;
 use expiry::TenantClocks;
 
-/// Maximum bytes of texts that the read operations of one command return. Each returns only a text
-/// of up to [`WHOLE_MAX`] bytes. Larger texts are read outside of commands.
+/// Maximum bytes of texts that the read operations of one command return. Each operation returns
+/// only a text of up to [`WHOLE_MAX`] bytes. Larger texts are read outside of commands.
 pub const READ_BYTES_MAX: u64 = 4 << 20;
 
 /// Scrolls and totals of a shard, as the current batch has left them.
@@ -75,7 +75,8 @@ pub(super) struct ScrollExecutor {
     entry_bytes: u64,
     /// Bytes that the current entry has added to the batch by trimming histories.
     trimmed_bytes: usize,
-    /// The text of the current command's only operation, which has just its beginning.
+    /// The uploaded text of the current command's only operation. The operation itself has only the
+    /// beginning of the text.
     upload: Option<UploadedText>,
 }
 
@@ -95,7 +96,7 @@ struct Run<'a> {
     read_bytes: u64,
     /// Bytes of shared texts that appends have copied so far.
     copied_bytes: u64,
-    /// In a trial, the size of each operation's text. The operations have none.
+    /// In a trial, the size of each operation's text. The operations themselves have no texts.
     trial: Option<&'a [u32]>,
 }
 
@@ -131,9 +132,9 @@ struct UndoStep {
 /// A change of one scroll by one operation.
 struct ScrollChange {
     slot: usize,
-    /// The scroll as it was; `None` if there was none.
+    /// The scroll before the change; `None` if there was none.
     before: Option<ScrollMeta>,
-    /// The scroll as it becomes; if it is deleted, the revision and time of the deletion.
+    /// The scroll after the change; if it is deleted, the revision and time of the deletion.
     after: ScrollMeta,
     text: TextChange,
 }
@@ -202,7 +203,8 @@ impl ScrollExecutor {
     /// Whether commands for this generation of a tenant are accepted: neither it nor a later one
     /// has been purged.
     pub(super) fn is_current(&mut self, tenant: &str, generation: u64) -> Result<bool, StateError> {
-        // The old rows are visible until the batch is written, so even the next generation waits.
+        // The old rows are visible until the batch is written, so even commands of the next
+        // generation are refused until then.
         if self.purged.iter().any(|purged| purged == tenant) {
             return Ok(false);
         }
@@ -273,8 +275,8 @@ impl ScrollExecutor {
         (0..run.command.ops.len()).map(|at| self.run_op(run, at)).collect()
     }
 
-    /// Restores the totals that do not follow from a tenant's scrolls. The last revision may be
-    /// that of a scroll deleted before the backup.
+    /// Restores the totals that do not follow from a tenant's scrolls. The last revision may belong
+    /// to a scroll deleted before the backup.
     fn restore_totals(&mut self, tenant: usize, totals: RestoredTotals, generation: u64) {
         let mut usage = self.tenants.get(tenant);
         usage.revision = usage.revision.max(totals.revision);
@@ -402,7 +404,8 @@ impl ScrollExecutor {
     }
 
     /// [`ScrollMeta::since`] and [`ScrollMeta::appended`] after a change. A text that grows stays
-    /// where it is. Any other gets new rows, as the history has those of the old text.
+    /// where it is. Any other text gets new rows, because the history keeps the rows of the old
+    /// text.
     fn place_text(&self, change: &ScrollChange) -> (u64, u64) {
         let ScrollChange { slot, before, after, ref text } = *change;
         if let TextChange::Adopt(text) = text {
@@ -478,7 +481,7 @@ impl ScrollExecutor {
 }
 
 impl Component for ScrollExecutor {
-    /// The tenant's own totals stay: they say which generation has ended.
+    /// The tenant's totals row is kept: it records which generation has ended.
     fn forget_tenant(&mut self, tenant: &str) {
         let scrolls = keys::tenant_bounds(RowKind::Header, self.group, tenant);
         self.scrolls.forget_range(&scrolls);
@@ -519,7 +522,7 @@ fn check_op(op: &Op) -> Option<Kind> {
     storable.then_some(kind)
 }
 
-/// A count after one of the counted things has changed.
+/// Updates a count, given whether the counted item existed before and exists now.
 fn recount(count: u64, existed: bool, exists: bool) -> u64 {
     count + u64::from(exists) - u64::from(existed)
 }

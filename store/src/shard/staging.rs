@@ -8,8 +8,8 @@
 //! of the current batch.
 //!
 //! The parts of a text are written to the rows that its scroll will use, so a commit only has to
-//! name them. These rows are numbered by the log position at which the upload began. A part that is
-//! repeated after the commit therefore begins a new upload, and cannot touch the scroll.
+//! refer to them. These rows are numbered by the log position at which the upload began. A part
+//! that is repeated after the commit therefore begins a new upload, and cannot touch the scroll.
 //!
 //! ```text
 //! upload = 0x01 age_ms u64 length u64 parts u32 received u64[4]      big-endian, bit n: part n
@@ -40,8 +40,8 @@ pub const STAGED_MS: u64 = 10 * 60 * 1000;
 pub const STAGED_TENANT_MAX: u64 = 2 * STAGED_BYTES_MAX;
 /// Maximum staged bytes of all tenants of a shard.
 const STAGED_SHARD_MAX: u64 = 1 << 30;
-/// Time without a new part after which an upload may be deleted if others need its space. It is
-/// longer than a live router retries a part.
+/// Time without a new part after which an upload may be deleted if others need its space. It
+/// exceeds the time for which a live router retries a part.
 const IDLE_MS: u64 = 15_000;
 
 const VERSION: u8 = 1;
@@ -98,19 +98,20 @@ impl Staging {
         })
     }
 
-    /// Begins the entry with this index, which has fewer than 2^16 parts.
+    /// Begins the entry with this index, which must have fewer than 2^16 parts.
     pub(super) fn begin_entry(&mut self, index: u64) {
         (self.next_number, self.number_offset) = (first_upload_number(index), 0);
     }
 
-    /// Begins a command of a tenant whose earlier shards have used the numbers below `offset` plus
-    /// the current one.
+    /// Begins a command of a tenant. `offset` is added to the numbers of its uploads, so that they
+    /// exceed the numbers that its earlier shards have used.
     pub(super) fn begin_command(&mut self, offset: u64) {
         self.next_number = self.next_number - self.number_offset + offset;
         self.number_offset = offset;
     }
 
-    /// Takes over the upload row of a tenant that arrives. Its idle time starts again.
+    /// Adopts an upload row of a tenant that moves to this shard. The upload's idle time starts
+    /// again.
     pub(super) fn adopt(
         &mut self,
         key: &[u8],
@@ -203,8 +204,8 @@ impl Staging {
         Ok(matches.then(|| whole.into()))
     }
 
-    /// The text of a commit that has a write, if all of its parts are there. Reads only the first
-    /// one, so the hash is that of the router.
+    /// The text of a commit that has a write, if all of its parts have arrived. Reads only the
+    /// first part, so the hash is the one that the router has computed.
     pub(super) fn text(
         &self,
         tenant: &str,
@@ -374,8 +375,9 @@ fn upload_of(part: &StagePart) -> Option<[u8; 16]> {
     if sizes { part.upload.as_ref().try_into().ok() } else { None }
 }
 
-/// Whether a part has exactly its share of a text that no operation can read, and is UTF-8 except
-/// for characters that it shares with its neighbours.
+/// Whether a part of an uploaded text is valid. The text must be too long for read operations, and
+/// the part must have exactly the expected size. The part must be UTF-8, except for characters that
+/// are split between it and its neighbours.
 fn is_part_of_text(part: &StagePart) -> bool {
     let part_bytes = UPLOADED_PART_BYTES as u64;
     let left = part.length.saturating_sub(u64::from(part.part) * part_bytes);

@@ -1,12 +1,12 @@
-//! The hash of all rows of a group as of one index. A replica with another hash than the others is
-//! wrong.
+//! The hash of all rows of a group as of one index. A replica whose hash differs from the others'
+//! has diverged.
 //!
-//! All kinds of rows are compared, since log entries alone make them: totals, request ids, uploads,
-//! the clock and the membership as well as scrolls. A kind that may differ between replicas would
-//! have to be excluded in [`is_compared`], and nowhere else.
+//! All kinds of rows are compared, since only log entries create them: totals, request ids,
+//! uploads, the clock and the membership as well as scrolls. A kind that may differ between
+//! replicas would have to be excluded in [`is_compared`], and nowhere else.
 //!
 //! Reading all rows makes the database verify the checksum of every block, so this also finds
-//! blocks that have rotted on the disk.
+//! blocks that are corrupt on the disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +69,8 @@ const fn is_compared(_kind: u8) -> bool {
 
 /// Hashes the rows of `group` as they are when exactly `index` is applied. Waits for that index for
 /// at most `wait`. `limit_rate` is called before the first row, and then repeatedly with the bytes
-/// read since the last call. It may block, and returns whether to continue. Blocks for long.
+/// read since the last call. It may block, and returns whether to continue. Blocks, possibly for a
+/// long time.
 ///
 /// # Errors
 /// When rows cannot be read. The damage is recorded.

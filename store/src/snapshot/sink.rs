@@ -18,7 +18,7 @@ const LOST: StateError = StateError::ThreadLost { action: "write a snapshot" };
 
 type StageResult = Result<SnapshotHandle, StateError>;
 
-/// Receives a snapshot. If it is dropped before the end, nothing of it stays.
+/// Receives a snapshot. If it is dropped before the end, all received data is discarded.
 #[derive(Debug)]
 pub struct SnapshotSink {
     pieces: mpsc::Sender<SnapshotPiece>,
@@ -40,7 +40,7 @@ impl SnapshotSink {
         let store = Arc::clone(store);
         let started = background::spawn(format!("stage-{group}"), move || {
             let staged = stage(&store, group, meta, arriving);
-            // The receiver of the result may close the store.
+            // Drops the store first, because the receiver of the result may close it.
             drop(store);
             if let Some(staged) = staged.transpose() {
                 // Sending fails if the transfer was abandoned.

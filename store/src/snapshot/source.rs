@@ -106,7 +106,7 @@ fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Piece
         if let Err(error) = &end {
             store.record_damage(error);
         }
-        // The receiver of the last piece may close the store.
+        // Drops the snapshot first, because the receiver of the last piece may close the store.
         drop(snapshot);
         drop(store);
         let last = end.transpose().map(|end| end.map(SnapshotPiece::End));

@@ -29,8 +29,8 @@ static FILE_OPTIONS: LazyLock<Options> = LazyLock::new(StateOptions::staging);
 /// Makes file names unique, since transfers to one group can overlap.
 static NEXT_FILE: AtomicU64 = AtomicU64::new(0);
 
-/// A snapshot that is being received. If it is dropped before the end, nothing of it stays. All
-/// methods block on the disk.
+/// A snapshot that is being received. If it is dropped before the end, all received data is
+/// discarded. All methods block on the disk.
 pub struct SnapshotStage {
     meta: SnapshotMeta,
     writer: SstFileWriter<'static>,
@@ -111,7 +111,7 @@ impl SnapshotStage {
         self.writer.put(&self.key, value).map_err(StateError::engine("stage rows"))?;
         self.hash.add(rest, value);
         if self.applied.is_none() && self.key == keys::applied(self.file.group) {
-            // If it does not decode, the comparison at the end fails.
+            // If the row does not decode, the comparison at the end fails.
             self.applied = decode_applied(value).ok();
         }
         Ok(())
@@ -183,7 +183,8 @@ impl StagedSnapshot {
         let ingested = store.db().ingest_external_file_opts(&options, files);
         ingested.map_err(StateError::engine("ingest a staging file"))?;
         crash_point("state-snapshot-after-ingest");
-        // An erasure that began in between has not seen the snapshot.
+        // Marks the range again, because an erasure that began in between has not seen the
+        // snapshot.
         if is_replacing { mark() } else { Ok(()) }
     }
 }

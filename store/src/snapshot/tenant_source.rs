@@ -1,6 +1,6 @@
 //! Reads the rows of a tenant for the shard to which it moves, while the tenant writes.
 //!
-//! A pass proceeds in steps. Each takes the keys that have changed together with a database
+//! A pass proceeds in steps. Each step takes the keys that have changed together with a database
 //! snapshot, sends their rows, and then copies or hashes the next range in that snapshot. So after
 //! the changed rows of a step, the target has all earlier ranges exactly as that snapshot has them.
 //! No snapshot stays open for long.
@@ -27,7 +27,8 @@ use crate::snapshot::row_hasher::RowHasher;
 
 /// Maximum bytes of rows in one command. A longer value is split.
 const COMMAND_BYTES: usize = 256 << 10;
-/// Bytes that each row counts in addition, which limits the time to apply a command.
+/// Bytes that are charged for each row in addition to its size, which limits the time to apply a
+/// command.
 const ROW_COST: usize = 64;
 /// Bytes of rows that one step copies or hashes.
 const STEP_BYTES: usize = 4 << 20;
@@ -41,9 +42,9 @@ pub enum MovePass {
     Copy,
     /// The hashes of all rows.
     Compare,
-    /// Nothing.
+    /// Only the changed rows.
     CatchUp,
-    /// The rows that complete the tenant. Its fence must hold it.
+    /// The rows that are sent last. The tenant's fence must be in the hold state.
     Last,
 }
 
@@ -88,13 +89,14 @@ impl TenantSource {
             if let Err(error) = &end {
                 store.record_damage(error);
             }
-            // The receiver of the last piece may close the store.
+            // Drops the store first, because the receiver of the last piece may close it.
             drop(store);
             // Fails if the move was given up.
             let _ = out.blocking_send(end.map(|()| None));
         };
         let name = format!("move-{}", self.tracker.group);
-        // Requests wait for the last pass, and longer if the one before was slow.
+        // The last two passes run at normal priority: requests wait for the last pass, and wait
+        // longer if the catch-up before it was slow.
         let spawned = match pass {
             MovePass::CatchUp | MovePass::Last => {
                 std::thread::Builder::new().name(name).spawn(read)
@@ -242,7 +244,8 @@ pub fn hash_tenant_rows(
     group: GroupId,
     range: &HashTenantRows,
 ) -> Result<[u8; 16], StateError> {
-    // The source asks for at most one step. Further rows make the hashes differ in any case.
+    // The source asks for at most one step. If the range has more rows than that, the hashes differ
+    // in any case.
     hash_range(&View::snapshot(store), group, range, 2 * STEP_BYTES).map(|(hash, _)| hash)
 }
 

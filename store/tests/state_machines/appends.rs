@@ -34,7 +34,8 @@ fn a_page_follows_the_appends_to_each_scroll_once() {
     let letters = ["a", "b"];
     let ops: Vec<_> = (0..APPENDS).map(|n| append(PLACES[n % 2], letters[n % 2])).collect();
     apply_all(&mut replica, &ops);
-    // The text of one scroll is now that of an earlier version, and the other has parts.
+    // The text of one scroll now belongs to an earlier version, and the other scroll's text is in
+    // parts.
     replica.op(write(PLACES[0], "other"));
     replica.op(append(PLACES[1], &"c".repeat(PART_BYTES - 1_000)));
     let (page, bytes) = first_page(&replica);

@@ -365,7 +365,7 @@ fn large_versions_leave_no_parts_behind() {
     replica.run(6, within(50, vec![delete(PLACES[0])]));
     assert!(version(&replica, &place, At::Revision(5), 0).dropped);
     assert_eq!(replica.reader().usage(TENANT).unwrap().history_bytes, 0);
-    // Only the deletion is new.
+    // Only the deletion row is new.
     assert_eq!(replica.rows().pairs - replica.next, before + 1);
 }
 
@@ -502,7 +502,7 @@ fn earlier_scrolls_are_prepared_step_by_step() {
     let start = history.len();
     for step in 1..=5 {
         history.push(prepare(10 * step));
-        // One scroll that has its row, and one that does not yet.
+        // Changes one scroll that has its change row, and one that does not have it yet.
         let ops = vec![write(&place(1 + step as usize), "new"), append(&place(scrolls), "er")];
         history.push(entry(10 * step + 1, vec![command(ops)]));
         // A leader that has not learnt the version.
@@ -535,7 +535,7 @@ fn earlier_scrolls_are_prepared_step_by_step() {
     let text = text_at(&calm, &large, At::Revision(revision)).unwrap();
     assert_eq!(text.len(), PART_BYTES + 9);
 
-    // While it is being prepared, only changes from now on are known.
+    // While the backfill is running, only changes from now on are known.
     let mut replica = Replica::new();
     replica.apply(&history[..=start + 1]);
     assert!(!replica.reader().is_prepared().unwrap());

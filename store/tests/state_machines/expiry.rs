@@ -204,7 +204,7 @@ fn a_renewal_overtakes_the_deletion_but_not_if_it_is_reverted() {
     assert_eq!((node.expire().len(), node.ttl_ms("lock")), (1, None));
 }
 
-/// R17.
+/// Checks promise R17.
 #[test]
 fn neither_wall_clocks_nor_new_leaders_shorten_the_time() {
     let mut first = Node::new();
@@ -215,7 +215,8 @@ fn neither_wall_clocks_nor_new_leaders_shorten_the_time() {
     first.op(write("b", "x"));
     assert_eq!(first.ttl_ms("a"), Some(10_000), "it would expire early or late");
 
-    // The second node has heard the clock of the first, and so counts the time without a leader.
+    // The second node has a clock reading of the first node, and so also counts the time in which
+    // there was no leader.
     first.pass(1_000);
     second.store.clocks().observe(first.store.clocks().now());
     second.follow(&first);
@@ -224,7 +225,7 @@ fn neither_wall_clocks_nor_new_leaders_shorten_the_time() {
     second.op(write("b", "y"));
     assert_eq!(second.ttl_ms("a"), Some(6_003), "it would expire early or late");
 
-    // The third has heard no other clock, as after a power cut.
+    // The third node has no reading of another clock, as after a power cut.
     third.follow(&second);
     third.pass(4_000);
     third.op(write("b", "z"));

@@ -113,7 +113,7 @@ fn space_of_overwritten_texts_is_reclaimed() {
         tick(&mut replica);
         settle(replica.store());
         let now = blob_bytes(replica.store());
-        // Garbage is collected from half of all bytes on.
+        // Garbage is collected once it is half of all bytes.
         if now < once * 2.0 {
             break;
         }

@@ -1,5 +1,5 @@
 //! The hash of a replica's rows: it does not depend on how entries are batched, changes with every
-//! row, and is that of exactly the requested index.
+//! row, and refers to exactly the requested index.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

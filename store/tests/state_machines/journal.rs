@@ -52,7 +52,8 @@ fn check_trimmed(replica: &Replica, log: &Log) {
             (own.clone().take(kept.len()).cloned().collect(), own.skip(kept.len()).collect());
         assert_changes(&kept, &newest, false);
         for (at, event) in newest.iter().enumerate() {
-            // A text over the budget is dropped at once, with the versions it begins with.
+            // A text over the budget is dropped at once, together with the versions that are
+            // prefixes of it.
             let grown = newest[..=at].iter().rev().map_while(|later| {
                 later
                     .text
@@ -251,7 +252,7 @@ fn a_restore_that_arrives_after_writes_leaves_them_in_the_feed() {
     check_nothing_remains(&mut replica);
 }
 
-/// Its history starts at revision 0. Visiting the pages from there on would not end.
+/// The successor's history starts at revision 0. Visiting the pages from there on would not end.
 #[test]
 fn the_journal_of_a_successor_begins_after_the_revisions_of_the_purged_tenant() {
     let of = |number, purge, command| Command {

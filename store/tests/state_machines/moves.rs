@@ -84,7 +84,7 @@ fn replica_numbers_are_never_reused() {
         assert_eq!(shard(&meta, 1).replicas.len(), 3);
         assert!(!shard(&meta, 1).replicas.contains(&moving.adding), "the move was given up");
     }
-    // A later incarnation of the node does not reuse them either.
+    // A later incarnation of the node does not reuse these replica numbers either.
     let reborn = meta.run(join(NodeRecord { incarnation: 0, ..node(4, 44) }));
     assert_eq!(node_record_of(&reborn).incarnation, 5);
 }
@@ -258,12 +258,12 @@ fn nodes_exchange_names_and_addresses() {
         directory.nodes.values().map(|node| (node.name.clone(), node.addr.clone())).collect()
     };
     let of = |ids: [u32; 4]| ids.map(|id| (format!("node{id}"), format!("127.0.0.1:{id}")));
-    // As the version before does.
+    // The previous cluster version refuses this.
     let (_, reason) = at_version(2).refused(as_other(1, 2));
     assert!(reason.contains("node 2 has it"), "{reason}");
 
     // Three nodes rotate their names and addresses, one after the other. No two nodes ever have the
-    // same.
+    // same name or address.
     let mut meta = at_version(3);
     let others = meta.directory().nodes[&NodeId(2)].clone();
     for (id, other, then) in [(1, 2, [2, 1, 3, 4]), (2, 3, [2, 3, 1, 4]), (3, 1, [2, 3, 1, 4])] {

@@ -244,8 +244,8 @@ proptest! {
                 Kind::Write => { own.insert(path.clone(), text); }
                 Kind::Append => { own.insert(path.clone(), seen.unwrap_or_default() + &text); }
                 Kind::Delete => {
-                    // When the path's own scroll is deleted, the shared one is left to the path it
-                    // is printed as.
+                    // When the path's own scroll is deleted, the shared one remains only with the
+                    // path that owns it.
                     if own.remove(&path).is_none() {
                         shared.remove(&printed);
                     } else if let Some(text) = shared.remove(&printed) {

@@ -41,7 +41,7 @@ fn leaders(replica: &Replica) -> Vec<String> {
     search(replica, &words("leader")).hits.iter().map(|hit| hit.parts.concat()).collect()
 }
 
-/// A search without time is complete only if it has an index.
+/// A search with no time left is complete only if it has an index.
 fn uses_index(replica: &Replica, tenant: &str) -> bool {
     replica.reader().search(tenant, &words("leader"), 0, &|| false).unwrap().complete
 }
@@ -104,7 +104,7 @@ proptest! {
     }
 }
 
-/// Scores and cursors are those of a tenant that has only the scrolls of the scope.
+/// Scores and cursors equal those of a tenant that has only the scrolls of the scope.
 #[test]
 fn a_search_in_a_scope_ignores_other_scrolls() {
     let rule = ScopeRule { pattern: "notes/".into(), ..ScopeRule::default() };

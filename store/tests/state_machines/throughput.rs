@@ -36,8 +36,8 @@ fn seconds(replica: &mut Replica, entries: &[ShardEntry]) -> f64 {
     began.elapsed().as_secs_f64()
 }
 
-/// Compares writes with and without recorded changes, in turns: `cargo test --release -p ranch-raft
-/// --test state_machines throughput -- --ignored --nocapture`
+/// Compares writes with and without recorded changes, in turns: `cargo test --release -p
+/// ranch-store --test state_machines throughput -- --ignored --nocapture`
 #[test]
 #[ignore = "a benchmark"]
 fn throughput() {

@@ -54,7 +54,7 @@ pub(super) fn change_cluster(
     Ok(Plan { records, answer: Some(answer) })
 }
 
-/// The record of an added shard; `None` unless it is on different nodes that stay.
+/// The record of an added shard; `None` unless its nodes are distinct and remain in the cluster.
 fn new_shard(directory: &Directory, new: &NewShard) -> Option<ShardRecord> {
     let replica = |id: &u32| {
         directory.nodes.get(&NodeId(*id)).filter(|node| !node.leaving)?;

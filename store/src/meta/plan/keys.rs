@@ -26,7 +26,8 @@ pub(super) fn add_key(
     Ok(Plan { records: keys, answer })
 }
 
-/// Records that more nodes have an admin key that came from a node. `None` for any other key.
+/// Adds nodes to the holders of an admin key that came from a node's configuration. `None` for any
+/// other key.
 fn add_holders(directory: &Directory, key: &KeyRecord) -> Option<Plan> {
     let known = directory.key_by_hash(&KeyHash::from_slice(&key.hash)?)?;
     if known.revoked || known.nodes.is_empty() || key.nodes.is_empty() {

@@ -13,7 +13,7 @@ const HASH_BYTES: usize = 32;
 /// Maximum valid tokens.
 const TOKENS_MAX: usize = 100;
 
-/// Makes a node lead no groups, or lets it lead again, which also cancels its removal.
+/// Drains a node of its leaderships, or lets it lead again. The latter also cancels its removal.
 pub(super) fn drain(directory: &Directory, drain: DrainNode) -> Result<Plan, Refusal> {
     let node = find_node(directory, drain.id)?;
     let leaving = node.leaving && drain.draining;

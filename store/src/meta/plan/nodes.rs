@@ -68,7 +68,7 @@ fn check_nodes(nodes: &[NodeRecord]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks a node by itself, and for conflicts with others.
+/// Validates a node's record, and checks it for conflicts with other nodes.
 fn check_node<'a>(
     node: &NodeRecord,
     mut others: impl Iterator<Item = &'a NodeRecord>,
@@ -122,7 +122,7 @@ fn check_admin_keys(keys: &[KeyRecord]) -> Result<(), Refusal> {
 
 /// Adds a node, or updates its record when it starts. The nonce of its data directory distinguishes
 /// a restart from a return without data. The latter begins a new incarnation: the votes and entries
-/// of the old replicas are lost, so these must never vote again.
+/// of the old replicas are lost, so those replicas must never vote again.
 pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Result<Plan, Refusal> {
     let mut requested = join.node.ok_or_else(|| Refusal::invalid("a join without a node"))?;
     if requested.boot_nonce.len() != NONCE_BYTES {
@@ -147,7 +147,8 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
         let records = token.into_iter().chain([answer.clone()]).collect();
         return Ok(Plan { records, answer: Some(answer) });
     };
-    // Bootstrap lists nodes that have not started yet. They have no nonce, so any is accepted.
+    // Bootstrap lists nodes that have not started yet. They have no nonce, so any nonce is
+    // accepted.
     let has_its_data = known.boot_nonce == requested.boot_nonce || known.boot_nonce.is_empty();
     // The node decides its address and version; everything else in its record stays.
     let mut node = NodeRecord {
@@ -192,7 +193,7 @@ fn by_token(
     token: &[u8],
     stamp_ms: u64,
 ) -> Result<Option<JoinToken>, Refusal> {
-    // Without this feature, a token beside an id had no effect.
+    // Below this cluster version, the token of a node that has an id is ignored.
     let chosen = requested.id != 0;
     if token.is_empty() || chosen && !directory.allows(Feature::JoinTokens) {
         return Ok(None);
@@ -258,8 +259,8 @@ fn use_token(directory: &Directory, hash: &[u8], stamp_ms: u64) -> Result<JoinTo
     Ok(JoinToken { used: known.used + 1, ..known.clone() })
 }
 
-/// Checks that a node without its data is the one that had the id: it has the same name or address.
-/// Otherwise, it is another machine with an id that is taken.
+/// Checks that a node that returns without its data is the previous owner of its id: the name or
+/// the address must match. Otherwise, it is another machine with an id that is taken.
 fn check_absent(known: &NodeRecord, requested: &NodeRecord) -> Result<(), Refusal> {
     if known.name == requested.name || known.addr == requested.addr {
         return Ok(());
@@ -270,9 +271,9 @@ fn check_absent(known: &NodeRecord, requested: &NodeRecord) -> Result<(), Refusa
     )))
 }
 
-/// Nodes that have the new name or address of `node` get its old one instead. So no two nodes have
-/// the same at any time, and after an exchange each has its own. A node that is left with neither
-/// corrects its record when it starts.
+/// Nodes that have the new name or address of `node` get its old name or address instead. So names
+/// and addresses are unique at all times, and two nodes can exchange them. A node that ends up with
+/// a wrong name or address corrects its record when it starts.
 fn exchange_with_others<'a>(
     directory: &'a Directory,
     known: &'a NodeRecord,
@@ -291,8 +292,9 @@ fn exchange_with_others<'a>(
     })
 }
 
-/// Shards with a replica on the node of `new`, with `new` in its place. It goes to the end of the
-/// list, because the first replica initializes a shard, and one without data should do so last.
+/// The records of the shards with a replica on the node of `new`, in which `new` replaces that
+/// replica. `new` goes to the end of the list, because the first replica initializes a shard, and a
+/// replica without data should be the last choice.
 fn replace_replicas(
     directory: &Directory,
     new: ReplicaId,

@@ -17,8 +17,8 @@ use super::{Plan, Refusal, put};
 /// Length of the digest that identifies a backup.
 const DIGEST_BYTES: usize = 32;
 const SALT_BYTES: usize = 32;
-/// Maximum number of other clusters whose keys this one accepts. Each adds one hash computation to
-/// the lookup of a foreign key.
+/// Maximum number of other clusters whose keys this one accepts. Each cluster adds one hash
+/// computation to the lookup of a foreign key.
 const SALTS_MAX: usize = 16;
 
 /// Adds a tenant with its keys as in a backup, on the shard that the ring assigns. It is disabled
@@ -95,7 +95,7 @@ fn unchanged_if_same_backup(known: &TenantRecord, from: &RestoredFrom) -> Result
     Err(Refusal::exists(format!("there is a tenant {id} already")))
 }
 
-/// The cluster's record with these salts added; `None` if it has them.
+/// The cluster's record with these salts added; `None` if it already has all of them.
 fn with_salts(cluster: &ClusterRecord, salts: &[Bytes]) -> Result<Option<ClusterRecord>, Refusal> {
     if salts.iter().any(|salt| salt.len() != SALT_BYTES) {
         return Err(Refusal::invalid("a salt of a backup's keys must have 32 bytes"));

@@ -75,7 +75,7 @@ pub(super) fn start_move(
     Ok(Plan { records, answer: Some(answer) })
 }
 
-/// A number that no incarnation and no replica of the node has had.
+/// A replica number that no incarnation and no replica of the node has had.
 pub(super) fn next_number(node: &mut NodeRecord) -> u32 {
     node.highest_number = node.highest_number.max(node.incarnation) + 1;
     node.highest_number
@@ -85,7 +85,7 @@ pub(super) fn next_number(node: &mut NodeRecord) -> u32 {
 pub(super) fn end_move(directory: &Directory, end: &EndMove) -> Result<Plan, Refusal> {
     let shard = find_shard(directory, end.shard)?;
     if (shard.adding, shard.removing) != (end.adding, end.removing) || shard.move_ms == 0 {
-        // The move has ended before, or another one has begun.
+        // The move has already ended, or another one has begun.
         return Ok(Plan::unchanged(Entity::Shard(shard.clone())));
     }
     let mut moved = ShardRecord { adding: 0, removing: 0, move_ms: 0, ..shard.clone() };

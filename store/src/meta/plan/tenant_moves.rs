@@ -59,7 +59,7 @@ pub(super) fn begin(
 }
 
 /// Cancels a move that has not switched. If the cluster had begun it, the tenant stays where it is
-/// from now on, as if it had been moved there by hand.
+/// from now on, as if an administrator had placed it there.
 pub(super) fn cancel(directory: &Directory, id: &str) -> Result<Plan, Refusal> {
     let tenant = find_usable(directory, id)?;
     let Some(known) = directory.tenant_moves.get(id) else {
@@ -144,7 +144,8 @@ pub(super) fn advance(
     })
 }
 
-/// Whether the directory has a tenant on the shard that a later attempt has moved it from.
+/// Whether the directory has lost a switch: it still places the tenant on a shard from which a
+/// later attempt has moved it.
 fn has_lost_switch(directory: &Directory, request: &AdvanceTenantMove) -> bool {
     let tenant = directory.tenants.get(&request.tenant);
     tenant.is_some_and(|tenant| tenant.shard == request.from && tenant.tenure() < request.attempt)

@@ -104,7 +104,7 @@ pub(super) fn patch(directory: &Directory, patch: &PatchTenant) -> Result<Plan, 
 }
 
 /// Begins to delete a tenant permanently. From now on it cannot be used or changed. The leader of
-/// the meta group has the tenant's shard delete its rows, and then sends [`purged`].
+/// the meta group makes the tenant's shard delete its rows, and then sends [`purged`].
 pub(super) fn purge(directory: &Directory, id: &str) -> Result<Plan, Refusal> {
     let known = find_tenant(directory, id)?;
     if known.purging {

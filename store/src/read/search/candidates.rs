@@ -15,7 +15,7 @@ use crate::error::{ReadError, StateError};
 
 /// Bytes of texts in a batch, which takes a thread less than a millisecond.
 pub(super) const BATCH_BYTES: u64 = 1 << 20;
-/// What a header row counts as, in bytes.
+/// Cost of reading a header row, in bytes of text.
 pub(super) const ROW_COST: u64 = 256;
 
 /// The scrolls that are still to be searched.
@@ -27,14 +27,14 @@ pub(super) trait Batches: Send {
     fn stop(&mut self);
 }
 
-/// All scrolls that a request is about.
+/// All scrolls that a request selects.
 pub(super) struct Candidates<'a> {
     headers: DBRawIteratorWithThreadMode<'a, DB>,
     /// Ranges of header rows after the current one.
     ranges: Box<dyn Iterator<Item = Bounds> + Send + 'a>,
     /// The end of the current range.
     end: Vec<u8>,
-    /// With the tenant's totals, which tell scrolls that several paths share from others.
+    /// The pattern, with the tenant's totals, which identify the scrolls that several paths share.
     pattern: Option<(Pattern, UsageRow)>,
     scope: Scope,
     /// Length of the keys up to the phext.
@@ -63,7 +63,7 @@ pub(super) struct Candidate {
 }
 
 impl<'a> Candidates<'a> {
-    /// The scrolls that the request is about, from the key `start` on.
+    /// The scrolls that the request selects, from the key `start` on.
     pub(super) fn new(
         view: &'a View<'a>,
         group: GroupId,
@@ -128,7 +128,8 @@ impl Batches for Candidates<'_> {
                 .map_err(|source| StateError::Value { what: "header", source })?;
             let revision = row.header.revision;
             bytes += ROW_COST;
-            // The last scroll that is passed over can become part of the cursor.
+            // A scroll outside the scope must not count as skipped, because the last skipped key
+            // can become part of the cursor.
             if !is_in_scope(&self.scope, &key[self.phext_at..]) {
                 is_next = false;
                 self.headers.next();

@@ -15,7 +15,7 @@ use crate::db::search_index_cache::{IndexingError, TenantIndex};
 use crate::db::view::decode_body;
 use crate::error::StateError;
 
-/// The current index of a tenant, limited to the scrolls that a request is about.
+/// The current index of a tenant, limited to the scrolls that a request selects.
 #[derive(Clone, Copy)]
 pub(super) struct ScopedIndex<'a> {
     pub(super) indexer: &'a Indexer<'a>,
@@ -80,7 +80,8 @@ impl ScopedIndex<'_> {
     }
 }
 
-/// Reads the few texts of a page through the cache, where their snippets find them again.
+/// Reads the few texts of a page through the block cache, because they are read again for their
+/// snippets.
 fn scan_page<'s>(
     texts: &Texts<'_>,
     search: &'s Search,

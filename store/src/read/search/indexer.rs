@@ -20,13 +20,14 @@ use crate::error::StateError;
 use crate::read::changes;
 use crate::read::reader::usage_row;
 
-/// Stored bytes from which a tenant gets an index. A scan of less takes about a millisecond.
+/// Stored bytes from which a tenant gets an index. A scan of a smaller tenant takes about a
+/// millisecond.
 const TENANT_BYTES_MIN: u64 = 1 << 20;
 /// Memory at which the builder of a segment is full, in bytes.
 const BUILDER_BYTES: usize = 16 << 20;
 /// Maximum work of an update during a search, in bytes of texts.
 const SEARCH_UPDATE_BYTES_MAX: u64 = 2 << 20;
-/// A scan reads about this many times as many bytes as are indexed in the same time.
+/// Scanning a text is about this many times faster than indexing it.
 const SCAN_SPEEDUP: u64 = 24;
 /// Maximum work of any update, in bytes of texts. It limits the memory for the changed keys.
 const UPDATE_BYTES_MAX: u64 = 128 << 20;
@@ -77,7 +78,7 @@ pub(super) struct Indexer<'a> {
 }
 
 impl Indexer<'_> {
-    /// The index as of the view; `None` if a search cannot wait for that.
+    /// The index as of the view; `None` if the update would take too long for a search.
     pub(super) fn catch_up(
         &self,
         known: Arc<TenantIndex>,

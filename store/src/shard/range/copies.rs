@@ -1,8 +1,8 @@
 //! Copies long texts before the scrolls that get them are written.
 //!
-//! Each step copies a few MiB into rows like those of an upload, which nobody sees. When all texts
-//! of a plan are there, one entry adopts them. So an operation is atomic however large its texts
-//! are. Stored bytes never change, so a copy stays valid, and any operation may adopt it.
+//! Each step copies a few MiB into rows like those of an upload, which readers do not see. When all
+//! texts of a plan are copied, one entry adopts them. So an operation is atomic however large its
+//! texts are. Stored bytes never change, so a copy stays valid, and any operation may adopt it.
 //!
 //! ```text
 //! copy = 0x01 stamp_ms u64 number u64 copied u32 start      big-endian
@@ -30,7 +30,7 @@ const VERSION: u8 = 1;
 const COPY_NUMBER: u64 = 1 << 62;
 /// Time after which a copy that was not adopted is deleted.
 const ABANDONED_MS: u64 = 3_600_000;
-/// Bytes that are read for the cost of copying one.
+/// Reading this many bytes costs as much as copying one byte.
 const READ_DISCOUNT: usize = 32;
 /// Maximum copies that one command deletes.
 const DELETED_MAX: usize = 1_024;
@@ -49,7 +49,7 @@ pub(crate) struct CopyRow {
 pub(super) struct Copies {
     /// For each item with a long text, the key of its copy's row and that text.
     pub(super) texts: Vec<Option<(Vec<u8>, UploadedText)>>,
-    /// Bytes that further steps must copy. `texts` is valid only without any.
+    /// Bytes that further steps must copy. `texts` is valid only if this is 0.
     pub(super) pending_bytes: u64,
 }
 
@@ -163,7 +163,7 @@ impl CopyRow {
         Ok(())
     }
 
-    /// Deletes the copied bytes. `key` is that of any row of the tenant.
+    /// Deletes the copied bytes. `key` is the key of any row of the tenant.
     fn delete_text(&self, key: &[u8], batch: &mut ApplyBatch) {
         let rows = TextRows::uploaded(self.number, self.copied);
         StoredText::new(key, rows, self.copied).keys().for_each(|key| batch.delete(key));

@@ -19,7 +19,7 @@ const ADDRESSES_PER_SCROLL: u64 = 20;
 /// Bytes of compared texts that count like one address.
 const ADDRESS_BYTES: u64 = 1 << 10;
 
-/// Why an operation is refused, and the scroll that is the cause.
+/// Why an operation is refused, and the scroll that caused the refusal.
 pub(in crate::shard) type Refusal = (State, Option<Difference>);
 
 /// The changes of one step.
@@ -148,7 +148,7 @@ impl<'a> Planner<'a> {
         if op.phext == op.to_phext && from.strip_from(&target).is_some() {
             return Ok(Decision::Refuse(State::IntoItself, change));
         }
-        // Before the target is read, which may be outside the scope.
+        // Checks the scope before reading the target, which may be outside the scope.
         if !self.may_make(&change) {
             return Ok(Decision::Refuse(State::OutOfScope, change));
         }
@@ -168,7 +168,7 @@ impl<'a> Planner<'a> {
                 || self.writable.contains(&self.op.phext, &change.source))
     }
 
-    /// Makes a scroll what it was.
+    /// Restores a scroll to its earlier version.
     fn restore(&mut self, at: &Address<'_>) -> Result<Decision, StateError> {
         let past = self.past;
         let earlier = past.version_at(at, self.progress.at)?;
@@ -183,7 +183,7 @@ impl<'a> Planner<'a> {
         if let (Some(Version::Earlier(version)), Some(now_ms)) = (earlier, self.expiry_ms) {
             let details = past.changes.details(version.until)?;
             item.expires_ms = details.map_or(0, |details| details.replaced_expires_ms);
-            // It would have expired anyway. A lock, for example, must not return.
+            // The version would have expired by now. A lock, for example, must not return.
             if (1..=now_ms).contains(&item.expires_ms) {
                 return Ok(Decision::LeaveOut);
             }
@@ -226,7 +226,7 @@ impl<'a> Planner<'a> {
         plan.items.push(item);
     }
 
-    /// What an existing scroll counts against the quota.
+    /// Bytes that an existing scroll counts against the quota.
     fn stored_cost(&self, phext: &str, coordinate: &[u8], scroll: Option<VersionInfo>) -> u64 {
         scroll.map_or(0, |scroll| {
             let counts_names = self.past.usage.counts_names(scroll.revision);

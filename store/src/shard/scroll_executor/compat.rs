@@ -1,12 +1,12 @@
 //! Scrolls that several paths lead to.
 //!
 //! Before `Feature::ExactPaths`, several paths led to the same scroll, such as `issue/7` and
-//! `issue/7/1`, and the scroll does not say which of them was meant. Now the path that its
-//! coordinate is printed as owns it. Every other path still finds it as long as it has no scroll of
-//! its own. Through such a path, clients can read and delete the shared scroll. A write or an
-//! append creates the path's own scroll and leaves the shared one unchanged, because it may belong
-//! to another path. When the path's own scroll is deleted, the shared one is detached, so that the
-//! path does not lead to it again.
+//! `issue/7/1`, and the scroll does not say which of them was meant. Now the scroll is owned by the
+//! path that is the printed form of its coordinate. Every other path still finds it as long as it
+//! has no scroll of its own. Through such a path, clients can read and delete the shared scroll. A
+//! write or an append creates the path's own scroll and leaves the shared one unchanged, because it
+//! may belong to another path. When the path's own scroll is deleted, the shared one is detached,
+//! so that the path does not lead to it again.
 
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::Op;
@@ -58,8 +58,8 @@ impl ScrollExecutor {
         Ok(scroll.is_some_and(|scroll| usage.is_shared(scroll.revision)).then_some(slot))
     }
 
-    /// Finds the place where earlier versions stored the path of an operation, if that is another
-    /// one and the tenant has scrolls from then.
+    /// Finds the coordinate at which earlier versions stored the operation's path, if that
+    /// coordinate differs and the tenant has scrolls from those versions.
     pub(super) fn find_legacy(
         &mut self,
         tenant: &str,
@@ -79,8 +79,8 @@ impl ScrollExecutor {
             .transpose()
     }
 
-    /// Leaves a shared scroll to the path that it is printed as. A new revision does this, because
-    /// revisions tell shared scrolls from others.
+    /// Detaches a shared scroll from all paths except its owner, by giving it a new revision. Only
+    /// scrolls with old revisions count as shared.
     pub(super) fn detach_shared(
         &mut self,
         run: &mut Run<'_>,

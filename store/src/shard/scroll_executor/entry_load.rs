@@ -1,10 +1,11 @@
 //! Limits the stored text that one log entry loads, and so the memory and the time to apply it.
 //!
-//! Writes, appends and deletions load no text over [`INLINE_MAX`] bytes. What remains is counted:
-//! short texts, reads, staged commands, rows that the history drops, and long texts that an earlier
-//! cluster version left in body rows, which are moved when a command first touches them. Once an
-//! entry has reached its limit, its further commands are postponed, except for small writes. The
-//! leader proposes them again. Moves are not reverted, so each attempt makes progress.
+//! Writes, appends and deletions load no text over [`INLINE_MAX`] bytes. The remaining loads are
+//! counted: short texts, reads, staged commands, rows that the history drops, and long texts that
+//! an earlier cluster version left in body rows, which are moved when a command first touches them.
+//! Once an entry has reached its limit, its further commands are postponed, except for small
+//! writes. The leader proposes them again. Moved texts are not reverted, so each attempt makes
+//! progress.
 //!
 //! The count follows from the entry and the rows, never from what a batch has in memory. So all
 //! replicas postpone the same commands.

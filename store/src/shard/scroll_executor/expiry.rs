@@ -1,7 +1,7 @@
 //! Sets and renews the deadlines of scrolls, and deletes scrolls that are past theirs.
 //!
 //! The leader only suggests which scrolls have expired. The deadline in the scroll's header and the
-//! time of the entry decide, so a renewal that overtakes the suggestion keeps the scroll.
+//! time of the entry decide, so a renewal that is applied before the deletion keeps the scroll.
 
 use std::sync::Arc;
 
@@ -67,7 +67,8 @@ impl TenantClocks {
         Ok(self.find(tenant)?.1.time_ms(self.timer.elapsed_ms))
     }
 
-    /// Records that a scroll has got another deadline, or none. This need not be reverted.
+    /// Records that a scroll has a new deadline, or no deadline any more. This need not be
+    /// reverted.
     pub(super) fn record(&mut self, tenant: &str, expires_ms: u64) -> Result<(), StateError> {
         let (slot, clock) = self.find(tenant)?;
         self.rows.set(slot, TenantClock { changes: clock.changes + 1, ..clock });
@@ -86,7 +87,7 @@ impl TenantClocks {
         }
     }
 
-    /// Passes the time and the deadlines of a batch that has been written to the leader.
+    /// After a batch has been written, passes its time and its deadlines to the leader's schedule.
     pub(super) fn publish(&mut self, schedule: &ExpirySchedule) {
         schedule.set_timer(self.timer);
         for (tenant, check) in self.checks.drain(..) {
@@ -108,7 +109,8 @@ impl Component for TenantClocks {
 }
 
 impl ScrollExecutor {
-    /// Sets the timer for the current entry, which has advanced it if it `has_time`.
+    /// Sets the timer for the current entry. `has_time` says whether this entry has advanced the
+    /// timer.
     pub(in crate::shard) fn set_timer(&mut self, timer: ShardTimer, has_time: bool) {
         (self.clocks.timer, self.clocks.has_time) = (timer, has_time);
     }
@@ -126,8 +128,8 @@ impl ScrollExecutor {
                 || command.ops.iter().any(needs_time))
     }
 
-    /// Lets the clock of a tenant whose rows come from another shard continue at `time_ms`, which
-    /// it had reached there.
+    /// Makes the expiry clock of a tenant from another shard continue at `time_ms`, the value that
+    /// it had reached on that shard.
     pub(in crate::shard) fn set_expiry_clock(
         &mut self,
         tenant: &str,
@@ -142,7 +144,8 @@ impl ScrollExecutor {
         Ok(())
     }
 
-    /// Takes over the clock row of a tenant that arrives. Its offset is that of another shard.
+    /// Adopts the clock row of a tenant that moves to this shard. The row's offset still refers to
+    /// the source shard.
     pub(in crate::shard) fn adopt_expiry_clock(
         &mut self,
         tenant: &str,

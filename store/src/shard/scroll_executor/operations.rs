@@ -68,7 +68,7 @@ impl ScrollExecutor {
             return Ok(refused(OpStatus::OpQuotaExceeded, revision));
         }
         if kind == Kind::Append && located.shared.is_some() && self.scrolls.has_text_rows {
-            // Any number of paths may lead to one large text.
+            // Limits the copied bytes, because any number of paths may lead to the same large text.
             if run.copied_bytes + length > SCROLL_MAX {
                 return Ok(refused(OpStatus::OpTooLarge, revision));
             }
@@ -96,7 +96,7 @@ impl ScrollExecutor {
         self.scrolls.has_text_rows && length > INLINE_MAX
     }
 
-    /// The change by which a text gets an addition.
+    /// The change that appends bytes to a text.
     fn appending(
         &mut self,
         located: &PathSlots,
@@ -176,7 +176,8 @@ impl ScrollExecutor {
     }
 }
 
-/// Whether an operation may set the revision and times of its scroll, if it does so.
+/// Whether an operation is allowed to set the revision and times of its scroll. True if it sets
+/// none.
 fn may_restore(command: &Command, op: &Op, kind: Kind) -> bool {
     op.restored.is_none_or(|was| command.restoring && kind == Kind::Write && was.revision > 0)
 }

@@ -141,7 +141,7 @@ impl ScrollExecutor {
     }
 }
 
-/// The totals of cluster version 4. A row stores them only together with those of the changes.
+/// The totals of cluster version 4. A row stores them only together with the change totals.
 fn sizes(usage: &mut UsageRow) -> &mut SizeTotals {
     usage.changes = Some(usage.change_totals());
     usage.sizes.get_or_insert(SizeTotals::starting_after(usage.revision))

@@ -38,7 +38,8 @@ impl ScrollExecutor {
             }
             _ => ChangeKind::Write,
         };
-        // A deleted scroll counts no more than before, so the history has room for all scrolls.
+        // A deleted scroll is charged no more than the live scroll was, so that the history has
+        // room for all scrolls.
         let is_like_scroll = self.scrolls.has_text_rows && kind == ChangeKind::Delete;
         let overhead = name_cost + if is_like_scroll { SCROLL_COST } else { VERSION_COST };
         let is_in_rows = self.scrolls.is_in_rows(slot);
@@ -121,8 +122,8 @@ impl ScrollExecutor {
     }
 
     /// Writes what is recorded of a command's changes, and drops the versions that exceed the
-    /// budget of the tenant's history. `tenant` is the slot of its totals, by which it used
-    /// `used_before` bytes before the command.
+    /// budget of the tenant's history. `tenant` is the slot of its totals, and `used_before` is its
+    /// usage before the command, in bytes.
     pub(super) fn write_changes(
         &mut self,
         command: &Command,
@@ -178,7 +179,7 @@ impl ScrollExecutor {
         Ok(())
     }
 
-    /// Whether the current entry may drop more versions. Otherwise a later one does.
+    /// Whether the current entry may drop more versions. Otherwise a later entry drops them.
     fn may_trim(&self) -> bool {
         !self.scrolls.has_text_rows || self.trimmed_bytes < ENTRY_TRIM_BYTES_MAX
     }

@@ -22,7 +22,7 @@ impl ScrollExecutor {
     }
 
     /// Raises the tenant's revision to the time in microseconds, or further. The time also exceeds
-    /// the revisions of a tenant of which no row has survived, and JavaScript can represent it.
+    /// the revisions of a tenant of which no row has survived, and fits into a JavaScript number.
     ///
     /// The history stays, but the change feed begins again, so that watchers list all scrolls.
     pub(in crate::shard) fn skip_revisions(
