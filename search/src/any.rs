@@ -5,11 +5,12 @@
 //! 1. A scan (`scan.rs`) or the index (`index/question.rs`) counts the tokens that match the terms
 //!    of the question (`question.rs`). The statistics decide which terms count (`formula.rs`).
 //! 2. The texts with the best scores by these counts form a shortlist (`shortlist.rs`).
-//! 3. The first of them are read again and rewarded for phrases and nearby words (`proximity.rs`).
-//!    Rewards are never negative, so these texts stay ahead of all others (`page.rs`).
+//! 3. The best texts of the shortlist are read again and rewarded for phrases and nearby words
+//!    (`proximity.rs`). Rewards are never negative, so these texts stay ahead of all others
+//!    (`page.rs`).
 //!
-//! If a scan runs out of time, the results from the texts so far are paged through first, then
-//! those from the texts after them.
+//! If a scan runs out of time, the results from the texts so far are paged through first, then the
+//! results from the remaining texts.
 
 pub(crate) mod formula;
 mod page;
@@ -35,7 +36,7 @@ pub type Names = fn(&[u8]) -> String;
 pub struct AnySearch {
     pub(crate) question: Question,
     pub(crate) order: Order,
-    /// 0 only finds out whether there is a result.
+    /// Maximum number of results. With 0, the search only checks whether any result exists.
     pub(crate) limit: usize,
     pub(crate) names: Names,
     /// A query whose results the client already has.
@@ -43,7 +44,8 @@ pub struct AnySearch {
     pub(crate) cursor: Cursor,
 }
 
-/// The numbers differ from those of [`cursor::Cursor`], so each decodes as one of another query.
+/// The cursor of an [`AnySearch`]. Its field numbers differ from those of [`cursor::Cursor`], so a
+/// cursor of the wrong kind is rejected as belonging to another query.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Cursor {
     #[prost(fixed64, tag = "8")]
@@ -53,16 +55,16 @@ pub(crate) struct Cursor {
     /// The first key that an earlier scan from `start` did not reach.
     #[prost(bytes = "vec", optional, tag = "10")]
     pub(crate) end: Option<Vec<u8>>,
-    /// The last result from these keys that the client has.
+    /// The last result from this range of keys that the client has received.
     #[prost(message, optional, tag = "11")]
     last: Option<SortKey>,
-    /// The statistics of the first page from these keys, which also rank the later pages.
+    /// The statistics of the first page from this range of keys. They also rank the later pages.
     #[prost(message, optional, tag = "12")]
     pub(crate) statistics: Option<Statistics>,
-    /// The last text that the first page rewarded for closeness, with its score before that.
+    /// The last text that the first page rewarded for proximity, with its score before the reward.
     #[prost(message, optional, tag = "13")]
     last_rewarded: Option<SortKey>,
-    /// The highest revision of those texts.
+    /// The highest revision among the rewarded texts.
     #[prost(uint64, tag = "14")]
     rewarded_revision: u64,
 }
@@ -85,7 +87,7 @@ impl AnySearch {
         Ok(())
     }
 
-    /// The first key that has to be read; all larger ones follow. Empty if it is the very first.
+    /// The first key to read; all larger keys follow. Empty to begin at the first key.
     pub fn start(&self) -> &[u8] {
         &self.cursor.start
     }

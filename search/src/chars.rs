@@ -23,7 +23,7 @@ pub enum Case {
     Match,
 }
 
-/// The part that a character has in a text.
+/// The role of a character in a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Class {
     /// Accents, and characters without width such as soft hyphens.
@@ -48,10 +48,10 @@ const ZEROS: [u32; 16] = [
     0x660, 0x6f0, 0x966, 0x9e6, 0xa66, 0xae6, 0xb66, 0xbe6, 0xc66, 0xce6, 0xd66, 0xe50, 0xed0,
     0xf20, 0x1040, 0x17e0,
 ];
-/// Longest folded form in bytes. Characters with a longer one stay as they are.
+/// Longest folded form in bytes. Characters with a longer folded form stay as they are.
 const FOLD_BYTES_MAX: usize = 14;
 
-/// A character as it is compared.
+/// The folded form of a character, which is used for comparisons.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CharFold {
     pub(crate) class: Class,
@@ -96,7 +96,7 @@ pub(crate) fn fold(c: char, case: Case) -> CharFold {
     let folds = folds.get_or_init(|| {
         let first = (page * PAGE_CHARS) as u32;
         let chars = (first..).take(PAGE_CHARS).map(char::from_u32);
-        // Surrogates are no characters and never looked up.
+        // Surrogates are not characters, and are never looked up.
         chars.map(|c| compute(c.unwrap_or(char::REPLACEMENT_CHARACTER), case)).collect()
     });
     folds[index]
@@ -147,7 +147,7 @@ fn ascii_digit(c: char) -> Option<char> {
     ZEROS.iter().find_map(|&zero| char::from_digit(u32::from(c).checked_sub(zero)?, 10))
 }
 
-/// Letters that Unicode does not decompose, though readers see a form of another letter.
+/// Letters that Unicode does not decompose, although readers see them as variants of other letters.
 fn plain_letters(c: char) -> Option<&'static str> {
     Some(match c {
         'ø' => "o",
@@ -174,14 +174,15 @@ fn is_private_use(c: char) -> bool {
     matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{f0000}'..='\u{ffffd}' | '\u{100000}'..='\u{10fffd}')
 }
 
-/// Marks whose absence leaves a word readable, told from vowel signs by their combining class.
-/// Among them are Hebrew and Arabic vowel points, and the Arabic character that stretches words.
+/// Whether a mark can be omitted without making a word unreadable. The combining class
+/// distinguishes such marks from vowel signs. Among them are Hebrew and Arabic vowel points, and
+/// the Arabic character that stretches words.
 fn is_accent(c: char) -> bool {
     matches!(canonical_combining_class(c), 1 | 10..=36 | 200..)
         || matches!(c, '\u{640}' | '\u{20d0}'..='\u{20ff}')
 }
 
-/// Characters that change how their neighbours look or break, and have no look of their own.
+/// Characters that change how their neighbours look or break, and have no glyph of their own.
 pub(crate) fn is_invisible(c: char) -> bool {
     matches!(c,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}'

@@ -1,9 +1,10 @@
 //! The best matches of a scan, in bounded memory.
 //!
 //! Scores need statistics that are complete only at the end of a scan. So the collector keeps
-//! [`UNRANKED_MAX`] matches with what their scores are computed from. Whenever it has twice as
-//! many, it drops the worse half by the statistics so far. A result could only be lost if 8,192
-//! texts were better by the statistics of at least 16,384, and fewer than 100 by those of all.
+//! [`UNRANKED_MAX`] matches with the inputs of their scores. Whenever it has twice as many, it
+//! drops the worse half by the statistics so far. A result can be lost only if 8,192 texts outrank
+//! it under the statistics of at least 16,384 texts, while fewer than 100 outrank it under the
+//! final statistics.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -25,7 +26,7 @@ pub enum Order {
     Newest,
 }
 
-/// What decides where a match comes in the results.
+/// The position of a match in the order of results.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct SortKey {
     /// 0 unless results are ranked.
@@ -48,7 +49,7 @@ impl Order {
         self.compare_parts(one.parts(), other.parts())
     }
 
-    /// Compares places by their [`SortKey::parts`].
+    /// Compares sort keys by their [`SortKey::parts`].
     pub(crate) fn compare_parts(
         self,
         (score, revision, key): (f64, u64, &[u8]),
@@ -81,7 +82,7 @@ pub(crate) struct Collector {
     matches: Vec<Match>,
     /// How many matches are needed if their order is final.
     wanted: usize,
-    /// All matches up to here were dropped.
+    /// The highest revision of a dropped match.
     newest_dropped: u64,
 }
 
@@ -100,7 +101,7 @@ impl Collector {
         self.order != Order::Newest || revision > self.newest_dropped
     }
 
-    /// `is_final` says whether the formula is that of the results.
+    /// Adds a match. `is_final` says whether `formula` is the one that ranks the final results.
     pub(crate) fn add(&mut self, found: Match, is_final: bool, formula: impl FnOnce() -> Formula) {
         self.matches.push(found);
         let kept = if is_final { self.wanted } else { UNRANKED_MAX };

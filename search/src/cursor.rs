@@ -1,8 +1,8 @@
-//! The text by which a client asks for the next page.
+//! The cursor with which a client asks for the next page.
 //!
-//! It says which keys the page is about, which results the client already has, and the statistics
-//! by which those were ranked. Later pages are ranked by the same ones, so texts that change
-//! meanwhile do not move others across the end of a page.
+//! It contains the range of keys that the page covers, the last result that the client has, and the
+//! ranking statistics. Later pages use the same statistics, so texts that change meanwhile do not
+//! move other results across a page boundary.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -19,7 +19,7 @@ const CURSOR_BYTES_MAX: usize = 16 << 10;
 /// Why a cursor cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CursorError {
-    /// The text is none that a page had as its `next`.
+    /// The text is not a cursor that a page has returned as its `next`.
     #[error("malformed cursor: use the unchanged `next` of the previous page")]
     Malformed,
     /// The cursor continues a search with another query.
@@ -27,19 +27,19 @@ pub enum CursorError {
     OtherQuery,
 }
 
-/// Where a search stopped. The order of keys decides, not whether the key still exists.
+/// Where a search stopped. Only the order of keys matters, so the key need not exist any more.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Position {
     /// The first key that was not searched to its end.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) key: Vec<u8>,
-    /// What is known of its text if a part of that was searched.
+    /// The search state of that key's text, if a part of the text was searched.
     #[prost(message, optional, tag = "2")]
     pub(crate) text: Option<TextState>,
 }
 
 impl Position {
-    /// The position behind a key.
+    /// The position after a key.
     pub(crate) fn after(key: &[u8]) -> Self {
         Self { key: [key, &[0]].concat(), text: None }
     }
@@ -55,10 +55,11 @@ pub(crate) struct Cursor {
     /// Where an earlier scan from `start` ran out of time. Its results come first.
     #[prost(message, optional, tag = "3")]
     pub(crate) end: Option<Position>,
-    /// The last result from these keys that the client has.
+    /// The last result from this range of keys that the client has received.
     #[prost(message, optional, tag = "4")]
     pub(crate) last: Option<SortKey>,
-    /// Of the keys before `start`, and if there is a `last`, of those up to `end`.
+    /// Statistics of the keys before `start`. If there is a `last`, they also cover the keys up to
+    /// `end`.
     #[prost(message, required, tag = "5")]
     pub(crate) statistics: Statistics,
 }
@@ -76,7 +77,7 @@ impl Cursor {
         if cursor.has_terms(query.terms.len()) { Ok(cursor) } else { Err(CursorError::Malformed) }
     }
 
-    /// Whether all counts are those of so many terms.
+    /// Whether all lists of counts have one element for each of `terms` terms.
     fn has_terms(&self, terms: usize) -> bool {
         let known = self.statistics.texts_with_term.len();
         let positions = [Some(&self.start), self.end.as_ref()].into_iter().flatten();

@@ -1,8 +1,9 @@
-//! A text as words are compared: without accents, every separator outside of ASCII a space, and a
-//! space between words of scripts with and without spaces, and around Korean words.
+//! Folds a text into the form in which words are compared. Folding removes accents and replaces
+//! each non-ASCII separator by a space. It inserts a space between scripts with and without spaces,
+//! and around Korean words.
 //!
-//! The case of ASCII letters stays, since [`crate::needle`] ignores it. So runs of ASCII, most of
-//! most texts, are copied.
+//! ASCII letters keep their case, since [`crate::needle`] ignores it. So runs of ASCII, which make
+//! up most texts, are simply copied.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -12,8 +13,8 @@ use unicode_normalization::char::compose;
 use crate::chars::{self, Case, Class};
 use crate::words::{count_starts, is_word_byte};
 
-/// Where to cut a text that is folded in part: what lies outside of `core` is folded to see whether
-/// words go on there.
+/// The bounds of a partial fold. The margins outside `core` are also folded, to detect words that
+/// continue across its bounds.
 #[derive(Clone, Debug)]
 pub(crate) struct Cuts {
     pub(crate) start: usize,
@@ -21,7 +22,7 @@ pub(crate) struct Cuts {
     pub(crate) end: usize,
 }
 
-/// A folded text, in buffers that are used again for the next one.
+/// A folded text. Its buffers are reused for the next text.
 #[derive(Debug)]
 pub(crate) struct FoldedText {
     case: Case,
@@ -30,11 +31,11 @@ pub(crate) struct FoldedText {
     /// For each byte, the position of its character in the original text. Only for snippets.
     origins: Option<Vec<usize>>,
     before: Before,
-    /// Letters of scripts without spaces that follow another one.
+    /// Number of letters of scripts without spaces that follow another such letter.
     inner_letters: u64,
 }
 
-/// The end of the folded text so far.
+/// What the folded text so far ends with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Before {
     Separator,
@@ -75,18 +76,19 @@ impl FoldedText {
         let Some(origins) = &self.origins else { return range };
         let origin = |index: usize| origins.get(index).copied();
         let last = origin(range.end.saturating_sub(1)).unwrap_or_default();
-        // A letter may have become several bytes; its accents are up to where the next one begins.
+        // A letter may have become several bytes; its accents extend to the start of the next
+        // letter.
         let end = (range.end..).map_while(origin).find(|&next| next > last);
         let end = end.unwrap_or(self.end_of_origins());
         origin(range.start).unwrap_or_default()..end
     }
 
     fn end_of_origins(&self) -> usize {
-        // Pushed by `fold` behind those of the bytes.
+        // `fold` pushes the end position after the origins of all bytes.
         self.origins.as_ref().and_then(|origins| origins.last().copied()).unwrap_or_default()
     }
 
-    /// Replaces what was folded before.
+    /// Folds a text, replacing the previous contents.
     pub(crate) fn fold(&mut self, text: &[u8], cuts: &Cuts) {
         self.bytes.clear();
         if let Some(origins) = &mut self.origins {
@@ -186,8 +188,8 @@ impl FoldedText {
         }
     }
 
-    /// Replaces the last character by its combination with this one, if Unicode has that as one
-    /// character.
+    /// Replaces the last character by its combination with `mark`, if Unicode has a precomposed
+    /// character for the two.
     fn join(&mut self, mark: &[u8]) -> bool {
         let start = self.bytes.iter().rposition(|&byte| !is_continuation(byte)).unwrap_or_default();
         let last = str::from_utf8(&self.bytes[start..]).ok().and_then(|last| last.chars().next());
@@ -209,7 +211,8 @@ pub(crate) fn is_continuation(byte: u8) -> bool {
     byte & 0xc0 == 0x80
 }
 
-/// The text with every byte that is not UTF-8 replaced by one `?`, so that positions stay.
+/// The text with every byte that is not UTF-8 replaced by one `?`, so that byte positions do not
+/// change.
 pub(crate) fn as_utf8(text: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = str::from_utf8(text) {
         return text.into();

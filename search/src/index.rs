@@ -1,8 +1,8 @@
 //! An inverted index that tells a search which texts it need not read.
 //!
-//! The index never makes a result. It selects texts for a [`crate::Scan`], and supplies the ranking
-//! statistics of all others, so the page is that of a scan of all texts. For a question,
-//! it supplies the same frequencies as a scan.
+//! The index never produces results itself. It selects texts for a [`crate::Scan`], and supplies
+//! the ranking statistics of all other texts, so the page is the same as with a scan of all texts.
+//! For a question, it supplies the same frequencies as a scan.
 //!
 //! An index is a list of immutable segments. A changed text is marked as removed in its segment and
 //! added to a new one. Segments are merged by indexing their texts again. The format has no
@@ -32,7 +32,7 @@ pub enum IndexError {
     /// The storage of a segment failed.
     #[error("cannot read the search index: {0}")]
     Read(#[from] io::Error),
-    /// The storage returned other bytes than it was given.
+    /// The storage returned bytes that differ from those written.
     #[error("the search index is damaged")]
     Damaged,
 }
@@ -67,7 +67,7 @@ impl Index {
         self.members.iter().any(self.merge_rule())
     }
 
-    /// The index without its wasteful segments, and the sorted keys of their texts.
+    /// The index without the segments that should be merged, and the sorted keys of their texts.
     pub fn split_for_merge(&self) -> (Self, Vec<&[u8]>) {
         let is_merged = self.merge_rule();
         let (merged, kept): (Vec<_>, Vec<_>) = self.members.iter().partition(|one| is_merged(one));
@@ -76,7 +76,7 @@ impl Index {
         (Self { members: kept.into_iter().cloned().collect() }, keys)
     }
 
-    /// A small segment is merged with all smaller ones when they together reach its size. So a
+    /// A small segment is merged with all smaller segments when they together reach its size. So a
     /// text is indexed a logarithmic number of times.
     fn merge_rule(&self) -> impl Fn(&Member) -> bool {
         let small = self.members.iter().filter(|member| !member.segment.is_full);

@@ -1,7 +1,8 @@
 //! Finds a member of a JSON object without parsing its values. A parser would reject the line
-//! breaks that writers leave unescaped so that the next word can be found.
+//! breaks that writers leave unescaped so that the word after a line break can be found.
 
-/// The value of the member with this name; the whole text if it is no object with such a member.
+/// The value of the member with this name; the whole text if the text is not an object with such a
+/// member.
 pub fn json_member<'a>(text: &'a [u8], name: &str) -> &'a [u8] {
     find(text, name).unwrap_or(text)
 }

@@ -1,4 +1,4 @@
-//! What a language adds to a search: stems, and stop words.
+//! Language support for searches: stems and stop words.
 //!
 //! All words here are folded, so they lack case and accents. The index has no stems, because the
 //! language is a parameter of a search. A search finds the forms of a word by their beginnings
@@ -72,7 +72,7 @@ const ARABIC_PREFIXES: [&str; 11] =
 /// Minimum length of a root in characters. A shorter one would cover much of the dictionary.
 const ROOT_CHARS_MIN: usize = 2;
 
-/// A text that names no language.
+/// Error for a text that names no known language.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown language: use one of {}, or its two-letter code", names())]
 pub struct UnknownLanguage;
@@ -108,7 +108,7 @@ impl Language {
         stop_words::of(self.stemmer).split_whitespace()
     }
 
-    /// What the forms of a word have in common. Korean is recognized by its script.
+    /// The stem that the forms of a word share. Korean is recognized by its script.
     pub(crate) fn stem(self, word: &str) -> Cow<'_, str> {
         match self.stemmer {
             _ if word.starts_with(is_hangul) => endings::korean_stem(word).into(),
@@ -162,7 +162,8 @@ fn with_accents(algorithm: Algorithm, word: &str) -> String {
         Algorithm::Portuguese => &[("cao", "ção"), ("coes", "ções")],
         Algorithm::Russian => &[("еи", "ей"), ("ии", "ий"), ("ои", "ой"), ("ыи", "ый")],
         Algorithm::Spanish => &[("cion", "ción"), ("ia", "ía"), ("ian", "ían"), ("ias", "ías")],
-        // An ending must agree with the vowels before it, which front vowels always do.
+        // A Turkish ending must agree with the vowels before it. Converting all vowels to front
+        // vowels ensures that.
         Algorithm::Turkish => return word.replace('a', "e").replace(['o', 'u'], "i"),
         _ => &[],
     };

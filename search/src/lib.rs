@@ -24,12 +24,12 @@
 //!
 //! Several threads can each scan a part of the keys; [`Scanner::merge`] joins their results. A scan
 //! that runs out of time stops, within a large text too, and [`Page::next`] continues it. An
-//! [`Index`] tells which texts the scan can do without.
+//! [`Index`] tells which texts the scan can skip.
 //!
 //! An [`AnySearch`] ranks the texts that have any word of a question. A [`Plan`] combines both
 //! kinds of search.
 //!
-//! What must hold:
+//! Invariants:
 //! - A word matches the same text whether the text is ASCII and searched as it is (`window.rs`), or
 //!   is folded first (`fold.rs`).
 //! - Memory does not depend on the number of matches (`collector.rs`).

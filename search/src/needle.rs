@@ -18,17 +18,17 @@ pub(crate) struct Needle {
     probes: [Probe; 2],
 }
 
-/// A byte of the string by which positions are chosen.
+/// A byte of the needle that is used to find candidate positions.
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     offset: usize,
     byte: u8,
-    /// Set in bytes of the text before they are compared, which makes letters lowercase.
+    /// ASCII case bit, ORed into each byte before comparison.
     case_bit: u8,
 }
 
 impl Needle {
-    /// `bytes` are not empty, and in lowercase if case is ignored.
+    /// `bytes` must not be empty, and must be lowercase if case is ignored.
     pub(crate) fn new(bytes: &[u8], case: Case) -> Self {
         let probe = |offset: usize| {
             let byte = bytes[offset];
@@ -115,7 +115,8 @@ impl Needle {
         if lanes.clone().fold(0, |all, lane| all | lane) == 0 {
             return 0;
         }
-        // The product has the lowest bits of all eight bytes side by side in its highest byte.
+        // The multiplication gathers the lowest bit of each of the eight bytes in the product's
+        // highest byte.
         lanes
             .rev()
             .fold(0, |bits, lane| (bits << 8) | (lane.wrapping_mul(0x0102_0408_1020_4080) >> 56))

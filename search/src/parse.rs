@@ -26,7 +26,7 @@ pub(crate) fn terms(query: &str, case: Case) -> Result<(Vec<Term>, Vec<Term>), Q
     Ok((terms, excluded))
 }
 
-/// The query with a last word that may be incomplete, unless that word is excluded.
+/// Makes the last word of a query a prefix, unless that word is excluded.
 pub fn with_prefix(query: &str) -> String {
     let last = query.rsplit(char::is_whitespace).next().unwrap_or_default();
     let is_excluded = last.starts_with('-') && !last.starts_with("--");
@@ -74,7 +74,7 @@ fn is_quote(c: char) -> bool {
     matches!(c, '"' | '“' | '”' | '„')
 }
 
-/// `None` for quotation marks around nothing.
+/// The term of an item; `None` for empty quotation marks.
 fn term(item: &Item<'_>, case: Case) -> Option<Term> {
     let text = item.text;
     let mut folded = FoldedText::new(case, false);

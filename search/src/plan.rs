@@ -24,7 +24,7 @@ pub enum Mode {
     Auto,
 }
 
-/// What a client asks for.
+/// A client's search request.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     pub text: &'a str,
@@ -64,7 +64,7 @@ impl Plan {
         let words = if is_prefix { parse::with_prefix(text) } else { text.to_owned() };
         let query = || Query::words(&words, Case::Ignore).ok();
         let question = Question::new(text, language, is_prefix);
-        // Only a query finds symbols, such as an emoji.
+        // A question has only words. Symbols such as emoji need a query.
         if question.is_empty() {
             return Ok(Self { all: query().map(search), any: None });
         }

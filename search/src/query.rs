@@ -1,4 +1,4 @@
-//! What texts are searched for.
+//! Parsed queries: words, phrases, exclusions and regular expressions.
 
 use regex_automata::meta;
 use regex_automata::nfa::thompson::WhichCaptures;
@@ -47,10 +47,10 @@ pub enum QueryError {
         "the query has more than {TERMS_MAX} words: leave out those from character {position} on"
     )]
     TooManyTerms {
-        /// Where the first one too many begins.
+        /// Where the first term beyond the limit begins.
         position: usize,
     },
-    /// A phrase has no end.
+    /// A phrase has no closing quotation mark.
     #[error(
         "the quotation mark at character {position} is not closed: add one at the end of the phrase"
     )]
@@ -63,12 +63,7 @@ pub enum QueryError {
     OnlyExclusions,
     /// The regular expression has a syntax error.
     #[error("the regular expression is invalid at character {position}: {reason}")]
-    InvalidRegex {
-        /// Where the error is.
-        position: usize,
-        /// What is wrong.
-        reason: String,
-    },
+    InvalidRegex { position: usize, reason: String },
     /// The regular expression needs too much memory or time.
     #[error("the regular expression is too large: use smaller repetitions or fewer classes")]
     RegexTooLarge,
@@ -87,7 +82,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// Parses a query in words. A text matches if it has all of them:
+    /// Parses a query in words. A text matches if it fulfils all items:
     ///
     /// | | |
     /// |---|---|

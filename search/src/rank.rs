@@ -1,8 +1,8 @@
 //! BM25 as FTS5, the search index of `SQLite`, computes it.
 
-/// How soon more matches of a term stop to raise the score (`k1`).
+/// Term frequency saturation: BM25's `k1`.
 const SATURATION: f64 = 1.2;
-/// How much the length of a text counts (`b`).
+/// Strength of the length normalization: BM25's `b`.
 const LENGTH_WEIGHT: f64 = 0.75;
 /// The weight of a term that more than half of the texts have.
 const WEIGHT_MIN: f64 = 1e-6;
@@ -61,7 +61,7 @@ impl Statistics {
     }
 }
 
-/// Scores texts by certain statistics.
+/// Scores texts with fixed statistics.
 #[derive(Clone, Debug)]
 pub(crate) struct Formula {
     average_words: f64,
@@ -69,7 +69,7 @@ pub(crate) struct Formula {
 }
 
 impl Formula {
-    /// The score of a text with so many words and so many matches of each term.
+    /// The score of a text with `words` words and these `frequencies` of the terms.
     pub(crate) fn score(&self, words: u64, frequencies: &[u32]) -> f64 {
         let length = words as f64 / self.average_words;
         let damping = SATURATION * (1.0 - LENGTH_WEIGHT + LENGTH_WEIGHT * length);

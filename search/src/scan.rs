@@ -10,7 +10,7 @@ use crate::snippet;
 use crate::text_state::{Effort, TextState};
 use crate::window::{Piece, REACH_BYTES, WINDOW_BYTES, Windows, char_start};
 
-/// What a text costs besides its bytes, in bytes that could be searched in that time.
+/// Fixed cost of a text, as the number of bytes that could be searched in the same time.
 pub(crate) const TEXT_COST: usize = 256;
 
 /// Searches texts in the order of their keys.
@@ -20,7 +20,7 @@ pub trait Scanner: Send {
     fn text(&mut self, key: &[u8], revision: u64, text: &[u8]) -> ControlFlow<()>;
 
     /// As [`Scanner::text`], for a text that is too large to be in memory. `read` returns the given
-    /// range of it, or what there is of it.
+    /// range of the text, clamped to its length.
     ///
     /// # Errors
     /// If `read` fails.
@@ -31,7 +31,8 @@ pub trait Scanner: Send {
         read: impl FnMut(Range<u64>) -> Result<T, E>,
     ) -> Result<ControlFlow<()>, E>;
 
-    /// Passes over a number of texts up to a key that need not be searched. Their time counts.
+    /// Skips a number of texts, up to `key`, that need not be searched. They still count towards
+    /// the time limit.
     fn skip(&mut self, key: &[u8], texts: usize) -> ControlFlow<()>;
 
     /// Whether a text can be among the results, as far as its revision tells. If not, it need not
@@ -67,7 +68,7 @@ impl<'a> Scan<'a> {
             effort: search.effort(),
             windows: Windows::of(query, false),
             text: TextState::default(),
-            // One more tells whether there is a next page.
+            // One extra match shows whether there is a next page.
             collector: Collector::new(search.order, search.limit + 1),
             statistics: Statistics::default(),
             final_formula: search.final_formula(),
@@ -77,7 +78,7 @@ impl<'a> Scan<'a> {
     }
 
     /// The page. `read` is called for each result, and for texts over 128 KiB perhaps twice. It
-    /// returns the given range of the text of a key, or what there is of it.
+    /// returns the given range of the text of a key, clamped to the text's length.
     ///
     /// # Errors
     /// If `read` fails.
@@ -87,7 +88,7 @@ impl<'a> Scan<'a> {
     ) -> Result<Page, E> {
         let Self { search, collector, mut statistics, final_formula, stopped, .. } = self;
         if stopped.is_some() && search.is_repeated() {
-            // The rest of these texts may have better results than those found.
+            // The texts that were not reached may have better results than those found.
             let next = Some(search.cursor.to_text());
             return Ok(Page { hits: Vec::new(), next, is_complete: false });
         }
@@ -157,7 +158,7 @@ impl<'a> Scan<'a> {
             self.unasked += if query.is_regex() { WINDOW_BYTES } else { window.core.len() };
             let is_decided =
                 self.effort == Effort::Match && (self.text.is_excluded || self.text.is_match());
-            // An excluded word may still come.
+            // An excluded word may still occur later in the text.
             if window.is_last() || (is_decided && query.excluded.is_empty()) {
                 return ControlFlow::Continue(true);
             }
@@ -169,10 +170,10 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Counts the time of texts that are done.
+    /// Counts finished texts towards the time limit.
     fn end_texts(&mut self, key: &[u8], texts: usize) -> ControlFlow<()> {
         self.unasked = self.unasked.saturating_add(texts.saturating_mul(TEXT_COST));
-        // A search that continues never stops before its start.
+        // A continued search never stops before its start key, so that it makes progress.
         if key >= &*self.search.cursor.start.key && self.is_out_of_time() {
             self.stopped = Some(Position::after(key));
             return ControlFlow::Break(());
@@ -209,7 +210,7 @@ impl<'a> Scan<'a> {
         self.collector.add(found, self.effort != Effort::Statistics, formula);
     }
 
-    /// Whether time has run out, asked only now and then.
+    /// Whether time has run out. Calls `may_continue` only at intervals.
     fn is_out_of_time(&mut self) -> bool {
         if self.unasked < WINDOW_BYTES {
             return false;
@@ -311,7 +312,7 @@ impl<'a, T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Excerpt
 
     /// The first match in the window that begins at a position, and the snippet from there.
     fn excerpt(&mut self, found: &Match, position: u64) -> Result<(u64, Vec<String>), E> {
-        // As much as the scan had for this window, and some text before it for the snippet.
+        // Reads as much as the scan had for this window, plus some preceding text for the snippet.
         let start = position.saturating_sub(REACH_BYTES as u64);
         let end = position.saturating_add((WINDOW_BYTES + 2 * REACH_BYTES) as u64);
         let text = (self.read)(&found.place.key, start..end)?;

@@ -1,8 +1,9 @@
-//! A page of a search: what is asked for, and what comes out.
+//! The request for a page of a search, and its results.
 //!
-//! Results in the order of keys are simple to continue: the next page begins behind the last key.
-//! Other orders need all texts for each page. If time runs out before, the search is divided: the
-//! results from the texts so far are paged through first, then those from the texts behind them.
+//! Results in the order of keys are simple to continue: the next page begins after the last key.
+//! Other orders need all texts for each page. If time runs out first, the search is divided: the
+//! results from the texts so far are paged through first, then the results from the remaining
+//! texts.
 
 use crate::collector::Order;
 use crate::cursor::{Cursor, CursorError, Position};
@@ -28,7 +29,7 @@ pub struct Search {
 pub struct Page {
     /// The results in the order asked for.
     pub hits: Vec<Hit>,
-    /// What [`Search::after`] takes for the next page. `None` at the end of the results.
+    /// The cursor that [`Search::after`] takes for the next page. `None` at the end of the results.
     pub next: Option<String>,
     /// Whether all texts were searched. If not, `next` continues the search.
     pub is_complete: bool,
@@ -44,8 +45,8 @@ pub struct Hit {
     pub score: f64,
     /// Where the first match begins, in bytes.
     pub offset: u64,
-    /// A part of the text with the matches in it. Every second element is a match; all of them in a
-    /// row are the text as it is.
+    /// An excerpt of the text, split so that every second element is a match. Concatenated, the
+    /// elements are the unchanged excerpt.
     pub parts: Vec<String>,
     /// Whether it is the result of a [`Search`], not of an [`crate::AnySearch`].
     pub matches_all: bool,
@@ -59,7 +60,7 @@ impl Search {
         Self { query, order, limit: limit.clamp(1, LIMIT_MAX), cursor }
     }
 
-    /// Asks for the page behind the one that had this [`Page::next`].
+    /// Asks for the page after the one that had this [`Page::next`].
     ///
     /// # Errors
     /// If the cursor is malformed or belongs to another query.
@@ -68,7 +69,7 @@ impl Search {
         Ok(self)
     }
 
-    /// The first key that has to be read; all larger ones follow. Empty if it is the very first.
+    /// The first key to read; all larger keys follow. Empty to begin at the first key.
     pub fn start(&self) -> &[u8] {
         &self.cursor.start.key
     }
@@ -80,19 +81,19 @@ impl Search {
     }
 
     /// Whether several threads may share the texts. A thread that looks for the newest matches
-    /// drops older ones, which would be missing if another one ran out of time at an earlier key.
+    /// drops older ones, which would be missing if another thread ran out of time at an earlier
+    /// key.
     pub fn allows_threads(&self) -> bool {
         self.order != Order::Newest || self.is_repeated()
     }
 
-    /// Begins to search texts. `may_continue` is called about every
-    /// [`crate::window::WINDOW_BYTES`], which take less than a millisecond, whether there is time
-    /// left.
+    /// Begins to search texts. The scan calls `may_continue` to ask whether there is time left,
+    /// about once per [`crate::window::WINDOW_BYTES`], which take less than a millisecond.
     pub fn scan<'a>(&'a self, may_continue: &'a (dyn Fn() -> bool + Sync)) -> Scan<'a> {
         Scan::new(self, may_continue)
     }
 
-    /// By what results are ranked, if an earlier page has decided that.
+    /// The ranking formula, if an earlier page has fixed it.
     pub(crate) fn final_formula(&self) -> Option<Formula> {
         self.is_repeated().then(|| self.cursor.statistics.formula())
     }
@@ -105,7 +106,7 @@ impl Search {
         }
     }
 
-    /// The cursor behind a page that ends with `last` and is followed by more results from the same
+    /// The cursor after a page that ends with `last` and is followed by more results from the same
     /// texts, or by the texts from `end` on.
     pub(crate) fn next(
         &self,

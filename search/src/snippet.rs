@@ -1,4 +1,4 @@
-//! The part of a text that shows best why it was found.
+//! Snippets: the part of a text that best shows why it matches.
 
 use std::ops::Range;
 
@@ -59,7 +59,8 @@ pub(crate) fn parts(text: &[u8], matches: &[TermMatch]) -> Vec<String> {
     parts
 }
 
-/// The range with matches of the most terms, then with the most matches, then the first one.
+/// The range with matches of the most terms. Ties go to the range with the most matches, and then
+/// to the first.
 fn best_cluster(text: &str, matches: &[TermMatch]) -> Range<usize> {
     let mut best = (0, 0, 0..0);
     let mut first = 0;
@@ -129,7 +130,8 @@ fn whole_word_end(text: &str, range: Range<usize>) -> usize {
 enum Cut {
     BetweenWords,
     WithinWord,
-    /// Within what readers see as one character: a letter and its accent, or an emoji of several.
+    /// Within what readers see as one character: a letter and its accent, or an emoji of several
+    /// code points.
     WithinCharacter,
 }
 

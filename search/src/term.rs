@@ -1,4 +1,4 @@
-//! What a query looks for, and where a text has it.
+//! The terms of a query, and their matches in a text.
 
 use std::ops::Range;
 
@@ -10,11 +10,11 @@ use crate::needle::Needle;
 use crate::window::{REACH_BYTES, WINDOW_BYTES, Window};
 use crate::words::is_word_byte;
 
-/// Matches of a regular expression that are counted in a window. More hardly change a rank, and `.`
-/// would match a million times.
+/// Maximum matches of a regular expression that are counted in a window. Further matches hardly
+/// change a rank, and `.` would match a million times.
 const COUNTED_MAX: usize = 100;
-/// Maximum steps for the matches of a regular expression in a window, unless the first needs more.
-/// At worst, each match takes a step for each state and byte.
+/// Maximum steps for the matches of a regular expression in a window, unless the first match needs
+/// more. At worst, each match takes a step for each state and byte.
 const STEPS_MAX: usize = 1 << 25;
 /// Steps for one pass over a window. At worst they take about a tenth of a second.
 const WINDOW_STEPS: usize = 1 << 23;
@@ -32,7 +32,7 @@ pub(crate) enum Term {
 pub(crate) struct Phrase {
     /// At least one.
     pub(crate) words: Vec<Word>,
-    /// Whether the last word may go on.
+    /// Whether the last word matches as a prefix.
     pub(crate) is_prefix: bool,
 }
 
@@ -46,7 +46,8 @@ pub(crate) struct Word {
 #[derive(Debug)]
 pub(crate) struct Pattern {
     pub(crate) regex: meta::Regex,
-    /// Matches everywhere, so only the first match in a window is of interest.
+    /// The expression matches the empty string, and so everywhere. Only the first match in a window
+    /// is used.
     pub(crate) matches_nothing: bool,
     /// Maximum states in which the automaton is at a time.
     pub(crate) states: usize,
@@ -54,7 +55,7 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// Large expressions get small windows, because a search cannot stop within one.
+    /// Large expressions get small windows, because a search cannot stop within a window.
     pub(crate) fn window_bytes(&self) -> usize {
         (WINDOW_STEPS / self.states.max(1)).clamp(REACH_BYTES, WINDOW_BYTES)
     }

@@ -1,4 +1,4 @@
-//! What is known of a text after some of its windows.
+//! The search state of a text after some of its windows.
 
 use crate::query::Query;
 use crate::term::Term;
@@ -25,7 +25,8 @@ pub(crate) struct TextState {
     pub(crate) position: u64,
     #[prost(uint64, tag = "3")]
     pub(crate) words: u64,
-    /// Matches of each term. If one has none, those of others may be counted as one.
+    /// Number of matches of each term. If one term has no match, the counts of the others may be
+    /// capped at 1.
     #[prost(uint32, repeated, tag = "4")]
     pub(crate) frequencies: Vec<u32>,
     #[prost(bool, tag = "5")]
@@ -97,7 +98,7 @@ impl TextState {
         let mut found = 0_u32;
         let mut is_match = !self.is_excluded;
         for (index, (term, &frequency)) in query.terms.iter().zip(&self.frequencies).enumerate() {
-            // Nothing that comes can make this text match.
+            // No later window can make this text match.
             if !is_match && window.is_last() && !needs_statistics {
                 break;
             }

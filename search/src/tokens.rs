@@ -1,7 +1,8 @@
 //! The tokens of a text, by which an index lists it and a question finds it.
 //!
-//! They come from the same folded windows in which a scan looks for words, so both count alike.
-//! Words of scripts without spaces match anywhere; their tokens are single letters and pairs.
+//! They come from the same folded windows in which a scan looks for words, so the index and a scan
+//! get the same counts. Words of scripts without spaces match anywhere; their tokens are single
+//! letters and pairs.
 
 use std::ops::Range;
 
@@ -11,7 +12,7 @@ use crate::words::is_word_byte;
 
 /// Maximum length of a token in bytes. Longer words are cut.
 pub(crate) const TOKEN_BYTES_MAX: usize = 80;
-/// The token of texts with a word that was cut.
+/// The token that marks texts with a truncated word.
 pub(crate) const CUT_WORD: &[u8] = b"+";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +58,7 @@ pub(crate) fn for_each(window: &Window<'_>, mut visit: impl FnMut(&[u8], Kind, R
                 }
             }
             let unlisted = word.get(if is_listed { TOKEN_BYTES_MAX } else { 0 }..);
-            // Only ASCII is looked up within words.
+            // Only ASCII strings are looked up within words, so only unlisted ASCII bytes matter.
             let hides_ascii = unlisted.is_some_and(|rest| rest.iter().any(u8::is_ascii));
             if hides_ascii || (end == text.len() && !window.is_last()) {
                 emit(Kind::Cut, start..end);
@@ -104,7 +105,7 @@ fn compound_end(text: &[u8], end: usize) -> usize {
         [_, b'+', b'+', ..] => end + 2,
         [_, b'#', ..] => end + 1,
         [_, b'.' | b'_', next, ..] if is_word_byte(next) => word_end(text, end + 1),
-        // Between letters, a hyphen is only one of several spellings.
+        // Between letters, a hyphen is only one of several spellings of a compound.
         [last, b'-', next, ..]
             if next.is_ascii_digit() || (last.is_ascii_digit() && is_word_byte(next)) =>
         {
@@ -116,7 +117,7 @@ fn compound_end(text: &[u8], end: usize) -> usize {
 
 /// The first letter of a word, if it is of a script without spaces.
 fn spaceless_letter(word: &[u8]) -> Option<&[u8]> {
-    // All of them have three or four bytes.
+    // All letters of these scripts have three or four bytes.
     let letter = first_char(word).filter(|letter| letter.len() > 2)?;
     str::from_utf8(letter).ok()?.starts_with(is_spaceless).then_some(letter)
 }

@@ -7,10 +7,10 @@ use crate::fold::{Cuts, FoldedText, is_continuation};
 use crate::query::Query;
 use crate::term::Term;
 
-/// Bytes of a text in which matches begin that are found at a time. A window is searched in less
-/// than a millisecond, and stays in the processor's cache for all terms.
+/// Size of a window: the bytes of a text in which one step looks for the starts of matches. A
+/// window is searched in less than a millisecond, and stays in the processor's cache for all terms.
 pub(crate) const WINDOW_BYTES: usize = 128 << 10;
-/// How many bytes behind its window a match may reach. In texts that are larger than a window, a
+/// How many bytes beyond its window a match may reach. In texts that are larger than a window, a
 /// longer match can be missed.
 pub(crate) const REACH_BYTES: usize = 8 << 10;
 /// Bytes before a window that are folded with it, to know how the character before it joins.
@@ -34,7 +34,7 @@ impl<'a> Piece<'a> {
         offset..offset.saturating_add(PIECE_BYTES)
     }
 
-    /// The bytes that a text has of a range.
+    /// The piece of `text` in a range, clamped to the text's length.
     pub(crate) fn new(text: &'a [u8], range: &Range<u64>) -> Self {
         Self { text, offset: range.start, is_last: (text.len() as u64) < PIECE_BYTES }
     }
@@ -45,7 +45,7 @@ impl<'a> Piece<'a> {
 
     /// Where a position of the text is in this piece; `None` if its window needs the next piece.
     pub(crate) fn window_at(&self, position: u64) -> Option<usize> {
-        // Only a changed cursor has a position beyond the text.
+        // Only a cursor that a client has altered has a position beyond the text.
         let position = usize::try_from(position.saturating_sub(self.offset)).unwrap_or(usize::MAX);
         let left = self.text.len().saturating_sub(position);
         (self.is_last || left > WINDOW_BYTES + 2 * REACH_BYTES).then_some(position)
@@ -87,8 +87,8 @@ impl Windows {
         Self { bytes, ..Self::new(query.folding(), with_origins) }
     }
 
-    /// Visits the windows of a text until `visit` breaks. It also gets the position at which
-    /// [`Window::text`] begins. `read` returns the given range of the text, or what there is of it.
+    /// Visits the windows of a text until `visit` breaks. `visit` also gets the position at which
+    /// [`Window::text`] begins. `read` returns the given range of the text, clamped to its length.
     pub(crate) fn walk<T: AsRef<[u8]>, E>(
         &mut self,
         mut read: impl FnMut(Range<u64>) -> Result<T, E>,
@@ -162,7 +162,7 @@ impl<'a> Window<'a> {
     }
 }
 
-/// A range of a text, or what there is of it.
+/// A range of a text, clamped to the text's length.
 pub fn cut<'a>(text: &'a [u8], range: &Range<u64>) -> &'a [u8] {
     let at = |position: u64| text.len().min(position as usize);
     &text[at(range.start)..at(range.end)]

@@ -5,12 +5,12 @@
 
 use std::ops::Range;
 
-/// Bytes counted at a time: few enough for the starts among them to fit into a byte, which lets the
-/// compiler count 16 bytes in one instruction.
+/// Bytes counted at a time: few enough for the number of word starts to fit into a byte, which lets
+/// the compiler count 16 bytes in one instruction.
 const BLOCK: usize = 256;
 
 pub(crate) const fn is_word_byte(byte: u8) -> bool {
-    // Without branches, for the same reason.
+    // Has no branches, so that the compiler can vectorize the loop that counts words.
     (byte | 0x20).wrapping_sub(b'a') < 26 || byte.wrapping_sub(b'0') < 10 || byte >= 0x80
 }
 

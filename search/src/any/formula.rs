@@ -4,17 +4,18 @@
 
 use super::question::{EXACT_FORM, Question, Role, TERMS_MAX, TermId};
 
-/// How soon more matches of a term stop to raise the score (`k1`).
+/// Term frequency saturation: BM25's `k1`.
 const SATURATION: f64 = 2.0;
-/// How much the length of a text counts (`b`).
+/// Strength of the length normalization: BM25's `b`.
 const LENGTH_WEIGHT: f64 = 0.9;
-/// Words added to every length. A sentence is not twice as relevant as one of twice its length.
+/// Words added to the length of every text, so that very short texts do not get an outsized score.
 const LENGTH_OFFSET: f64 = 60.0;
-/// What a term in the name counts. No number of matches in a text counts as much.
+/// Weight of a term in the text's name. It exceeds the weight of any number of matches in the text.
 const NAME_WEIGHT: f64 = SATURATION + 1.0;
 const STOP_WORD_WEIGHT: f64 = 0.1;
 const CORRECTION_WEIGHT: f64 = 0.5;
-/// The factor for a text that has all words of the question that occur anywhere.
+/// Score factor for a text that has every word of the question, not counting words that occur in no
+/// text.
 const ALL_WORDS_REWARD: f64 = 2.0;
 
 /// How often a text has a term, in units of [`EXACT_FORM`].
@@ -25,7 +26,7 @@ pub(crate) struct Frequency {
     pub(crate) name: u32,
 }
 
-/// The frequencies of items, of which few are not zero.
+/// A sparse vector of frequencies, indexed by term or by text.
 #[derive(Debug)]
 pub(crate) struct Frequencies {
     all: Vec<Frequency>,
@@ -64,16 +65,16 @@ pub(crate) struct Statistics {
     texts: u64,
     #[prost(uint64, tag = "2")]
     words: u64,
-    /// The terms that count, in ascending order.
+    /// The terms that are used for ranking, in ascending order.
     #[prost(uint32, repeated, tag = "3")]
     pub(crate) terms: Vec<TermId>,
-    /// For each of them, how many texts have it.
+    /// For each of these terms, the number of texts that have it.
     #[prost(uint64, repeated, tag = "4")]
     texts_with_term: Vec<u64>,
 }
 
 impl Statistics {
-    /// Chooses the terms that count, given how many texts have each term of the question.
+    /// Chooses the terms for ranking, given how many texts have each term of the question.
     pub(crate) fn new(question: &Question, texts: u64, words: u64, with_term: &[u64]) -> Self {
         let count = |term: TermId| with_term[term as usize];
         let of_words = (0..question.terms() as TermId).step_by(2);
@@ -108,7 +109,7 @@ pub(crate) struct Formula {
 }
 
 /// The sum of the scores of a text's terms. They are added in the order of their slots, so that a
-/// scan and the index round alike.
+/// scan and the index have the same rounding errors.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sum {
     score: f64,
@@ -136,12 +137,12 @@ impl Formula {
         Self { statistics, weights, roles, words, damping_per_word }
     }
 
-    /// `None` if the term does not count.
+    /// The slot of a term; `None` if the term is not used for ranking.
     pub(crate) fn slot(&self, term: TermId) -> Option<usize> {
         self.statistics.terms.binary_search(&term).ok()
     }
 
-    /// Adds a term of a text with so many words.
+    /// Adds the score of a term in a text that has `words` words.
     #[inline]
     pub(crate) fn add(&self, sum: &mut Sum, slot: usize, frequency: Frequency, words: u64) {
         let damping = SATURATION * (1.0 - LENGTH_WEIGHT)
@@ -150,7 +151,7 @@ impl Formula {
         let text = f64::from(frequency.text);
         let mut score = text * (SATURATION + 1.0) / (text + damping * unit);
         if frequency.name > 0 {
-            // Many names have numbers that mean nothing.
+            // Numbers get no name weight, because many names contain meaningless numbers.
             let weight = if self.roles[slot] == Role::Number { 1.0 } else { NAME_WEIGHT };
             score += weight * f64::from(frequency.name) / unit;
         }

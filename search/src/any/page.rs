@@ -1,4 +1,4 @@
-//! Makes a page of a shortlist: reads its first texts again for rewards and snippets.
+//! Builds a page from a shortlist: reads the best texts again to compute rewards and snippets.
 
 use std::ops::{ControlFlow, Range};
 
@@ -15,13 +15,13 @@ use crate::snippet::{self, TermMatch};
 use crate::text_state::{Effort, TextState};
 use crate::window::{Window, Windows};
 
-/// Bytes of texts that a page reads without regard to the time.
+/// Bytes of texts that a page reads even after the time limit.
 const PAGE_BYTES: usize = 8 << 20;
-/// Bytes at the beginning of a text in which closeness is rewarded.
+/// Bytes at the beginning of a text in which proximity is rewarded.
 const REWARDED_BYTES: u64 = 64 << 10;
 
 impl Shortlist<'_> {
-    /// The page. `read` returns the given range of the text of a key, or what there is of it.
+    /// The page. `read` returns the given range of the text of a key, clamped to the text's length.
     ///
     /// # Errors
     /// If `read` fails.
@@ -34,7 +34,7 @@ impl Shortlist<'_> {
         let Self { search, formula, mut candidates, dropped, stopped, .. } = self;
         let mut cursor = search.cursor.clone();
         if stopped.is_some() && search.is_repeated() {
-            // The rest of these texts may have better results than those found.
+            // The texts that were not reached may have better results than those found.
             return Ok(Page {
                 hits: Vec::new(),
                 next: Some(cursor::encode(&cursor)),
@@ -158,7 +158,7 @@ impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, 
         Ok(flow.is_break())
     }
 
-    /// The result, with a snippet from the first window that has the most words.
+    /// The result, with a snippet from the first window that has the most words of the question.
     fn hit(&mut self, Candidate { place, slots }: &Candidate) -> Result<Hit, E> {
         let formula = self.formula;
         let (mut best, mut parts, mut first) = (None, Vec::new(), None);
@@ -168,7 +168,7 @@ impl<T: AsRef<[u8]>, E, R: FnMut(&[u8], Range<u64>) -> Result<T, E>> Reader<'_, 
             let mut found = proximity::occurrences(&mut self.matcher, formula, window);
             let has = found.iter().fold(0, |has: Slots, found| has | (1 << found.slot));
             let words = (has & formula.words).count_ones();
-            // Stop words are marked only if nothing else is.
+            // Stop words are highlighted only if no other word matches.
             found.retain(|found| words == 0 || formula.roles[found.slot] != Role::StopWord);
             let quality = Some((words, has != 0));
             if quality > best {

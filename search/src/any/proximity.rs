@@ -1,4 +1,5 @@
-//! Where a text has the terms of a question, and the reward for having them close together.
+//! Finds the terms of a question in a text, and computes the reward for terms that are close
+//! together.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,13 +18,13 @@ const NEARBY_WEIGHT: f64 = 0.4;
 #[derive(Clone, Debug)]
 pub(super) struct Occurrence {
     pub(super) slot: usize,
-    /// The number of its word in the window.
+    /// The index of the token's word in the window.
     position: u32,
     /// A range of [`Window::words`].
     pub(super) range: Range<usize>,
 }
 
-/// The occurrences of the terms that count, in the order of the text.
+/// The occurrences of the ranking terms, in the order of the text.
 pub(super) fn occurrences(
     matcher: &mut Matcher<'_>,
     formula: &Formula,
@@ -68,7 +69,7 @@ pub(super) fn reward(question: &Question, formula: &Formula, found: &[Occurrence
     phrases.chain(nearby.map(|(weight, amount)| NEARBY_WEIGHT * weight * saturated(amount))).sum()
 }
 
-/// The reward for a name of so many words, which is highest if the question has all of them.
+/// The reward for a name with `words` words. It is highest if the question has all of these words.
 pub(super) fn name_reward(formula: &Formula, found: &[Occurrence], words: u64) -> f64 {
     let found = found.iter().filter(|found| formula.roles[found.slot] == Role::Word);
     let share = found.clone().count() as f64 / words.max(1) as f64;

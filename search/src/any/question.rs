@@ -1,7 +1,7 @@
 //! The terms of a question, and the tokens that match them.
 //!
 //! Each distinct word has two terms: the word with its forms, and the words that differ from it by
-//! one typing error. The second counts only if the first occurs nowhere.
+//! one typing error. The second term is used only if the first occurs in no text.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -14,15 +14,15 @@ use crate::window::Window;
 
 /// Maximum terms that rank texts. A longer question keeps its rarest words.
 pub(crate) const TERMS_MAX: usize = 64;
-/// What an occurrence of a word adds to a frequency.
+/// Amount that an exact occurrence of a word adds to a frequency.
 pub(crate) const EXACT_FORM: u32 = 5;
-/// What an occurrence of another form of the word adds.
+/// Amount that an occurrence of an inflected form of the word adds to a frequency.
 const OTHER_FORM: u32 = 4;
-/// Minimum length of a word whose typing errors are corrected, in characters. Too many words
-/// resemble a shorter one.
+/// Minimum length of a word whose typing errors are corrected, in characters. Shorter words have
+/// too many similar words.
 const TYPO_CHARS_MIN: usize = 4;
 
-/// The number of a word times two, plus one for its corrections.
+/// The id of a term: twice the number of its word, plus one for the term of the word's corrections.
 pub(crate) type TermId = u32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,10 +43,10 @@ pub(crate) struct Question {
     /// The numbers of words, by their tokens in the question.
     exact: HashMap<Vec<u8>, u32>,
     stems: HashMap<String, u32>,
-    /// Words that may continue.
+    /// Words that match as prefixes.
     beginnings: HashMap<String, u32>,
     correctable: Vec<(String, u32)>,
-    /// Words that follow each other.
+    /// Pairs of words that are adjacent in the question.
     neighbours: HashSet<(u32, u32)>,
     /// The tokens that can match without a correction: sorted, and without overlap.
     ranges: Vec<Range<Vec<u8>>>,
@@ -109,7 +109,7 @@ impl Question {
         self.roles.is_empty()
     }
 
-    /// Whether the question has more words than can rank texts.
+    /// Whether the question has more words than can be used for ranking.
     pub(crate) fn is_long(&self) -> bool {
         self.roles.len() > TERMS_MAX
     }
@@ -141,7 +141,8 @@ impl Question {
         self.heads.contains(token) || self.tails.contains(&token[token.len().saturating_sub(2)..])
     }
 
-    /// The words of which a token is a form, each with what the token adds to its frequency.
+    /// The words of which a token is a form, each with the amount that the token adds to its
+    /// frequency.
     pub(crate) fn forms(&self, token: &[u8]) -> Vec<(TermId, u32)> {
         if !self.heads.contains(token) {
             return Vec::new();
@@ -181,7 +182,8 @@ impl Question {
         let word = *self.exact.entry(token.to_vec()).or_insert(next);
         if word == next {
             self.roles.push(role);
-            // In an index, the same token of a name follows with a zero.
+            // The range includes the token followed by a zero byte, which is how an index stores
+            // tokens of names.
             self.add_range(token, 1);
         }
         word
@@ -214,7 +216,8 @@ impl Question {
             self.add_range(root.as_bytes(), u8::MAX);
         }
         if text.starts_with(is_hangul) {
-            // Endings are too many to list. A single syllable begins too many words.
+            // Korean has too many endings to list, so the stem matches as a prefix. A stem of one
+            // syllable would match too many words.
             self.add_beginning(if stem.chars().count() > 1 { &stem } else { text }, word);
         } else if text.chars().count() >= TYPO_CHARS_MIN && !text.contains(char::is_numeric) {
             self.correctable.push((text.to_owned(), word));
@@ -249,7 +252,8 @@ impl Question {
         if self.is_long() {
             self.correctable.clear();
         }
-        // One error leaves an end of a word intact, unless it swaps the middle two of four letters.
+        // A single typing error leaves the first two or the last two letters intact, unless it
+        // swaps the middle two of four letters.
         for (word, _) in &self.correctable {
             let bytes = word.as_bytes();
             self.heads.insert(&[bytes[0], bytes[2]]);
@@ -320,7 +324,8 @@ impl<'a> Matcher<'a> {
         Self { question, known: HashMap::new() }
     }
 
-    /// Calls `visit` with each term of a token, and with what the token adds to its frequency.
+    /// Calls `visit` with each term of a token, and with the amount that the token adds to its
+    /// frequency.
     #[inline]
     pub(crate) fn for_each_term(&mut self, token: &[u8], mut visit: impl FnMut(TermId, u32)) {
         if !self.question.may_match(token) {

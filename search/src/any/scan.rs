@@ -35,7 +35,7 @@ pub struct AnyScan<'a> {
     texts_with_term: Vec<u64>,
     matches: Vec<Match>,
     memory_bytes: usize,
-    /// Takes the place of `matches` if an earlier page has supplied the statistics.
+    /// Used instead of `matches` if an earlier page has supplied the statistics.
     shortlist: Option<Shortlist<'a>>,
     /// The first key that was not searched.
     stopped: Option<Vec<u8>>,
@@ -162,7 +162,8 @@ impl Scanner for AnyScan<'_> {
             });
             words += window.count_words();
             self.unasked += window.core.len();
-            // The next page begins this text again, so the first text of a scan is completed.
+            // The next page would search this text from its start, so a scan always completes its
+            // first text to make progress.
             let may_stop = self.texts > 0 && !window.is_last();
             if may_stop && !(self.may_continue)() {
                 ControlFlow::Break(())

@@ -7,9 +7,9 @@ use super::AnySearch;
 use super::formula::{Formula, Slots, Statistics, Sum};
 use crate::collector::{Order, SortKey};
 
-/// Number of texts that are read again to reward closeness.
+/// Number of texts that are read again to reward proximity.
 pub(super) const REWARDED_MAX: usize = 50;
-/// Maximum results that a page passes over because the client already has them.
+/// Maximum results that a page skips because the client already has them.
 const SKIPPED_MAX: usize = 1_000;
 
 /// The best matches of an [`AnySearch`].
@@ -40,7 +40,7 @@ impl<'a> Shortlist<'a> {
             candidates: Vec::new(),
             dropped: None,
             stopped: None,
-            // One more tells whether there is a next page.
+            // One extra candidate shows whether there is a next page.
             capacity: REWARDED_MAX + skipped + search.limit + 1,
         }
     }

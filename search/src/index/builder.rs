@@ -10,7 +10,7 @@ use crate::window::{Piece, Windows};
 
 /// The ways in which queries fold texts. The number of words differs between them.
 pub(super) const FOLDINGS: [Option<Case>; 3] = [Some(Case::Ignore), Some(Case::Match), None];
-/// Follows the tokens of names.
+/// Byte that is appended to the tokens of names.
 pub(super) const NAME_MARK: u8 = 0;
 /// Maximum texts in a segment. A search has a counter for each text and term.
 const TEXTS_MAX: usize = 1 << 16;
@@ -34,7 +34,7 @@ struct Dictionary {
     memory_bytes: usize,
 }
 
-/// The texts that have a token. The last one is still being counted.
+/// The texts that have a token. The count of the last text may still grow.
 #[derive(Debug)]
 struct Postings {
     encoded: Vec<u8>,
@@ -44,8 +44,8 @@ struct Postings {
 }
 
 impl SegmentBuilder {
-    /// A builder that is full when it uses `full_bytes` of memory. The last text may double that.
-    /// If this is not enough for its tokens, every search reads that text.
+    /// A builder that is full when it uses `full_bytes` of memory. The last text may double that
+    /// amount. If its tokens still do not fit, every search reads that text.
     pub fn new(full_bytes: usize) -> Self {
         Self {
             windows: FOLDINGS.map(|case| Windows::new(case, false)),
@@ -69,7 +69,7 @@ impl SegmentBuilder {
     }
 
     /// Adds a text of less than 4 GiB, with its [name](crate::Names). Keys must increase from call
-    /// to call. `read` returns the given range of the text, or what there is of it.
+    /// to call. `read` returns the given range of the text, clamped to the text's length.
     ///
     /// # Errors
     /// If `read` fails. The builder must then be dropped.

@@ -6,8 +6,8 @@ use crate::chars::Case;
 use crate::term::{Term, Word};
 use crate::tokens::{CUT_WORD, TOKEN_BYTES_MAX, spaceless_pair};
 
-/// Minimum length of a string that is looked up within words, in bytes. Most texts have the
-/// shorter ones.
+/// Minimum length of a string that is looked up within words, in bytes. Shorter strings occur in
+/// most texts.
 const INFIX_BYTES_MIN: usize = 3;
 
 /// A condition that all texts with a match fulfil.
@@ -15,7 +15,7 @@ const INFIX_BYTES_MIN: usize = 3;
 pub(crate) enum Filter {
     /// Each occurrence of these tokens is a match, and there are no other matches.
     Tokens(Tokens),
-    /// The text may match if it fulfils all of these; so any text may if there are none.
+    /// The text may match if it fulfils all of these filters. An empty list accepts every text.
     All(Vec<Filter>),
     /// The text may match if it fulfils one of these.
     Any(Vec<Filter>),

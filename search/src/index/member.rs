@@ -47,7 +47,8 @@ impl Member {
         texts.filter(|(_, is_live)| **is_live).map(|(text, _)| self.segment.key(text))
     }
 
-    /// Whether a search is about each text, and the totals of those texts.
+    /// For each text, whether it is in the scope of a search; and the totals of the texts in the
+    /// scope.
     pub(super) fn in_scope(
         &self,
         scope: Option<Scope<'_>>,

@@ -11,7 +11,7 @@ use crate::any::formula::{Frequencies, Frequency, Statistics, Sum};
 use crate::any::question::{Question, TermId};
 use crate::any::{AnySearch, Shortlist};
 
-/// What a segment has for a question.
+/// The tokens of a segment that match a question.
 struct Part<'a> {
     segment: &'a Segment,
     in_scope: Cow<'a, [bool]>,
@@ -43,7 +43,7 @@ impl From<IndexError> for Stop {
 
 impl Index {
     /// The shortlist that a scan would make; `None` if the index lacks tokens of a text, or time
-    /// runs out. Without a scope, the search is about all texts.
+    /// runs out. Without a scope, the search covers all texts.
     ///
     /// # Errors
     /// If a segment cannot be read.

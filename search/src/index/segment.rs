@@ -22,7 +22,7 @@ use crate::tokens::is_plain;
 
 /// Size from which a block of the dictionary is complete, in bytes.
 const BLOCK_BYTES: usize = 4 << 10;
-/// Cost of a read besides its bytes, in bytes that could be decoded in that time.
+/// Fixed cost of a read, as the number of bytes that could be decoded in the same time.
 const READ_COST: usize = 256;
 
 /// Holds the bytes of a segment.
@@ -86,7 +86,7 @@ impl Segment {
     }
 
     /// How often each text has one of these tokens. Subtracts the bytes read from `budget`, and
-    /// returns `None` when nothing is left of it.
+    /// returns `None` when the budget is used up.
     pub(super) fn count(
         &self,
         tokens: &Tokens,
@@ -118,7 +118,8 @@ impl Segment {
                 continue;
             }
             let mut lists = Vec::new();
-            // Queries do not search names, and the words of compounds are tokens, too.
+            // Skips the tokens of names, which queries do not search, and compounds, whose words
+            // are tokens too.
             decode_block(block, &entries, |token, list| {
                 if is_wanted(token) && (is_plain(token) || token == wanted) {
                     lists.push(list);

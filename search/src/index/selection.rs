@@ -2,7 +2,7 @@
 //!
 //! The index counts the matches of words and prefixes exactly. If a query has nothing else, only
 //! the texts of the page are selected. For other terms the index only knows which texts cannot
-//! match, and all others are selected.
+//! match, and all other texts are selected.
 
 use super::builder::FOLDINGS;
 use super::member::Member;
@@ -14,16 +14,16 @@ use crate::scan::Scan;
 use crate::search::Search;
 use crate::text_state::Effort;
 
-/// The number of matches in a text that may have any.
+/// Stands for the number of matches if the index cannot tell it.
 const UNKNOWN: u32 = u32::MAX;
 /// Maximum bytes of the index that a search reads. Later lookups exclude no text.
 const READ_BYTES_MAX: usize = 64 << 20;
 /// Maximum memory for the candidates of a search, in bytes.
 const CANDIDATES_BYTES_MAX: usize = 16 << 20;
-/// Maximum bytes of the texts of a page that are read without regard to the time.
+/// Maximum bytes of the texts of a page that are read even after the time limit.
 const PAGE_BYTES_MAX: u64 = 32 << 20;
 
-/// Whether a search is about the text with this key and revision.
+/// Whether a search covers the text with this key and revision.
 pub type Scope<'a> = &'a dyn Fn(&[u8], u64) -> bool;
 
 /// A text that a search has to read.
@@ -31,11 +31,11 @@ pub type Scope<'a> = &'a dyn Fn(&[u8], u64) -> bool;
 pub struct SelectedText<'a> {
     pub key: &'a [u8],
     pub revision: u64,
-    /// Its length.
+    /// Length of the text.
     pub bytes: u64,
 }
 
-/// The texts that a search has to read, and statistics of the others.
+/// The texts that a search has to read, and statistics of the other texts.
 pub struct Selection<'a> {
     index: &'a Index,
     search: &'a Search,
@@ -65,7 +65,7 @@ impl Candidate<'_> {
 
 impl Index {
     /// The texts to pass to the scan of a search; `None` if there are too many to list. Without a
-    /// scope, the search is about all texts.
+    /// scope, the search covers all texts.
     ///
     /// # Errors
     /// If a segment cannot be read.
@@ -80,7 +80,8 @@ impl Index {
         };
         selection.is_page = selection.is_page && selection.keep_page();
         // The scan would drop matches by the statistics of the selected texts, in which every term
-        // is frequent. With a single term, its weight does not affect the order.
+        // is frequent, so it would use wrong weights. With a single term, the weight does not
+        // affect the order.
         let needs_weights = search.effort() == Effort::Statistics && search.query.terms.len() > 1;
         if needs_weights && selection.candidates.len() >= 2 * UNRANKED_MAX {
             return Ok(None);
@@ -219,7 +220,7 @@ impl<'a> Selection<'a> {
         if let Some(last) = &cursor.last {
             self.candidates.retain(|next| order.compare_parts(next.place(), last.parts()).is_gt());
         }
-        // One more tells whether there is a next page.
+        // One extra candidate shows whether there is a next page.
         let wanted = limit + 1;
         if self.candidates.len() > wanted {
             self.candidates.select_nth_unstable_by(wanted, |one, other| {

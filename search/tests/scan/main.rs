@@ -223,7 +223,7 @@ fn threads_find_the_same_as_one() {
             let expected = page(&search, &texts, &|| true);
             let mut scans: Vec<_> = (0..3).map(|_| search.scan(&|| true)).collect();
             for (index, (key, (revision, text))) in texts.iter().enumerate() {
-                // A scan that breaks has enough itself; the others go on.
+                // A scan that breaks has enough results of its own; the other scans continue.
                 let _ = scans[index * 3 / texts.len()].text(key, *revision, text.as_bytes());
             }
             random.shuffle(&mut scans);
@@ -272,7 +272,7 @@ fn interrupted_searches_find_everything_once() {
         for order in [Order::Rank, Order::Coordinate, Order::Newest] {
             let all = page(&Search::new(query(), order, 100), &texts, &|| true);
             let asked = AtomicUsize::new(0);
-            // Time runs out at every third question.
+            // Time runs out at every third check.
             let may_continue = || !asked.fetch_add(1, Relaxed).is_multiple_of(3);
             let limit = random.usize(1..6);
             let pages = pages(query, order, limit, &texts, &may_continue);
@@ -302,7 +302,7 @@ fn large_texts_are_searched_in_pieces() {
     for query in ["raft", "raft leader", "\"raft log\"", "leader -the"] {
         let search = || Search::new(Query::words(query, Case::Ignore).unwrap(), Order::Rank, 9);
         let expected = page(&search(), &texts, &|| true);
-        // Time runs out at every eighth question.
+        // Time runs out at every eighth check.
         let asked = AtomicUsize::new(0);
         let may_continue = || !asked.fetch_add(1, Relaxed).is_multiple_of(8);
         let (mut hits, mut next) = (Vec::new(), None::<String>);
@@ -503,7 +503,7 @@ fn cursors_belong_to_their_query() {
     assert!(search("a").after(&next).is_ok());
     assert!(search("b").after(&next).is_err());
     assert!(search("a").after("").is_err());
-    // Whatever a client makes of a cursor is searched or refused, and nothing worse.
+    // An altered cursor is either accepted or refused, and never causes a panic.
     let mut random = Rng::with_seed(1);
     for _ in 0..5_000 {
         let mut changed = next.clone().into_bytes();
