@@ -1,8 +1,8 @@
 //! Ends a request and its response when its key is revoked or expires, or its tenant is disabled.
 //!
 //! All endpoints run inside [`Access::enforce`], so none checks a key again by itself. A short
-//! request costs one timer. Longer ones and long responses check their key whenever the directory
-//! changes, and when it is due to expire.
+//! request costs one timer. Longer requests and streamed responses check their key whenever the
+//! directory changes, and when it is due to expire.
 
 use std::cell::Cell;
 use std::mem::{Discriminant, discriminant};
@@ -23,7 +23,8 @@ use crate::http::response::{self, BodyError, EVENTS, Response, TEXT};
 
 /// Time after which a running request first checks its key again.
 const FIRST_CHECK_DELAY: Duration = Duration::from_millis(100);
-/// Time that a request without access gets to learn the outcome of a write that it has sent.
+/// Time for which a request that has lost its access may wait for the outcome of a write that it
+/// has already sent.
 const OUTCOME_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time between two checks of a key that expires, because the clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -42,7 +43,8 @@ pub fn note_write() {
 pub struct Access<'a, S> {
     pub app: &'a Arc<App<S>>,
     pub headers: &'a HeaderMap,
-    /// The kind of its key. A request can have two keys, and the weaker one must not suffice.
+    /// The kind of the request's key. A request can carry two keys, and must not continue with only
+    /// the weaker one.
     pub kind: Discriminant<Identity>,
     pub caller: Option<&'a Caller>,
 }
@@ -76,7 +78,8 @@ impl<S: Shards> Access<'_, S> {
         if response.body().is_sent_at_once() {
             return response;
         }
-        // A stream of events may end anywhere. Any other body must not look complete.
+        // An event stream may end at any point. Any other body must fail, so that it does not look
+        // complete.
         let may_end = response.headers().get(CONTENT_TYPE).is_some_and(|found| *found == EVENTS);
         let (app, headers) = (Arc::clone(self.app), auth::credentials(self.headers));
         let (kind, caller) = (self.kind, self.caller.cloned());
@@ -88,7 +91,7 @@ impl<S: Shards> Access<'_, S> {
         response
     }
 
-    /// Returns when the access has ended, with the error that a new request would get.
+    /// Completes when the access has ended. Returns the error that a new request would get.
     async fn lost(&self) -> ApiError {
         let mut epochs = self.app.shards.epochs();
         loop {
@@ -108,7 +111,7 @@ impl<S: Shards> Access<'_, S> {
         }
     }
 
-    /// Checks the access. Returns when its key expires.
+    /// Checks the access, and returns the expiry time of the key.
     fn check(&self) -> Result<Option<u64>, ApiError> {
         let directory = self.app.shards.directory().read();
         let identity = match self.caller {
@@ -139,8 +142,9 @@ impl<S: Shards> Access<'_, S> {
     }
 }
 
-/// Breaks the connection or stream of a request whose write may still be applied. An error would
-/// tell the client that it has failed, and "outcome unknown" that a read shows the outcome.
+/// Breaks the connection or stream of a request whose write may still be applied. No response would
+/// be true: an error says that the write has failed, and "outcome unknown" promises that a read
+/// shows the outcome.
 fn no_response(error: &ApiError) -> Response {
     let broken = stream::iter([Err(BodyError { reason: error.to_string() })]);
     let mut response = response::pieces(TEXT, Box::pin(broken));

@@ -1,4 +1,4 @@
-//! Admits a request whose sender is known: counts its connection and its state for the sender, or
+//! Admits a request after authentication: charges its connection and its memory to the sender, or
 //! rejects it at once.
 
 use bytes::Bytes;
@@ -18,12 +18,12 @@ use crate::http::response::Response;
 
 /// Memory of a request's future and of a small response, in bytes.
 const REQUEST_BYTES: u64 = 14 << 10;
-/// Copies of a head in memory: as it arrived, decoded, and in a command.
+/// Number of copies of a request head in memory: as received, decoded, and in a command.
 const HEAD_COPIES: u64 = 3;
-/// An id that no tenant has. Responses to requests that were not admitted count for it.
+/// An id that no tenant has. Responses to rejected requests are charged to it.
 const NO_TENANT: &str = "";
 
-/// What one request holds until its response has been sent.
+/// The resources that a request holds until its response has been sent.
 pub struct Admission<'a> {
     slot: &'a Slot,
     share: Option<Share>,
@@ -75,14 +75,14 @@ impl<'a> Admission<'a> {
         Ok(())
     }
 
-    /// Gives a response the share that it keeps until it has been sent.
+    /// Attaches the request's memory share to the response, which holds it until it has been sent.
     pub fn finish<S>(self, app: &App<S>, version: Version, response: &mut Response) {
         let mut share = self.share;
         if let Some(share) = &mut share {
             share.shrink_to(self.lasting_bytes);
         } else if version == Version::HTTP_2 {
-            // A client that accepts no data could keep many streams of each connection open with
-            // requests that were not admitted. A response without a body ends its stream at once.
+            // A client that never reads could use rejected requests to keep many streams open on
+            // each connection. A response without a body ends its stream at once.
             share = app.budget.requests.try_take(Owner::tenant(NO_TENANT), REQUEST_BYTES);
             if share.is_none() {
                 *response = ApiError::from(ForwardError::Overloaded).respond(false);

@@ -88,7 +88,7 @@ pub(crate) enum Route<'a> {
     OpenApi,
     /// The Model Context Protocol.
     Mcp,
-    /// Clients look there for ways to log in. There are none.
+    /// Well-known URIs, where clients look for login methods. Ranch has none.
     WellKnown,
     Nothing,
 }
@@ -122,7 +122,7 @@ pub(crate) struct Methods {
     pub read: &'static [Method],
     /// Methods that may write.
     pub write: &'static [Method],
-    /// All of them, as in the `Allow` header.
+    /// All accepted methods, formatted for the `Allow` header.
     pub names: &'static str,
 }
 
@@ -172,9 +172,6 @@ impl Methods {
     pub const DELETE: Self = Self { read: &[], write: &[Method::DELETE], names: "DELETE" };
 
     /// Whether `method` reads or writes.
-    ///
-    /// # Errors
-    /// [`ApiError::MethodNotAllowed`].
     pub fn usage(&self, method: &Method) -> Result<DataAccess, ApiError> {
         match () {
             () if self.read.contains(method) => Ok(DataAccess::Read),
@@ -249,9 +246,6 @@ impl<'a> Route<'a> {
     }
 
     /// Whether `method` reads or writes.
-    ///
-    /// # Errors
-    /// [`ApiError::MethodNotAllowed`].
     pub fn usage(&self, method: &Method) -> Result<DataAccess, ApiError> {
         match self {
             Self::Health(_) | Self::OpenApi | Self::Phexts | Self::Watch => {
@@ -270,8 +264,8 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Memory for the replies of shards and the responses made of them, in bytes. Batches, watches
-    /// and MCP take theirs when they know what they read.
+    /// Memory to reserve for the replies of shards and the responses built from them, in bytes.
+    /// Batches, watches and MCP reserve memory later, when they know what they read.
     pub fn page_memory_bytes(&self, query: &Query<'_>) -> u64 {
         use rest::Endpoint::{Diff, History, List, Read, Restore};
         match self {
@@ -290,8 +284,7 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Whether a request with this query is refused if a parameter is unknown, although it only
-    /// reads.
+    /// Whether a read with this query rejects unknown parameters, as writes do.
     pub fn is_strict(&self, query: Option<&str>) -> bool {
         match self {
             // Whether a batch writes is known only after its body has been read.
@@ -301,7 +294,7 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Whether the endpoint responds to this query in JSON, so that its errors do too.
+    /// Whether the endpoint responds to this query in JSON, in which case its errors are JSON, too.
     pub fn speaks_json(&self, query: Option<&str>) -> bool {
         match self {
             Self::Health(_)

@@ -18,8 +18,8 @@ use crate::options::Options;
 use crate::pending_calls::PendingCalls;
 use crate::tenants_file::TenantsFile;
 
-/// Minimum time between two queries of the nodes for health endpoints. These need no key, so
-/// frequent requests must not cause load.
+/// Minimum time between two queries of the nodes for health endpoints. These endpoints need no key,
+/// so frequent requests must not cause load.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One router.

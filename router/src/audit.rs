@@ -13,7 +13,7 @@ use crate::auth;
 /// The log target of these lines.
 const TARGET: &str = "audit";
 
-/// What a change concerns, besides its tenant.
+/// The details of a change, besides its tenant.
 #[derive(Debug, Default)]
 pub struct Details {
     key_id: Option<String>,
@@ -90,7 +90,7 @@ fn admin<S: Shards>(call: &Call<'_, S>) -> String {
     name.unwrap_or_else(|| "unknown".to_owned())
 }
 
-/// The client's address according to the last proxy. Without a proxy, a client can make it up.
+/// The client's address according to the last proxy. Without a proxy, a client can forge it.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
     let last = headers.get_all("x-forwarded-for").iter().next_back()?;
     last.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()

@@ -23,7 +23,7 @@ pub struct Caller {
     pub shard: TenantLocation,
     /// Behaviour of `insert` and `select`.
     pub profile: Profile,
-    /// Whether it may change anything.
+    /// Whether the caller may write.
     pub may_write: bool,
     /// Whether its calls are counted. Those of an administrator are not.
     pub counted: bool,
@@ -32,7 +32,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The party that its shares of the router are counted for.
+    /// The owner that is charged for this caller's use of the router's resources.
     pub fn owner(&self) -> Owner {
         Owner::tenant(&self.tenant)
     }
@@ -77,7 +77,7 @@ pub fn identify(directory: &Directory, headers: &HeaderMap) -> Result<Identity, 
     Ok(Identity::Tenant(Caller { counted: true, ..own }))
 }
 
-/// A request without a key, on behalf of the tenant that is open to them.
+/// The identity of a request without a key: the open tenant.
 ///
 /// # Errors
 /// [`ApiError::Unauthorized`] if there is no such tenant, [`ApiError::TenantDisabled`].

@@ -1,8 +1,9 @@
-//! Divides the memory and the processors of a router among tenants, with [`Shares`] of each part.
+//! Divides the memory and the processors of a router among tenants, with one [`Shares`] for each
+//! resource.
 //!
 //! A request first takes a share of `requests`, or is rejected at once. This limits the number of
-//! requests that wait for the other parts. It then takes memory for pages, and last for its body
-//! and for large texts. Small requests need only the first share, so they never wait.
+//! requests that wait for the other resources. It then takes memory for pages, and last for its
+//! body and for large texts. Small requests need only the first share, so they never wait.
 
 use std::num::NonZero;
 use std::time::{Duration, Instant};
@@ -12,7 +13,8 @@ use ranch_proto::shares::{Owner, Share, Shares};
 use crate::options::Options;
 use crate::tenant_loads;
 
-/// Maximum bytes of a text or parsed body that needs no share, and that an async worker processes.
+/// Maximum size of a text or parsed body that needs no share and is processed directly on an async
+/// worker, in bytes.
 pub const SMALL_BYTES: u64 = 32 << 10;
 /// Memory for reading and rendering one page of a shard, in bytes.
 pub const PAGE_MEMORY_BYTES: u64 = 2 << 20;
@@ -26,7 +28,7 @@ const FILES_MAX: u64 = 12;
 pub struct Budget {
     /// Memory for the state of running requests, including watches and HTTP/2 streams.
     pub requests: Shares,
-    /// Memory for the read buffers of connections that have received much at once.
+    /// Memory for the read buffers of connections that have received a large burst.
     pub read_buffers: Shares,
     /// Memory for request bodies, their parsed form, and assembled texts.
     pub texts: Shares,
@@ -53,7 +55,8 @@ impl Budget {
         Self {
             requests: Shares::new(sixteenths(2), REQUESTS_RESERVE_BYTES, 7),
             read_buffers: Shares::new(sixteenths(2), 0, 7),
-            // With 512 MiB, the third that a tenant leaves has room for the largest scroll.
+            // A tenant may take two thirds. With 512 MiB, the remaining third has room for the
+            // largest scroll.
             texts: Shares::new(sixteenths(7), 0, 2),
             files: Shares::new(FILES_MAX, 0, 2),
             pages: Shares::new(sixteenths(3), PAGE_MEMORY_BYTES, 3),
@@ -82,7 +85,8 @@ impl Budget {
         self.in_time(share.grow(bytes, goal)).await
     }
 
-    /// Processes `bytes` of input: at once if these are few, otherwise as [`Budget::on_thread`].
+    /// Processes `bytes` of input: inline if the input is small, otherwise with
+    /// [`Budget::on_thread`].
     pub async fn compute<T: Send + 'static>(
         &self,
         owner: Owner,

@@ -1,9 +1,9 @@
 //! Counts every call of a tenant exactly once, at the leader of the tenant's shard.
 //!
-//! Usually a message of the call itself takes its [token](crate::call_token) to the leader. If a
-//! call ends with its token pending (`version`, a malformed coordinate, a stale read), it is
-//! counted here: for a tenant with limits by asking the leader at once, for others by the [pending
-//! calls](crate::pending_calls), which are sent once a second.
+//! Usually one of the call's own messages carries its [token](crate::call_token) to the leader.
+//! Some calls end without that, such as `version`, a malformed coordinate or a stale read. For a
+//! tenant with limits, such a call is sent to the leader at once. For other tenants, it joins the
+//! [pending calls](crate::pending_calls), which are sent once a second.
 
 use std::sync::Arc;
 use std::time::Duration;

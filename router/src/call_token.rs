@@ -1,8 +1,8 @@
 //! The token with which each call of a tenant is counted once, by the leader of the tenant's shard.
 //!
-//! The first message that a call sends to the leader takes the token along, so that no message is
-//! sent only for counting. The token belongs to the task instead of being an argument of every
-//! function, so that no endpoint can forget it.
+//! The first message that a call sends to the leader carries the token, so that no message is sent
+//! only for counting. The token is task-local instead of an argument of every function, so that no
+//! endpoint can forget it.
 
 use std::cell::Cell;
 
@@ -49,7 +49,7 @@ pub fn take_if_limited() -> Option<RecordCall> {
     if limited.unwrap_or(false) { take() } else { None }
 }
 
-/// Returns a token that no leader has received. The call goes on and is counted later.
+/// Gives back a token that no leader has received. The call goes on and is counted later.
 pub fn defer() {
     // Without a token there is nothing to return.
     let _ = TOKEN.try_with(|token| token.state.set(State::Deferred));

@@ -26,8 +26,8 @@ pub use window::{Recent, Window};
 
 /// Maximum changes of a feed.
 const CHANGES_MAX: usize = 1_024;
-/// Maximum readers that wait at a shard for the next change. A link to a node has room for four
-/// times as many requests.
+/// Maximum readers that wait at a shard for the next change. A link to a node allows four times as
+/// many pending requests.
 const WAITING_MAX: usize = 2_048;
 
 /// The feeds of all watched tenants.
@@ -111,15 +111,15 @@ impl ChangeFeeds {
         self.closed.send_replace(true);
     }
 
-    /// Whether the router stops.
+    /// Whether the router is stopping.
     pub fn is_closed(&self) -> bool {
         *self.closed.borrow()
     }
 
-    /// Returns when the router stops.
+    /// Completes when the router stops.
     pub async fn closed(&self) {
         let mut closed = self.closed.subscribe();
-        // Fails only without a sender, which `self` has.
+        // Cannot fail, because `self` owns the sender.
         let _ = closed.wait_for(|closed| *closed).await;
     }
 }

@@ -115,7 +115,7 @@ fn disk_full(node: NodeId, name: &str, disk: &DiskStatus) -> String {
     )
 }
 
-/// The status of a group from that of its nodes. Also adds the leader's counts and any problems to
+/// The status of a group according to its nodes. Also adds the leader's counts and any problems to
 /// `cluster`.
 fn shard(
     directory: &Directory,
@@ -189,8 +189,8 @@ fn shard(
     }
 }
 
-/// The state of a node. One that has just started serves requests, but cannot replace another one
-/// in elections yet. So no other node should be stopped.
+/// The state of a node. A node that has just started is `starting`: it serves requests, but cannot
+/// vote yet, so no other node should be stopped.
 fn state(reply: Option<&NodeStatusReply>) -> &'static str {
     match reply {
         None => "down",

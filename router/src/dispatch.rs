@@ -112,7 +112,8 @@ async fn route<S: Shards>(
 ) -> Result<Response, ApiError> {
     if let Route::Health(endpoint) = target {
         target.usage(&parts.method)?;
-        // Over HTTP/1, this check holds nothing but its connection.
+        // Over HTTP/1, a liveness check uses no resource besides its connection, so it needs no
+        // admission.
         if *endpoint != api::health::Endpoint::Live || parts.version == Version::HTTP_2 {
             admission.admit(app, None, parts, &body)?;
         }
@@ -158,7 +159,7 @@ async fn route<S: Shards>(
         }
         Audience::Tenants => Some(tenant(app, identity, &parts.headers, query.as_ref().ok())?),
     };
-    // Pinned here, so that the futures around it hold a reference and not a copy each.
+    // Pinned here, so that the enclosing futures each hold a reference instead of a copy.
     let served = std::pin::pin!(serve(app, peer, parts, body, target, seen.as_ref(), query));
     let access = Access { app, headers: &parts.headers, kind, caller: seen.as_ref() };
     let served = std::pin::pin!(access.enforce(served));
@@ -212,7 +213,7 @@ async fn serve<S: Shards>(
     let (headers, method) = (&parts.headers, &parts.method);
     let Peer { connection, address, .. } = peer;
     let call = Call { app, connection, address, method, headers, query: &query };
-    // Only the calls of administrators are not counted.
+    // An uncounted caller is an administrator who acts for a tenant.
     if let Some(caller) = caller.filter(|caller| !caller.counted) {
         audit::act_for_tenant(&call, &caller.tenant, paths::verb(parts.uri.path()));
     }
@@ -256,13 +257,13 @@ async fn serve<S: Shards>(
     Ok(response)
 }
 
-/// Refuses an unknown parameter: it may be a misspelt one, without which a write would change
-/// something else. Reads of the released API ignore unknown parameters.
+/// Rejects unknown parameters: if one is a typo, the write could change something other than
+/// intended. Reads that earlier releases accepted still ignore unknown parameters.
 fn check_parameters(target: &Route<'_>, parts: &Parts, query: &Query<'_>) -> Result<(), ApiError> {
     // Clients send the same parameters to all of SQ's endpoints, and `consistency` with all
     // requests.
     let of_sq = if matches!(target, Route::Sq(_)) { &["p", "c", "s"][..] } else { &[] };
-    // The usual parameters of writes need no search in the descriptions.
+    // Skip the lookup in the descriptions for the most common parameters of writes.
     let usual = if matches!(target, Route::Rest(..)) { &["p"][..] } else { of_sq };
     if query.names().all(|name| usual.contains(&name)) {
         return Ok(());

@@ -69,7 +69,7 @@ pub enum ApiError {
     UnknownParameters {
         /// Their names, quoted.
         names: String,
-        /// For a write, that it changed nothing.
+        /// For a write, the note that nothing was changed.
         effect: &'static str,
         /// The names that this request accepts.
         known: String,
@@ -336,13 +336,13 @@ pub enum ApiError {
 }
 
 impl ApiError {
-    /// This error as that of an operation in a batch.
+    /// Attributes this error to the operation at `index` in a batch.
     #[must_use]
     pub fn of_op(self, index: usize) -> Self {
         Self::Op { index, error: Box::new(self) }
     }
 
-    /// This error as that of a large operation which has already changed some scrolls.
+    /// Adds to this error that a large operation has already changed some scrolls.
     #[must_use]
     pub fn after_changing(self, scrolls: u64) -> Self {
         if scrolls == 0 { self } else { Self::Stopped { scrolls, error: Box::new(self) } }
@@ -354,7 +354,7 @@ impl ApiError {
         !matches!(self, Self::ChangedSince)
     }
 
-    /// The current revision, if that is why the condition does not hold.
+    /// The scroll's current revision, if this error is a failed condition.
     pub fn revision_found(&self) -> u64 {
         if let Self::Changed { found } = self { *found } else { 0 }
     }

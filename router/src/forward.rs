@@ -1,14 +1,14 @@
-//! Sends requests to the leader of their group under one request id, through elections, broken
-//! connections and outdated knowledge of leaders.
+//! Sends requests to the leader of their group, and retries them under the same request id after
+//! elections, broken connections and changes of leader.
 //!
 //! There is one attempt at a time. [`RetryPolicy`] is pure and decides what a failed attempt means;
 //! this file waits and sends. After a failure, the next attempt goes to another replica at once,
 //! and later ones after short, growing, jittered waits, until the request's deadline. So a client
 //! does not notice an election. If only the connection to the leader is broken, a node that can
-//! reach the leader relays the request. Once an attempt to write got no answer, the outcome is
-//! unknown, whatever later attempts return. If time runs out then, the error says so. It never says
-//! so before the deadline, because an earlier attempt can be proposed until then. A request that an
-//! overloaded node rejects waits here, and is sent again after growing pauses.
+//! reach the leader relays the request. If an attempt to write gets no answer and no later attempt
+//! succeeds, the outcome is unknown. That is never reported before the deadline, because the
+//! unanswered attempt can be proposed until then. A request that an overloaded node rejects waits
+//! here, and is sent again after growing pauses.
 
 mod applied;
 mod error;
@@ -50,7 +50,7 @@ const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum duration of later attempts. It is longer, so that retries do not overload a slow shard.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
 
-/// Maximum time that a search waits for others on its node.
+/// Maximum time that a search waits for other searches on its node.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum bytes that are added to a command after its size is checked: the applied index, the
@@ -60,9 +60,9 @@ const ADDED_BYTES_MAX: usize = 64;
 /// Maximum time that a write waits for the applied index of its shard.
 const INDEX_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Time that a node may take to ask all others before a recovery.
+/// Time that a node may take to survey all other nodes before a recovery.
 const RECOVERY_TIME: Duration = Duration::from_secs(4);
-/// Maximum time to record a call that needs nothing else of its shard.
+/// Timeout for recording a call that sends no other request to its shard.
 const RECORD_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Determines where a request may go, and what it means if no answer arrives.
@@ -122,7 +122,7 @@ impl<S: Shards> Forward<S> {
     ///
     /// # Errors
     /// [`ForwardError::OutcomeUnknown`] if the command may or may not take effect. After any other
-    /// error, nothing was done.
+    /// error, the command had no effect.
     pub async fn command(
         &self,
         location: TenantLocation,
@@ -144,8 +144,8 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// An index that a shard has applied before a command is sent to it for the first time. `None`
-    /// if the cluster version does not support it.
+    /// A log index that the shard has applied before a command is first sent to it. `None` if the
+    /// cluster version does not support this.
     async fn sent_after(&self, shard: GroupId) -> Option<u64> {
         if let Some(index) = self.applied.get(shard) {
             return Some(index);
@@ -193,7 +193,7 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// Has the leader record the current call at once if its tenant has limits.
+    /// Asks the leader to record the current call at once if its tenant has limits.
     ///
     /// # Errors
     /// [`ForwardError::RateLimited`] and [`ForwardError::CallsExhausted`].
@@ -209,9 +209,6 @@ impl<S: Shards> Forward<S> {
     }
 
     /// Executes a command of the meta group.
-    ///
-    /// # Errors
-    /// As [`Forward::command`].
     pub async fn meta(&self, command: MetaCommand) -> Result<MetaResult, ForwardError> {
         crate::access::note_write();
         let body = request::Body::Meta(command);
@@ -239,7 +236,7 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// Has the leader of a group compare the rows of its replicas. `None` while the comparison
+    /// Asks the leader of a group to compare the rows of its replicas. `None` while the comparison
     /// runs; repeat the request with the same id.
     ///
     /// # Errors
@@ -256,7 +253,8 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// Has the leader of the meta group plan a recovery, and begin it unless this is a dry run.
+    /// Asks the leader of the meta group to plan a recovery, and to begin it unless this is a dry
+    /// run.
     pub async fn recover(&self, asked: RecoveryRequest) -> Result<RecoveryPlan, ForwardError> {
         let request = request(GroupId::META, request::Body::Recover(asked));
         let limit = self.deadline.max(2 * RECOVERY_TIME);
@@ -266,7 +264,7 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// Has the leader record a call that needs nothing else of it.
+    /// Asks the leader to record a call that sends it no other request.
     ///
     /// # Errors
     /// [`ForwardError::RateLimited`] and [`ForwardError::CallsExhausted`] if the tenant is over its
@@ -285,7 +283,7 @@ impl<S: Shards> Forward<S> {
             .map(drop)
     }
 
-    /// Has the leader record calls that were served without it.
+    /// Asks the leader to record calls that were served without it.
     ///
     /// # Errors
     /// [`ForwardError::OutcomeUnknown`] if they may have been recorded. After any other error, they
@@ -376,7 +374,8 @@ impl<S: Shards> Forward<S> {
             let error = match asked {
                 Some(node) => match body_of(self.shards.call(node, request.clone(), until).await) {
                     Ok(body) if policy.is_outcome_unknown() && staged::lacks_parts(&body) => {
-                        // An earlier attempt may still arrive, after copies of the parts.
+                        // An earlier attempt may still arrive, together with delayed copies of the
+                        // parts, and succeed.
                         return Err(not_before_expiry(ForwardError::OutcomeUnknown, deadline).await);
                     }
                     Ok(body) => {
@@ -402,7 +401,7 @@ impl<S: Shards> Forward<S> {
             };
             let is_overloaded = matches!(error, ShardError::Overloaded { .. });
             if is_overloaded || matches!(error, ShardError::Unknown { .. }) {
-                // This attempt may have recorded the call, and once is enough.
+                // This attempt may have recorded the call, and it must not be counted twice.
                 request.record_call = None;
             }
             let next = match policy.after(asked, &error) {
@@ -523,7 +522,8 @@ fn request(group: GroupId, body: request::Body) -> Request {
     Request { group: group.0, body: Some(body), exact_paths: true, ..Request::default() }
 }
 
-/// Holds an unknown outcome back until the write has expired, so that a read can settle it.
+/// Delays an unknown outcome until the write has expired, so that the client's next read shows
+/// whether it was applied.
 async fn not_before_expiry(verdict: ForwardError, expires: Instant) -> ForwardError {
     if verdict == ForwardError::OutcomeUnknown {
         tokio::time::sleep_until(expires.into()).await;

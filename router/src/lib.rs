@@ -7,7 +7,7 @@
 //! - the tenant of a request is determined by its key only;
 //! - a write succeeds only if its shard says so, and is retried under one request id, so that it is
 //!   applied once;
-//! - everything in memory counts for a tenant's share of one budget;
+//! - all memory is charged to a tenant's share of one budget;
 //! - the status and the message of every error come from one table, [`error`].
 
 // Public for tests with the state machine.

@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 const DEPTH_MAX: usize = 32;
 /// Maximum [`Complexity`] of a text that is parsed.
 const MARKS_MAX: u64 = 80_000;
-/// Memory for one mark, in bytes: two nodes of the parser in a vector that doubles, an entry of its
-/// stacks, and the output.
+/// Memory for one mark (see [`Complexity`]), in bytes: two parser nodes in a vector that grows by
+/// doubling, an entry in the parser's stacks, and the output.
 const MARK_MEMORY_BYTES: u64 = 256;
-/// Memory for one byte of text, in bytes. JSON needs up to six for it, in a vector that doubles.
+/// Memory for one byte of text, in bytes. JSON escaping needs up to six bytes, in a vector that
+/// grows by doubling.
 const TEXT_MEMORY_BYTES: u64 = 16;
 
 const OPTIONS: Options = Options::ENABLE_TABLES
@@ -78,8 +79,8 @@ pub fn to_json(text: &str, complexity: Complexity) -> Vec<u8> {
     tree.json
 }
 
-/// The front matter and the rest. The parser's own option would also take two rules in the middle
-/// of a text for front matter.
+/// Splits off the front matter. The parser's own option for this would also mistake two horizontal
+/// rules in the middle of a text for front matter.
 fn split_front_matter(text: &str) -> Option<(&str, &str)> {
     let mut lines = text.split_inclusive('\n');
     let start = lines.next().filter(|line| line.trim_end() == "---")?.len();
@@ -201,7 +202,7 @@ fn describe(tag: Tag<'_>) -> (&'static str, Option<Value>) {
         Tag::Strikethrough => ("del", None),
         Tag::Link { link_type, dest_url, .. } => ("link", link(link_type, &dest_url)),
         Tag::Image { link_type, dest_url, .. } => ("image", link(link_type, &dest_url)),
-        // The other tags need options that are off.
+        // The other tags occur only with parser options that are disabled.
         _ => ("span", None),
     }
 }

@@ -1,9 +1,9 @@
 //! `/mcp`: the Model Context Protocol, with which AI agents use the scrolls of a tenant.
 //!
 //! [`protocol`] reads messages and decides about versions, [`tools`], [`resources`] and
-//! [`subscriptions`] answer them. Every request stands for itself, so an agent can use any router,
-//! and the next one after a failure. Only the open stream of an older client has a state, which the
-//! client can take to another router.
+//! [`subscriptions`] answer them. Requests are stateless, so an agent can use any router, and
+//! switch to another one after a failure. Only the open stream of an older client has state, and
+//! the client can resume it at another router.
 //!
 //! The types of the protocol are those of the official crate `rmcp`. Its server is not used: it
 //! answers each request in a task of its own, so a call would be counted only after it took effect,
@@ -49,11 +49,11 @@ const LIMIT: BodyLimit = BodyLimit {
     bytes: 16 << 20,
     memory: |length| 4 * length + (length / 2).min(protocol::VALUES_MAX) * protocol::VALUE_BYTES,
 };
-/// Maximum bytes of scroll texts or of a list in one answer. Agents pay for each of them.
+/// Maximum bytes of scroll texts or of a list in one answer. Agents pay for every token.
 const RESULT_BYTES_MAX: usize = 40_000;
 /// Time for which clients may cache results that do not depend on scrolls, in milliseconds.
 const KEEP_MS: u64 = 300_000;
-/// Members of results that only the versions without a handshake have.
+/// Result members that exist only in protocol versions without a handshake.
 const MODERN_MEMBERS: [&str; 3] = ["resultType", "ttlMs", "cacheScope"];
 
 const INSTRUCTIONS: &str = "\
@@ -89,7 +89,8 @@ pub async fn respond<S: Shards>(
     let body = body::read(call, Some(caller), body, LIMIT).await?;
     let (message, share) = body.parse(call, |body| Message::parse(&body)).await?;
     let mut response = respond_to(call, caller, message).await?;
-    // A response repeats the id of its request, and a stream keeps its subscriptions.
+    // The response needs memory, too: it repeats the id of its request, and a stream keeps its
+    // subscriptions.
     response.body_mut().hold(share);
     Ok(response)
 }
@@ -135,7 +136,7 @@ async fn respond_to<S: Shards>(
             response
         }
         Err(error) => {
-            // Before that, 404 meant that a session had ended.
+            // In legacy versions, 404 means that a session has ended.
             let unknown = era == Era::Modern && error.code == ErrorCode::METHOD_NOT_FOUND;
             let status = if unknown { StatusCode::NOT_FOUND } else { StatusCode::OK };
             refuse(status, Some(id), error)
@@ -185,7 +186,7 @@ async fn result<S: Shards>(
     })
 }
 
-/// A text that the parameters of a method must have.
+/// A required string parameter of a method.
 fn required<'a>(params: &'a JsonObject, name: &str) -> Result<&'a str, ErrorData> {
     params.get(name).and_then(Value::as_str).ok_or_else(|| {
         ErrorData::invalid_params(format!("`params` must have the text {name:?}"), None)

@@ -1,5 +1,5 @@
 //! Metrics of this router: requests by endpoint and status, errors by kind, retries, connections.
-//! Counting takes a few relaxed additions.
+//! Counting takes a few relaxed atomic additions.
 
 pub mod text;
 
@@ -88,7 +88,7 @@ impl Default for Metrics {
     }
 }
 
-/// Counts as an open connection until it is dropped.
+/// A guard that counts a connection as open until it is dropped.
 #[derive(Debug)]
 pub struct ConnectionGuard<'a>(&'a Metrics);
 
@@ -130,7 +130,7 @@ impl Metrics {
         ConnectionGuard(self)
     }
 
-    /// Records a connection whose sender has too many.
+    /// Records a connection that was rejected because its sender has too many.
     pub fn turned_away(&self) {
         self.turned_away.fetch_add(1, Relaxed);
     }

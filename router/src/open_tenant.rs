@@ -1,8 +1,9 @@
 //! The open tenant: one that programs on this machine use without a key, as with SQ.
 //!
 //! Web pages can also send requests to this machine, through the browser of its user. A page of
-//! another origin is recognized by the headers that browsers add. A page whose name leads to this
-//! machine has the same origin, so the router must also be addressed as this machine.
+//! another origin is recognized by the headers that browsers add. A page whose host name resolves
+//! to this machine (DNS rebinding) has the same origin, so the request's host must also be a
+//! loopback name or address.
 
 use std::net::IpAddr;
 
@@ -41,8 +42,8 @@ pub fn identify<S: Shards>(
 /// Whether a request is from a program on this machine, or from a page that this router served.
 fn is_own(request: &Parts) -> bool {
     let headers = &request.headers;
-    // Many proxies use HTTP/1.0 by default and say nothing of their clients. Those that use
-    // HTTP/1.1 cannot be recognized without a header: docs/api.md warns of them.
+    // Many proxies use HTTP/1.0 by default and add no forwarding header. Proxies that use HTTP/1.1
+    // without such a header cannot be recognized; docs/api.md warns about them.
     if request.version < Version::HTTP_11 {
         return false;
     }

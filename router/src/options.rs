@@ -24,7 +24,7 @@ pub struct Options {
     pub tenants_file: Option<PathBuf>,
     /// The router is not ready while this file exists.
     pub startup_file: Option<PathBuf>,
-    /// Tenant of requests without a key from this machine.
+    /// The tenant that local requests without a key use.
     pub open_tenant: Option<String>,
     /// Whether each request is logged, without keys and texts.
     pub log_requests: bool,

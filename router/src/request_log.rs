@@ -9,7 +9,7 @@ use ranch_proto::RequestId;
 
 use crate::truncate::truncate;
 
-/// The id of a request, in both directions.
+/// The header with the request id, in both requests and responses.
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// The log target of these lines, by which a subscriber can separate them from others.
@@ -23,7 +23,7 @@ const PATH_BYTES_MAX: usize = 512;
 /// The prefix of all keys that a cluster creates.
 const KEY_START: &str = "pmb-";
 
-/// The log line of a request. Dropping it writes it, which happens when the response has been sent.
+/// The log line of a request. It is written when it is dropped, after the response has been sent.
 #[derive(Debug)]
 pub struct RequestLine {
     pub id: HeaderValue,

@@ -94,8 +94,8 @@ impl SpoolReader {
     }
 }
 
-/// Runs disk I/O on a thread that may block. An error aborts the response, so that nobody takes it
-/// for complete.
+/// Runs disk I/O on a thread that may block. An error aborts the response, so that no client
+/// mistakes it for a complete one.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, ForwardError> {

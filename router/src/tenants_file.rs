@@ -3,10 +3,10 @@
 //!
 //! Edits of the file take effect through the meta group ([`apply`]), which only receives hashes of
 //! keys. Changes made through the API are written into the file, in its own shape ([`render`]).
-//! Only an edit changes the directory: a file that differs from it for another reason, because it
-//! cannot be written or is an old copy, overrides nothing ([`edits`]). The previous contents of the
-//! file are in a sidecar file ([`sidecar`]), which routers that share the tenants file also share,
-//! and in the records of the meta group.
+//! Only edits change the directory. If the file differs for another reason, for example because it
+//! cannot be written or is an old copy, it overrides nothing ([`edits`]). The previous contents of
+//! the file are stored in a sidecar file ([`sidecar`]), which routers that share the tenants file
+//! also share, and in the records of the meta group.
 //!
 //! A file that cannot be parsed changes nothing, and is never written to.
 
@@ -33,11 +33,11 @@ pub struct Summary {
     pub made: bool,
     /// Tenants added.
     pub added: usize,
-    /// Tenants with a quota, access or key changed.
+    /// Tenants whose quota, access or keys were changed.
     pub changed: usize,
     /// Tenants disabled because the file no longer contains them.
     pub disabled: usize,
-    /// Tenants that already were as the file describes them.
+    /// Tenants that already matched the file.
     pub unchanged: usize,
     /// Changes made through the API have been written into the file.
     pub written_back: bool,
@@ -49,7 +49,7 @@ pub struct Summary {
 }
 
 /// Why a tenants file did not take effect. The messages contain no path, because everybody who may
-/// request a reload can see them. The log contains it.
+/// request a reload can see them. The path is in the log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TenantsFileError {
     /// It cannot be read, or created if it is missing.
@@ -80,9 +80,9 @@ pub enum TenantsFileError {
          true}} to a file that is a list"
     )]
     TooManyRemovals {
-        /// How many it would disable.
+        /// Number of tenants that the file would disable.
         disabled: usize,
-        /// Of how many that have access.
+        /// Number of tenants that have access now.
         tenants: usize,
     },
     /// The meta group refused a change.
@@ -104,7 +104,7 @@ pub enum TenantsFileError {
     /// The file existed before and is missing.
     #[error("the tenants file is missing, so nothing changes; restore it")]
     Missing,
-    /// Another router has had the file locked for long.
+    /// Another router has held the lock on the file for too long.
     #[error("another router has locked the tenants file; it is read again soon")]
     Busy,
 }

@@ -20,7 +20,7 @@ const BODY_MAX: u64 = 64 * 1024;
 pub enum Endpoint<'a> {
     /// Status of nodes, shards and leaders.
     Cluster,
-    /// What the cluster would change now.
+    /// The moves that the cluster would make now.
     Plan,
     /// Starts, shows or cancels the move of a tenant.
     MoveTenant(&'a str),
@@ -36,7 +36,7 @@ pub enum Endpoint<'a> {
     Tenants,
     /// Work, waiting time and rejections of tenants.
     Load,
-    /// What the console polls.
+    /// The summary that the admin console polls.
     Overview,
     /// Finds and sorts tenants.
     Usage,

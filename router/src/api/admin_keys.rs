@@ -1,5 +1,5 @@
-//! Endpoints that list, create and revoke admin keys. Their JSON is that of tenants' keys, without
-//! the tenant.
+//! Endpoints that list, create and revoke admin keys. They use the same JSON as the keys of
+//! tenants, without the tenant id.
 
 use bytes::Bytes;
 use http::StatusCode;

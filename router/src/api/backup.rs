@@ -30,7 +30,7 @@ use crate::wait_for_directory::wait_for_directory;
 
 /// Content type of chunks and records.
 const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
-/// Maximum wait until this router's directory is as new as that of the meta group.
+/// Maximum wait until this router's directory has caught up with the meta group.
 const CURRENT_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The endpoints below `admin/backup`.
@@ -44,7 +44,7 @@ pub enum Endpoint<'a> {
     Open,
     /// Closes an export.
     Close(&'a str),
-    /// Lists the tenants of an export, or selects some.
+    /// Lists the tenants of an export, or limits the export to some of them.
     Tenants(&'a str),
     /// A piece of an export.
     Piece(&'a str, &'a str),
@@ -182,8 +182,8 @@ async fn records<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     Ok(response::of(BYTES, encode_records(records)))
 }
 
-/// The records that a backup contains: no nodes, nothing of administrators, and no tenant that is
-/// being purged or restored.
+/// The records that a backup contains: no nodes, no admin keys, and no tenant that is being purged
+/// or restored.
 fn records_to_back_up(directory: &Directory) -> Vec<Record> {
     let is_there = |tenant: &TenantRecord| {
         !tenant.purging && tenant.restored.as_ref().is_none_or(|from| from.complete)
@@ -195,7 +195,7 @@ fn records_to_back_up(directory: &Directory) -> Vec<Record> {
         _ => false,
     };
     let mut records: Vec<Record> = directory.records().filter(is_of_tenants).collect();
-    // Maps have no order, but equal records should give equal chunks.
+    // Map order is arbitrary. Sorting gives equal chunks for equal records.
     records.sort_by_cached_key(|record| match &record.entity {
         Some(record::Entity::Key(key)) => (true, key.hash.clone()),
         _ => (false, Bytes::new()),
@@ -217,7 +217,7 @@ async fn open<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     Ok(response::json(StatusCode::CREATED, &export))
 }
 
-/// Lists the tenants of an export, or selects those whose pieces it provides.
+/// Lists the tenants of an export, or limits the export to some of them.
 async fn tenants<S: Shards>(
     call: &Call<'_, S>,
     export: &ExportName,
@@ -295,7 +295,7 @@ async fn part_of_bytes<S: Shards>(
     let Some(Content::Bytes(mut part)) = export.request(call, request).await?.content else {
         return Err(ApiError::InvalidReply);
     };
-    // A node of an earlier version sends as much as fits.
+    // A node of an earlier version ignores the length, and sends as much as fits in a reply.
     part.truncate(length as usize);
     Ok(response::of(BYTES, share.attach(part)))
 }

@@ -1,5 +1,5 @@
 //! `batch`: many operations in one request. A batch that only reads is a consistent read of its
-//! shard. An atomic batch is one command, applied in one step. Others may be [`split`].
+//! shard. An atomic batch is one command, applied in one step. Other batches may be [`split`].
 
 mod reads;
 mod request;
@@ -32,7 +32,8 @@ const OPS_MAX: usize = 10_000;
 const OP_JSON_BYTES_MIN: u64 = 14;
 /// Memory of an operation with its copies and its result, besides its strings, in bytes.
 const OP_BYTES: u64 = 800;
-/// A string is in the body, in the parser's buffer if it has escapes, and in its operation.
+/// Each string is in memory up to three times: in the body, in the parser's buffer if it has
+/// escapes, and in its operation.
 const LIMIT: BodyLimit = BodyLimit {
     bytes: 16 << 20,
     memory: |length| 3 * length + (length / OP_JSON_BYTES_MIN).min(OPS_MAX as u64) * OP_BYTES,
@@ -91,14 +92,15 @@ pub async fn respond<S: Shards>(
 
 /// Validates operations.
 struct Checker {
-    /// Phext of operations that name none.
+    /// Default phext for operations that do not name one.
     phext: Option<String>,
     text_max: u64,
     exact_paths: bool,
     /// Whether the cluster supports expiry.
     expiry: Result<(), ApiError>,
     may_write: bool,
-    /// Lets single operations fail. `Forward` would refuse the whole batch.
+    /// The key's scope, checked here so that only the forbidden operations fail. `Forward` would
+    /// refuse the whole batch.
     permissions: Option<Permissions>,
     has_key: bool,
 }
@@ -129,7 +131,7 @@ impl Checker {
     }
 
     fn op(&self, given: RequestedOp) -> Result<Op, ApiError> {
-        // A blank name is absent, as in a query.
+        // A blank name counts as absent, as in a query.
         let phext = given
             .p
             .as_deref()
@@ -278,7 +280,7 @@ async fn execute_writes<S: Shards>(
         let result = result?;
         match outcome(op, &result) {
             Ok(()) => Ok(result),
-            // The others were aborted because of the one that failed.
+            // The other operations were aborted because of the failed one.
             Err(_) if failed.is_some_and(|failed| failed != at) && batch.atomic => Ok(result),
             Err(error) => Err(error),
         }

@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn checksum_components_come_from_the_digits() {
-        // XXH3-128 of nothing is 99aa06d3014798d86001c324468d497f; "99" is 0x3939, and so on.
+        // XXH3-128 of the empty text is 99aa06d3014798d86001c324468d497f; "99" is 0x3939, and so
+        // on.
         let digits = b"99aa06d3014798d860";
         let numbers: Vec<u32> = digits
             .chunks(2)

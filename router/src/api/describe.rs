@@ -1,5 +1,5 @@
-//! The vocabulary of the tables in which each endpoint's file describes its operations.
-//! `openapi.json` is generated from these tables.
+//! The types and constants with which each endpoint's file describes its operations. `openapi.json`
+//! is generated from these descriptions.
 
 use utoipa::ToSchema;
 pub use utoipa::openapi::HttpMethod;
@@ -92,7 +92,7 @@ pub const S: Parameter = query("s", STRING, "The text, if there is no body.");
 /// How fresh a read must be.
 pub const STALE: Parameter =
     query("consistency", CONSISTENCY, "`stale` may be answered by any replica.");
-/// Makes a retry apply once.
+/// Prevents a retry from being applied twice.
 pub const IDEMPOTENCY_KEY: Parameter =
     header("Idempotency-Key", "Makes a retry of this write apply once.");
 /// The revision that the scroll must have.
@@ -138,8 +138,8 @@ pub const fn operation(
 }
 
 impl Operation {
-    /// Whether this describes a path below the base. An argument directly after the verb takes the
-    /// whole rest of the path.
+    /// Whether this operation matches a path below the base. An argument directly after the verb
+    /// matches the whole rest of the path.
     pub fn is_at(&self, path: &str) -> bool {
         let (verb, below) = self.path.split_once('/').unwrap_or((self.path, ""));
         if below.starts_with('{') && !below.contains('/') {

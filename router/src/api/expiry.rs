@@ -48,7 +48,7 @@ impl ChangeCause {
     }
 }
 
-/// What a write does to the expiry of its scroll, as in `Op`.
+/// How a write changes the expiry of its scroll, in the form that `Op` uses.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lifetime {
     pub ttl_ms: Option<u64>,
@@ -67,7 +67,7 @@ impl Lifetime {
         Ok(Self { ttl_ms, keeps_expiry: false })
     }
 
-    /// The lifetime by the parameters `ttl_s` and `keep_ttl`.
+    /// The lifetime that the parameters `ttl_s` and `keep_ttl` request.
     pub fn of_query<S: Shards>(call: &Call<'_, S>) -> Result<Self, ApiError> {
         let ttl_s = call.query.number("ttl_s").map_err(|_| INVALID_TTL)?;
         match (call.query.flag("keep_ttl")?, ttl_s) {

@@ -61,8 +61,8 @@ impl File {
     }
 }
 
-/// Responds with a file. `None` if the client does not ask for it: `/` is a page only for clients
-/// that name HTML, and an unknown path for all others.
+/// Responds with a file, or returns `None` if the client does not want it. `/` is the page only for
+/// clients that list HTML in `Accept`; for all others it is an unknown path.
 pub fn respond(file: &File, request: &Parts) -> Option<Response> {
     let is_root = request.uri.path() == "/";
     let is_read = matches!(request.method, Method::GET | Method::HEAD);
@@ -80,7 +80,7 @@ pub fn respond(file: &File, request: &Parts) -> Option<Response> {
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
-    // An upgrade changes the files, so browsers ask each time whether theirs are current.
+    // An upgrade changes the files, so browsers must revalidate their cached copies each time.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     if let Ok(tag) = HeaderValue::from_maybe_shared(tag) {
         headers.insert(ETAG, tag);

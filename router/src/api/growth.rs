@@ -1,6 +1,7 @@
 //! Endpoints that move tenants, add shards, change the number of replicas, and show the plan.
 //!
-//! They refuse what the nodes' current state makes impossible. The meta group checks the rest.
+//! They reject requests that are impossible in the nodes' current state. The meta group checks all
+//! other conditions.
 
 pub(crate) mod plan;
 pub(crate) mod settings;

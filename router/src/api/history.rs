@@ -1,6 +1,6 @@
 //! Earlier versions of scrolls: `history/{c}`, `read/{c}?at=` and `restore/{c}?at=`.
 //!
-//! The history of a scroll that a move has created continues at its earlier address.
+//! If a scroll was moved, its history continues at its previous address.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -27,7 +27,7 @@ use crate::http::{date, preconditions};
 
 /// Maximum versions in a response.
 const VERSIONS_MAX: u64 = 1_000;
-/// Maximum moves through which a history leads back. Each takes a read.
+/// Maximum moves that a history follows backwards. Each costs a read.
 const MOVES_MAX: usize = 64;
 
 #[derive(Serialize, ToSchema)]
@@ -55,11 +55,11 @@ pub struct Version {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     key_label: Option<String>,
-    /// The phext in which this version was, if the scroll was moved later.
+    /// The phext that contained this version, if the scroll was moved later.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     p: Option<String>,
-    /// The coordinate at which this version was, if the scroll was moved later.
+    /// The coordinate that this version had, if the scroll was moved later.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     c: Option<String>,
@@ -150,8 +150,9 @@ pub async fn history<S: Shards>(
     Ok(response::json(StatusCode::OK, &History { results, next }))
 }
 
-/// A page of versions and deletions before a revision, newest first; from the newest on if `before`
-/// is 0. A `limit` of 0 is the maximum. Versions from before a move have their address.
+/// A page of the versions and deletions before revision `before`, newest first. If `before` is 0,
+/// the page begins with the newest. A `limit` of 0 means the maximum. Versions from before a move
+/// include their previous address.
 pub async fn list<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
@@ -204,7 +205,7 @@ async fn list_at<S: Shards>(
     }
 }
 
-/// Reads a scroll as it was.
+/// Reads an earlier version of a scroll.
 pub async fn read<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
@@ -237,7 +238,7 @@ pub async fn select<S: Shards>(
     }
 }
 
-/// Writes the text that a scroll had as a new revision.
+/// Writes an earlier text of a scroll again, as a new revision.
 pub async fn restore<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
@@ -279,8 +280,8 @@ async fn find<S: Shards>(
     Ok(CompleteVersion { version, text: share.attach(text.into()) })
 }
 
-/// A part of the text that a scroll had at a revision or time. The exact revision of a version from
-/// before a move finds that version.
+/// A part of the text that a scroll had at a revision or time. A version from before a move is
+/// found only by its exact revision.
 ///
 /// # Errors
 /// If there was no text, or if the history does not have it any more.
@@ -319,7 +320,7 @@ async fn part_at<S: Shards>(
         return Err(ApiError::InvalidReply);
     };
     let VersionReply { version, text, parts, dropped } = reply;
-    // The first part fixed the revision. The history may drop that version, but never changes it.
+    // The first part pinned the revision. The history may drop that version, but never changes it.
     let version = version.filter(|found| part == 0 || at == At::Revision(found.revision));
     version.map(|version| Part { version, text, parts }).ok_or_else(|| {
         let (coordinate, moment) = (address.coordinate.to_string(), printed(at));
@@ -351,10 +352,8 @@ fn check_version<S: Shards>(call: &Call<'_, S>, endpoint: &'static str) -> Resul
 }
 
 /// Rejects `at` at an endpoint that returns only the present state. Such endpoints ignore other
-/// unknown parameters, but with this one the client would take the response for an earlier state.
-///
-/// # Errors
-/// [`ApiError::BadParameter`].
+/// unknown parameters, but if they ignored `at`, the client would mistake the response for an
+/// earlier state.
 pub fn reject_moment(query: &Query<'_>) -> Result<(), ApiError> {
     if query.get("at").is_none_or(str::is_empty) {
         return Ok(());

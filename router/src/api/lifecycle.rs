@@ -132,7 +132,7 @@ async fn drain<S: Shards>(
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
-        // The response says how many groups are left.
+        // A timeout is not an error: the response says how many groups the node still leads.
         let _ = led.await;
     }
     Ok(response::json(StatusCode::OK, &node_response(call, node)))
@@ -211,7 +211,7 @@ async fn propose_for_node<S: Shards>(
     }
 }
 
-/// Proposes a command to the meta group, and logs who requested it. Returns the record concerned.
+/// Proposes a command to the meta group, and logs who requested it. Returns the affected record.
 async fn propose<S: Shards>(
     call: &Call<'_, S>,
     action: Action,

@@ -1,4 +1,4 @@
-//! `list/{prefix}`: the coordinates that match a pattern, as lines or as JSON, on request with
+//! `list/{prefix}`: the coordinates that match a pattern, as lines or as JSON, optionally with
 //! sizes, revisions and times.
 
 use ranch_proto::schema::{ScanScrolls, Scroll};
@@ -49,7 +49,7 @@ pub async fn respond<S: Shards>(
     let source = if deleted {
         scrolls::require(call, Feature::Ranges, "a list of deleted scrolls")?;
         let source = Source::new(call, caller)?;
-        // From before the history on, these are all that it has.
+        // If the moment precedes the history, list all deletions that the history has.
         match past::moment(call)? {
             Some(moment) => source.clone().pinned(source.resolve(moment).await?.unwrap_or(0)),
             None => source,
@@ -69,8 +69,8 @@ pub async fn respond<S: Shards>(
     Ok(response)
 }
 
-/// One coordinate a line. The long form adds size, revision and time of the last change, separated
-/// by tabs, and the seconds left if the scroll expires.
+/// One coordinate per line. The long form adds size, revision and time of the last change,
+/// separated by tabs, and the seconds left if the scroll expires.
 struct Lines {
     long: bool,
 }

@@ -1,5 +1,5 @@
 //! `metrics`: the metrics of the whole cluster for Prometheus, from any router. Metrics of tenants
-//! come from the leaders of their shards, the others from each node and from this router.
+//! come from the leaders of their shards, all other metrics from each node and from this router.
 
 mod load;
 pub(super) mod tenants;

@@ -35,7 +35,7 @@ const REFUSED: &str =
 const SCHEMES: [&str; 2] = ["bearer", "header"];
 
 static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| {
-    // Serializing fails only for maps with other keys than strings, of which there are none.
+    // Serializing fails only for maps with non-string keys, and there are none.
     serde_json::to_vec(&document()).unwrap_or_default().into()
 });
 
@@ -124,7 +124,7 @@ fn operation_of(operation: &Operation) -> utoipa::openapi::path::Operation {
         let content = ContentBuilder::new().schema(Some(schema(body.schema))).build();
         let mut described = RequestBodyBuilder::new().content(body.content_type, content);
         if body.content_type == SCROLL.content_type {
-            // Some generators of clients omit operations whose only body is text.
+            // Some client generators omit operations whose only body is text.
             let bytes = ContentBuilder::new().schema(Some(schema(UTF8_BYTES))).build();
             described = described.content("application/octet-stream", bytes);
         }
@@ -181,12 +181,13 @@ fn json_content(json: Derived) -> Content {
     ContentBuilder::new().schema(Some(derived(json.usage()))).build()
 }
 
-/// Converts a derived schema; the tests convert all of them.
+/// Converts a derived schema. This cannot fail at run time, because the tests convert all of them.
 fn derived(schema: serde_json::Value) -> RefOr<Schema> {
     serde_json::from_value(schema).unwrap_or_default()
 }
 
-/// Parses a schema of the tables; the tests parse all of them.
+/// Parses a schema from the tables. This cannot fail at run time, because the tests parse all of
+/// them.
 fn schema(text: &str) -> RefOr<Schema> {
     serde_json::from_str(text).unwrap_or_default()
 }

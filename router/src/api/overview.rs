@@ -1,5 +1,5 @@
-//! `admin/overview`: what the console polls. Unlike `admin/cluster` and `metrics`, its cost does
-//! not depend on the number of tenants.
+//! `admin/overview`: the summary that the admin console polls. Unlike `admin/cluster` and
+//! `metrics`, its cost does not depend on the number of tenants.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -15,7 +15,8 @@ use crate::api::describe::{HttpMethod, Operation, json, operation};
 use crate::api::{Call, metrics};
 use crate::http::response::{self, Response};
 
-/// Distinguishes the counters of routers behind one address, and those before a restart.
+/// Lets clients distinguish the counters of several routers behind one address, and detect a
+/// restart.
 static ROUTER_ID: LazyLock<u32> = LazyLock::new(|| fastrand::u32(..));
 
 #[derive(Serialize, ToSchema)]
@@ -60,7 +61,7 @@ struct Requests {
     server_errors: u64,
     /// Upper bounds of the buckets of `counts`, which has one more bucket.
     bounds_s: Vec<f64>,
-    /// Without long polls, which wait on purpose.
+    /// Excludes long polls, which wait on purpose.
     counts: Vec<u64>,
 }
 

@@ -21,7 +21,8 @@ use crate::forward::ForwardError;
 use crate::http::output::Output;
 use crate::http::response::{self, Response};
 
-/// Bytes of a page unless the scan has a limit. Decoded and rendered, it is several times as large.
+/// Page size in bytes, unless the scan has its own limit. Decoded and rendered, a page is several
+/// times as large.
 const PAGE_BYTES: u32 = 256 << 10;
 
 /// Reads the scrolls of a scan page by page.
@@ -102,7 +103,7 @@ impl<S: Shards> Pages<S> {
         let done = self.left == Some(0);
         self.ended = !page.more || done;
         self.cut = page.more && done;
-        // Without progress, this would never end.
+        // A page that makes no progress would cause an endless loop.
         if page.more && page.next_after <= self.scan.after {
             return Err(ForwardError::InvalidReply);
         }
@@ -112,16 +113,17 @@ impl<S: Shards> Pages<S> {
         Ok(())
     }
 
-    /// Whether a scroll lacks a part of what was requested.
+    /// Whether the shard has returned only a part of the requested data of a scroll.
     fn is_partial(&self, scroll: &Scroll) -> bool {
         scroll.line_cut || (self.scan.texts && scroll.text.is_none())
     }
 
-    /// Completes the first scroll; empty if it has been deleted. A long first line becomes its
-    /// `text`, so that it is not copied.
+    /// Reads the rest of the first scroll. The result is empty if the scroll has been deleted. A
+    /// long first line is returned in `text`, so that it is not copied.
     async fn rest_of_first(&mut self) -> Result<Vec<Scroll>, ForwardError> {
         let Some(scroll) = self.rest.next() else { return Ok(Vec::new()) };
-        // A scroll with a truncated line has no number of parts, so it comes from the length.
+        // A scroll with a truncated first line does not report its number of parts, so calculate
+        // that from the length.
         let parts = scroll.parts.max(parts_of(scroll.length)).max(1);
         let scroll = Scroll { parts, ..scroll };
         let Some(mut scroll) = self.source.whole(&self.scan.phext, scroll).await? else {
@@ -144,7 +146,7 @@ pub struct Page {
     pub applied: Option<u64>,
     /// No page follows.
     pub last: bool,
-    /// The limit left scrolls out.
+    /// Whether the limit has cut off further scrolls.
     pub cut: bool,
 }
 
@@ -157,7 +159,7 @@ pub trait Render: Send + 'static {
     /// # Errors
     /// If the scroll is malformed. This aborts the response.
     fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError>;
-    /// Writes the end of the response. `cut` if the limit left scrolls out.
+    /// Writes the end of the response. `cut` is true if the limit has cut off further scrolls.
     fn end(&mut self, cut: bool, out: &mut Output);
 }
 
@@ -210,9 +212,6 @@ fn rendered(
 }
 
 /// Decodes the coordinate of a scroll.
-///
-/// # Errors
-/// [`ForwardError::InvalidReply`] if it is malformed.
 pub fn coordinate(scroll: &Scroll) -> Result<Coordinate, ForwardError> {
     Coordinate::from_key(&scroll.coordinate).map_err(|error| {
         tracing::error!(%error, "a shard returned a malformed coordinate");

@@ -1,7 +1,7 @@
-//! A tenant as it was: the parameter `at` of reads of many scrolls, and `diff/{pattern}`.
+//! Earlier states of a tenant: the parameter `at` for reads of many scrolls, and `diff/{pattern}`.
 //!
-//! A time becomes a revision once. All pages are then read at this revision, so they show one state
-//! while the tenant keeps changing.
+//! A time is converted to a revision once. All pages are then read at this revision, so they show
+//! one state while the tenant keeps changing.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -31,7 +31,8 @@ use crate::http::response::{self, Response};
 const DIFFERENCES_MAX: u64 = 1_000;
 
 impl<S: Shards> Source<S> {
-    /// A reader for the tenant as it was at the moment in `at`, or as it is without one.
+    /// A reader for the tenant's state at the moment in `at`, or for its current state if there is
+    /// no `at`.
     pub async fn as_of(call: &Call<'_, S>, caller: &Caller) -> Result<Self, ApiError> {
         let source = Self::new(call, caller)?;
         let Some(moment) = moment(call)? else { return Ok(source) };
@@ -54,7 +55,7 @@ impl<S: Shards> Source<S> {
     }
 }
 
-/// The moment in `at`, if there is one. Older nodes would ignore it, and answer with the present.
+/// The moment in `at`, if there is one. Older nodes would ignore it, and return the current state.
 pub fn moment<S: Shards>(call: &Call<'_, S>) -> Result<Option<At>, ApiError> {
     let Some(given) = call.query.get("at").filter(|at| !at.is_empty()) else { return Ok(None) };
     let moment = history::moment("at", given)?;
@@ -87,7 +88,7 @@ pub async fn diff<S: Shards>(
     let until = until.ok_or(ForwardError::HistoryDropped)?;
     let mut list = ListDifferences { phext, pattern, at, until, after, limit: limit as u32 };
     let mut page = Differences { at, until, ..Differences::default() };
-    // A page of the shard may be empty although there are more.
+    // A shard may return an empty page although more pages follow.
     while limit > 0 && page.results.is_empty() {
         let (Some(read_reply::Kind::Differences(found)), _) =
             source.ask(read_request::Kind::Differences(list.clone())).await?

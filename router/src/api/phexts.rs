@@ -135,7 +135,7 @@ impl<S: Shards> PhextPages<S> {
         (self.more, self.applied) = (page.more, applied);
         match page.phexts.last() {
             Some(last) => self.after.clone_from(&last.name),
-            // Without progress, this would never end.
+            // A page that makes no progress would cause an endless loop.
             None if page.more => return Err(ForwardError::InvalidReply),
             None => {}
         }
@@ -145,7 +145,8 @@ impl<S: Shards> PhextPages<S> {
         Ok(phexts)
     }
 
-    /// Those of the phexts that had scrolls at the source's revision, with their totals.
+    /// Returns the phexts that had scrolls at the source's revision, with their totals at that
+    /// revision.
     async fn count(&self, phexts: Vec<PhextInfo>) -> Result<Vec<PhextInfo>, ForwardError> {
         let mut found = Vec::new();
         for PhextInfo { name, .. } in phexts {
@@ -181,8 +182,9 @@ impl<S: Shards> Source<S> {
     }
 }
 
-/// The properties of a phext. Shards record its last change from cluster version 3 on. For older
-/// ones, it is that of the newest scroll. A phext that is partly in a scope is counted.
+/// The properties of a phext. Shards record its last change from cluster version 3 on; before that,
+/// the change of its newest scroll is used. If a key's scope covers only part of the phext, the
+/// scrolls in the scope are counted.
 pub async fn described<S: Shards>(
     source: &Source<S>,
     info: PhextInfo,

@@ -77,8 +77,8 @@ pub async fn erase_history<S: Shards>(
     respond(call, caller, Operation::erase_history(address)).await
 }
 
-/// Whether a deletion or restore is recursive. Without that, the parameters of a recursive one are
-/// rejected, because a dry run must never change a scroll.
+/// Whether a deletion or restore is recursive. If it is not, parameters such as `dry_run` are
+/// rejected rather than ignored, because a dry run must never change a scroll.
 pub fn is_recursive(query: &Query<'_>) -> Result<bool, ApiError> {
     if query.flag("recursive")? {
         return Ok(true);

@@ -66,8 +66,8 @@ impl Endpoint {
         }
     }
 
-    /// Whether errors are in JSON, and unknown parameters of a read are refused. Requests of the
-    /// released API are lenient.
+    /// Whether errors are in JSON, and unknown parameters of a read are refused. Requests that
+    /// earlier releases accepted stay lenient.
     pub fn is_strict(self, query: Option<&str>) -> bool {
         match self {
             Self::Read => params::is_given(query, "at"),

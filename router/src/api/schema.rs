@@ -1,6 +1,6 @@
 //! JSON schemas that are derived from the types of requests and responses.
 //!
-//! Generators of clients name their classes after components and inline schemas, and many do not
+//! Client generators name their classes after components and inline schemas, and many do not
 //! support `oneOf`. So the schemas from utoipa are rewritten: only [`COMPONENTS`] stay references,
 //! and alternatives become one schema where that is possible.
 
@@ -98,9 +98,9 @@ fn rewrite(schema: &mut Value, definitions: &Definitions) {
     }
     // A generated client would send this default, and null clears a field of a PATCH.
     members.retain(|keyword, value| keyword != "default" || !value.is_null());
-    // Names are strings in JSON, also if they are numbers in Rust.
+    // Keys of JSON objects are strings, even if they are numbers in Rust.
     members.remove("propertyNames");
-    // The formats of numbers are signed, and most of ours are not.
+    // The integer formats of `OpenAPI` are signed, but most of our integers are unsigned.
     if members.get("format").and_then(Value::as_str).is_some_and(|name| name.starts_with("int")) {
         members.remove("format");
     }
@@ -113,7 +113,7 @@ fn add_missing(members: &mut Map<String, Value>, schema: Value) {
     }
 }
 
-/// One schema for null and a simple type.
+/// Merges the alternatives `null` and a simple type into one schema.
 fn nullable(alternatives: &[Value]) -> Option<Value> {
     let [first, second] = alternatives else { return None };
     let (null, other) = if first["type"] == "null" { (first, second) } else { (second, first) };

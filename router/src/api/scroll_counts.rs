@@ -1,4 +1,4 @@
-//! `list/{prefix}?group=N`: numbers and sizes of scrolls by the beginning of their coordinates, for
+//! `list/{prefix}?group=N`: numbers and sizes of scrolls, grouped by coordinate prefix, for
 //! overviews of large phexts.
 
 use std::collections::HashMap;
@@ -34,7 +34,8 @@ const COUNT_BYTES: usize = 400;
 #[derive(Debug)]
 pub struct Counts {
     pub list: Vec<ScrollCount>,
-    /// Where the next counts begin, as an encoded coordinate, if the limit left some out.
+    /// The encoded coordinate at which the next page begins, if the limit has cut off further
+    /// groups.
     pub next: Option<Bytes>,
     /// Applied index of a stale read.
     pub applied: Option<u64>,
@@ -107,8 +108,8 @@ pub async fn count<S: Shards>(
     if limit == 0 {
         return Ok(found);
     }
-    // The beginning of one more count shows that the last one is complete. The first of a page may
-    // continue the last count.
+    // Request one more group than needed: its presence shows that the last one is complete. Also,
+    // the first count of a page may continue the last group of the previous page.
     request.limit = u32::try_from(limit).unwrap_or(u32::MAX).saturating_add(2);
     loop {
         let (page, applied) = source.count_page(&request).await?;
@@ -133,7 +134,7 @@ pub async fn count<S: Shards>(
             found.list = merge_folders(found.list);
             return Ok(found);
         }
-        // Without progress, this would never end.
+        // A page that makes no progress would cause an endless loop.
         if page.next_after <= request.after {
             return Err(ForwardError::InvalidReply);
         }
@@ -171,8 +172,8 @@ fn merge_folders(counts: Vec<ScrollCount>) -> Vec<ScrollCount> {
 }
 
 impl<S: Shards> Source<S> {
-    /// Has the shard count a page of scrolls. Nodes of earlier versions cannot count, and no
-    /// node counts the past, so these scrolls are listed and counted here.
+    /// Asks the shard to count a page of scrolls. Older nodes cannot count, and no node can count
+    /// at an earlier revision. In these cases, the router lists the scrolls and counts them itself.
     async fn count_page(
         &self,
         request: &CountScrolls,

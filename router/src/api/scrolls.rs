@@ -106,8 +106,8 @@ pub fn check_wildcards<S: Shards>(call: &Call<'_, S>, pattern: &Pattern) -> Resu
     Ok(())
 }
 
-/// The coordinate under which a scroll is stored. Until the cluster has exact paths, it is the one
-/// that earlier versions use. They refuse most paths, and so does this.
+/// The coordinate under which a scroll is stored. Until the cluster has exact paths, this is the
+/// coordinate that earlier versions use, and the paths that they reject are rejected here, too.
 pub fn stored(coordinate: Coordinate, exact_paths: bool) -> Result<Coordinate, CoordinateError> {
     if exact_paths {
         return Ok(coordinate);
@@ -204,8 +204,8 @@ pub fn delimiter_in(text: &[u8]) -> Option<ApiError> {
     Some(ApiError::Delimiter { byte: text[at], at })
 }
 
-/// Changes one scroll exactly once, and responds with `sentence`, which receives the number of
-/// bytes that the shard counted.
+/// Changes one scroll exactly once, and responds with the text that `sentence` builds from the
+/// number of bytes that the shard counted.
 ///
 /// `kind` is write, append, delete or touch. Writing an empty text deletes the scroll.
 pub async fn change<S: Shards>(
@@ -249,8 +249,8 @@ pub async fn change<S: Shards>(
         let result = call.app.forward.command(caller.shard, command).await?;
         let [result] =
             <[OpResult; 1]>::try_from(result.results).map_err(|_| ApiError::InvalidReply)?;
-        // A shard compares with one revision only. If the scroll has another revision of the list,
-        // the write was certainly refused, and is sent again with that revision.
+        // A shard's condition is a single revision. If the scroll has another one of the listed
+        // revisions, the write was certainly refused, so send it again with that revision.
         let other = revisions.iter().position(|revision| *revision == result.revision);
         match (again, other.filter(|_| result.status() == OpStatus::OpPreconditionFailed)) {
             (Some(again), Some(other)) => {
@@ -323,12 +323,12 @@ pub fn content_of(op: &Op) -> Bytes {
         &op.text,
         condition.as_ref().map_or(&[], |bytes| &bytes[..]),
     ]);
-    // Other operations keep the hash that earlier versions compute.
+    // Operations without a time to live keep the hash that earlier versions compute.
     op.ttl_ms.map_or_else(|| content.clone(), |ttl_ms| hash([&content[..], &ttl_ms.to_be_bytes()]))
 }
 
-/// XXH3-128 over parts. Each part follows its length as a big-endian u64, so that different parts
-/// never have the same bytes.
+/// XXH3-128 of several parts. Each part is prefixed with its length as a big-endian u64, so that
+/// different lists of parts never give the same input.
 pub fn hash<const N: usize>(parts: [&[u8]; N]) -> Bytes {
     let mut hasher = Xxh3::new();
     for part in parts {
@@ -346,7 +346,7 @@ mod tests {
     fn hashes_depend_on_where_parts_end() {
         assert_ne!(hash([b"ab", b"c"]), hash([b"a", b"bc"]));
         assert_eq!(hash([b"ab", b"c"]), hash([b"ab", b"c"]));
-        // Shards store these for minutes, so they must not change between versions.
+        // Shards store these hashes for minutes, so they must not change between versions.
         assert_eq!(hash([b"will", b"key-1"]), hash_golden());
     }
 

@@ -35,8 +35,8 @@ use crate::http::response::{self, Response};
 const LIMIT: u32 = 20;
 /// Maximum time of a search.
 const TIME_MAX: Duration = Duration::from_secs(2);
-/// Maximum time of a search for the next page of texts that were searched before. Without all of
-/// them, that page would be empty.
+/// Time limit for a later page of results, which searches the same texts again. If that search did
+/// not finish, the page would be empty.
 const REPEATED_TIME_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, ToSchema)]
@@ -57,7 +57,7 @@ struct Hit {
     revision: u64,
     /// The first match, in bytes.
     offset: u64,
-    /// An excerpt; every second part is a match.
+    /// An excerpt, split so that every second part is a match.
     parts: Vec<String>,
     /// `all` or `any`: which kind of search found the scroll. Absent with `match=all`.
     #[serde(rename = "match", skip_serializing_if = "Option::is_none")]
@@ -158,8 +158,8 @@ async fn query<S: Shards>(
     }
 }
 
-/// Checks a request and has the tenant's shard search. The second value is the applied index of a
-/// stale read.
+/// Checks a request and runs the search on the tenant's shard. The second value is the applied
+/// index of a stale read.
 pub async fn find<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
@@ -177,7 +177,7 @@ pub async fn find<S: Shards>(
     };
     let check = move || {
         let time = if is_repeated(&request)? { REPEATED_TIME_MAX } else { TIME_MAX };
-        // The rest is for waiting and sending.
+        // The other half of the deadline is for queueing and sending.
         let time_ms = time.min(deadline / 2).as_millis() as u32;
         Ok::<_, ApiError>(SearchScrolls { time_ms, ..request })
     };
@@ -194,7 +194,7 @@ pub async fn find<S: Shards>(
     }
 }
 
-/// Adds the tenant's language, and leaves only what all nodes understand.
+/// Adds the tenant's language, and adapts the request to the cluster version, or rejects it.
 fn for_cluster<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,

@@ -1,5 +1,6 @@
 //! Reads scrolls of one tenant, and assembles texts that shards store in parts. All parts are
-//! requested at one revision, so the text is consistent, and within the tenant's memory.
+//! requested at one revision, so the text is consistent. Its memory counts towards the tenant's
+//! share.
 
 use std::sync::Arc;
 
@@ -62,7 +63,8 @@ impl<S: Shards> Source<S> {
         Self { app: Arc::clone(app), tenant: id, shard, stale: false, at: None }
     }
 
-    /// This reader for an earlier revision. It asks the leader, which has reached that revision.
+    /// Returns a copy of this reader that reads at an earlier revision. It always asks the leader,
+    /// because other replicas may not have reached that revision.
     pub fn pinned(self, revision: u64) -> Self {
         Self { at: Some(revision), stale: false, ..self }
     }
@@ -75,7 +77,7 @@ impl<S: Shards> Source<S> {
         &self.app.budget
     }
 
-    /// The party that memory is counted for.
+    /// The owner that is charged for the memory.
     pub fn owner(&self) -> Owner {
         Owner::tenant(&self.tenant)
     }
@@ -99,7 +101,7 @@ impl<S: Shards> Source<S> {
             read_request::Kind::Scan(scan) => scan.at = self.at,
             read_request::Kind::Many(many) => many.at = self.at,
             read_request::Kind::Phexts(list) => list.with_deleted = self.at.is_some(),
-            // A text of that revision is gone, and the current one must not take its place.
+            // The text of that revision is gone, and the current text must not be returned instead.
             read_request::Kind::Get(_) if self.at.is_some() => {
                 return Err(ForwardError::HistoryDropped);
             }
@@ -126,8 +128,8 @@ impl<S: Shards> Source<S> {
         }
     }
 
-    /// Reads scrolls as of one moment. Texts beyond `max_bytes` are omitted, or by older nodes
-    /// beyond 4 MiB. The second value is the applied index of a stale read.
+    /// Reads scrolls at one point in time. Texts beyond `max_bytes` are omitted; older nodes use a
+    /// limit of 4 MiB instead. The second value is the applied index of a stale read.
     pub async fn many(
         &self,
         addresses: &[GetScroll],
@@ -161,7 +163,7 @@ impl<S: Shards> Source<S> {
             let mut share = if let Some(share) = self.budget().texts.try_take(self.owner(), bytes) {
                 share
             } else {
-                // A request that waits holds no text. It reads the first part again.
+                // Drop the text while waiting for memory. The first part is read again afterwards.
                 known = without_text(known);
                 self.budget().text(self.owner(), bytes).await?
             };
@@ -230,7 +232,8 @@ impl<S: Shards> Source<S> {
     }
 }
 
-/// Drops the text of a scroll, and copies the other bytes, which may refer to the same buffer.
+/// Drops the text of a scroll, and copies its other fields, which could otherwise keep the text's
+/// buffer alive.
 fn without_text(scroll: Scroll) -> Scroll {
     let [coordinate, hash] = [&scroll.coordinate, &scroll.hash].map(|bytes| bytes.to_vec().into());
     Scroll { coordinate, hash, text: None, parts: scroll.parts.max(1), ..scroll }

@@ -51,7 +51,7 @@ pub(crate) async fn change_directory<S: Shards>(
     Ok(result)
 }
 
-/// Changes a tenant or its keys. Returns the record concerned.
+/// Changes a tenant or its keys. Returns the affected record.
 pub(crate) async fn propose<S: Shards>(
     call: &Call<'_, S>,
     action: Action,
@@ -93,7 +93,8 @@ fn find_tenant<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<TenantRecord, 
     tenant.ok_or_else(|| ApiError::NoTenant { tenant: id.to_owned() })
 }
 
-/// Whether records may have weights yet. If not, a record with a weight is an error.
+/// Whether the cluster version supports weights. If it does not, a record with a weight is an
+/// error.
 fn check_weight<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<bool, ApiError> {
     let directory = call.app.shards.directory().read();
     let allowed = directory.allows(Feature::TenantWeights);
@@ -108,7 +109,8 @@ fn check_weight<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<
     Err(ApiError::NotNow { reason })
 }
 
-/// Whether records may have a retention yet. If not, a record with one is an error.
+/// Whether the cluster version supports retentions. If it does not, a record with a retention is an
+/// error.
 fn check_history<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<bool, ApiError> {
     match scrolls::require(call, Feature::Ranges, "a retention other than 7 days") {
         Err(error) if tenant.history_s.is_some() => Err(error),
@@ -116,7 +118,8 @@ fn check_history<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result
     }
 }
 
-/// Whether records may have languages yet. If not, a record with a language is an error.
+/// Whether the cluster version supports languages. If it does not, a record with a language is an
+/// error.
 fn check_language<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<bool, ApiError> {
     match scrolls::require(call, Feature::Questions, "a language other than English") {
         Err(error) if !tenant.language.is_empty() => Err(error),

@@ -1,8 +1,8 @@
 //! Compares the replicas of all shards: whether all have the same rows at the same log entry.
 //!
-//! The leaders compare; this polls each until it has a result. A large shard takes long, so the
-//! response may say `running` for some. The same request with the `id` of the response continues
-//! the comparison.
+//! The leaders do the comparison, and the router polls each of them until it has a result. A large
+//! shard takes a long time, so the response may say `running` for some shards. The same request
+//! with the `id` of the response continues the comparison.
 
 use std::time::{Duration, Instant};
 
@@ -88,7 +88,7 @@ fn compared(group: GroupId, result: &VerifyResult) -> VerifiedShard {
     }
 }
 
-/// A group without a result, yet or at all.
+/// The entry for a group that has no result yet, or whose comparison has failed.
 fn without_result(group: GroupId, error: Option<ApiError>) -> VerifiedShard {
     VerifiedShard {
         id: group.0,

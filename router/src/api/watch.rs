@@ -31,7 +31,7 @@ pub use watcher::{Watcher, read_changes, read_revision};
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Interval of bookmarks, by which clients notice a broken connection.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(10);
-/// Takes the place of a bookmark while the client's mirror is not consistent.
+/// Sent instead of a bookmark while the client's copy of the tenant is not consistent.
 const COMMENT: &str = ":\n\n";
 /// Maximum duration of a long poll, in seconds.
 const WAIT_S_MAX: u64 = 300;
@@ -85,8 +85,9 @@ pub fn check_version<S: Shards>(call: &Call<'_, S>) -> Result<(), ApiError> {
     Err(ApiError::NotImplemented { endpoint: "watch", meaning })
 }
 
-/// Where the client continues; `None` if it only wants later changes. A browser reconnects with the
-/// first query and the id of the last event, which is newer.
+/// The cursor from which the client continues; `None` if it only wants future changes. A
+/// reconnecting browser sends its original query and the id of the last event. This id is newer, so
+/// it takes precedence.
 fn cursor<S>(call: &Call<'_, S>) -> Result<Option<Cursor>, ApiError> {
     let (field, text) = match call.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
         Some(id) => ("Last-Event-ID", Some(id.to_str().unwrap_or_default().trim())),

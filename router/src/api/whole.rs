@@ -1,5 +1,5 @@
 //! Endpoints for a whole phext: its text, table of contents, size, checksum and JSON form, the
-//! difference to a list of checksums, and queries. Responses are made page by page. The size of a
+//! difference from a list of checksums, and queries. Responses are made page by page. The size of a
 //! text is known before its first byte is sent.
 
 mod delta;
@@ -41,7 +41,7 @@ pub enum Endpoint {
     Toc,
     /// XXH3-128 of the phext text.
     Checksum,
-    /// Four lines of facts.
+    /// A status text of four lines.
     Status,
     /// Coordinates and texts as JSON.
     JsonExport,
@@ -78,7 +78,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether it responds in JSON, so that its errors do too.
+    /// Whether the endpoint responds in JSON, in which case its errors are JSON, too.
     pub fn speaks_json(self) -> bool {
         matches!(self, Self::JsonExport | Self::Seed | Self::Fetch)
     }
@@ -91,7 +91,7 @@ pub async fn respond<S: Shards>(
     body: Incoming,
 ) -> Result<Response, ApiError> {
     let phext = scrolls::phext(call.query)?;
-    // For the modes of `toc`, `at` is a part of a coordinate.
+    // With a `mode`, the parameter `at` of `toc` is a partial coordinate, not a moment.
     let has_mode = endpoint == Endpoint::Toc && call.query.get("mode").is_some();
     if !has_mode && !matches!(endpoint, Endpoint::Get | Endpoint::JsonExport) {
         history::reject_moment(call.query)?;

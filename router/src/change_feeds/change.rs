@@ -18,7 +18,7 @@ const END: &[u8] = b"\n\n";
 #[derive(Debug)]
 pub struct SharedChange {
     pub revision: u64,
-    /// Continues a watch after this change.
+    /// The cursor with which a watch continues after this change.
     pub cursor: Cursor,
     pub phext: String,
     pub coordinate: Coordinate,
@@ -47,7 +47,7 @@ pub(crate) struct ChangeJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     key_id: Option<&'a str>,
-    /// Only if the revision is not enough to continue.
+    /// Present only if the revision alone is not enough to continue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<String>)]
     cursor: Option<Cursor>,

@@ -16,7 +16,7 @@ use crate::forward::ForwardError;
 
 #[derive(Debug)]
 pub struct Position {
-    /// What the client asks for. `after` is the revision that it has reached.
+    /// The client's request. Its `after` is the revision that the client has reached.
     list: ListChanges,
     pattern: Pattern,
     /// `None` until the shard has replied, because an earlier watch may have omitted changes.
@@ -54,8 +54,8 @@ impl Position {
         self.list.texts
     }
 
-    /// Whether the client has the tenant as it was at [`Self::revision`], which is not older than
-    /// the watch.
+    /// Whether the client has an exact copy of the tenant at [`Self::revision`], and this revision
+    /// is not older than the start of the watch.
     pub fn is_consistent(&self) -> bool {
         self.target.is_some_and(|target| self.list.after >= target)
     }
@@ -66,20 +66,21 @@ impl Position {
         ListChanges { as_of, ..self.list.clone() }
     }
 
-    /// Moves past the reply to [`Self::request`], and returns its changes.
+    /// Advances the position over the reply to [`Self::request`], and returns the reply's changes.
     ///
     /// # Errors
-    /// If changes may be missing, or the reply is malformed. The position then stays.
+    /// If changes may be missing, or the reply is malformed. The position is then unchanged.
     pub fn accept(&mut self, mut reply: ChangesReply) -> Result<Vec<Arc<SharedChange>>, ApiError> {
         if reply.too_old {
             return Err(ApiError::ChangesGone { revision: reply.revision });
         }
         let as_of = if reply.as_of == 0 { reply.revision } else { reply.as_of };
-        // Without progress, this would never end.
+        // A reply that makes no progress would cause an endless loop.
         if reply.complete_to <= self.list.after && reply.complete_to < as_of {
             return Err(ForwardError::InvalidReply.into());
         }
-        // A client without scrolls needs no earlier deletions, until it receives a replaced write.
+        // A client that starts without scrolls needs no earlier deletions, until it receives a
+        // write that a later change has replaced.
         let mut listed = if self.list.after == 0 { as_of } else { self.list.deletions_after };
         let mut changes = Vec::with_capacity(reply.changes.len());
         for change in std::mem::take(&mut reply.changes) {
@@ -95,8 +96,8 @@ impl Position {
         Ok(changes)
     }
 
-    /// Moves past the changes that a feed has after [`Self::revision`], and returns those that the
-    /// client asks for. Returns `None` if the shard must be asked instead.
+    /// Advances the position over the changes that a feed has after [`Self::revision`], and returns
+    /// those that the client wants. Returns `None` if the shard must be asked instead.
     pub fn take(&mut self, recent: &Recent) -> Option<Vec<Arc<SharedChange>>> {
         let target = self.target?;
         let revisions = recent.complete_to - self.list.after;
@@ -112,7 +113,7 @@ impl Position {
         if (recent.changes.len() as u64) < revisions {
             self.target = Some(target.max(recent.as_of));
         }
-        // A feed includes replaced writes.
+        // A feed includes writes that later changes have replaced.
         (self.list.after, self.list.deletions_after) = (recent.complete_to, 0);
         Some(selected)
     }
@@ -125,8 +126,8 @@ impl Position {
         if self.pattern.matches(&change.coordinate) {
             return Some(true);
         }
-        // A scroll from before exact paths belongs to several paths. The shard knows which ones
-        // these are.
+        // A scroll that was stored before exact paths can have several paths, which only the shard
+        // knows.
         let may_match = change.is_deletion && self.pattern.matches_legacy(&change.coordinate);
         (!may_match).then_some(false)
     }

@@ -54,8 +54,8 @@ impl Window {
 
     /// The request for the changes that follow a window's `end`.
     pub fn request(end: u64, texts: bool) -> ListChanges {
-        // A watcher may have received a scroll that was deleted before this request. The first
-        // revision of a tenant is never a deletion.
+        // Ask for all deletions: a watcher may have received a scroll that was deleted before this
+        // request. 1 is early enough, because the first revision of a tenant is never a deletion.
         ListChanges { after: end, deletions_after: 1, texts, every: true, ..ListChanges::default() }
     }
 

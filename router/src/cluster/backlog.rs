@@ -5,8 +5,8 @@ use ranch_api::admin::Backlog;
 use ranch_proto::NodeId;
 use ranch_proto::schema::GroupStatus;
 
-/// Time after which late applying is a problem, in milliseconds. The number of entries says little,
-/// because they differ in size.
+/// A replica that has been applying entries late for this long is reported as a problem, in
+/// milliseconds. The number of entries would be a poor measure, because entries differ in size.
 const LATE_MS_MAX: u64 = 3_000;
 
 /// The backlog of a replica; `None` if its node is too old to report it.

@@ -28,8 +28,8 @@ pub(super) fn moving(shard: &ShardRecord, leader: Option<&GroupStatus>) -> Optio
     Some(Moving { to, from, sent_bytes, total_bytes })
 }
 
-/// Bytes copied to a new replica, and the time this has taken in milliseconds. All bytes, once the
-/// new replica keeps up with the others.
+/// Bytes copied to a new replica, and the time this has taken in milliseconds. Counts all bytes as
+/// copied once the new replica keeps up with the others.
 fn sent(shard: &ShardRecord, leader: Option<&GroupStatus>) -> (u64, u64) {
     let Some(leader) = leader else { return (0, 0) };
     if let Some(sending) = leader.sending.iter().find(|sending| sending.to == shard.adding) {

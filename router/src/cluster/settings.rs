@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ranch_api::admin::Node;
 use ranch_proto::Directory;
 
-/// Beginnings of the settings for which the value on a group's leader decides, or which the nodes
-/// of a group must agree on.
+/// Prefixes of the settings that should be equal on all nodes: either the value on a group's leader
+/// applies to the whole group, or the group's nodes must agree.
 const SHARED: [&str; 5] = [
     "[cluster] heartbeat_",
     "[cluster] election_",
@@ -56,7 +56,7 @@ fn fixed(directory: &Directory) -> Vec<(&'static str, String)> {
         ("[cluster] name", toml::Value::from(cluster.name.as_str()).to_string()),
         ("[cluster] shards", directory.shards.len().to_string()),
     ];
-    // The oldest records have no number of replicas. The configuration then decides.
+    // Records of early versions lack the number of replicas. The configuration then decides.
     if cluster.replicas != 0 {
         fixed.push(("[cluster] replicas", cluster.replicas.to_string()));
     }

@@ -7,11 +7,12 @@ use ranch_proto::{Directory, GroupId};
 
 use super::StatusReplies;
 
-/// Failed attempts from which a move is a problem. A change of leader also ends an attempt.
+/// Number of failed attempts after which a move is reported as a problem. A change of leader also
+/// counts as a failed attempt.
 const FAILURES_MAX: u32 = 5;
 /// Time after which an added shard that has not started is a problem, in milliseconds.
 const START_TIMEOUT_MS: u64 = 30_000;
-/// Comparing takes about this fraction of the time of copying.
+/// The comparison takes about the time of the copy divided by this number.
 const COMPARING_DIVISOR: u64 = 8;
 
 pub(super) fn describe(
@@ -48,7 +49,7 @@ pub(super) fn describe(
 }
 
 /// Whether a shard has been added and has not elected its first leader yet. The status leaves it
-/// out, because load balancers would otherwise take all routers for not ready.
+/// out, because load balancers would otherwise consider all routers not ready.
 pub(super) fn is_starting(
     directory: &Directory,
     shard: GroupId,
@@ -71,7 +72,7 @@ pub(super) fn is_starting(
 
 /// The number of replicas that each shard should have.
 pub fn replicas(directory: &Directory) -> u32 {
-    // The oldest records of a cluster have no number.
+    // Records of early versions lack the number of replicas.
     let recorded = directory.cluster.as_ref().map(|it| it.replicas).filter(|count| *count > 0);
     let largest = || directory.shards.values().map(|shard| shard.replicas.len() as u32).max();
     recorded.or_else(largest).unwrap_or(1)
@@ -115,7 +116,7 @@ pub fn of_tenant<'a>(
     }
 }
 
-/// The time for `left` more, at the rate at which `done` were done.
+/// Estimates the seconds for `left` units of work, given that `done` units took `elapsed_ms`.
 fn remaining_s(elapsed_ms: u64, done: u64, left: u64) -> Option<u64> {
     let ms = (u128::from(elapsed_ms) * u128::from(left)).checked_div(done.into())?;
     Some(ms.div_ceil(1_000) as u64)

@@ -324,7 +324,8 @@ fn differing_replicas_are_a_problem_until_they_are_replaced_or_equal() {
     );
     let undecided = problems(leader(Some(differing(5, b""))), follower());
     assert!(undecided[0].contains("no majority of them agrees"), "{undecided:?}");
-    // The former leader knows the difference. The current one has not compared yet, or found none.
+    // The former leader has found the difference. The current one has not compared yet, or found
+    // none.
     let led = GroupStatus { verified: Some(differing(5, b"a")), ..follower() };
     assert_eq!(problems(leader(None), led.clone()).len(), 1);
     let alike = VerifyResult { verdict: Verdict::Identical.into(), at_ms: 6, ..Default::default() };

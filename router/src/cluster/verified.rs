@@ -1,9 +1,9 @@
-//! Replicas that differ, according to the comparisons of the leaders, as a problem in words.
+//! Reports divergent replicas as a problem, according to the leaders' comparisons.
 
 use ranch_proto::schema::{GroupStatus, ReplicaHash, verify_result::Verdict};
 use ranch_proto::{GroupId, ReplicaId};
 
-/// The problem that replicas of a group differ, if the latest comparison found it and it still
+/// Describes the divergence of a group's replicas, if the latest comparison found one and it still
 /// applies.
 pub(super) fn problem<'a>(
     name: &str,

@@ -7,10 +7,10 @@ use ranch_proto::versions::SupportedVersions;
 
 use super::StatusReplies;
 
-/// The newest cluster version that a router may support without reporting it.
+/// A router that does not report its versions supports at most this cluster version.
 const LAST_SILENT_FORMAT: u32 = 3;
 
-/// Tells the processes of a node apart. Older nodes report only when they started.
+/// Identifies one run of a node's process. Older nodes report only their start time.
 pub(super) fn boot_id(reply: &NodeStatusReply) -> Option<String> {
     let id = [reply.boot, reply.started_ms].into_iter().find(|id| *id != 0)?;
     Some(format!("{id:016x}"))
@@ -20,7 +20,7 @@ pub(super) fn boot_id(reply: &NodeStatusReply) -> Option<String> {
 pub(super) fn routers(replies: &StatusReplies) -> Vec<Router> {
     let mut routers: Vec<_> = replies.values().flatten().flat_map(|reply| &reply.routers).collect();
     routers.sort_by_key(|router| (&router.host, router.process.as_ref().map(|one| one.boot)));
-    // A router that has just turned to another node may still be listed by the first.
+    // A router that has just switched to another node may still be listed by the previous one.
     routers.dedup_by(|a, b| a.process.is_some() && a == b);
     routers.into_iter().map(Router::from).collect()
 }

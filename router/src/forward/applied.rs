@@ -1,16 +1,16 @@
 //! The newest applied index of each shard that this router has seen.
 //!
-//! A shard refuses a command that was first sent before entries whose request ids it has forgotten.
-//! So each command carries the applied index that was known when it was first sent. Any applied
-//! index is correct; the newest one allows retries for the longest time.
+//! A shard remembers only recent request ids, and refuses a command that is so old that its id may
+//! have been forgotten. So each command carries the applied index that was known when it was first
+//! sent. Any applied index is correct; the newest one allows retries for the longest time.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use ranch_proto::GroupId;
 
-/// After this time without a reply from a shard, its index is requested. Shards remember request
-/// ids for longer, unless there are very many.
+/// After this time without a reply from a shard, the router asks it for its index. Shards remember
+/// request ids for longer than this, unless they receive very many commands.
 const AGE_MAX: Duration = Duration::from_secs(20);
 /// Replies within this time after another one are ignored, to avoid contention for the lock.
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -22,7 +22,8 @@ pub(super) struct AppliedIndexes {
 }
 
 impl AppliedIndexes {
-    /// The newest known index, or nearly; `None` if no reply arrived for a while.
+    /// The newest known index, which may be slightly outdated. `None` if no reply has arrived for a
+    /// while.
     pub(super) fn get(&self, group: GroupId) -> Option<u64> {
         let known = self.groups.read().get(group.0 as usize).copied().flatten();
         known.filter(|(_, heard)| heard.elapsed() < AGE_MAX).map(|(index, _)| index)
@@ -47,7 +48,7 @@ impl AppliedIndexes {
         *known = Some((newest, now));
     }
 
-    /// Forgets a group whose log may have started again.
+    /// Forgets a group whose log indexes may have restarted.
     pub(super) fn forget(&self, group: GroupId) {
         if let Some(known) = self.groups.write().get_mut(group.0 as usize) {
             *known = None;

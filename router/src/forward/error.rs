@@ -1,4 +1,4 @@
-//! Why a request failed, in words for clients.
+//! Errors of forwarded requests, with messages for clients.
 
 use crate::budget::BudgetExhausted;
 use crate::http::response::BodyError;
@@ -37,7 +37,7 @@ pub enum ForwardError {
         /// The node; 0 for this router's own machine.
         node: u32,
     },
-    /// A read or restore of an earlier state, of which a part is gone.
+    /// A read or restore of an earlier state that the history no longer has completely.
     #[error(
         "the history does not have all scrolls as they were then; nothing was changed. Choose a \
          later revision or time, or use a backup"

@@ -42,7 +42,8 @@ impl<S: Shards> Forward<S> {
         tokio::time::timeout(pause, moved).await.is_ok()
     }
 
-    /// `shard` and `arrived` of the tenant that a request is for, unless that has been purged.
+    /// The `shard` and `arrived` fields of the request's tenant; `None` if the tenant has been
+    /// purged.
     fn location(&self, request: &Request) -> Option<(u32, u64)> {
         let tenant = match request.body.as_ref()? {
             request::Body::Command(command) => &command.tenant,

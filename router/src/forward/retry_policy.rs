@@ -11,14 +11,14 @@ const WAIT_MIN: Duration = Duration::from_millis(5);
 const WAIT_MAX: Duration = Duration::from_millis(50);
 /// Maximum wait after an overloaded node has rejected a request without a payload.
 const OVERLOAD_WAIT_MAX: Duration = Duration::from_millis(200);
-/// Additional wait for each KiB of such a request, which limits the rate at which it is resent.
+/// Additional wait for each KiB of a rejected request, which limits the rate at which it is resent.
 const OVERLOAD_WAIT_PER_KIB: Duration = Duration::from_micros(500);
 /// Failures after which the next attempt starts at once.
 const FREE_ATTEMPTS: u32 = 1;
 /// Redirections that are followed at once. More mean that two replicas point at each other.
 const FREE_HOPS: u32 = 3;
 
-/// The state of one request's search for a replica that executes it.
+/// The retry state of one request, while the router looks for a replica that executes it.
 #[derive(Debug)]
 pub(super) struct RetryPolicy {
     writes: bool,
@@ -51,7 +51,8 @@ pub(super) enum Next {
 }
 
 impl RetryPolicy {
-    /// A new search. `writes` if a missing answer leaves the outcome unknown.
+    /// The state before the first attempt. `writes` is true if a missing answer leaves the outcome
+    /// unknown.
     pub fn new(writes: bool) -> Self {
         Self {
             writes,
@@ -77,7 +78,7 @@ impl RetryPolicy {
         if self.outcome_unknown { Next::Stop(ForwardError::OutcomeUnknown) } else { Next::AtOnce }
     }
 
-    /// The node that the last answer named. Returned once.
+    /// Takes the node that the last answer named as the next target.
     pub fn take_target(&mut self) -> Option<Target> {
         self.target.take()
     }
@@ -109,14 +110,14 @@ impl RetryPolicy {
             ShardError::NotLeader { leader: Some(leader), .. }
                 if Some(*leader) != node && !self.relayed =>
             {
-                // The leader failed from here. If only the connection is broken, this node can
-                // still reach it.
+                // This router could not reach the leader. If only that connection is broken, the
+                // node that answered can relay the request.
                 self.relayed = true;
                 self.target = node.map(|node| Target { node, relay: true });
                 Next::AtOnce
             }
             ShardError::NotLeader { .. } => {
-                // After the wait, the node that failed before may be back, and lead.
+                // After the wait, the node that failed before may be back as the leader.
                 self.failed = None;
                 self.wait()
             }
@@ -168,8 +169,8 @@ impl RetryPolicy {
         Next::Stop(self.unless_outcome_unknown(verdict))
     }
 
-    /// An error that says "nothing was done" is true of this attempt. An earlier one may take
-    /// effect.
+    /// An error that says "nothing was done" applies only to the last attempt. If an earlier
+    /// attempt may still take effect, the outcome is unknown.
     fn unless_outcome_unknown(&self, verdict: ForwardError) -> ForwardError {
         if self.outcome_unknown { ForwardError::OutcomeUnknown } else { verdict }
     }

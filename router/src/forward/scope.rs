@@ -1,9 +1,9 @@
 //! Enforces the scopes of keys. Every request of an endpoint to a shard passes through here.
 //!
 //! - A request that names scrolls is refused unless all of them are in the scope.
-//! - A request that selects scrolls gets the scope, and the shard treats all other scrolls as
+//! - A request that selects scrolls carries the scope, and the shard treats all other scrolls as
 //!   absent. Its reply is checked again.
-//! - Any other request is refused, also one of a kind that is added later.
+//! - Any other request is refused, including kinds of requests that are added later.
 
 use std::mem::take;
 
@@ -61,7 +61,7 @@ impl<S: Shards> Forward<S> {
         key.and_then(Permissions::of).map(Some).ok_or(ForwardError::OutOfScope)
     }
 
-    /// Checks a command against the scope of its key, and names the key in it.
+    /// Checks a command against the scope of its key, and records the key's id in the command.
     pub(super) fn authorize(
         &self,
         location: TenantLocation,
@@ -154,7 +154,7 @@ impl Permissions {
         Ok(())
     }
 
-    /// Whether an operation on many scrolls may select any that it can change. The shard checks
+    /// Whether the source of an operation on many scrolls overlaps the scope. The shard then checks
     /// each scroll.
     fn may_begin(&self, range: &RangeOp) -> bool {
         use range_op::Kind;
@@ -231,7 +231,8 @@ impl Permissions {
                 page.hits.iter().all(|hit| has(&hit.phext, &hit.coordinate))
             }
             Some(Kind::Differences(page)) => {
-                // Clients see `next`, which may be the address of a scroll that was passed over.
+                // Clients see `next`, which may be the address of a scroll that was skipped because
+                // it is outside the scope.
                 let is_visible = keys::split_scroll_part(&page.next)
                     .is_ok_and(|(phext, coordinate)| self.read.contains(phext, coordinate));
                 if let Some(last) = page.differences.last()

@@ -1,6 +1,7 @@
 //! Commands that are too large for a log entry. Their parts are sent as ordinary requests, and then
 //! one small command executes them under the request id of the whole. A trial without the texts
-//! comes first, so that a command over the quota or the size limit is refused before any part.
+//! comes first, so that a command over the quota or the size limit is refused before any part is
+//! sent.
 //!
 //! Each part finds the leader on its own, so a change of the leader needs no handling here. If the
 //! parts are gone when they are to be executed, all are sent again.
@@ -31,9 +32,6 @@ const WAIT: Duration = Duration::from_millis(100);
 
 impl<S: Shards> Forward<S> {
     /// Executes a large command exactly once.
-    ///
-    /// # Errors
-    /// As [`Forward::command`].
     pub(super) async fn staged(
         &self,
         location: TenantLocation,
@@ -57,7 +55,8 @@ impl<S: Shards> Forward<S> {
             tracing::debug!(shard = %location.shard, "staging a command");
             self.stage(location, &cut, until).await?;
             let mut commit = Command { key_id: key_id.clone(), ..cut.commit() };
-            // Read after staging, because that takes long. Earlier rounds were refused.
+            // Read the index only now, because staging takes a long time. That is safe, because the
+            // commits of earlier rounds were refused.
             commit.sent_after = self.sent_after(location.shard).await;
             let result = self.command_by(location, commit, RequestKind::Write, until).await?;
             if !is(&result, OpStatus::OpNotStaged) {
@@ -126,7 +125,7 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// Sends a command for no longer than any request, and not beyond `until`.
+    /// Sends a command with the usual request deadline, or with `until` if that is earlier.
     async fn command_by(
         &self,
         location: TenantLocation,
@@ -164,7 +163,8 @@ fn trial_of(command: &Command) -> Option<Command> {
     (trial.encoded_len() <= STAGE_PART_BYTES).then_some(trial)
 }
 
-/// The error of a part or a trial. It has no effect on its own, whether or not it arrived.
+/// Converts the error of a part or a trial. Neither has an effect on its own, so its outcome is
+/// never unknown.
 fn without_effect(error: ForwardError) -> ForwardError {
     match error {
         ForwardError::OutcomeUnknown => ForwardError::Unavailable,

@@ -1,5 +1,5 @@
-//! Reads request bodies within limits of size, time and memory, and handles the unread rest of a
-//! body, because the next request on the connection follows it.
+//! Reads request bodies within limits of size, time and memory, and discards the unread rest of a
+//! body, so that the next request on the connection can be read.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const REST_MAX: u64 = 64 << 10;
 /// Maximum wait for these bytes. Clients have usually sent them by the time they get a response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// A request body. If it is dropped before its end, its [`Rest`] gets what is unread.
+/// A request body. If it is dropped before its end, its [`Rest`] receives the unread remainder.
 pub struct Incoming {
     /// Present until this is dropped.
     body: Option<hyper::body::Incoming>,
@@ -61,7 +61,7 @@ enum Remainder {
 }
 
 impl Incoming {
-    /// Wraps a body, and returns what will remain of it.
+    /// Wraps a body. Also returns the handle to its unread remainder.
     pub fn new(body: hyper::body::Incoming) -> (Self, Rest) {
         let rest = Arc::default();
         let end = body.is_end_stream().then_some(End::Read);
@@ -108,8 +108,8 @@ impl Drop for Incoming {
 }
 
 impl Rest {
-    /// Whether the next request on this connection can be read. If `may`, discards a short rest of
-    /// the body.
+    /// Whether the next request on this connection can be read. If `may` is true, first discards a
+    /// short rest of the body.
     pub async fn discard(self, may: bool) -> bool {
         let left = std::mem::take(&mut *self.0.lock());
         let mut body = match left {
@@ -154,7 +154,7 @@ pub struct Received {
 }
 
 impl Received {
-    /// The bytes, which hold the share.
+    /// Converts the body to bytes that hold the memory share until they are dropped.
     pub fn into_bytes(self) -> Bytes {
         if self.bytes.len() as u64 <= SMALL_BYTES {
             self.bytes
@@ -163,7 +163,8 @@ impl Received {
         }
     }
 
-    /// Parses the body, a large one on another thread. Returns the memory of the result, too.
+    /// Parses the body, on another thread if it is large. Also returns the memory share of the
+    /// result.
     pub async fn parse<S, T: Send + 'static>(
         self,
         call: &Call<'_, S>,
@@ -175,8 +176,8 @@ impl Received {
     }
 }
 
-/// Reads a whole body of a tenant, or without a `caller` of an administrator. Takes memory as the
-/// bytes arrive. A body that arrives in one piece, as most do, is not copied.
+/// Reads a whole body. `caller` is `None` for an administrator. Reserves memory as the bytes
+/// arrive. A body that arrives in one piece, as most do, is not copied.
 ///
 /// # Errors
 /// [`ApiError::BodyTooLarge`] as soon as too many bytes are announced or arrive,

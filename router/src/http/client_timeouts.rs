@@ -1,5 +1,5 @@
-//! Deadlines of a client connection, enforced where its bytes pass. They apply to clients that send
-//! a head slowly, that do not read a response, and that are idle.
+//! Deadlines of a client connection, enforced on its byte stream. They apply to clients that send a
+//! head slowly, that do not read a response, and that are idle.
 //!
 //! hyper's own `header_read_timeout` is not used: it does not distinguish a slow head from an idle
 //! connection, closes both without a response, and costs a timer per request. Here a timer is
@@ -22,7 +22,7 @@ use crate::http::connection_limit::Slot;
 use crate::http::departure::Departure;
 use crate::http::linger::Linger;
 
-/// Free bytes of hyper's read buffer beyond which the buffer counts against the budget.
+/// hyper's read buffer counts against the budget when it has more free bytes than this.
 const SMALL_BUFFER_BYTES: usize = 32 << 10;
 
 /// The activity that the requests of a connection report to its [`DeadlineStream`].
@@ -38,7 +38,7 @@ pub struct Activity {
     oversized: AtomicBool,
 }
 
-/// Counts as a running request until it is dropped.
+/// A guard that marks a request as running until it is dropped.
 #[derive(Debug)]
 pub struct InFlight(Arc<Activity>);
 
@@ -155,8 +155,8 @@ impl DeadlineStream {
         }
     }
 
-    /// Counts a read buffer that has grown. Without room for it, a running request is the last of
-    /// its connection, and an incomplete head is an error.
+    /// Charges a grown read buffer to the budget. If the budget has no room, the connection closes
+    /// after the running request, or fails if a head is still incomplete.
     fn count_buffer(&self, free_bytes: usize) -> io::Result<()> {
         let activity = &self.activity;
         if free_bytes <= SMALL_BUFFER_BYTES || activity.multiplexed.load(Ordering::Relaxed) {

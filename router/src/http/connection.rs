@@ -141,7 +141,7 @@ impl Protocol {
                 if !is_read {
                     activity.leave_unread();
                 }
-                // Without this header, a client may send its next request into a connection that
+                // Without this header, a client may send its next request on a connection that
                 // hyper is about to close.
                 if !multiplexed && (!is_read || activity.must_close() || app.ending.load(Relaxed)) {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -1,6 +1,6 @@
 //! Divides the connections of a router among tenants.
 //!
-//! A connection counts for the sender of its last request. Until a request has a valid key, the
+//! A connection is charged to the sender of its last request. Until a request has a valid key, the
 //! connection is anonymous. Tenants and administrators together never have all sockets, and if a
 //! new connection finds none free, the oldest anonymous one is closed. So neither a tenant nor
 //! clients without a key can lock others out.
@@ -16,10 +16,10 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Sockets beyond `max_connections`: for administrators, health checks, and clients that get a 503.
 const EXTRA_SOCKETS: usize = 64;
-/// The part of these that administrators may take.
+/// Number of the extra sockets that administrators may use.
 const ADMIN_RESERVE: u64 = 16;
-/// Minimum age of an anonymous connection that is closed for a new one. A client needs this time
-/// to send its key.
+/// Minimum age at which an anonymous connection may be closed to make room for a new one. A client
+/// needs this time to send its key.
 const EVICTION_AGE: Duration = Duration::from_millis(250);
 /// Interval at which a new connection looks for one to close.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,7 +30,7 @@ pub struct ConnectionLimit {
     sockets: Arc<Semaphore>,
     identified: Shares,
     read_buffers: Shares,
-    /// By the numbers of the connections, so the oldest is first.
+    /// Ordered by connection number, so the oldest is first.
     anonymous: Mutex<BTreeMap<u64, (Instant, Arc<Notify>)>>,
     accepted: AtomicU64,
 }
@@ -91,8 +91,9 @@ impl ConnectionLimit {
 }
 
 impl Slot {
-    /// Counts the connection for the sender of a request; false if the sender has too many. An
-    /// HTTP/2 connection stays with its first sender, because a proxy may use it for many at once.
+    /// Charges the connection to the sender of a request. Returns false if the sender has too many
+    /// connections. An HTTP/2 connection stays with its first sender, because a proxy may use it
+    /// for many senders at once.
     pub fn assign(&self, owner: Owner, is_multiplexed: bool) -> bool {
         let mut share = self.share.lock();
         if share.as_ref().is_some_and(|share| is_multiplexed || share.owner() == owner) {
@@ -107,7 +108,7 @@ impl Slot {
         !is_anonymous || self.limit.anonymous.lock().remove(&self.number).is_some()
     }
 
-    /// Counts a read buffer that has grown; false if the connection may not keep it.
+    /// Charges a grown read buffer to the budget. Returns false if the connection may not keep it.
     pub fn count_read_buffer(&self) -> bool {
         let mut buffer = self.read_buffer.lock();
         if buffer.is_none() {

@@ -61,8 +61,8 @@ impl Cors {
         }
     }
 
-    /// Adds the CORS headers for `origin` to a response. With a list, an origin that is not on it
-    /// receives the first one of the list, which its browser takes as a refusal.
+    /// Adds the CORS headers for `origin` to a response. If `origin` is not on the configured list,
+    /// the header names the first listed origin, which the browser treats as a refusal.
     pub fn mark(&self, origin: Option<&HeaderValue>, headers: &mut HeaderMap) {
         match self {
             Self::Any => {

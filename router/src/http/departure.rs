@@ -1,9 +1,10 @@
 //! Detects an HTTP/1 client that has closed its connection while its request runs.
 //!
 //! A client that has left looks like one that has only closed its sending side and waits for the
-//! response. The difference shows when the router sends something: only the first resets the
-//! connection. So the router sends the next byte of the status line ahead of time, or a comment in
-//! an event stream. Other responses that have begun send data anyway.
+//! response. The difference shows when the router sends something: only a client that has left
+//! resets the connection. So the router sends the next byte of the status line ahead of time, or a
+//! comment in an event stream. Other responses need no probe once they have begun, because they
+//! send data anyway.
 
 use std::io;
 use std::pin::Pin;
@@ -61,7 +62,8 @@ impl Departure {
         let Some(request) = activity.exclusive_request() else { return Ok(()) };
         while self.timer.as_mut().poll(cx).is_ready() {
             if std::mem::replace(&mut self.request, request) == request {
-                // While the socket is quiet, it wakes the task, and the timer is not needed.
+                // While nothing has arrived, the socket itself wakes the task, so no timer is
+                // needed.
                 let Poll::Ready(peeked) = stream.tcp().poll_peek(cx, &mut ReadBuf::new(&mut [0]))
                 else {
                     return Ok(());

@@ -1,7 +1,7 @@
 //! Adds the length to long responses for HTTP/1.0 clients, such as nginx with its default settings.
 //!
 //! In HTTP/1.0, a response without a length ends when its connection does, so a truncated one would
-//! look complete. Later versions mark the end of a response.
+//! look complete. Later HTTP versions mark the end of a response.
 
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
@@ -17,7 +17,7 @@ use crate::spool::Spool;
 const IN_MEMORY: usize = 4 << 20;
 
 /// Reads a text or JSON to its end and adds its length. Archives and event streams stay as they
-/// are: an archive marks its end, and events have none.
+/// are: an archive marks its end, and an event stream has no end.
 ///
 /// # Errors
 /// When the response cannot be completed, or needs a temporary file beyond the limit.

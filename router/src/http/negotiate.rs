@@ -3,8 +3,8 @@
 use http::HeaderMap;
 use http::header::ACCEPT;
 
-/// Whether the client names a JSON type. Only then do endpoints that respond in text send errors as
-/// `application/problem+json`. `*/*`, which curl sends by default, does not count.
+/// Whether the client lists a JSON type explicitly. Only then do endpoints that respond in text
+/// send errors as `application/problem+json`. `*/*`, which curl sends by default, does not count.
 pub fn asks_for_json(headers: &HeaderMap) -> bool {
     any_range(headers, |range| {
         let json = |subtype: &str| subtype == "json" || subtype.ends_with("+json");
@@ -17,7 +17,7 @@ pub fn admits_json(headers: &HeaderMap) -> bool {
     asks_for_json(headers) || any_range(headers, |range| matches!(range, "*/*" | "application/*"))
 }
 
-/// Whether the client names HTML, as browsers do when they open a page.
+/// Whether the client lists HTML explicitly, as browsers do when they open a page.
 pub fn asks_for_html(headers: &HeaderMap) -> bool {
     any_range(headers, |range| range == "text/html")
 }

@@ -1,5 +1,5 @@
-//! A part of a response in which large texts are not copied. They are sent, and escaped for JSON,
-//! piece by piece, because escaping can make a text six times as long.
+//! A piece of a response that refers to large texts instead of copying them. Such texts are sent,
+//! and escaped for JSON, piece by piece, because escaping can make a text six times as long.
 
 use std::collections::VecDeque;
 use std::io;
@@ -77,8 +77,8 @@ impl Output {
         response::pieces(content_type, self.followed_by(stream::empty()))
     }
 
-    /// The pieces of this output and of further ones. Each is requested after the previous one has
-    /// been dropped.
+    /// Streams the pieces of this output and then of the outputs in `rest`. Each output is
+    /// requested only after the previous one has been dropped.
     pub fn followed_by(
         self,
         rest: impl Stream<Item = Result<Self, ForwardError>> + Send + 'static,

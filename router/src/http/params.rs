@@ -14,9 +14,6 @@ pub struct Query<'a> {
 
 impl<'a> Query<'a> {
     /// Decodes a whole query.
-    ///
-    /// # Errors
-    /// [`ApiError::BadEncoding`] for invalid UTF-8.
     pub fn parse(raw: Option<&'a str>) -> Result<Self, ApiError> {
         let raw = raw.unwrap_or_default();
         let pairs = raw.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
@@ -40,9 +37,6 @@ impl<'a> Query<'a> {
     }
 
     /// A whole number.
-    ///
-    /// # Errors
-    /// [`ApiError::BadParameter`] for anything else.
     pub fn number(&self, name: &'static str) -> Result<Option<u64>, ApiError> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let number = text.parse().map_err(|_| ApiError::BadParameter {
@@ -53,9 +47,6 @@ impl<'a> Query<'a> {
     }
 
     /// `true` or `false`; absent is false, given without a value is true.
-    ///
-    /// # Errors
-    /// [`ApiError::BadParameter`] for anything else.
     pub fn flag(&self, name: &'static str) -> Result<bool, ApiError> {
         match self.get(name) {
             None | Some("false" | "0") => Ok(false),

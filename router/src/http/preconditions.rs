@@ -16,8 +16,8 @@ pub fn etag(revision: u64) -> HeaderValue {
         .unwrap_or(HeaderValue::from_static(""))
 }
 
-/// The revisions of which a write requires the scroll to have one; 0 means that there must be no
-/// scroll. Empty without a condition.
+/// The revisions that a write's condition accepts: the scroll must have one of them. 0 means that
+/// the scroll must not exist. Empty if there is no condition.
 ///
 /// # Errors
 /// [`ApiError::BadParameter`] for an unsupported condition, so that none is silently ignored.
@@ -49,8 +49,8 @@ pub fn is_known(headers: &HeaderMap, revision_now: u64) -> bool {
     })
 }
 
-/// A revision, also in a weak tag. Proxies that compress responses make our tags weak, and a
-/// revision identifies the same text anyway.
+/// Parses a revision, also from a weak tag. Proxies that compress responses make our tags weak, but
+/// the revision still identifies the same text.
 fn any_revision(tag: &str) -> Option<u64> {
     let tag = tag.trim();
     revision(tag.strip_prefix("W/").unwrap_or(tag))

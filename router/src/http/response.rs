@@ -30,7 +30,7 @@ pub struct BodyError {
 /// The pieces of a long body.
 pub type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
 
-/// Ready when a body must end early: with an error, or as if it were complete.
+/// Completes when a body must end early, either with an error or as if it were complete.
 pub type Cutoff = Pin<Box<dyn Future<Output = Option<BodyError>> + Send>>;
 
 /// Content type of text.
@@ -78,8 +78,8 @@ impl ResponseBody {
         }
     }
 
-    /// Holds the memory from which this body is made until the body has been sent. A complete body
-    /// keeps only as much as its length.
+    /// Holds a memory share until the body has been sent. For a complete body, the share shrinks to
+    /// the body's length.
     pub fn hold(&mut self, mut share: Share) {
         match &mut self.content {
             Content::Whole(bytes) if bytes.len() as u64 <= SMALL_BYTES => {}
@@ -120,7 +120,8 @@ impl ResponseBody {
         }
     }
 
-    /// Logs a line: at once if the length of the body is known, otherwise when it has been sent.
+    /// Logs the request: at once if the length of the body is known, otherwise when it has been
+    /// sent.
     pub(crate) fn log(&mut self, mut line: RequestLine) {
         match self.known_length() {
             // Dropping the line here logs it.
@@ -229,7 +230,7 @@ pub fn live(content_type: HeaderValue, pieces: Pieces) -> Response {
 
 /// A JSON response. Only used for values of this crate, whose keys are all strings.
 pub fn json(status: StatusCode, value: &impl Serialize) -> Response {
-    // Serializing can only fail for maps with other keys than strings, of which there are none.
+    // Serializing fails only for maps with non-string keys, and there are none.
     let bytes = serde_json::to_vec(value).unwrap_or_default();
     let mut response = of(JSON, Bytes::from(bytes));
     *response.status_mut() = status;

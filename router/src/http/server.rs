@@ -23,8 +23,8 @@ use crate::options::Options;
 /// Wait after a failure to accept, which is usually due to a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// At shutdown, responses tell clients for this time that their connection ends. Then idle
-/// connections are closed.
+/// At shutdown, responses carry `Connection: close` for this long. Then idle connections are
+/// closed.
 const CLOSE_NOTICE_TIME: Duration = Duration::from_secs(1);
 
 /// Why a router cannot run.
@@ -116,8 +116,8 @@ async fn accept_until(
     }
     drop((listener, arrived));
     drop(stopping);
-    // A client that gets `Connection: close` with a response sends its next request elsewhere. If a
-    // connection is closed without that, the client may just have sent a request.
+    // A client that gets `Connection: close` with a response sends its next request elsewhere.
+    // Closing a connection without this notice could lose a request that the client has just sent.
     app.ending.store(true, Relaxed);
     app.feeds.close();
     let told = async { while connections.join_next().await.is_some() {} };

@@ -2,8 +2,8 @@
 //!
 //! Versions up to 2025-11-25 begin with a handshake, after which clients name the version only in a
 //! header. Since 2026-07-28 each request describes itself in `params._meta`, and repeats a part of
-//! that in headers for proxies. The specification calls these versions legacy and modern. No
-//! version needs state here.
+//! that in headers for proxies. The specification calls these versions legacy and modern. The
+//! router keeps no state for either.
 //!
 //! Gateways allow or deny a request by its headers. So in every version, a header that is present
 //! must agree with the body. Batches, which only 2025-03-26 has, are not supported.
@@ -22,7 +22,7 @@ const NAME_HEADER: &str = "mcp-name";
 
 /// Maximum JSON values and member names in a message.
 pub const VALUES_MAX: u64 = 100_000;
-/// Maximum memory of each of these when it is parsed, in bytes.
+/// Maximum memory of one parsed value or member name, in bytes.
 pub const VALUE_BYTES: u64 = 160;
 
 /// A message from a client.
@@ -42,7 +42,7 @@ pub struct Request {
     pub params: JsonObject,
 }
 
-/// The lifecycle of a version.
+/// Whether a protocol version is legacy (with a handshake) or modern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Era {
     Legacy,
@@ -111,7 +111,7 @@ fn count_values(json: &[u8]) -> u64 {
     count
 }
 
-/// The version that a handshake agrees on: the requested one if it has a handshake.
+/// The version that a handshake agrees on: the requested version, if that is a legacy version.
 pub fn handshake_version(requested: Option<&Value>) -> ProtocolVersion {
     let requested = requested.and_then(Value::as_str).unwrap_or_default();
     known(requested)
@@ -123,7 +123,7 @@ fn known(version: &str) -> Option<ProtocolVersion> {
     ProtocolVersion::KNOWN_VERSIONS.iter().find(|known| known.as_str() == version).cloned()
 }
 
-/// The lifecycle that a request follows.
+/// Determines whether a request is legacy or modern.
 ///
 /// # Errors
 /// For an unknown version, a request that contradicts its headers, and a modern request that is

@@ -1,8 +1,8 @@
 //! Scrolls as resources, which people attach to a conversation: `ranch://PHEXT/COORDINATE`. A phext
 //! is the resource `ranch://PHEXT/` and reads as its table of contents.
 //!
-//! Clients fetch the whole list when they start, so it has only the first scrolls. The template
-//! leads to all of them.
+//! Clients fetch the whole list when they start, so it has only the first scrolls. All other
+//! scrolls are reachable through the URI template.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ranch_proto::Shards;
@@ -29,7 +29,7 @@ const TEXT: &str = "text/plain";
 const JSON: &str = "application/json";
 /// Maximum phexts, and maximum scrolls, in the list.
 const LISTED_MAX: usize = 200;
-/// Characters that are not encoded (RFC 3986: unreserved, and the slash between words).
+/// Characters to encode: all but the unreserved ones of RFC 3986 and the slash.
 const PLAIN: AsciiSet =
     NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 
@@ -64,7 +64,7 @@ async fn first<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<Vec<Res
         phexts.push(phext.with_mime_type(JSON));
         let left = (LISTED_MAX - scrolls.len()) as u64;
         let scan = ScanScrolls { phext: info.name.clone(), ..ScanScrolls::default() };
-        // Without a limit above 0, nothing is read.
+        // If no room is left, the limit is 0 and nothing is read.
         let mut pages = Pages::new(call, caller, scan, Some(left))?;
         loop {
             let page = pages.next().await?;
@@ -149,7 +149,8 @@ fn scroll(found: Excerpt, uri: &str) -> Vec<ResourceContents> {
     contents
 }
 
-/// Resources have no results that are marked as errors.
+/// Converts an error to a protocol error. Unlike tools, resources cannot return a result that is
+/// marked as an error.
 pub fn protocol_error(error: &ApiError) -> ErrorData {
     if error.status().is_client_error() {
         ErrorData::invalid_params(error.to_string(), None)

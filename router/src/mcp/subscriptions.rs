@@ -1,4 +1,4 @@
-//! Subscriptions to resources: clients learn that a scroll has changed, or something in a phext.
+//! Subscriptions to resources: clients learn that a scroll or a phext has changed.
 //!
 //! The response to `subscriptions/listen` is a stream of notifications about the resources that the
 //! request names. Clients of earlier versions have [`sessions`].
@@ -80,7 +80,7 @@ enum StreamEvent {
     Updated(Vec<String>),
     /// A comment.
     Nothing,
-    /// The end: the router stops.
+    /// The stream ends, because the router is stopping.
     End,
 }
 
@@ -158,7 +158,7 @@ pub async fn listen<S: Shards>(
         return Err(ErrorData::invalid_params(message, None));
     }
     let mut follower = Follower::new(call, caller);
-    // The client is told which ones are supported.
+    // The client is told which of its URIs are supported.
     uris.retain(|uri| {
         let resource = Resource::parse(uri);
         follower.resources.extend(resource.clone());

@@ -1,7 +1,7 @@
-//! The tools: what agents read about them, and the functions that they call.
+//! The tools: their descriptions for agents, and the functions that implement them.
 //!
-//! A fault that the agent can correct is a result marked as an error, because clients do not show
-//! errors of the protocol to the model.
+//! A mistake that the agent can correct is returned as a result that is marked as an error, because
+//! clients do not show protocol errors to the model.
 
 mod arguments;
 mod changes;
@@ -235,7 +235,7 @@ static TOOLS: LazyLock<Vec<(Effect, Tool)>> =
 
 impl Definition {
     fn tool(&self) -> (Effect, Tool) {
-        // The tests parse all of them.
+        // Cannot fail: the tests parse all definitions.
         let properties = serde_json::from_str(self.arguments).unwrap_or_default();
         let schema = Arc::new(arguments::schema(properties, self.required));
         let hints = ToolAnnotations::new().read_only(self.effect == Effect::Reads);
@@ -256,7 +256,7 @@ pub enum ToolError {
         /// What is wrong with them.
         detail: String,
     },
-    /// An `after` that no answer contained.
+    /// An `after` value that no response has returned.
     #[error("`after` must be the `next` of the previous answer, without changes")]
     After,
     /// The scroll has changed between two parts of its text.
@@ -336,7 +336,7 @@ pub async fn call<S: Shards>(
     }))
 }
 
-/// Tells an agent where it may work, which it cannot find out otherwise.
+/// Describes the key's scope to an agent, which has no other way to find it out.
 fn scope_hint<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Option<String> {
     let permissions = call.app.forward.permissions(caller.shard).ok()??;
     let rules: Vec<_> = permissions.rules().iter().map(scope::show).collect();

@@ -1,5 +1,5 @@
 //! Applies the edits of a tenants file through the meta group, many tenants at a time, so that a
-//! file of hundreds takes a moment.
+//! file with hundreds of tenants is applied quickly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,7 +130,7 @@ async fn execute<S: Shards>(
         let refused = TenantsFileError::Refused { tenant, reason: result.reason };
         match status {
             MetaStatus::MetaOk => audit::change_by_file(audit_name, &change.tenant, &details),
-            // Another client was faster. The next comparison handles that.
+            // Another client has changed the tenant first. The next comparison handles that.
             MetaStatus::MetaExists | MetaStatus::MetaNotFound => {
                 outcome.conflict = Some(refused);
             }

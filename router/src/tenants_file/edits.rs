@@ -1,14 +1,15 @@
-//! Distinguishes edits of a tenants file from changes that the file has missed. Pure.
+//! Distinguishes edits of a tenants file from changes that the file has missed. No I/O.
 //!
 //! A router may be unable to write changes made through the API into its file, because the file is
 //! mounted read-only or the disk is full. Such a file differs from the directory and must change
 //! nothing. So a file is never compared with the directory, but with earlier contents of tenants
 //! files: with those that the router last read and, if they are unknown after a restart, with the
-//! [`FileEntry`] that the meta group stores for each tenant. A value that is in neither is an edit.
+//! [`FileEntry`] that the meta group stores for each tenant. A value that appears in neither of
+//! these is an edit.
 //!
-//! The states of a [`FileEntry`] are in chronological order. A file that moves forward along them
-//! is catching up, such as a copy that is distributed late. One that moves back was edited by an
-//! operator who wants the earlier value again.
+//! The states of a [`FileEntry`] are in chronological order. A file that moves forward along these
+//! states is catching up, such as a copy that is distributed late. A file that moves back was
+//! edited by an operator who wants the earlier value again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,9 +40,9 @@ pub(super) enum Listing {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Edit {
     pub(super) listing: Listing,
-    /// The access in its entry changed.
+    /// Whether the access field of the entry has changed.
     pub(super) access: bool,
-    /// The access that it now requests, if that changed.
+    /// The access that the entry now requests, if it has changed.
     pub(super) enabled: Option<bool>,
     /// The quota changed.
     pub(super) quota: bool,
@@ -69,7 +70,7 @@ pub(super) fn states(
         return States::new();
     };
     let digest = |keys: &[FileKey]| {
-        // Always with this cluster's salt, so that the digest depends on the file alone.
+        // Always use this cluster's salt, so that the digest depends only on the file.
         let hashes: BTreeSet<[u8; 32]> = keys
             .iter()
             .map(|key| match key {
@@ -108,8 +109,8 @@ pub(super) fn states(
     tenants.chain(admin).chain(rejected).collect()
 }
 
-/// Compares the contents of a file `now` with those `before`, if known, and with the records of the
-/// meta group. The file was last changed at `changed_ms`.
+/// Compares the current contents of a file (`now`) with its previous contents (`before`), if known,
+/// and with the records of the meta group. The file was last changed at `changed_ms`.
 pub(super) fn edits(
     directory: &Directory,
     before: Option<&States>,
@@ -134,7 +135,7 @@ pub(super) fn edits(
         if previous == Some(state) {
             continue;
         }
-        // A file that was last changed before the latest edit of another copy is outdated.
+        // A file is outdated if it was last changed before the latest edit of another copy.
         let is_old = previous.is_none() && entry.is_some_and(|entry| changed_ms < entry.edited_ms);
         let edit = if is_old { Edit::default() } else { compare(recorded, previous, state) };
         let is_latest = recorded.last().is_none_or(|last| is_equivalent(last, state));
@@ -158,7 +159,7 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
         return Edit { listing, ..Edit::default() };
     }
     let was_unlisted = previous.is_some_and(|previous| !previous.listed);
-    // Only the record can still have the state of an entry before its removal.
+    // If the entry was removed, only the meta group's record still has its earlier state.
     let previous = previous.filter(|previous| previous.listed);
     let previous_access = previous.or(recorded.last()).and_then(|state| state.enabled);
     let access = is_edit(recorded, previous, now, |state| state.enabled);

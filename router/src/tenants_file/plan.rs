@@ -1,4 +1,4 @@
-//! Translates the edits of a file into changes of the directory. Pure.
+//! Translates the edits of a file into changes of the directory. No I/O.
 
 use std::collections::HashSet;
 

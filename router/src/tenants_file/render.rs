@@ -1,6 +1,6 @@
 //! Writes changes made through the API into a tenants file, and preserves its shape, its order and
-//! unknown fields. Pure. Only for a file whose edits have taken effect: then every difference from
-//! the directory comes from the API.
+//! unknown fields. No I/O. The file's edits must already have taken effect, so that every remaining
+//! difference from the directory comes from the API.
 
 use std::collections::{HashMap, HashSet};
 
@@ -24,7 +24,7 @@ pub(super) fn render(file: &mut Value, directory: &Directory, before: &Generatio
     match file {
         Value::Array(list) => render.update_list(list, true),
         Value::Object(object) => {
-            // It confirmed one change, which has been made.
+            // The confirmation applies to one change, which has now been made.
             render.changed |= object.shift_remove(CONFIRMATION).is_some();
             match object.get_mut("tenants") {
                 Some(Value::Array(list)) => {
@@ -131,8 +131,8 @@ impl<'a> Render<'a> {
         }
     }
 
-    /// Whether an entry stays. It is removed if its tenant was purged. An entry that never was in
-    /// this cluster stays, because the operator may still act on it.
+    /// Whether an entry stays. It is removed if its tenant was purged. An entry whose tenant never
+    /// existed in this cluster stays, because the operator may still want it.
     fn must_keep(&mut self, id: &str, keys: impl Fn() -> Vec<FileKey>) -> bool {
         let known = self.directory.tenants.get(id).filter(|known| !known.purging);
         let generation = known.map(|known| known.generation);
@@ -207,8 +207,8 @@ impl<'a> Render<'a> {
 
     /// Hashes of a tenant's valid keys: first those that may write, then the oldest.
     fn valid_keys(&self, id: &str) -> Vec<KeyHash> {
-        // A key in the file can read and write, so one for metrics or with a scope must not get
-        // there.
+        // A key in the file can read and write, so metrics keys and scoped keys must not be written
+        // to it.
         let keys = self.directory.keys_of(id);
         let keys = keys.filter(|key| key.role() != Role::Metrics && !key.is_scoped());
         let mut keys: Vec<_> = keys.collect();

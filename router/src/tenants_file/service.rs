@@ -17,7 +17,7 @@ use super::{Summary, TenantsFileError};
 
 /// An editor writes a file in several steps. The file is read this long after the last one.
 const SETTLE_TIME: Duration = Duration::from_millis(150);
-/// Maximum delay after the first step.
+/// Maximum delay between the editor's first step and the read.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 /// Delay after which an invalid file is read again before the error is reported. It may have been
 /// read while it was being written.
@@ -60,9 +60,6 @@ impl TenantsFile {
     }
 
     /// Reads the file now, and applies edits that wait for a request.
-    ///
-    /// # Errors
-    /// See [`TenantsFileError`].
     pub async fn reload(&self) -> SyncResult {
         let (reply, result) = oneshot::channel();
         self.requests.send(reply).await.map_err(|_| TenantsFileError::NotBootstrapped)?;
@@ -103,7 +100,7 @@ struct Follower<S> {
 impl<S: Shards> Follower<S> {
     async fn run(mut self, mut requests: mpsc::Receiver<oneshot::Sender<SyncResult>>) {
         let file_changed = Arc::new(Notify::new());
-        // It reports changes only while it exists.
+        // The watcher reports changes only until it is dropped.
         let _watcher = watcher(&self.path, &file_changed);
         let mut poll = interval(POLL_INTERVAL);
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);

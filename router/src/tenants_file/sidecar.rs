@@ -2,8 +2,8 @@
 //! the epoch of that router's directory. It is locked while a router works on the file, so that
 //! routers that share the file do not interfere. It contains no key.
 //!
-//! If a router cannot write the sidecar, it remembers the contents. After a restart, the records of
-//! the meta group replace them (`edits.rs`).
+//! If a router cannot write the sidecar, it keeps the contents in memory. After a restart, it uses
+//! the records of the meta group instead (`edits.rs`).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -36,8 +36,8 @@ pub(super) struct Sidecar {
     pub(super) digest: String,
     /// Epoch of the directory with which the file then agreed.
     pub(super) epoch: u64,
-    /// Digest of the text that a router was about to write. If the file has it, that router was
-    /// interrupted before it could update the sidecar.
+    /// Digest of the text that a router was about to write. If the file has this digest, that
+    /// router was interrupted before it could update the sidecar.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) writing: String,
     /// The state of each entry: by tenant id, a `FileState` in hex. Absent in sidecars of earlier
@@ -55,7 +55,7 @@ impl Sidecar {
         Self { cluster, digest, epoch, writing: String::new(), entries }
     }
 
-    /// The same while a router writes a text with this digest.
+    /// A copy of this sidecar that also records the digest of a text that is about to be written.
     pub(super) fn while_writing(&self, digest: String) -> Self {
         Self { writing: digest, ..self.clone() }
     }
@@ -103,8 +103,8 @@ pub(super) fn hidden_sibling(path: &Path, end: &str) -> PathBuf {
 }
 
 impl LockedSidecar {
-    /// Waits for the lock. A sidecar of another cluster counts as empty. If it cannot be written or
-    /// a full disk has damaged it, `last` replaces its contents.
+    /// Waits for the lock. A sidecar of another cluster counts as empty. If the sidecar cannot be
+    /// written or a full disk has damaged it, `last` is used as its contents.
     pub(super) async fn acquire(
         path: &Path,
         cluster: &str,

@@ -43,9 +43,9 @@ pub(super) struct Synchronizer<S> {
     shards: Arc<S>,
     forward: Forward<S>,
     path: PathBuf,
-    /// The file has existed, so its absence is an accident.
+    /// The file has existed before, so it must not be created again if it is missing.
     has_existed: bool,
-    /// Edits of the file wait for a request.
+    /// Edits of the file take effect only at startup and on request.
     by_hand: bool,
     /// Tenants in the file when it last agreed with the directory.
     generations: Generations,
@@ -121,7 +121,8 @@ impl<S: Shards> Synchronizer<S> {
         // Read before the text, so that a change in between counts as a later one.
         let changed_ms = changed_ms(&self.path);
         let (text, created) = self.read()?.ok_or(TenantsFileError::Missing)?;
-        // Earlier versions did not read `active`, neither for the sidecar nor for the directory.
+        // Earlier versions ignored `active`, so treat the file as edited if it has this field and
+        // its sidecar is from such a version.
         let is_unread = sidecar.contents.states().is_none()
             && text.windows(8).any(|part| part == b"\"active\"");
         let edited = is_unread || !sidecar.contents.matches_digest(&digest(&text));
@@ -180,8 +181,8 @@ impl<S: Shards> Synchronizer<S> {
         let (entries, new_text, generations, epoch) = {
             let directory = self.shards.directory().read();
             if directory.epoch < sidecar.contents.epoch {
-                // A router with a newer directory has updated the file. This one will receive the
-                // same directory soon.
+                // A router with a newer directory has updated the file. This router will receive
+                // the same directory soon.
                 return Ok(());
             }
             // For an edited file, the known generations are outdated.
@@ -202,7 +203,7 @@ impl<S: Shards> Synchronizer<S> {
         let (mut text, mut states) = (read.text, read.states);
         if let Some(new_text) = new_text {
             match self.write(sidecar, &text, &new_text) {
-                // Somebody has just saved the file. That edit goes first.
+                // Somebody has just saved the file. That edit takes precedence.
                 Ok(false) => return Ok(()),
                 Ok(true) => {
                     states = self.record_written(&states, &new_text).await?;
@@ -244,8 +245,8 @@ impl<S: Shards> Synchronizer<S> {
         replace(&self.path, old, new)
     }
 
-    /// Records the text that a router has written into its file, so that no router takes it for an
-    /// edit.
+    /// Records the text that a router has written into its file, so that no router mistakes it for
+    /// an edit.
     async fn record_written(
         &self,
         before: &States,
@@ -321,7 +322,7 @@ fn changed_ms(path: &Path) -> u64 {
     u64::try_from(changed).unwrap_or(0)
 }
 
-/// The text as the directory requires it, if that differs.
+/// The text of the file updated to match the directory; `None` if it already matches.
 fn rendered_text(text: &[u8], directory: &Directory, generations: &Generations) -> Option<Vec<u8>> {
     let file = syntax::parse(text).ok()?;
     let mut new = file.clone();
@@ -357,7 +358,7 @@ fn replace(path: &Path, old: &[u8], new: &[u8]) -> io::Result<bool> {
     let temporary = hidden_sibling(&path, ".ranch-new");
     let replaced = replace_by(&path, &temporary, old, new);
     if !matches!(replaced, Ok(true)) {
-        // It contains keys, and may fill the disk.
+        // The temporary file contains keys, and may fill the disk.
         let _ = fs::remove_file(&temporary);
     }
     replaced
@@ -375,7 +376,8 @@ fn replace_by(path: &Path, temporary: &Path, old: &[u8], new: &[u8]) -> io::Resu
     #[cfg(unix)]
     {
         use std::os::unix::fs::MetadataExt;
-        // Only a privileged process may do this. Others own their files anyway.
+        // Only a privileged process can change the owner. Any other process normally owns the file
+        // already.
         let _ = std::os::unix::fs::fchown(&file, Some(metadata.uid()), Some(metadata.gid()));
     }
     file.sync_all()?;

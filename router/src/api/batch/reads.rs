@@ -1,7 +1,7 @@
-//! Reads the scrolls of a batch as of one moment, in replies of limited size.
+//! Reads the scrolls of a batch at one point in time, in replies of limited size.
 //!
-//! The first reply fixes all revisions and has the first texts. The other texts are then read at
-//! these revisions. If one of these scrolls has changed meanwhile, everything is read again.
+//! The first reply pins all revisions and contains the first texts. The other texts are then read
+//! at these revisions. If one of these scrolls has changed meanwhile, everything is read again.
 
 use prost::Message as _;
 use ranch_proto::Shards;
@@ -12,7 +12,7 @@ use crate::api::source::Source;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 
-/// Maximum bytes of all texts.
+/// Maximum total size of the texts that a batch reads, in bytes.
 const READ_MAX: u64 = 16 << 20;
 /// Maximum bytes of texts in one reply.
 const REPLY_BYTES: u32 = 1 << 20;
@@ -28,8 +28,8 @@ pub struct Snapshot {
     pub applied: Option<u64>,
 }
 
-/// Reads scrolls with their texts. `share` grows from `held` by the size of texts that need further
-/// replies.
+/// Reads scrolls with their texts. If texts need further replies, `share` grows to `held` plus
+/// their size.
 pub async fn read<S: Shards>(
     source: &Source<S>,
     addresses: &[GetScroll],

@@ -125,7 +125,7 @@ impl<'de> Visitor<'de> for Ops<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<RequestedOp>, A::Error> {
         let mut ops = Vec::new();
-        // One more than allowed is enough to see that there are too many.
+        // Reading one operation beyond the limit is enough to detect that there are too many.
         while ops.len() <= self.0.ops_max {
             self.0.at.set(Some(ops.len()));
             match seq.next_element()? {

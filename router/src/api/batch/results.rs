@@ -37,14 +37,11 @@ pub struct Results {
 
 impl Item {
     /// The result of a successful operation.
-    ///
-    /// # Errors
-    /// [`ApiError::InvalidReply`] for a malformed coordinate.
     pub fn done(op: &Op, result: OpResult) -> Result<Self, ApiError> {
         if matches!(op.kind(), Kind::Read | Kind::Touch) && result.revision == 0 {
             let coordinate =
                 Coordinate::from_key(&op.coordinate).map_err(|_| ApiError::InvalidReply)?;
-            // The response as a whole has the applied index of a stale read.
+            // The applied index of a stale read is reported once, for the whole response.
             let coordinate = coordinate.to_string();
             let none = ApiError::NoScroll { coordinate, applied: None };
             return Ok(Self::refused(&none, 0));
@@ -54,7 +51,8 @@ impl Item {
         Ok(Self { status, revision, text: result.text, error: None, ttl_s })
     }
 
-    /// The result of a failed operation. `found` is the scroll's revision if that is the reason.
+    /// The result of a failed operation. `found` is the scroll's current revision if a condition
+    /// failed.
     pub fn refused(error: &ApiError, found: u64) -> Self {
         let status = error.status().as_u16();
         Self { status, revision: found, text: None, error: Some(error.message()), ttl_s: None }

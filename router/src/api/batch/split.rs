@@ -3,7 +3,7 @@
 //!
 //! Several commands are in flight, except where their order could change a result: if they have a
 //! scroll in common, or if the tenant is close to its quota. Each command has an idempotency key
-//! that is derived from the batch's, so a retry of the batch executes only what is missing.
+//! that is derived from the batch's, so a retry of the batch executes only the missing commands.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -26,7 +26,7 @@ use crate::app::App;
 use crate::auth::Caller;
 use crate::forward::ForwardError;
 
-/// Maximum operations of a command, and maximum bytes unless it has only one.
+/// Maximum operations and bytes of one command. A single operation may exceed the byte limit.
 const OPS_MAX: usize = 256;
 const BYTES_MAX: usize = 256 << 10;
 /// Maximum commands of one batch in flight.
@@ -46,9 +46,6 @@ struct Part {
 }
 
 /// Executes a command, in parts if it is large and its operations are independent.
-///
-/// # Errors
-/// As `Forward::command`.
 pub async fn execute<S: Shards>(
     app: &App<S>,
     caller: &Caller,
@@ -66,14 +63,14 @@ pub async fn execute<S: Shards>(
     Ok(app.forward.command(caller.shard, command).await?.results.into_iter().map(Ok).collect())
 }
 
-/// Divides a command. No parts mean that it must stay whole.
+/// Splits a command into parts. An empty result means that it must not be split.
 fn plan(command: &Command) -> Vec<Part> {
     let ops = &command.ops;
     // The limit on the texts that a command reads applies to the whole batch.
     if !command.independent || ops.iter().any(|op| op.kind() == Kind::Read) {
         return Vec::new();
     }
-    // Equal parts, because a node would let a small last one overtake the others.
+    // The parts have equal sizes, because a node would let a small last part overtake the others.
     let ops_max = ops.len().div_ceil(ops.len().div_ceil(OPS_MAX).max(1));
     let (mut parts, mut bytes) = (Vec::<Part>::new(), 0);
     let mut last_part_of = HashMap::with_capacity(ops.len());
@@ -100,7 +97,8 @@ fn plan(command: &Command) -> Vec<Part> {
     parts
 }
 
-/// `None` if an older router has used the idempotency key for the whole batch.
+/// Executes the parts. Returns `None` if an older router has used the idempotency key for the whole
+/// batch.
 async fn execute_parts<S: Shards>(
     app: &App<S>,
     caller: &Caller,
@@ -115,7 +113,8 @@ async fn execute_parts<S: Shards>(
         let results = app.forward.command(caller.shard, command).await.map(|done| done.results);
         (ops.len(), results)
     };
-    // The first command decides about the limits on calls and about the idempotency key.
+    // The first command runs alone: it checks the call limits and the idempotency key for the whole
+    // batch.
     let first = send(0).await.1?;
     match first.first().map(OpResult::status) {
         Some(OpStatus::OpInvalid) if whole.idempotency.is_some() => return Ok(None),
@@ -162,7 +161,8 @@ async fn execute_parts<S: Shards>(
 
 fn part_of(whole: &Command, number: usize, ops: Range<usize>) -> Command {
     let idempotency = whole.idempotency.clone().map(|Idempotency { key, content }| {
-        // The first part has the key itself, so that its use for another request is detected.
+        // The first part uses the batch's own key, so that a reuse of this key for another request
+        // is detected.
         let key = if number == 0 { key } else { hash([&key, &(number as u64).to_be_bytes()]) };
         Idempotency { key, content }
     });

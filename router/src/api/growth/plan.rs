@@ -28,7 +28,7 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
     response::json(StatusCode::OK, &plan)
 }
 
-/// What the replicas of a node amount to.
+/// The totals of the replicas on one node.
 #[derive(Clone, Copy, Default)]
 struct Totals {
     replicas: usize,
@@ -98,7 +98,7 @@ fn tenant_step(id: String, (from, to): (GroupId, GroupId), bytes: u64, reason: S
     PlanStep { kind, shard: from.0, tenant, from: Some(from.0), to: Some(to.0), bytes, reason }
 }
 
-/// Finds the reasons for steps in the state before the plan.
+/// Explains the steps of a plan, using the state of the cluster before the plan.
 struct Explainer<'a> {
     directory: &'a Directory,
     before: BTreeMap<NodeId, Totals>,

@@ -52,7 +52,8 @@ fn check_ranges(changes: ClusterChanges) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Chooses the nodes of added shards, and checks that the nodes can take what the change adds.
+/// Chooses the nodes of added shards, and checks that the nodes have space for the additional
+/// replicas.
 fn plan_shards(
     directory: &Directory,
     survey: &Survey,

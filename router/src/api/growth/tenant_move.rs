@@ -63,7 +63,7 @@ async fn start<S: Shards>(call: &Call<'_, S>, tenant: &TenantRecord) -> Result<(
         tenant.shard != to && !directory.tenant_moves.contains_key(&tenant.id)
     };
     scrolls::require(call, Feature::TenantMoves, "moving a tenant")?;
-    // The meta group says why the others cannot move.
+    // If the tenant is being purged or restored, the meta group explains why it cannot move.
     if is_new && !tenant.purging && !tenant.is_restoring() {
         check_target(call, tenant, GroupId(to)).await?;
     }

@@ -1,4 +1,5 @@
-//! Restarts the shards that have lost their majority, while the meta group has its own.
+//! Restarts the shards that have lost their majority, provided that the meta group still has a
+//! majority.
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -1,4 +1,4 @@
-//! Tokens with which nodes join that `ranch.toml` does not list.
+//! Join tokens, for nodes that `ranch.toml` does not list.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

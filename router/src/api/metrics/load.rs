@@ -1,5 +1,6 @@
 //! Metrics of the work, waiting time and rejections of tenants, for each node and for this router.
-//! Only the tenants that were loudest recently have metrics of their own, whatever they store.
+//! Only the tenants with the highest recent load have metrics of their own, regardless of how much
+//! they store.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -18,7 +18,7 @@ pub(super) const OTHER: &str = "_other";
 /// Maximum wait for the usage of a shard's tenants. After it, they are left out, and
 /// `ranch_metrics_shards_missing` counts the shard.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(3);
-/// Fraction of a quota from which on a tenant is listed.
+/// Fraction of its quota at which a tenant is listed.
 const NEAR: f64 = 0.8;
 
 /// The largest tenants, and the sum of all others.

@@ -147,7 +147,7 @@ fn template(target: &Route<'_>) -> Option<&'static str> {
     })
 }
 
-/// The same for admin endpoints.
+/// The path of an admin endpoint as in its table.
 fn admin_template(endpoint: &admin::Endpoint<'_>) -> &'static str {
     match endpoint {
         admin::Endpoint::Cluster => "admin/cluster",

@@ -25,9 +25,11 @@ use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 
-/// Limit of the first attempt. Most operations are this small, and wait for a short turn only.
+/// Maximum scrolls in the first attempt. Most operations are this small, so they need only a short
+/// admission turn.
 const FEW_SCROLLS: u32 = 256;
-/// Limit of each step of a large operation. Other writes on the shard wait for one step at most.
+/// Maximum scrolls in each step of a large operation. Other writes on the shard wait for one step
+/// at most.
 const STEP_SCROLLS: u32 = 2_000;
 /// Time after which a request that asks for progress is answered.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,12 +47,13 @@ pub enum Transfer {
 /// A validated request.
 pub struct Operation {
     op: RangeOp,
-    /// The `at` of a restore, as it was given. A retry has the same text, also for an age.
+    /// The `at` of a restore, as the client gave it. Unlike the resolved revision, this text is the
+    /// same in a retry, even for a relative time.
     moment: String,
 }
 
 impl Operation {
-    /// A move or copy. Without a phext or a prefix, the target has those of the source.
+    /// A move or copy. The target's phext and prefix default to those of the source.
     pub fn transfer(
         transfer: Transfer,
         (phext, from): (String, &str),
@@ -80,7 +83,7 @@ impl Operation {
         Ok(Self::new(Kind::Delete, phext, Pattern::parse(pattern)?.to_string()))
     }
 
-    /// A restore in a phext, or in all if it is empty.
+    /// A restore in one phext, or in all phexts if `phext` is empty.
     pub fn restore(
         phext: String,
         pattern: &str,
@@ -120,7 +123,8 @@ impl Operation {
         let idempotency = self.idempotency(call, caller)?;
         if self.op.kind() == Kind::Restore {
             let moment = history::moment("at", &self.moment)?;
-            // The shard rejects revision 0 then, unless this request continues an earlier one.
+            // If the history does not reach back to the moment, send revision 0. The shard rejects
+            // it, unless this request continues an earlier one.
             self.op.at = Source::new(call, caller)?.resolve(moment).await?.unwrap_or(0);
         }
         self.op.limit = FEW_SCROLLS;
@@ -200,7 +204,8 @@ impl Operation {
         result.range.map(|progress| *progress).ok_or(ApiError::InvalidReply)
     }
 
-    /// The error for a step that the shard has refused. A repeated answer names no scroll.
+    /// The error for a step that the shard has refused. The stored result that a retry receives
+    /// does not name the scroll.
     fn refusal(&self, progress: &RangeProgress) -> Result<ApiError, ForwardError> {
         let (mut from, mut to) = (self.op.from.clone(), self.op.to.clone());
         let scroll = progress.scrolls.first();

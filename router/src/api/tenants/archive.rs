@@ -1,4 +1,4 @@
-//! All data of a tenant as a tar: its settings, a file for each phext, and one of JSON lines for
+//! All data of a tenant as a tar: its settings, a file for each phext, and a JSON Lines file for
 //! the scrolls that phext text cannot represent.
 //!
 //! ```text
@@ -42,7 +42,7 @@ const TAR: HeaderValue = HeaderValue::from_static("application/x-tar");
 /// The file of scrolls that phext text cannot represent.
 const NAMED: &str = "named-scrolls.jsonl";
 
-/// Streams all data of a tenant, also of a disabled one.
+/// Streams all data of a tenant, even if it is disabled.
 pub async fn archive<S: Shards>(call: &Call<'_, S>, id: &str) -> Result<Response, ApiError> {
     let tenant = find_tenant(call, id)?;
     let mut phext_pages =

@@ -49,7 +49,8 @@ pub async fn patch<S: Shards>(
     let changes: Changes = input::json(body)?;
     let mut patch = changes.patch(id)?;
     if !check_weight(call, patch.values.get_or_insert_default())? {
-        // Every tenant has the default weight, and older nodes would reject the field.
+        // Below this cluster version, every tenant has the default weight, and older nodes would
+        // reject the field.
         patch.fields.retain(|field| *field != i32::from(Field::Weight));
     }
     if !check_history(call, patch.values.get_or_insert_default())? {
@@ -118,7 +119,7 @@ impl Changes {
             values.enabled = self.enabled.value().ok_or(not_null)?;
             fields.push(Field::Enabled);
             if values.enabled {
-                // A tenants file that disabled the tenant by leaving it out no longer applies.
+                // Also clear the mark that a tenants file has disabled the tenant by omitting it.
                 fields.push(Field::FromFile);
             }
         }

@@ -79,7 +79,7 @@ impl<T> PatchField<T> {
     }
 }
 
-/// Converts a quota to bytes. Fractions of a megabyte count.
+/// Converts a quota to bytes. Fractions of a megabyte are allowed.
 pub(super) fn quota_bytes(mb: f64) -> Result<u64, ApiError> {
     let bytes = (mb * MB).round();
     // 2^63 is far beyond any disk, and exact as a float.

@@ -1,4 +1,4 @@
-//! The endpoints for tenants in the vocabulary of `openapi.json`.
+//! Describes the endpoints for tenants for `openapi.json`.
 
 use ranch_api::admin::LoadResponse;
 use ranch_api::keys::{CreatedKey, Keys, NewKey, RevokedKey};

@@ -1,5 +1,5 @@
-//! Deletes a tenant permanently. The meta group closes it at once. The leader of that group then
-//! has the shard delete the data and frees the id, even if this router stops.
+//! Deletes a tenant permanently. The meta group disables it at once. The leader of that group then
+//! asks the shard to delete the data and frees the id, even if this router stops.
 
 use http::StatusCode;
 use ranch_proto::Shards;

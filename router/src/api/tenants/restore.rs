@@ -41,7 +41,7 @@ const UNUSED_REVISION_MIN: u64 = 1_000_000_000_000_000;
 /// Minimum number of revisions that a restore skips.
 const REVISION_GAP_MIN: u64 = 1_000_000;
 
-/// Maximum body of requests without a chunk, in bytes: a tenant with thousands of keys.
+/// Maximum body of requests without a chunk, in bytes. Enough for a tenant with thousands of keys.
 const BODY_MAX: u64 = 4 << 20;
 /// Maximum commands in flight.
 const IN_FLIGHT: usize = 4;
@@ -76,7 +76,6 @@ impl<'a> Endpoint<'a> {
         }
     }
 
-    /// The methods it takes.
     pub fn methods(self) -> Methods {
         match self {
             Self::List => Methods::READ,
@@ -151,7 +150,8 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, A
     Ok(response::json(StatusCode::CREATED, &response))
 }
 
-/// The other steps of a restore require a tenant that was started here, so this check is enough.
+/// Checks the cluster version when a restore begins. The later steps require a restore that has
+/// begun, so they need no check.
 fn check_version<S: Shards>(call: &Call<'_, S>) -> Result<(), ApiError> {
     let directory = call.app.shards.directory().read();
     if directory.allows(Feature::RestoredTenants) {
@@ -187,7 +187,7 @@ async fn scrolls<S: Shards>(
         require(call, Feature::Expiry, "restoring scrolls that expire")?;
     }
     let count = scrolls.len();
-    // Backups of earlier versions do not have this for each scroll.
+    // Backups of earlier versions record this flag once, not for each scroll.
     let shared_paths = call.query.flag("shared_paths")?;
     let location = TenantLocation::from(&tenant);
     let sending = stream::iter(commands(id, scrolls, shared_paths)).map(|command| async move {
@@ -287,9 +287,9 @@ async fn raise_totals<S: Shards>(
 
 /// The revision after which a restored tenant continues: the time in microseconds.
 ///
-/// Clients may have revisions from after the backup, and nobody knows how many there were. If they
-/// were used again, a watcher would miss changes and a condition would match another text. No
-/// tenant averages a change per microsecond, and JavaScript's numbers are exact until 2255.
+/// Clients may have seen an unknown number of revisions after the backup. If these revisions were
+/// used again, a watcher would miss changes and a condition would match another text. No tenant
+/// averages a change per microsecond, and JavaScript's numbers are exact until 2255.
 fn unused_revision(in_backup: u64, now_ms: u64) -> u64 {
     (now_ms * 1_000).max(UNUSED_REVISION_MIN).max(in_backup.saturating_add(REVISION_GAP_MIN))
 }
@@ -300,7 +300,7 @@ fn finish_response(tenant: &TenantRecord, api_key: Option<String>) -> FinishRest
 }
 
 fn compare(id: &str, found: &Usage, expected: &ExpectedTotals) -> Result<(), ApiError> {
-    // An earlier attempt may have raised the revision, after it passed this comparison.
+    // An earlier attempt may have passed this comparison and then raised the revision.
     let is_raised = found.revision >= unused_revision(expected.revision, 0);
     let revision = if is_raised { expected.revision } else { found.revision };
     let bytes = found.storage_bytes.saturating_sub(found.name_bytes);

@@ -49,7 +49,7 @@ pub(super) fn explain(body: &[u8]) -> Option<ApiError> {
     Some(ApiError::BadScope { reason })
 }
 
-/// The error continues the name of the rule.
+/// The caller prefixes the error message with the name of the rule.
 fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, String> {
     if *rule == ScopeRule::default() {
         return Err(" is empty: give `p`, `in` or both".to_owned());
@@ -61,7 +61,7 @@ fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, 
     let phext = phext.map_err(|error| format!(".p: {error}"))?;
     if let Some(text) = &rule.pattern {
         let pattern = Pattern::parse(text).map_err(|error| format!(".in: {error}"))?;
-        // An unset variable in a script must not open all scrolls.
+        // An unset variable in a script must not grant access to all scrolls.
         if pattern == Pattern::ALL && text != "*" {
             return Err(".in is empty: name a folder like notes/, or * for all scrolls".to_owned());
         }

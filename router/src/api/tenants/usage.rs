@@ -1,5 +1,5 @@
-//! `admin/usage`: finds and sorts tenants, and returns one page of them with their usage. Only an
-//! order by usage reads the usage of all tenants.
+//! `admin/usage`: finds and sorts tenants, and returns one page of them with their usage. Only
+//! sorting by usage reads the usage of all tenants.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -28,7 +28,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const LEADER_CHECK: Duration = Duration::from_millis(250);
 /// Pause of a reader after an error.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
-/// Pause of a reader that may not wait at the shard.
+/// Pause between the reads of a reader that has no permit to wait at the shard.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Follows the changes of a tenant for one client.
@@ -42,7 +42,7 @@ pub struct Watcher<S> {
 }
 
 impl<S: Shards> Watcher<S> {
-    /// A watcher for what `list` asks for, from a cursor on.
+    /// A watcher for the changes that `list` selects, starting at a cursor.
     pub fn new(
         call: &Call<'_, S>,
         caller: &Caller,
@@ -83,7 +83,8 @@ impl<S: Shards> Watcher<S> {
         self.position.is_consistent()
     }
 
-    /// Further changes that are available now; none if they do not concern the client.
+    /// Returns the changes that are available now. The result is empty if none of them concerns the
+    /// client.
     ///
     /// # Errors
     /// If changes may be missing, or if the shard does not reply.
@@ -161,7 +162,7 @@ async fn follow<S: Shards>(app: Arc<App<S>>, caller: Caller, texts: bool, publis
 }
 
 /// Reads changes. Returns `None` if another node has begun to lead the shard meanwhile, because a
-/// former leader that is cut off from the others waits in vain.
+/// former leader that is cut off from the others would never see a change.
 async fn read_from_leader<S: Shards>(
     app: &App<S>,
     caller: &Caller,

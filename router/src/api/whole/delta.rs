@@ -1,9 +1,10 @@
 //! `delta`: the scrolls that differ from a client's list, as phext text, with a marker for each
 //! listed scroll that does not exist.
 //!
-//! The headers of all scrolls are read, page by page, but only the texts that are sent, in runs of
-//! neighbours. The headers are read twice: first to determine the size of the response before its
-//! first byte, then to create it. So memory holds one page of headers, and texts up to a limit.
+//! The headers of all scrolls are read, page by page, but texts are read only if they are sent, in
+//! runs of adjacent scrolls. The headers are read twice: first to determine the size of the
+//! response before its first byte, then to create it. So memory holds one page of headers, and
+//! texts up to a limit.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -194,7 +195,8 @@ impl Plan {
 
     fn add_missing(&mut self, entries: Range<usize>) {
         if let Some(last) = entries.clone().last() {
-            // A scroll that is written there from now on must not come after its marker.
+            // If a scroll is written at this coordinate from now on, it must not be sent after its
+            // marker.
             self.past = Coordinate::Numeric(self.listing.coordinate(last)).to_key().into();
             self.open = false;
             self.segments.push_back(Segment::Missing(entries));
@@ -239,7 +241,7 @@ struct Delta<S> {
     page: Option<Page>,
     plan: Plan,
     on_their_way: FuturesOrdered<BoxFuture<'static, Result<Part, ForwardError>>>,
-    /// Bytes of each of these.
+    /// The size of each segment in `on_their_way`, in bytes.
     bytes: VecDeque<u64>,
     current: Part,
     writer: Writer,

@@ -1,5 +1,5 @@
 //! `fetch`: scrolls for a client that already has some of them. A text is sent only if the client
-//! lacks it, or has another one.
+//! lacks it, or has a different version.
 
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ use crate::http::body::{self, BodyLimit, Incoming};
 use crate::http::output::Output;
 use crate::http::response::{self, JSON, Response};
 
-/// A short name takes up to 32 times its length when it is parsed.
+/// Parsed, a short name takes up to 32 times its length in memory.
 const LIMIT: BodyLimit =
     BodyLimit { bytes: 16 << 20, memory: |length| 5 * length + (32 * length).min(48 << 20) };
 /// Maximum scrolls in a list.
@@ -193,7 +193,7 @@ impl<S: Shards> Fetch<S> {
 }
 
 /// The checksum of a text; `None` if the shard stores none and parts of the text are still to be
-/// read. No scroll counts as an empty one.
+/// read. A missing scroll counts as an empty text.
 fn hash_of(scroll: Option<&Scroll>) -> Option<String> {
     let computed = |text: &[u8]| checksum_hex(xxh3_128(text));
     match scroll {

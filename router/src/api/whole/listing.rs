@@ -14,7 +14,7 @@ use crate::budget::SMALL_BYTES;
 use crate::error::ApiError;
 use crate::http::body::{self, BodyLimit, Incoming};
 
-/// Maximum scrolls in a list. No list of complete checksums has more lines within its size limit.
+/// Maximum scrolls in a list. A list with complete checksums reaches its size limit first.
 const ENTRIES_MAX: usize = 1_300_000;
 /// Minimum bytes of a line with a coordinate and a checksum.
 const LINE_BYTES_MIN: u64 = 20;
@@ -89,7 +89,7 @@ impl Listing {
                 scrolls.push(ListEntry { coordinate, checksum });
             }
         }
-        // Stable, so that of equal coordinates the last stays the last.
+        // The sort is stable, so the last line for a coordinate stays last.
         scrolls.sort_by_key(|listed| listed.coordinate);
         scrolls.dedup_by(|later, earlier| {
             let is_repeated = later.coordinate == earlier.coordinate;

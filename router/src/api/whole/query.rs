@@ -27,7 +27,7 @@ use crate::http::response::{self, JSON, Response};
 /// Maximum coordinates in a set, and maximum named ones among them.
 const SET_MAX: usize = 1_000_000;
 const NAMED_MAX: usize = 100_000;
-/// A short name takes up to 128 times its length when it is parsed.
+/// Parsed, a short name takes up to 128 times its length in memory.
 const LIMIT: BodyLimit =
     BodyLimit { bytes: 16 << 20, memory: |length| 2 * length + (128 * length).min(112 << 20) };
 /// Maximum characters of a request that an error quotes.
@@ -224,7 +224,7 @@ impl<S: Shards> Results<S> {
         Ok((out.size() > 0).then_some(out))
     }
 
-    /// Some coordinates of the set that precede the rest of the range.
+    /// Takes the next coordinates of the set that precede the rest of the range.
     fn before_range(&mut self) -> Vec<Coordinate> {
         let maximum = self.left.unwrap_or(u64::MAX).min(SCROLLS_AT_ONCE as u64) as usize;
         let from = self
@@ -322,7 +322,8 @@ impl<S: Shards> Results<S> {
         Ok(())
     }
 
-    /// The scrolls after the first one of a range, and few beyond its end.
+    /// The scrolls of a range, except the one at its start. The scan may include a few scrolls
+    /// beyond its end.
     fn pages(&self, range_scan: &RangeScan<S>) -> Pages<S> {
         let scan = ScanScrolls {
             phext: self.phext.clone(),

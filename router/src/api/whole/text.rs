@@ -40,8 +40,8 @@ pub(super) async fn count_all<S: Shards>(
     phext: &str,
 ) -> Result<u64, ForwardError> {
     if source.is_scoped() || source.at().is_some() || !source.allows(Feature::PagedReplies) {
-        // Shards keep no totals of scopes or of the past. Older nodes would list all phexts, or
-        // fail if there are very many.
+        // Shards keep no totals of scopes or of earlier revisions. Older nodes would list all
+        // phexts, or fail if there are very many.
         let request = CountScrolls { phext: phext.to_owned(), ..CountScrolls::default() };
         let counts = scroll_counts::count(source, request, 1).await?;
         return Ok(counts.list.first().map_or(0, |count| count.scrolls));
@@ -112,9 +112,6 @@ impl Size {
     }
 
     /// Adds a scroll of `length` bytes that comes after the previous ones.
-    ///
-    /// # Errors
-    /// [`ApiError::ExportTooLarge`].
     pub fn add(&mut self, coordinate: [u32; 9], length: u64) -> Result<(), ApiError> {
         self.bytes += delimiters_between(self.at, coordinate) + length;
         self.at = coordinate;

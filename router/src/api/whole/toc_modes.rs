@@ -139,7 +139,8 @@ fn total(counts: &[([u32; COMPONENTS], ScrollCount)]) -> (u64, u64) {
         .fold((0, 0), |(scrolls, bytes), (_, count)| (scrolls + count.scrolls, bytes + count.bytes))
 }
 
-/// Counts of the scrolls below `at`, by their first components, each with one of its coordinates.
+/// Counts the scrolls below `at`, grouped by their first components. Each count includes one
+/// coordinate of its group.
 async fn counts<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,

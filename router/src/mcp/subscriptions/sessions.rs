@@ -1,9 +1,9 @@
 //! Sessions of clients with a version before 2026-07-28.
 //!
 //! Such a client opens one stream for all notifications, and subscribes with other requests, which
-//! must reach the same router. That router keeps nothing but the stream. The ids of its events say
-//! what the client follows and up to which revision it knows everything. A client that lost the
-//! stream returns the last id, so it continues at any router.
+//! must reach the same router. That router keeps nothing but the stream. Each event id encodes the
+//! client's subscriptions and the revision that it has reached. A client that loses the stream
+//! sends the last id back, so it can continue at any router.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const EVENT_ID_MAX: usize = 4_000;
 /// not wait for the response.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Characters that are encoded in the id of an event, which is a line and becomes a header.
+/// Characters that are encoded in the id of an event, which must fit on one line and in a header.
 const ESCAPED: AsciiSet = CONTROLS.add(b' ').add(b'%');
 
 /// The open streams of all sessions.
@@ -83,7 +83,7 @@ impl Sessions {
     }
 }
 
-/// The entry of an open stream, until it is dropped.
+/// Keeps an open stream registered until it is dropped.
 struct OpenStream {
     sessions: Arc<Sessions>,
     session: String,
@@ -117,7 +117,7 @@ impl Drop for OpenStream {
 struct Notifications<S> {
     follower: Follower<S>,
     subscriptions: state::Receiver<Subscriptions>,
-    /// Whether the client accepts an id without a message.
+    /// Whether the client accepts events that have an id but no message.
     accepts_ids: bool,
     _entry: OpenStream,
 }
@@ -168,8 +168,8 @@ pub fn begin_session(response: &mut Response) {
     }
 }
 
-/// The session of a request. The tenant and a key with a scope are part of it, so that nobody can
-/// use the session of another.
+/// The session key of a request. It includes the tenant and, if the API key has a scope, that key,
+/// so that nobody can use another client's session.
 fn session<S>(call: &Call<'_, S>, caller: &Caller) -> Option<String> {
     let id = call.headers.get(SESSION)?.to_str().ok()?;
     let key = caller.shard.scoped_key().map(|hash| ranch_proto::hex::encode(&hash.0));

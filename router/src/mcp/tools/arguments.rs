@@ -24,7 +24,7 @@ pub fn schema(mut properties: JsonObject, required: &[&str]) -> JsonObject {
 }
 
 /// Converts arguments to the types of their schema, where their meaning is clear. Everything else
-/// stays as it is, so that the tool names it in its error.
+/// stays as it is, so that the tool can report it in its error.
 pub fn normalize(schema: &JsonObject, arguments: Option<Value>) -> Value {
     let mut arguments = match arguments {
         None | Some(Value::Null) => JsonObject::new(),

@@ -21,9 +21,9 @@ use crate::http::date;
 
 /// Number of changes if the agent specifies no start.
 const LATEST: usize = 50;
-/// Maximum changes on a page that is read to find them.
+/// Maximum changes on a page that is read to find the latest changes.
 const PAGE: u32 = 500;
-/// Factor by which the searched range of revisions grows while there are too few.
+/// Factor by which the searched range of revisions grows while it contains too few changes.
 const RANGE_GROWTH: u64 = 4;
 /// Maximum wait for a change, in seconds. Many clients end a call after a minute.
 const WAIT_S_MAX: u64 = 50;
@@ -132,8 +132,9 @@ impl ChangeList {
         self.items.add(serde_json::json!(change.cursor), &ChangeItem::from(change))
     }
 
-    /// Ends a list that is complete up to a revision. The answer names that revision if it is not
-    /// that of the last change, which may be too old to continue with.
+    /// Ends a list that is complete up to `revision`. If that is later than the last listed change,
+    /// the response names it, because the revision of the last change may be too old to continue
+    /// from.
     fn finish_at(self, revision: u64) -> CallToolResult {
         if revision > self.seen { self.items.finish_at(revision) } else { self.items.finish(false) }
     }
@@ -162,7 +163,8 @@ async fn following<S: Shards>(
 /// The latest changes, in order.
 ///
 /// Shards list changes forwards, and most revisions may be unused or concern other scrolls. So this
-/// goes back in ranges, which grow while they fit on a page, and shrink when they do not.
+/// function searches backwards in ranges of revisions, which grow while they fit on a page, and
+/// shrink when they do not.
 async fn latest<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,

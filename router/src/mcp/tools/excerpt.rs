@@ -146,7 +146,7 @@ impl Excerpt {
 
     /// The properties as JSON, and the text as it is, so that agents can copy passages from it.
     pub fn into_content(self) -> Vec<ContentBlock> {
-        // Serializing fails only for maps with other keys than strings, of which there are none.
+        // Serializing fails only for maps with non-string keys, and there are none.
         let properties = serde_json::to_string(&self.properties).unwrap_or_default();
         vec![ContentBlock::text(properties), ContentBlock::text(self.text)]
     }

@@ -98,7 +98,7 @@ async fn run<S: Shards>(
 ) -> Result<CallToolResult, ToolError> {
     let mut report = operation.run(call, caller, false).await?;
     report.changes.truncate(PREVIEW_MAX);
-    // Serializing fails only for maps with other keys than strings.
+    // Serializing fails only for maps with non-string keys.
     let report = serde_json::to_string(&report).unwrap_or_default();
     Ok(CallToolResult::success(vec![ContentBlock::text(report)]))
 }

@@ -1,5 +1,5 @@
-//! Lists in answers: `{"results":[…],"next":…}` up to the size of an answer. `next` is the `after`
-//! with which a tool continues.
+//! Lists in tool results: `{"results":[…],"next":…}`, cut off at the size limit of a result. `next`
+//! is the value of `after` for the next page.
 
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Serialize;
@@ -7,18 +7,18 @@ use serde_json::Value;
 
 use super::super::RESULT_BYTES_MAX;
 
-/// The beginning of a list.
+/// A list that is being built.
 #[derive(Default)]
 pub struct Items {
     json: String,
-    /// The place of the last item.
+    /// The position of the last item, for `next`.
     last: Option<Value>,
 }
 
 impl Items {
     /// Adds an item, unless the answer would become too long. The first one always fits.
     pub fn add(&mut self, place: impl Into<Value>, item: &impl Serialize) -> bool {
-        // Serializing fails only for maps with other keys than strings, of which there are none.
+        // Serializing fails only for maps with non-string keys, and there are none.
         let item = serde_json::to_string(item).unwrap_or_default();
         if self.last.is_some() {
             if self.json.len() + item.len() > RESULT_BYTES_MAX {
@@ -35,7 +35,7 @@ impl Items {
         self.last.is_none()
     }
 
-    /// The answer. `more` if the list continues.
+    /// Builds the result. `more` is true if the list continues.
     pub fn finish(self, more: bool) -> CallToolResult {
         CallToolResult::success(vec![ContentBlock::text(self.into_json(more))])
     }

@@ -43,7 +43,8 @@ struct Hit {
     coordinate: String,
     revision: u64,
     excerpt: String,
-    /// `any` for the results that follow those with all words.
+    /// `any` for a result that matches only some of the words. These follow the results with all
+    /// words.
     #[serde(rename = "match", skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
 }
@@ -67,7 +68,7 @@ pub async fn search_scrolls<S: Shards>(
     let (SearchReply { hits, next, complete, .. }, _) = search::find(call, caller, request).await?;
     let hint = (is_first && hits.is_empty() && next.is_none()).then_some(NO_RESULT_HINT);
     let results = hits.into_iter().map(hit).collect::<Result<_, _>>()?;
-    // Serializing fails only for maps with other keys than strings, of which there are none.
+    // Serializing fails only for maps with non-string keys, and there are none.
     let found =
         serde_json::to_string(&SearchOutput { results, next, complete, hint }).unwrap_or_default();
     Ok(CallToolResult::success(vec![ContentBlock::text(found)]))

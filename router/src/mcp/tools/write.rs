@@ -1,4 +1,5 @@
-//! The tools that write. Each write is one command, on the condition that the agent gives.
+//! The tools that write. Each write is one command, with the condition that the agent gives, if
+//! any.
 
 use bytes::Bytes;
 use ranch_proto::schema::{Command, GetScroll, Op, OpResult, op::Kind};
@@ -93,7 +94,7 @@ pub async fn edit_scroll<S: Shards>(
     let source = Source::new(call, caller)?;
     let stored = scrolls::stored(address.coordinate.clone(), scrolls::has_exact_paths(call));
     let stored = stored.map_err(ApiError::from)?;
-    // Reads also find a scroll by this spelling, but writes do not.
+    // Reads can find a scroll through an alias of its coordinate, but writes cannot.
     let is_alias = stored.is_alias();
     let stored = Bytes::from(stored.to_key());
     let deadline = Instant::now() + call.app.options.request_deadline;
@@ -127,8 +128,8 @@ pub async fn edit_scroll<S: Shards>(
                 let detail = "separate the arms of `coordinate` with /".to_owned();
                 return Err(ToolError::Arguments { detail });
             }
-            // Somebody else has changed the scroll, perhaps another passage. With each attempt, one
-            // of all editors succeeds.
+            // Another client has changed the scroll, perhaps in another passage, so try again. In
+            // each round, one of the competing editors succeeds.
             Err(ApiError::Changed { .. }) if if_revision.is_none() => {}
             outcome => return respond(call, caller, &address, kind, outcome).await,
         }
@@ -207,7 +208,7 @@ async fn change<S: Shards>(
 }
 
 /// The answer to a write: the new revision or, if the condition does not hold, the current text, so
-/// that the agent can merge its own into it at once.
+/// that the agent can merge its changes into it at once.
 async fn respond<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
@@ -223,7 +224,7 @@ async fn respond<S: Shards>(
             let phext = &address.phext;
             let ttl_s = expiry::ttl_s(ttl_ms);
             let written = WriteOutput { phext, coordinate, revision, ttl_s, deleted, note };
-            // Serializing fails only for maps with other keys than strings.
+            // Serializing fails only for maps with non-string keys.
             let written = serde_json::to_string(&written).unwrap_or_default();
             return Ok(CallToolResult::success(vec![ContentBlock::text(written)]));
         }
