@@ -1,4 +1,4 @@
-//! Client for the backup endpoints of a ranch. It retries requests that fail for a while, because
+//! Client for the backup endpoints of a ranch. It retries requests for a while if they fail because
 //! of an election, a restart or overload.
 
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::console::Console;
 
-/// Pause between attempts: the first and the longest one. It doubles in between.
+/// The first and the longest pause between attempts. The pause doubles after each attempt.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 /// Retries that last longer than this are reported.
 const NOTICE_MIN: Duration = Duration::from_secs(3);
@@ -90,7 +90,8 @@ impl Api {
         }
     }
 
-    /// Limits an export to the listed tenants at these positions. Returns whether the ranch could.
+    /// Limits an export to the tenants at these positions in its list. Returns whether the ranch
+    /// supports this.
     pub(crate) async fn select(
         &self,
         export: &ShardExport,
@@ -147,7 +148,7 @@ impl Api {
         self.http.ask_bytes(&call(Method::GET, &path, &what)).await
     }
 
-    /// Closes an export. Its node closes it after some time in any case.
+    /// Closes an export. Errors do not matter, because the node also closes idle exports.
     pub(crate) async fn close(&self, export: &ShardExport) {
         let path = format!("backup/copies/{}", export.name);
         let _ = self.http.ask(&call(Method::DELETE, &path, "closing an export")).await;
@@ -158,8 +159,8 @@ impl Api {
         self.request_bytes(&call(Method::GET, "backup/records", "reading the tenants")).await
     }
 
-    /// Reports the result of a run. A failure is reported without retries, since the ranch may be
-    /// its cause.
+    /// Reports the result of a run. A failed run is reported without retries, because an
+    /// unavailable ranch may have caused it.
     pub(crate) async fn report(&self, result: &BackupResult) -> Result<(), ClientError> {
         let what = "reporting the result of the backup";
         let mut call = call(Method::POST, "backup/result", what);
@@ -203,7 +204,7 @@ impl Api {
         self.request_json(&call).await
     }
 
-    /// Restores the scrolls of a chunk; `shared_paths` is that of the backup's records.
+    /// Restores the scrolls of a chunk; `shared_paths` comes from the backup's records.
     pub(crate) async fn put(
         &self,
         tenant: &str,
@@ -218,7 +219,7 @@ impl Api {
         self.request_bytes(&call).await.map(drop)
     }
 
-    /// Has the ranch verify a restored tenant, and activate it.
+    /// Asks the ranch to verify a restored tenant and to enable it.
     pub(crate) async fn finish(
         &self,
         tenant: &str,
@@ -298,7 +299,7 @@ impl Api {
     }
 }
 
-/// `None` if the ranch does not know the request, or it is too large.
+/// Returns `None` if the ranch does not support the request or rejects it as too large.
 fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match response {
         Err(ClientError::Refused { status, .. })

@@ -1,4 +1,4 @@
-//! The order of the backups in a repository, and the clusters that they belong to. Pure.
+//! The order of the backups in a repository, and the clusters that they belong to. No I/O.
 //!
 //! A backup is named after the cluster's clock, which may be wrong, so names do not determine the
 //! order. Each backup has a sequence number instead. Backups of versions up to 0.2.0 lack it, and
@@ -15,7 +15,7 @@ const NAME_FORM: &str = "0000-00-00T00-00-00Z";
 #[derive(Clone, Debug)]
 pub struct CatalogEntry {
     pub name: String,
-    /// Higher than that of every backup that the repository had before.
+    /// Higher than the sequence number of every earlier backup in the repository.
     pub sequence: Option<u64>,
     /// `None` if the manifest cannot be read.
     pub origin: Option<Origin>,
@@ -28,7 +28,7 @@ pub struct Origin {
     pub cluster_id: String,
     #[prost(string, tag = "2")]
     pub cluster_name: String,
-    /// Sum of the log indexes of all shards, which never falls within a cluster.
+    /// Sum of the log indexes of all shards, which never decreases within a cluster.
     #[prost(uint64, tag = "3")]
     pub applied: u64,
     #[prost(uint64, tag = "4")]
@@ -90,7 +90,8 @@ pub fn next_sequence(catalog: &[CatalogEntry]) -> u64 {
     catalog.iter().filter_map(|entry| entry.sequence).max().unwrap_or(0).saturating_add(1)
 }
 
-/// Whether `ranch backup` may have chosen this name. Backups of the same second end with `-N`.
+/// Whether a name has the form that `ranch backup` generates. Further backups in the same second
+/// get the suffix `-N`.
 pub fn is_generated(name: &str) -> bool {
     let Some((time, rest)) = name.split_at_checked(NAME_FORM.len()) else { return false };
     let fits = |(found, form): (u8, u8)| found == form || form == b'0' && found.is_ascii_digit();
@@ -106,7 +107,8 @@ pub fn sorted(mut entries: Vec<CatalogEntry>) -> Vec<CatalogEntry> {
     let mut origin = Origin::default();
     let mut keyed = Vec::new();
     for entry in entries {
-        // A backup with a damaged manifest stays behind the one whose name precedes its own.
+        // A backup with a damaged manifest is sorted directly after the backup whose name precedes
+        // its own.
         if let Some(own) = &entry.origin {
             origin.clone_from(own);
         }

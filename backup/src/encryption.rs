@@ -59,12 +59,13 @@ impl EncryptionKey {
         &self.file
     }
 
-    /// Public identifier, which tells a wrong key from damaged data.
+    /// Public identifier, which distinguishes a wrong key from damaged data.
     pub(crate) fn id(&self) -> &str {
         &self.id
     }
 
-    /// Name of the chunk with this digest. The digest itself would confirm a guess of the contents.
+    /// The object name of the chunk with this digest. The digest itself is not used, because it
+    /// would let an attacker confirm a guess of the contents.
     pub(crate) fn name_of(&self, digest: &str) -> String {
         hex::encode(blake3::keyed_hash(&self.names, digest.as_bytes()).as_bytes())
     }

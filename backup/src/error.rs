@@ -24,7 +24,7 @@ pub enum BackupError {
         action: &'static str,
         path: PathBuf,
         reason: String,
-        /// The status with which the server rejected the request for good.
+        /// The status with which the server rejected the request permanently.
         status: Option<StatusCode>,
     },
     #[error("cannot use {url}: {reason}")]
@@ -209,7 +209,8 @@ fn remedy(source: &io::Error) -> &'static str {
 }
 
 impl BackupError {
-    /// Whether an object is missing, changed or unreadable. An outage of S3 is no damage.
+    /// Whether an object is missing, changed or unreadable. An outage of S3 does not count as
+    /// damage.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,

@@ -1,8 +1,8 @@
 //! Restores a tenant that still exists: compares its scrolls with those of a backup, and writes the
 //! differences as ordinary changes. So keys, settings, history and watchers stay.
 //!
-//! The backup is verified and compared before the first change. Changes that free space come
-//! first, so that the quota rejects none that would fit in the end.
+//! The backup is verified and compared before the first change. Changes that free space come first,
+//! so that the quota rejects no change if the final state fits.
 
 mod plan;
 
@@ -45,7 +45,7 @@ pub struct InPlaceSummary {
     pub tenant: String,
     pub dry_run: bool,
     pub created: usize,
-    /// Scrolls with another text or expiry.
+    /// Scrolls whose text or expiry was different.
     pub replaced: usize,
     pub deleted: usize,
     pub unchanged: u64,
@@ -224,7 +224,8 @@ impl Writer<'_> {
     }
 }
 
-/// A scroll gets the time to live that it had at the tenant's time `clock_ms` in the backup.
+/// The write that restores a scroll. The scroll gets the time to live that it had left when the
+/// backup was taken, at `clock_ms` on the tenant's clock.
 fn op_of(scroll: &BackupScroll, clock_ms: u64) -> Result<BatchOp, BackupError> {
     let Address { phext: p, coordinate: c } = Address::of(scroll)?;
     let ttl_s = (scroll.expires_ms > 0)

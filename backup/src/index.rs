@@ -5,8 +5,8 @@
 //! that are new or have changed. Without it, all manifests and chunks are read again.
 //!
 //! Backups get consecutive ids as they enter the index. Consecutive backups share most chunks, so
-//! each chunk has the ranges of the ids that need it. The object is the BLAKE3 hash of a
-//! [`Contents`], followed by this message.
+//! each chunk lists the backups that need it as ranges of ids. The stored object is the BLAKE3 hash
+//! of the encoded [`Contents`], followed by the encoding itself.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -38,7 +38,7 @@ pub struct Contents {
     /// Number of the last run of `ranch backup`, from 1.
     #[prost(uint64, tag = "5")]
     pub run: u64,
-    /// When it checked chunks, in seconds since the Unix epoch.
+    /// When that run checked chunks, in seconds since the Unix epoch.
     #[prost(uint64, tag = "6")]
     pub at_s: u64,
 }
@@ -76,13 +76,13 @@ struct IdRange {
 /// Result of the last read of a chunk.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct LastCheck {
-    /// The run that read it.
+    /// The number of the run that read the chunk.
     #[prost(uint64, tag = "1")]
     pub run: u64,
     /// In seconds since the Unix epoch.
     #[prost(uint64, tag = "2")]
     pub at_s: u64,
-    /// Stamp of its objects at that time.
+    /// The stamp of the chunk's objects at that time.
     #[prost(fixed64, tag = "3")]
     pub stamp: u64,
     #[prost(bool, tag = "4")]
@@ -100,7 +100,7 @@ pub struct Index {
     pub contents: Contents,
     /// Backups whose manifest cannot be read.
     unreadable: Vec<CatalogEntry>,
-    /// Keys of the remains of interrupted runs among the backups.
+    /// Keys of objects that interrupted runs have left among the backups.
     pub leftovers: Vec<String>,
 }
 
@@ -214,7 +214,8 @@ impl Index {
         damaged.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Reads a backup by name, or the newest one if all are of one cluster.
+    /// Reads the backup with this name. Without a name, reads the newest backup, provided that all
+    /// backups belong to one cluster.
     pub async fn choose(
         &self,
         repository: &Repository,

@@ -1,4 +1,5 @@
-//! The manifest of a backup: a line with the format and the digest of the rest, then JSON.
+//! The manifest of a backup: a header line with the format version and the digest of the JSON, and
+//! then the JSON.
 //!
 //! ```text
 //! ranch-backup 1 BLAKE3-IN-HEX
@@ -29,11 +30,13 @@ pub struct Manifest {
     pub cluster_name: String,
     /// Chunk with the records of all tenants and keys.
     pub records: ChunkRef,
-    /// Log index of each shard's export. A shard that was not read has that of the previous backup.
+    /// Log index of each shard's export. A shard that was not read keeps its index from the
+    /// previous backup.
     pub shards: Vec<StoredShard>,
     /// Tenants in the order of their ids.
     pub tenants: Vec<StoredTenant>,
-    /// Tenants of the records whose data the backup lacks, because their shard was unavailable.
+    /// Tenants that are in the records, but whose data is missing because their shard was
+    /// unavailable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<MissingTenant>,
 }
@@ -71,7 +74,7 @@ pub struct StoredShard {
 #[serde(deny_unknown_fields)]
 pub struct StoredTenant {
     pub tenant_id: String,
-    /// Tells apart tenants that had the same id one after the other.
+    /// Distinguishes tenants that have used the same id at different times.
     #[serde(rename = "life")]
     pub generation: u64,
     pub scrolls: u64,
@@ -82,7 +85,7 @@ pub struct StoredTenant {
     pub revision: u64,
     /// Time of the last write in milliseconds.
     pub last_write_ms: u64,
-    /// Time on the clock by which its scrolls expire.
+    /// Value of the clock that expires the tenant's scrolls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiry_clock_ms: Option<u64>,
     /// Grows whenever the expiry of a scroll is set, also without a new revision.

@@ -15,18 +15,18 @@ use crate::retention::{Candidate, Decision, Retention};
 pub struct PruneResult {
     /// Number of removed backups.
     pub backups: usize,
-    /// Number of removed chunks.
     pub chunks: usize,
     /// An old backup that was kept, because no newer one is intact.
     pub spared: Option<String>,
-    /// Old backups that were kept, because they have the last copies of missing tenants.
+    /// Old backups that were kept, because they have the last copies of tenants that the newest
+    /// backup lacks.
     pub last_copies: Vec<String>,
     /// Number of backups that were kept because they belong to other clusters.
     pub of_other_clusters: usize,
 }
 
-/// Prunes the backups of one cluster; those that an operator has renamed stay. `None` if another
-/// process is reading the repository. `index` must be up to date.
+/// Prunes the backups of one cluster; backups that an operator has renamed are kept. Returns `None`
+/// if another process is reading the repository. `index` must be up to date.
 pub async fn prune(
     repository: &Repository,
     index: &mut Index,

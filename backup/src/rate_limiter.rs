@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 /// Bytes of a MB, as in quotas.
 const MB: f64 = 1_048_576.0;
 
-/// Target number of requests per second. The ranch serves each request at once, so other clients
-/// would notice whole chunks.
+/// Target number of requests per second. The ranch serves each request at full speed, so requests
+/// for whole chunks would cause bursts that other clients notice.
 const PARTS_PER_S: f64 = 64.0;
 /// Smallest and largest part of a chunk in bytes. Smaller parts would cost too many requests.
 const PART_BYTES: (u64, u64) = (64 << 10, 1 << 20);

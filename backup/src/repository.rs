@@ -10,8 +10,8 @@
 //! ```
 //!
 //! A manifest is written when all its chunks are durable. An interrupted backup has no manifest;
-//! the next run verifies its chunks and uses them. Every object but the first is encrypted here, if
-//! the repository has a key.
+//! the next run verifies its chunks and uses them. If the repository has a key, this module
+//! encrypts every object in this list except `ranch-backup`.
 //!
 //! File systems and file managers add entries of their own. These are ignored and never removed.
 
@@ -36,7 +36,7 @@ pub const CONCURRENT_OBJECTS: usize = 8;
 
 const FORMAT_FILE: &str = "ranch-backup";
 const PLAIN_FORMAT: &str = "ranch-backup 1";
-/// Followed by the id of the key.
+/// The format of an encrypted repository. The id of the key follows it.
 const ENCRYPTED_FORMAT: &str = "ranch-backup 2 ";
 const CHUNKS: &str = "chunks";
 const BACKUPS: &str = "backups";
@@ -77,7 +77,7 @@ pub struct StoredBackup {
 #[derive(Default)]
 pub struct Listing<T> {
     pub entries: T,
-    /// Keys of the remains of interrupted runs.
+    /// Keys of objects that interrupted runs have left behind.
     pub leftovers: Vec<String>,
 }
 
@@ -91,9 +91,9 @@ pub struct ListedChunk {
     pub has_copy: bool,
 }
 
-/// By the name of the chunk, see [`Repository::name_of`].
+/// The listed chunks by name, see [`Repository::name_of`].
 pub type ChunkListing = Listing<HashMap<String, ListedChunk>>;
-/// By the name of the backup, a stamp that changes when one of its objects does.
+/// For each backup name, a stamp that changes when one of the backup's objects changes.
 pub type BackupListing = Listing<BTreeMap<String, u64>>;
 
 impl Repository {
@@ -237,7 +237,8 @@ impl Repository {
                 Some(name) => catalog::is_generated(name) && is_own_file,
                 None => catalog::is_generated(name) && file.ends_with(PART),
             };
-            // An operator may have renamed a backup. Its manifest is sorted before its sequence.
+            // An operator may have renamed a backup. The listing has its manifest before its
+            // sequence file.
             let is_backup = catalog::is_generated(name)
                 || !name.ends_with(PART)
                     && (file == MANIFEST || listing.entries.contains_key(name));
@@ -288,7 +289,7 @@ impl Repository {
         let encoded = manifest.encode().map_err(std::io::Error::from);
         let encoded = encoded.map_err(BackupError::file("write", &self.storage.path_of(&key)))?;
         self.create(&key, self.encrypt_part(name, MANIFEST, encoded)?).await?;
-        // A backup without its sequence number is complete, too.
+        // A backup is complete even without its sequence number.
         let sequence = self.encrypt_part(name, SEQUENCE, format!("{sequence}\n").into_bytes())?;
         self.storage.put(&format!("{BACKUPS}/{name}/{SEQUENCE}"), sequence).await
     }

@@ -19,7 +19,7 @@ use crate::verify::BackupRecords;
 
 /// Maximum concurrent chunks of one tenant.
 const AT_ONCE: usize = 2;
-/// Maximum concurrent tenants. Each is the work of one shard.
+/// Maximum tenants that are restored concurrently. Each keeps one shard busy.
 const TENANTS_AT_ONCE: usize = 4;
 /// Maximum number of tenants that an error names.
 const NAMED: usize = 5;
@@ -48,7 +48,7 @@ pub struct TenantSelection {
 struct TenantRestore<'a> {
     tenant: &'a StoredTenant,
     name: &'a str,
-    /// Whether only this tenant is restored, into a ranch that may know its keys.
+    /// Whether only this tenant is restored, into a ranch in which its keys may already exist.
     is_single: bool,
 }
 
@@ -64,7 +64,7 @@ pub struct RestoreSummary {
     /// New key of the tenant, if only one was restored; shown only once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api_key: Option<String>,
-    /// Number of keys that tenant had before.
+    /// Number of keys that this single tenant had before.
     pub keys: u64,
     /// Tenants that were not restored.
     pub damaged: Vec<DamagedTenant>,
@@ -118,7 +118,7 @@ impl Restore<'_> {
             return Err(BackupError::NotEmpty { tenants });
         }
         let demo = there.untouched_demo && tenants.iter().any(|tenant| tenant.tenant_id == DEMO);
-        // The backup has a tenant `demo` that was used.
+        // The backup has its own tenant `demo`, which replaces the ranch's unused one.
         if demo && !self.api.purge(DEMO).await? {
             return Err(BackupError::StillThere { tenant: DEMO.to_owned() });
         }

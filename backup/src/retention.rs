@@ -1,8 +1,8 @@
-//! Decides which backups of a cluster are kept. Pure.
+//! Decides which backups of a cluster are kept. No I/O.
 
 use std::collections::{BTreeSet, HashMap};
 
-/// Lengths of the beginnings of a backup's name that identify its hour, day and month in UTC.
+/// Lengths of the prefixes of a backup's name that identify its hour, day and month in UTC.
 const HOUR: usize = "0000-00-00T00".len();
 const DAY: usize = "0000-00-00".len();
 const MONTH: usize = "0000-00".len();

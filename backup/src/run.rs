@@ -19,7 +19,8 @@ use crate::retention::Retention;
 use crate::scrub::{self, Loss, Scrubber};
 use crate::take::{Base, Taken, take};
 
-/// Maximum attempts if the lock in object storage expires. Each reuses the chunks of those before.
+/// Maximum attempts if the lock in object storage expires. Each reuses the chunks of the earlier
+/// attempts.
 const ATTEMPTS_MAX: u32 = 3;
 
 pub struct BackupOptions {
@@ -40,7 +41,7 @@ pub struct RunResult {
 pub struct BackupSummary {
     pub name: String,
     pub tenants: usize,
-    /// Number of tenants that were not read, because they are as in the previous backup.
+    /// Number of tenants that were not read, because they are unchanged since the previous backup.
     pub unchanged_tenants: usize,
     /// Tenants that the backup lacks, because their shard was unavailable.
     pub missing_tenants: Vec<String>,
@@ -125,7 +126,8 @@ async fn run(
     repository.add_backup(&name, catalog::next_sequence(&catalog), &taken.manifest).await?;
 
     if !options.retention.keeps_all() && !catalog.is_empty() {
-        // The index hides silent damage to manifests, so each run reads another one.
+        // The index would hide silent damage to manifests, so each run reads a different manifest
+        // again.
         let entry = &catalog[index.contents.run as usize % catalog.len()];
         read_again(repository, &mut index, entry).await?;
     }
@@ -151,7 +153,7 @@ async fn run(
     Ok(RunResult { taken: summary, pruned: pruned.and_then(|pruned| saved.map(|()| pruned)) })
 }
 
-/// Reads the manifest of an indexed backup. If it is damaged, the index learns that.
+/// Reads the manifest of an indexed backup. If it is damaged, the index records that.
 async fn read_again(
     repository: &Repository,
     index: &mut Index,

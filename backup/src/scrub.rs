@@ -5,7 +5,7 @@
 //! records when each chunk was last read. A chunk is read again
 //!
 //! - if its object has changed since then;
-//! - at the latest after 30 days, and with only `--keep N` also after N runs;
+//! - at the latest after 30 days, and also after N runs if `--keep N` is the only retention rule;
 //! - if another chunk was found damaged: a disk that lost one file may have lost more.
 //!
 //! A damaged chunk no longer counts as stored, so the backup fetches it again if the ranch still
@@ -30,7 +30,8 @@ use crate::repository::{CONCURRENT_OBJECTS, ChunkListing, ListedChunk, Repositor
 const AGE_MAX_S: u64 = 30 * 24 * 3600;
 /// Interval at which a run saves its progress.
 const SAVE_INTERVAL: Duration = Duration::from_mins(5);
-/// Checks that took longer than this are saved before the backup, which may fail.
+/// If the checks took longer than this, their results are saved before the backup begins, in case
+/// it fails.
 const WORTH_SAVING: Duration = Duration::from_secs(3);
 
 /// Reads chunks for one run of `ranch backup`.
@@ -43,8 +44,8 @@ pub struct Scrubber<'a> {
     now_s: u64,
 }
 
-/// Returns the chunks that the next run must read because of their age. It adds others, those read
-/// longest ago first, to spread the work evenly over all runs.
+/// Returns the chunks that the next run must read because of their age. To spread the work evenly
+/// over all runs, it adds further chunks, beginning with those that were read longest ago.
 fn due(index: &Contents, runs: Option<u64>, now_s: u64) -> HashSet<&str> {
     // Assumes that the next run follows after the same interval.
     let interval_s = now_s.saturating_sub(index.at_s);
@@ -89,7 +90,7 @@ impl<'a> Scrubber<'a> {
         Self { repository, listing, limiter, runs: runs.map(u64::from), now_s }
     }
 
-    /// Reads the chunks that are due, and then all others if it finds new damage.
+    /// Reads the chunks that are due, and then all other chunks if one of them is newly damaged.
     pub async fn read_part(&self, index: &mut Index) -> Result<(), BackupError> {
         let started = Instant::now();
         let due = due(&index.contents, self.runs, self.now_s);
@@ -116,9 +117,9 @@ impl<'a> Scrubber<'a> {
         Ok(())
     }
 
-    /// Records the chunks that a new backup has stored, by their `stamps`. It reads damaged ones
-    /// again, because the backup may have replaced them. With a limit of one run, it also reads the
-    /// new ones.
+    /// Records the chunks that a new backup has stored, given by their `stamps`. Reads damaged
+    /// chunks again, because the backup may have replaced them. If every chunk must be read in each
+    /// run, also reads the new chunks.
     pub async fn add(
         &self,
         index: &mut Index,
@@ -140,7 +141,7 @@ impl<'a> Scrubber<'a> {
         self.listing.entries.get(&self.repository.name_of(digest)).copied().unwrap_or_default()
     }
 
-    /// Reads chunks. Returns whether one is damaged that was not known to be.
+    /// Reads chunks. Returns whether it has found new damage.
     async fn read(
         &self,
         index: &mut Index,
@@ -163,7 +164,7 @@ impl<'a> Scrubber<'a> {
                 is_new |= damaged && !indexed.is_damaged();
                 indexed.last_check = Some(check);
             }
-            // An interrupted run need not start from the beginning.
+            // Save the progress, so that the next run need not start over after an interruption.
             if saved.elapsed() >= SAVE_INTERVAL {
                 index.save(self.repository).await?;
                 saved = Instant::now();

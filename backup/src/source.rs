@@ -14,7 +14,8 @@ use crate::repository::{Repository, StoredBackup};
 use crate::verify::{BackupRecords, Verifier};
 
 pub struct Source {
-    /// Its manifest has exactly the tenants to restore, and they are intact.
+    /// The backup, with a manifest that lists exactly the tenants to restore. All of them are
+    /// intact.
     pub backup: StoredBackup,
     pub records: BackupRecords,
     pub damaged: Vec<DamagedTenant>,
@@ -84,7 +85,8 @@ impl Source {
         })
     }
 
-    /// Verifies all tenants, and takes out those that are damaged. Returns their first damage.
+    /// Verifies all tenants, and removes the damaged ones from the manifest. Returns the first
+    /// damage of each.
     async fn verified(
         repository: &Repository,
         mut backup: StoredBackup,

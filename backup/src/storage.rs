@@ -21,10 +21,11 @@ use s3::{Lease, S3};
 
 /// Suffix of incomplete files.
 pub const PART: &str = ".part";
-/// Entries that systems create in an empty directory, besides those that begin with one of `.@#$`.
+/// Entries that operating systems create in an empty directory, besides names that begin with `.`,
+/// `@`, `#` or `$`.
 const SYSTEM_ENTRIES: [&str; 4] =
     ["lost+found", "System Volume Information", "Thumbs.db", "desktop.ini"];
-/// Maximum wait of a reader for the end of pruning.
+/// Maximum time that a reader waits for pruning to end.
 const READER_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Debug)]
@@ -41,7 +42,7 @@ pub struct Object {
     pub stamp: u64,
 }
 
-/// Whether a read may be served from the page cache, which can be intact although the disk is not.
+/// Whether a read may be served from the page cache, which can hide damage on the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Cache {
     Use,
@@ -64,7 +65,7 @@ pub enum Lock {
         _file: File,
     },
     Lease(Lease),
-    /// A reader cannot lock read-only storage.
+    /// No lock, because a reader cannot lock read-only storage.
     None,
 }
 
@@ -86,7 +87,7 @@ impl Storage {
         })
     }
 
-    /// Path or URL of an object for messages; that of the whole storage for an empty key.
+    /// Path or URL of an object, for messages. An empty key gives that of the whole storage.
     pub fn path_of(&self, key: &str) -> PathBuf {
         match self {
             Self::Directory(directory) => directory.path_of(key),
@@ -143,7 +144,7 @@ impl Storage {
         }
     }
 
-    /// Removes an object if it exists. It may return after a power failure.
+    /// Removes an object if it exists. The object may reappear after a power failure.
     pub async fn remove_unsynced(&self, key: &str) -> Result<(), BackupError> {
         match self {
             Self::Directory(directory) => directory.remove(key, false).await,
@@ -159,7 +160,8 @@ impl Storage {
         }
     }
 
-    /// Names of the objects and folders at the top level, without locks and entries of systems.
+    /// Names of the objects and folders at the top level, except locks and entries that operating
+    /// systems create.
     pub async fn top_level(&self) -> Result<Vec<String>, BackupError> {
         let (mut names, locks): (_, &[&str]) = match self {
             Self::Directory(directory) => (directory.top_level()?, &directory::LOCK_FILES),
@@ -180,7 +182,7 @@ impl Storage {
 }
 
 impl Lock {
-    /// Does work that is safe only under this lock. It is abandoned if the lock expires.
+    /// Runs work that is safe only under this lock, and abandons it if the lock expires.
     pub async fn guard<T>(
         &self,
         work: impl Future<Output = Result<T, BackupError>>,

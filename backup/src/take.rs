@@ -1,8 +1,9 @@
 //! Takes a backup: reads the tenants from exports of their shards, and stores their chunks.
 //!
 //! The records of tenants are read before the exports are opened, and again afterwards. A tenant's
-//! data counts only if both place it on the exported shard. Tenants that were moved or restored in
-//! between are read in a further round. The last records are those of the backup.
+//! data counts only if both readings place it on the exported shard. Tenants that were moved or
+//! restored in between are read in a further round. The backup stores the last reading of the
+//! records.
 
 mod shards;
 mod uploads;
@@ -97,7 +98,8 @@ impl Collected {
             let tenant = match earlier {
                 Some(earlier) if after.confirm(earlier) => {
                     shards.get_mut(&record.shard).map(|shard| {
-                        // A tenant that never wrote has no rows, or those of its predecessor.
+                        // A tenant that never wrote has no rows. Any rows under its id belong to an
+                        // earlier tenant with the same id.
                         let exported = shard.tenants.remove(&record.id);
                         exported.filter(|data| data.generation == generation).unwrap_or_else(empty)
                     })

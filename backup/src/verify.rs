@@ -19,7 +19,7 @@ pub struct VerifiedBackup {
     pub name: String,
     pub scrolls: u64,
     pub storage_bytes: u64,
-    /// Tenants that it lacks, because their shard was unavailable. This is no damage.
+    /// Tenants that it lacks, because their shard was unavailable. This does not count as damage.
     pub missing_tenants: Vec<String>,
     pub faults: Vec<BackupError>,
 }
@@ -53,7 +53,7 @@ pub async fn verify<E: From<BackupError>>(
         if damaged > 0 {
             return Err(BackupError::Damaged { found: damaged, checked: names.len() }.into());
         }
-        // A damaged cache is harmless, but in an encrypted repository it may show tampering.
+        // A damaged cache is harmless, but in an encrypted repository it may indicate tampering.
         if options.key.is_some() {
             Index::load(repository).await?;
         }
@@ -168,7 +168,8 @@ impl<'a> Verifier<'a> {
         Ok(())
     }
 
-    /// Reads the chunks of tenants concurrently, so that [`Verifier::faults_of`] need not.
+    /// Reads the chunks of tenants concurrently, so that [`Verifier::faults_of`] finds their totals
+    /// cached.
     pub async fn read_ahead(&mut self, tenants: &[StoredTenant]) -> Result<(), BackupError> {
         let mut seen = HashSet::new();
         let chunks = tenants.iter().flat_map(|tenant| &tenant.chunks);

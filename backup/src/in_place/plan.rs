@@ -24,10 +24,10 @@ pub struct Address {
     pub coordinate: String,
 }
 
-/// A scroll of the backup that the tenant lacks, or has in another version.
+/// A scroll of the backup that the tenant lacks, or has with different contents.
 #[derive(Debug)]
 pub struct Write {
-    /// Number of its chunk among those of the tenant.
+    /// Index of the scroll's chunk among the tenant's chunks.
     pub chunk: usize,
     /// Its position in the chunk.
     pub position: usize,
@@ -110,7 +110,7 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
         Ok(())
     }
 
-    /// Finishes the next scroll of the backup, which needs a write of this kind or none.
+    /// Consumes the next scroll of the backup, and plans a write of this kind, if any.
     fn pop(&mut self, kind: Option<WriteKind>) {
         let Some((position, scroll)) = self.pending.pop_front() else { return };
         let (chunk, bytes) = (self.next_chunk - 1, scroll.text.len() as u64);
@@ -122,7 +122,7 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
 }
 
 fn difference(stored: &BackupScroll, current: &BackupScroll) -> Option<WriteKind> {
-    // A later deadline stays. It comes from a renewal, or from an earlier restore.
+    // Keep a later deadline: it comes from a renewal or from an earlier restore.
     let is_expiry_kept = match (stored.expires_ms, current.expires_ms) {
         (0, current_ms) => current_ms == 0,
         (stored_ms, current_ms) => current_ms >= stored_ms,

@@ -142,7 +142,8 @@ impl Directory {
                 // Directories of version 0.2.0 have only the lock of the writer.
                 let mut files = [READER_LOCK, WRITER_LOCK].into_iter();
                 let Some(name) = files.find(|name| self.root.join(name).exists()) else {
-                    // A copy of object storage has neither, and may be read-only.
+                    // A directory that was copied from object storage has neither lock file, and
+                    // may be read-only.
                     let file = self.try_lock(READER_LOCK, File::try_lock_shared);
                     return Ok(file.map_or(Lock::None, |file| Lock::File { _file: file }));
                 };
@@ -196,7 +197,7 @@ fn write_unsynced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     options.write(true).create(true).truncate(true);
     let mut file = platform::owner_only(&mut options).open(path)?;
     file.write_all(bytes)?;
-    // Starts to write it back now, instead of all chunks at the end.
+    // Start writing the file to disk now, so that the final sync does not have to write all chunks.
     platform::begin_sync(&file)
 }
 

@@ -30,7 +30,8 @@ pub fn begin_sync(file: &File) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Waits until all files are durable that [`begin_sync`] got and that are on the disk of `dir`.
+/// Waits until the files that were passed to [`begin_sync`] are durable, if they are on the disk of
+/// `dir`.
 #[cfg(target_os = "linux")]
 pub fn finish_sync(dir: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(dir)?)?)

@@ -22,11 +22,13 @@ use crate::console::Console;
 use crate::error::BackupError;
 use settings::Settings;
 
-/// Validity of a signature. S3 allows the same difference between clocks.
+/// Validity of a signature. S3 tolerates the same amount of clock skew.
 const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
-/// Upper bound of the pause between attempts: the first and the longest one. It doubles in between.
+/// Upper bounds of the first and of the longest pause between attempts. The bound doubles after
+/// each attempt.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-/// Maximum time for retries until the server has responded once. The address is probably wrong.
+/// Maximum time for retries while the server has never responded. This is short, because the
+/// address is probably wrong.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time until a response begins, besides the time for the upload.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -110,7 +112,7 @@ impl S3 {
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, BackupError> {
         let response = self.send("write", key, || self.put_call(key, &bytes, true)).await?;
         match response.status {
-            // The object may be that of an earlier attempt, whose response was lost.
+            // The existing object may come from an earlier attempt whose response was lost.
             StatusCode::PRECONDITION_FAILED => {
                 Ok(self.get(key).await?.is_some_and(|found| found == bytes))
             }
@@ -146,7 +148,8 @@ impl S3 {
         let names = keys.filter_map(|key| {
             Some(key.strip_prefix(&self.location.prefix)?.trim_end_matches('/').to_owned())
         });
-        // Consoles create a folder as an empty object with the key of the prefix.
+        // The web consoles of S3 servers create a folder as an empty object with the key of the
+        // prefix.
         Ok(names.filter(|name| !name.is_empty()).collect())
     }
 
@@ -274,7 +277,8 @@ impl S3 {
         BackupError::S3 { action, path: self.path_of(key), reason, status: None }
     }
 
-    /// The messages of [`ClientError`] are about routers, and may contain a signed URL.
+    /// Describes a failed request. The messages of [`ClientError`] are unsuitable: they are about
+    /// routers, and may contain a signed URL.
     fn describe(&self, error: ClientError) -> String {
         let server = self.http.base();
         match error {

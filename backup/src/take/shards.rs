@@ -28,7 +28,7 @@ const CONCURRENT_SHARDS: usize = 4;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Maximum exports that are opened of one shard.
+/// Maximum exports that are opened for one shard.
 const EXPORTS_MAX: u32 = 8;
 
 /// The tenants of one export.
@@ -123,7 +123,7 @@ impl<'a> ShardReader<'a> {
         Ok(shards.into_iter().map(|shard| (shard.id, shard.export.map(data))).collect())
     }
 
-    /// Opens an export. The inner error is that of an unavailable shard.
+    /// Opens an export. The inner error means that the shard is unavailable.
     async fn open(&self, shard: u32) -> Result<Result<Export, BackupError>, BackupError> {
         match self.api.open(shard).await {
             Ok(about) => Ok(Ok(Export {
@@ -144,8 +144,8 @@ impl<'a> ShardReader<'a> {
         BackupError::ShardUnavailable { shard, seconds, source: Box::new(source) }
     }
 
-    /// Takes the next step of a shard. If its export is lost, usually with its node, it opens
-    /// another one. Stored chunks need not be fetched again.
+    /// Takes the next step of a shard. If its export is lost, usually because its node has failed,
+    /// opens another one. Stored chunks need not be fetched again.
     async fn step(&self, shard: &mut Shard<'_>) -> Result<(), BackupError> {
         let Ok(export) = &mut shard.export else { return Ok(()) };
         let started = Instant::now();
@@ -202,7 +202,8 @@ impl<'a> ShardReader<'a> {
             export.step = Step::Done;
             return Ok(());
         }
-        // Without the selection, the export has all tenants, which is slower but as correct.
+        // If the selection fails, the export contains all tenants, which is slower but still
+        // correct.
         self.api.select(&export.about, &selected).await?;
         self.bar.inc_length(bytes);
         export.step = Step::Piece(0);
@@ -225,7 +226,8 @@ impl<'a> ShardReader<'a> {
                     return Err(BackupError::Transfer);
                 }
                 if self.uploads.has(&chunk).await? {
-                    // The ranch has read the chunk all the same.
+                    // The chunk is not fetched, but the ranch has read it, so it counts towards the
+                    // rate limit.
                     self.limiter.wait(bytes).await;
                 } else {
                     let fetched = self.fetch(&export.about, number, bytes).await?;
@@ -248,7 +250,7 @@ impl<'a> ShardReader<'a> {
         Ok(())
     }
 
-    /// Fetches a chunk: in one request without a limit, otherwise in parts.
+    /// Fetches a chunk: in parts if there is a rate limit, otherwise in one request.
     async fn fetch(
         &self,
         export: &ShardExport,

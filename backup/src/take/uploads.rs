@@ -100,7 +100,8 @@ impl<'a> Uploads<'a> {
         }
         let share = chunk.bytes.min(BYTES_MAX.into()) as u32;
         let permit = Arc::clone(&self.budget).acquire_many_owned(share).await;
-        // Neither is closed before an upload has failed, which ends the whole run.
+        // The semaphore and the channel are closed only after an upload has failed, which ends the
+        // whole run.
         let permit = permit.map_err(|_| BackupError::Transfer)?;
         self.queue.send((chunk.clone(), bytes, permit)).await.map_err(|_| BackupError::Transfer)
     }

@@ -26,7 +26,7 @@ pub const LOCKS: &str = "locks";
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time for one attempt to renew or remove a lock.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after the start of its last renewal for which the holder relies on a lock.
+/// Time for which the holder relies on a lock, counted from the start of its last renewal.
 const VALIDITY: Duration = Duration::from_secs(15);
 /// Age at which other processes remove a lock.
 const LIFETIME: Duration = Duration::from_secs(25);
@@ -42,7 +42,7 @@ pub struct Lease {
     renewals: JoinHandle<()>,
 }
 
-/// A time on two clocks: the monotonic one stops while a machine is suspended, and the other one
+/// A time on two clocks: the monotonic one stops while a machine is suspended, and the wall clock
 /// can be set back.
 #[derive(Clone, Copy)]
 struct Moment(Instant, SystemTime);
@@ -68,7 +68,8 @@ impl Lease {
         let (started, mut is_reported) = (Instant::now(), false);
         let mut seen_ms = HashMap::new();
         loop {
-            // Each attempt has a new key, so only the lock of a holder is ever seen to change.
+            // Each attempt uses a new key, so a lock object that changes always belongs to a
+            // process that holds the lock.
             let key = format!("{LOCKS}/{}-{:032x}", name(access), fastrand::u128(..));
             let created = Moment::now();
             match s3.put(&key, contents()).await {
@@ -143,8 +144,8 @@ fn contents() -> Bytes {
     Bytes::from_static(b"a lock of ranch backup, verify or restore\n")
 }
 
-/// Lists the locks that exclude the lock `own`, and removes expired ones. `None` if the listing
-/// lacks `own`, and so may lack others.
+/// Lists the locks that exclude the lock `own`, and removes expired ones. Returns `None` if the
+/// listing lacks `own`, because it may then lack other locks, too.
 async fn rivals(
     s3: &S3,
     own: &str,
