@@ -1,5 +1,5 @@
-//! The bank of bugs: seeded bugs as patches, each with the test or scenario that must catch it. It
-//! tests the harness itself: a bug that is not caught shows a gap.
+//! Seeded bugs: patches, each with the test or scenario that must catch it (its catcher). They test
+//! the tests: a bug that is not caught shows a gap.
 //!
 //! `chaos/bugs/NN-name.patch` reintroduces a bug; `NN-name.toml` describes it and names its
 //! catcher. Each patch is applied to a clone of the checkout, which has its own target directory.
@@ -18,7 +18,7 @@ use serde::Deserialize;
 use crate::error::HarnessError;
 use command::{Step, StepOutput};
 
-/// Path of the bank within a checkout.
+/// Path of the seeded bugs within a checkout.
 const BANK: &str = "chaos/bugs";
 /// Maximum time for a build.
 const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
@@ -76,7 +76,7 @@ pub enum Catcher {
     Simulation { seeds: u64 },
 }
 
-/// A bug of the bank.
+/// A seeded bug.
 #[derive(Clone, Debug)]
 pub struct Bug {
     /// `NN-name`.
@@ -119,10 +119,10 @@ impl fmt::Display for CatchOutcome {
     }
 }
 
-/// Reads all bugs of a checkout's bank, sorted by name.
+/// Reads all seeded bugs of a checkout, sorted by name.
 ///
 /// # Errors
-/// When the bank cannot be read, or a patch has no valid manifest.
+/// When the directory cannot be read, or a patch has no valid manifest.
 pub fn bank(checkout: &Path) -> Result<Vec<Bug>, HarnessError> {
     let dir = checkout.join(BANK);
     let reading = || format!("reading {}", dir.display());

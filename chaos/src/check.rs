@@ -7,8 +7,8 @@
 //!
 //! 1. each revision belongs to one write, and each token to one revision ([`index`]);
 //! 2. the order of revisions agrees with real time: an operation that was answered before another
-//!    one was sent has the lower revision, and no read shows less than was known when it was sent
-//!    ([`order`]);
+//!    one was sent has the lower revision, and no read shows an older revision than was known when
+//!    it was sent ([`order`]);
 //! 3. a read, stale or not, shows exactly the writes up to its revision, in order: none is missing,
 //!    repeated, or of another scroll or tenant ([`replay`]);
 //! 4. every scroll is read after everything else was answered, so with rules 2 and 3 no
@@ -20,15 +20,16 @@
 //!    marked as stale ([`answers`]);
 //! 9. a historical read shows the scroll as the last write up to the requested revision left it
 //!    ([`past`]);
-//! 10. a watcher receives changes in the order of their revisions, each is a write to that scroll,
-//!     and none is missing, except if a later one had replaced it by then ([`changes`]);
+//! 10. a watcher receives changes in the order of their revisions, each change matches a write, and
+//!     none is missing unless a later change had replaced it by then ([`changes`]);
 //! 11. a search finds what was written before it, and nothing of other tenants ([`found`]);
 //! 12. a write that was answered with an unknown outcome does not take effect after a later read or
 //!     write of its scroll ([`late`]).
 //!
-//! A write of unknown outcome may appear or not. A read that ends with such a write reveals its
-//! revision, and from then on the same rules apply to it. If a history has several explanations,
-//! tier A accepts it. **Tier B**, [`search`], checks a sample of scrolls exactly.
+//! A write of unknown outcome may appear or not. A read whose last line comes from such a write
+//! reveals the write's revision, and from then on the same rules apply to it. If a history has
+//! several explanations, tier A accepts it. **Tier B**, [`search`], checks a sample of scrolls
+//! exactly.
 
 mod answers;
 mod batches;
@@ -54,7 +55,7 @@ pub(crate) use quota::SCROLL_COST;
 pub use swaps::CONDITION_FAILED;
 pub use violation::Violation;
 
-/// Figures of a history without violations.
+/// Statistics of a history without violations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Acknowledged writes.

@@ -123,33 +123,21 @@ impl Client {
     }
 
     /// Sends a request without additional header fields or body.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn call(&mut self, method: Method, target: &str) -> Result<Response, ClientError> {
         self.send(method, target, &[], Bytes::new()).await
     }
 
     /// Sends a GET request.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn get(&mut self, target: &str) -> Result<Response, ClientError> {
         self.call(Method::GET, target).await
     }
 
     /// `select`: the text at a coordinate.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn select(&mut self, phext: &str, at: &str) -> Result<Response, ClientError> {
         self.get(&endpoint("select", phext, at)).await
     }
 
     /// `insert`: appends the text.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn insert(
         &mut self,
         phext: &str,
@@ -160,9 +148,6 @@ impl Client {
     }
 
     /// `update`: replaces the text.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn update(
         &mut self,
         phext: &str,
@@ -173,17 +158,11 @@ impl Client {
     }
 
     /// `read/{c}`: the text with its revision, 404 when absent.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn read(&mut self, phext: &str, at: &str) -> Result<Response, ClientError> {
         self.get(&resource("read", phext, at)).await
     }
 
     /// `write/{c}`: replaces the text.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn write(
         &mut self,
         phext: &str,
@@ -194,9 +173,6 @@ impl Client {
     }
 
     /// `DELETE delete/{c}`: removes the scroll.
-    ///
-    /// # Errors
-    /// As [`Self::send`].
     pub async fn delete(&mut self, phext: &str, at: &str) -> Result<Response, ClientError> {
         self.call(Method::DELETE, &resource("delete", phext, at)).await
     }
@@ -230,7 +206,7 @@ impl Client {
             None => self.connect().await?,
         };
         let mut sent = link.send_request(request.clone()).await;
-        // The server may have closed a kept connection before it received the request.
+        // The server may have closed a keep-alive connection before it received the request.
         if !fresh && sent.as_ref().is_err_and(hyper::Error::is_canceled) {
             link = self.connect().await?;
             sent = link.send_request(request).await;

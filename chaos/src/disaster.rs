@@ -25,9 +25,9 @@ const WRITES_MAX: u64 = 40;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Disaster {
-    /// Whether the other nodes first acknowledge writes without the survivors.
+    /// Whether the nodes that will be lost first acknowledge writes that the survivors do not have.
     pub lagging: bool,
-    /// Whether shards are moving to a new node, which survives.
+    /// Whether shards are moving to a new node, which is among the survivors.
     pub moving: bool,
 }
 
@@ -88,7 +88,7 @@ struct Site<'a> {
 }
 
 impl Site<'_> {
-    /// Loses `count` nodes and recovers. Returns their ids.
+    /// Destroys `count` nodes and recovers the ranch. Returns the ids of these nodes.
     async fn strike(
         &mut self,
         disaster: Disaster,

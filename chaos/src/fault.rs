@@ -2,7 +2,7 @@
 //! begins and heals its faults.
 //!
 //! To add a kind, add a [`FaultKind`] with its needs and whether it takes its nodes down, and
-//! implement its begin and heal in the file of its family. A fault that may have no effect must
+//! implement `begin` and `heal` in the file of its family. A fault that may have no effect must
 //! count its effects, because a run whose faults had none proves nothing.
 
 pub mod certs;
@@ -115,7 +115,7 @@ pub enum FaultKind {
     Join,
     /// The node is removed from the ranch, and exits when its replicas have moved.
     Leave,
-    /// `kill -9` for good: another machine joins, and the admin API removes the dead one.
+    /// `kill -9` permanently: another machine joins, and the admin API removes the dead one.
     Replace,
     /// `kill -9`; the node returns after the ranch has replaced its replicas.
     LongDead,
@@ -232,15 +232,15 @@ impl FaultKind {
         matches!(self, Self::Join | Self::Leave | Self::Replace | Self::LongDead)
     }
 
-    /// Whether the majority depends on a single node during the fault, so that no other one may be
+    /// Whether the majority depends on a single node during the fault, so that no other node may be
     /// down.
     #[must_use]
     pub fn splits(self) -> bool {
         matches!(self, Self::Bridge | Self::Star)
     }
 
-    /// Whether the end of one fault would undo the other. Two faults that take nodes down never
-    /// affect the same node.
+    /// Whether healing one of the two faults would also end the other. Two faults that take nodes
+    /// down never affect the same node.
     #[must_use]
     pub fn clashes(self, other: Self) -> bool {
         let both = |need| self.need() == Some(need) && other.need() == Some(need);
@@ -252,7 +252,7 @@ impl FaultKind {
             || (self.changes_members() && other.changes_members())
     }
 
-    /// Promised maximum time without service if it affects a minority (R6).
+    /// The promised maximum outage if this fault affects a minority (R6).
     #[must_use]
     pub fn outage_max(self) -> Option<Duration> {
         let ms = match self {
@@ -343,9 +343,6 @@ impl ActiveFault {
 
     /// Heals the fault. Returns the number of its effects, such as dropped packets, or `None` for
     /// kinds that always take effect.
-    ///
-    /// # Errors
-    /// As [`Self::begin`].
     pub async fn heal(self, ranch: &mut Ranch) -> Result<Option<u64>, HarnessError> {
         match self {
             Self::Process(down) => down.heal(ranch),

@@ -25,7 +25,7 @@ use check::{Digest, FolderHistory, Request, Snapshot, Step, hash};
 const FOLDERS: [&str; 3] = ["a", "b", "c"];
 /// Scrolls in each of the two batches with which the first client begins.
 const LARGE_BATCH: u32 = ATOMIC_SCROLLS_MAX / 2 + 250;
-/// Number of the latest steps to which a client may return.
+/// Number of recent steps that a client may undo.
 const UNDO_STEPS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(200);
 /// Maximum time to learn the outcome of a request, or to read the final state.
@@ -141,7 +141,7 @@ impl Writer {
             return match self.steps.len() {
                 0 => self.write("a", 0..LARGE_BATCH),
                 1 => self.write("a", LARGE_BATCH..2 * LARGE_BATCH),
-                // These four lead back to the first state.
+                // These four steps restore the initial state.
                 step => (large_request(step - 2), String::new()),
             };
         }
@@ -161,7 +161,8 @@ impl Writer {
         (request, String::new())
     }
 
-    /// A batch of writes. Some texts have rows of their own, and a few take several steps to copy.
+    /// A batch of writes. Some texts are long enough to be stored in separate rows, and a few take
+    /// several steps to copy.
     fn write(&mut self, folder: &str, numbers: std::ops::Range<u32>) -> (Request, String) {
         let (mut scrolls, mut ops) = (Vec::new(), Vec::new());
         for number in numbers {

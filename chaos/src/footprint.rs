@@ -80,7 +80,7 @@ pub(crate) fn peak_kib(pid: u32) -> Option<u64> {
 
 /// Lowers the peak of a process to its current resident memory, see `proc_pid_clear_refs(5)`.
 pub(crate) fn reset_peak(pid: u32) {
-    // After an error, the peak is that since the start, which hides nothing.
+    // After an error, the peak covers the whole lifetime of the process, which can only be higher.
     let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
 }
 

@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const END_TIMEOUT: Duration = Duration::from_mins(2);
 /// Number of moves that run at once.
 const MOVES_MAX: usize = 3;
-/// One of this many requests cancels a move.
+/// On average, one in this many requests cancels a move.
 const CANCEL_ONE_IN: u32 = 40;
 
 /// What changes during a run.
@@ -31,7 +31,7 @@ const CANCEL_ONE_IN: u32 = 40;
 pub enum Growth {
     /// Random tenants move to random shards. Some moves are cancelled.
     MoveTenants,
-    /// A shard is added whenever the previous one has its tenants.
+    /// A shard is added whenever the previous new shard has received its tenants.
     AddShards,
 }
 

@@ -106,10 +106,11 @@ pub enum Action {
     /// Searches the tenant's texts for a token; this concerns no scroll.
     Search(String),
     /// Requests the changes of the tenant; this concerns no scroll. The client is a watcher, which
-    /// begins with revision 0 and sends nothing else.
+    /// begins with revision 0 and sends no other requests.
     Watch,
-    /// A change of the scroll that a watcher received. The request is the one that the watcher sent
-    /// at `invoked_us`. The history has the changes of a watcher in the order in which they came.
+    /// A change of the scroll that a watcher received. `invoked_us` is when the watcher sent the
+    /// request that delivered it. The history has the changes of a watcher in the order in which
+    /// they came.
     Event,
 }
 
@@ -343,7 +344,7 @@ mod tests {
         };
         let past = || Action::PastRead { at: 1 };
         assert!(!failed(past(), GONE) && !failed(past(), NOT_SUPPORTED) && failed(past(), 503));
-        // A watcher that keeps up can always continue.
+        // A watcher that keeps up must always be able to continue, so 410 is a failure.
         assert!(failed(Action::Watch, GONE) && !failed(Action::Watch, NOT_SUPPORTED));
         assert!(failed(Action::Read, NOT_SUPPORTED) && !failed(Action::Read, 429));
     }

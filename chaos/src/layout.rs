@@ -38,8 +38,8 @@ pub struct Layout {
     pub replicas: u32,
     /// Whether each node embeds a router.
     pub embedded: bool,
-    /// The world that this process is in, if each machine needs its own address there; otherwise
-    /// all machines use loopback.
+    /// The world (see [`World`]) of this process, if each machine needs its own address in it.
+    /// Otherwise all machines use loopback.
     pub world: Option<World>,
     /// Size of each node's own disk in MiB; 0 for none. Requires a world that can mount file
     /// systems.

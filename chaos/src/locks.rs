@@ -1,8 +1,8 @@
 //! Clients that compete for locks, as `ranch lock` does, in a tenant of their own (R17).
 //!
 //! A holder renews its lock, and appends its fencing token to a log on the condition that the lock
-//! still has this revision. Some holders stall for longer than the time to live and then continue,
-//! and some never release. [`check`] judges what the clients have recorded.
+//! still has this revision (the token). Some holders stall for longer than the time to live and
+//! then continue, and some never release. [`check`] judges what the clients have recorded.
 
 pub mod check;
 
@@ -130,7 +130,8 @@ impl Locker {
         let condition = format!("\"{}\"", tenure.token);
         let condition = ("if-match", condition.as_str());
         for _ in 0..self.rng.u32(1..6) {
-            // As a pause of the garbage collector would: some end just before the lock expires.
+            // Stalls like a long garbage collection pause. Some stalls end just before the lock
+            // expires.
             let is_stalled = self.rng.u32(..12) == 0;
             sleep(if is_stalled { TTL.mul_f64(0.7 + self.rng.f64()) } else { self.pause }).await;
             self.write_fenced(tenure).await;

@@ -1,5 +1,6 @@
-//! A loud tenant beside the quiet one of the workload (R14). The quiet tenant is alone for the
-//! first turn. In each further turn, the loud tenant runs one load.
+//! A noisy neighbour (R14): a loud tenant runs beside the quiet tenant of the workload. The run
+//! consists of turns. In the first turn, the quiet tenant is alone. In each further turn, the loud
+//! tenant runs one load.
 //!
 //! The loud tenant's clients have their own thread, so that they do not delay the quiet ones.
 
@@ -22,7 +23,8 @@ pub use loads::LoudLoad;
 use loads::LoudTenant;
 pub use traffic::Achieved;
 
-/// Length of the first turn, in turns. All other latencies are compared with those of this turn.
+/// Length of the first turn, as a multiple of the others. All other latencies are compared with
+/// those of this turn.
 const ALONE_TURNS: u32 = 2;
 /// Pause after a load. Work for clients that have left must end within a second.
 const COOL_DOWN: Duration = Duration::from_millis(1_500);
@@ -60,7 +62,7 @@ pub struct Turn {
     pub failed_probes: Vec<String>,
     /// The highest resident memory of any node; `None` if a node has ended.
     pub node_peak_mib: Option<u64>,
-    /// The same for the router.
+    /// The highest resident memory of the router; `None` if it has ended.
     pub router_peak_mib: Option<u64>,
 }
 
@@ -78,7 +80,7 @@ impl Neighbour {
         for id in ranch.node_ids() {
             let node = ranch.node(id)?;
             node.set_env(MEMORY, Some(&self.node_memory_mb.to_string()));
-            // The replicas have gigabytes when they are compared at the end.
+            // The replicas contain gigabytes when they are compared at the end.
             node.set_env("RANCH_STORAGE_VERIFY_RATE_MB_S", Some("1000"));
         }
         ranch.router().set_env(MEMORY, Some(&self.router_memory_mb.to_string()));
@@ -113,7 +115,7 @@ pub(crate) async fn run(
         let (turn, failed_probes) = tokio::join!(playing, probe(ranch, quiet_key, &is_over));
         let (node_peak_mib, router_peak_mib) = (peak_mib(&nodes), peak_mib(&router));
         let has_ended = node_peak_mib.is_none() || router_peak_mib.is_none();
-        // If a process has ended, that is the result, and not the error that it has caused.
+        // If a process has ended, report that instead of the error that it has caused.
         let turn = if has_ended { turn.unwrap_or_default() } else { turn? };
         let whole_us = began_us..quiet.elapsed_us();
         turns.push(Turn { whole_us, failed_probes, node_peak_mib, router_peak_mib, ..turn });
@@ -146,7 +148,8 @@ async fn play(
 }
 
 /// Makes requests of the quiet tenant and health checks on new connections, and returns their
-/// errors. The clients of the workload keep their connections, so they would not be locked out.
+/// errors. The clients of the workload keep their connections, so they would not notice if new ones
+/// were refused.
 async fn probe(ranch: &Ranch, quiet_key: &str, is_over: &AtomicBool) -> Vec<String> {
     let read = endpoint("select", "probe", "1.1.1/1.1.1/1.1.1");
     let mut errors = Vec::new();

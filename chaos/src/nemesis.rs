@@ -1,8 +1,8 @@
 //! Injects the faults of a scenario. The seed decides which, when, and on which nodes.
 //!
-//! Faults come in episodes. Those of one episode overlap. When all are healed, the ranch gets time
-//! to recover, and the next episode begins. At most a minority of the nodes is down at any moment,
-//! unless a fault is aimed at a majority or at all nodes.
+//! Faults come in episodes. The faults of one episode overlap. When all are healed, the ranch gets
+//! time to recover, and the next episode begins. At most a minority of the nodes is down at any
+//! moment, unless a fault is aimed at a majority or at all nodes.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ pub struct Nemesis {
     ranch: Ranch,
     running: RunningWorkload,
     rng: Rng,
-    /// The tenant whose leader faults of the target `leader` affect.
+    /// Faults with the target `leader` affect the leader of this tenant's shard.
     tenant: String,
     faults: Vec<FaultRecord>,
     episodes: usize,
@@ -112,7 +112,7 @@ impl Nemesis {
             let broken = faults.iter().any(|fault| fault.recovered_us.is_none());
             self.faults.extend(faults);
             if broken {
-                // It will not recover, so further faults would show nothing new.
+                // The ranch will not recover, so further faults would show nothing new.
                 break;
             }
             self.sleep(pause_ms).await;
@@ -123,8 +123,9 @@ impl Nemesis {
         }
     }
 
-    /// Lets the load run after the last fault, because tenants that write rarely need the time that
-    /// the verdict gives them. The slack is used only until each tenant has been served.
+    /// Keeps the load running after the last fault, because tenants that write rarely need all the
+    /// time that the verdict allows. The extra time from `slack` is used only until each tenant has
+    /// been served.
     async fn wait_for_all_tenants(&mut self, calm_us: u64, slack: f64) -> Result<(), HarnessError> {
         let allowed = SERVES_MAX.mul_f64(slack);
         loop {
@@ -173,7 +174,8 @@ impl Nemesis {
         let calm_us = self.running.elapsed_us();
         let mut recovered_us = self.wait_for_recovery().await?.then(|| self.running.elapsed_us());
         if recovered_us.is_some() && done.iter().any(|fault| fault.kind == FaultKind::Rot) {
-            // Finds all damage now. Otherwise, damage on the next node could affect a majority.
+            // Compare the replicas to find all damage now. Otherwise, further damage on another
+            // node could affect a majority.
             let states = States::compare(&mut self.ranch, self.supervised).await?;
             if !(states.faults.is_empty() && self.wait_for_recovery().await?) {
                 recovered_us = None;
@@ -238,7 +240,8 @@ impl Nemesis {
         let rng = &mut self.rng;
         let ranch = &self.ranch;
         let may = |spec: &FaultSpec| may_change(spec.kind, ranch, plan.scenario.ranch.nodes);
-        // No fault is repeated before each was chosen once, so that short runs show them all.
+        // No fault is repeated until every fault has been chosen once, so that short runs cover
+        // them all.
         let fresh =
             |spec: &FaultSpec| may(spec) && !self.chosen.contains(&(spec.kind, spec.target));
         let chosen = plan.scenario.choose(plan.world, rng, fresh);
@@ -349,9 +352,9 @@ fn may_change(kind: FaultKind, ranch: &Ranch, first: u32) -> bool {
     }
 }
 
-/// The position of the fault to heal next. Each is given by its kind, its number of nodes and its
-/// end. Healing a change of members waits until it is complete, so it comes last while several
-/// nodes are down: they may be the majority of a shard that has to move.
+/// The index of the fault to heal next. `faults` has the kind, the number of nodes and the end of
+/// each. Healing a membership change waits for the change to complete. So it comes last while
+/// several nodes are down, because they may be the majority of a shard that has to move.
 fn next_to_heal(faults: &[(FaultKind, usize, Instant)]) -> Option<usize> {
     let down: usize =
         faults.iter().filter(|(kind, ..)| kind.takes_down()).map(|(_, nodes, _)| nodes).sum();

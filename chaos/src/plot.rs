@@ -1,6 +1,6 @@
 //! Draws latency over time: the fastest, median and slowest answer of each tenth of a second,
 //! failed requests as dots at the top, and faults as shaded stripes with their names. The names of
-//! overlapping faults stand one below the other.
+//! overlapping faults are stacked.
 
 use std::fmt::Write as _;
 
@@ -204,7 +204,7 @@ mod tests {
         assert!(picture.contains("<title>Kill Leader [2]</title>"));
         assert!(picture.contains(">Kill</text>"));
         assert_eq!(slots(&history).len(), 3);
-        // 100 times the minimum is two of five decades up.
+        // 100 times the minimum is two of the scale's five decades above the bottom.
         let up = (HEIGHT - BOTTOM - Scale::y(LEAST_US * 100.0)) / (HEIGHT - TOP - BOTTOM);
         assert!((up - 0.4).abs() < 1e-9);
     }

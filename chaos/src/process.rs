@@ -111,9 +111,6 @@ impl Process {
     }
 
     /// Restarts it if it ended unexpectedly, as a supervisor would.
-    ///
-    /// # Errors
-    /// As [`Self::start`].
     pub fn revive(&mut self) -> Result<(), HarnessError> {
         if self.wanted { self.start() } else { Ok(()) }
     }
@@ -304,8 +301,8 @@ mod tests {
     #[tokio::test]
     async fn a_paused_process_does_nothing_until_resumed() {
         let dir = tempfile::tempdir().unwrap();
-        // Without a child process: one that is stopped between fork and exec keeps the shell from
-        // stopping.
+        // Use no child process: a child that is paused between fork and exec would keep the shell
+        // from pausing.
         let mut process = shell("while :; do echo tick; done", dir.path());
         process.start().unwrap();
         let ticks = |process: &Process| process.log().len();

@@ -149,7 +149,7 @@ impl Ranch {
     /// # Errors
     /// When one of them was not running.
     pub fn kill_all_nodes(&mut self) -> Result<(), HarnessError> {
-        // Paused first, so that no node notices the death of another.
+        // Pause all nodes first, so that none notices the death of another.
         let ids = self.node_ids();
         ids.iter().try_for_each(|id| self.node(*id)?.pause())?;
         ids.iter().try_for_each(|id| self.node(*id)?.kill())
@@ -299,9 +299,6 @@ impl Ranch {
     }
 
     /// Adds a tenant with limits and returns its key.
-    ///
-    /// # Errors
-    /// As [`Self::add_tenant`].
     pub async fn add_tenant_with(
         &self,
         id: &str,

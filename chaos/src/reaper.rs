@@ -99,8 +99,8 @@ impl Reaper {
         self.send("removes", &dir.display());
     }
 
-    /// Makes the shell thaw frozen file systems below that directory as soon as the process that
-    /// holds this FIFO open has ended.
+    /// Makes the shell thaw frozen file systems below the registered directory as soon as the
+    /// process that holds this FIFO open has ended.
     pub fn watches(&self, fifo: &Path) {
         self.send("watches", &fifo.display());
     }

@@ -27,7 +27,7 @@ use crate::world::World;
 
 /// Number of writes that must succeed before the first fault.
 const FIRST_WRITES: u64 = 50;
-/// MiB with which a tenant is large enough for a search index.
+/// Size in MiB at which a tenant is large enough for a search index.
 const INDEXED_MIB: u32 = 1;
 
 /// The parameters of a run.
@@ -42,7 +42,7 @@ pub struct Plan {
     pub binary: PathBuf,
     /// The second binary for upgrades; a copy of the first if absent.
     pub other_binary: Option<PathBuf>,
-    /// Factor for promised times.
+    /// Factor by which the promised times are multiplied.
     pub slack: f64,
     /// The world that this process is in, if the scenario needs one.
     pub world: Option<World>,
@@ -59,7 +59,7 @@ pub struct Outcome {
     pub verdicts: Vec<(Promise, Verdict)>,
     /// The result of the search for an order.
     pub sample: Sample,
-    /// How long writes failed after each kind of fault; without a kind, after several at once.
+    /// How long writes failed after each kind of fault; the kind is `None` for overlapping faults.
     pub recovery: Vec<(Option<FaultKind>, Times)>,
     /// The result of comparing all replicas at the end.
     pub states: States,
@@ -216,7 +216,7 @@ async fn launch(plan: &Plan) -> Result<Ranch, HarnessError> {
     Ok(ranch)
 }
 
-/// Stores this many MiB for a tenant before the load begins. Returns the usage that they add.
+/// Stores `mib` MiB for a tenant before the load begins. Returns the usage that they add.
 async fn store_ballast(ranch: &Ranch, key: &str, mib: u32) -> Result<u64, HarnessError> {
     let mut client = ranch.client(Some(key));
     let text = bytes::Bytes::from("stone ".repeat((512 << 10) / 6));

@@ -81,8 +81,8 @@ pub enum Promise {
     R6,
     /// Rolling restarts and membership changes cause no failed request.
     R7,
-    /// Full disks reject writes within 1 s, reads continue, and writes succeed within 10 s of free
-    /// space.
+    /// Full disks reject writes within 1 s, reads continue, and writes succeed within 10 s after
+    /// space is freed.
     R8,
     /// Damaged data and restored backups are detected or harmless, and never served.
     R9,
@@ -205,7 +205,7 @@ pub struct Load {
     pub tenants: u32,
     /// Number of concurrent clients.
     pub clients: u32,
-    /// Number of scrolls that each circle of clients shares.
+    /// Number of scrolls that each circle (a group of clients) shares.
     pub scrolls: u32,
     /// Number of clients of a tenant that share scrolls. The search for an order skips scrolls with
     /// more than five clients.
@@ -224,8 +224,7 @@ pub struct Load {
     pub tenant_rate_per_s: Option<u32>,
     /// Number of additional clients that only send the largest batches.
     pub flood: u32,
-    /// Maximum number of tenants with a watcher. Each change costs about as much again if somebody
-    /// watches it.
+    /// Maximum number of tenants with a watcher. A watcher about doubles the cost of each change.
     pub watchers: u32,
     /// Number of additional clients that compete for locks.
     pub lockers: u32,
@@ -306,8 +305,8 @@ impl Scenario {
         CATALOG.iter().map(|(name, text)| Self::parse(name, text)).collect()
     }
 
-    /// Keeps only the kinds of faults or the loads with these names; all without names. Turns keep
-    /// their length, so the scenario gets shorter with fewer loads.
+    /// Keeps only the kinds of faults or the loads with these names (all, if `names` is empty).
+    /// Turns keep their length, so the scenario gets shorter with fewer loads.
     ///
     /// # Errors
     /// When the scenario has no fault or load of one of the names.
@@ -427,7 +426,7 @@ impl Scenario {
         })
     }
 
-    /// Whether a supported fault requires this.
+    /// Whether any fault that this machine supports requires `need`.
     #[must_use]
     pub fn needs(&self, need: Need, world: Option<World>) -> bool {
         let of = |fault: &FaultSpec| fault.kind.need() == Some(need);

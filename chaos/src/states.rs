@@ -1,5 +1,5 @@
 //! Checks that all replicas of every shard have the same rows. The ranch compares them, and this
-//! module verifies its answer: one hash at one log entry on every replica.
+//! module verifies its answer: every replica must report the same hash at the same log entry.
 
 use std::time::{Duration, Instant};
 
@@ -90,7 +90,7 @@ impl Group {
         self.verdict == "differ" || hashes.any(|hash| Some(hash) != first)
     }
 
-    /// Whether all replicas have one hash at one log entry.
+    /// Whether all replicas have the same hash at the same log entry.
     #[must_use]
     pub fn is_identical(&self) -> bool {
         let known = self.replicas.iter().all(|one| one.hash.is_some());

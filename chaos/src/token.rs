@@ -7,8 +7,8 @@
 
 /// Maximum length of an unknown line that is kept, in characters.
 const STRAY_MAX: usize = 80;
-/// Filler of long lines. Its length of 37 bytes does not divide a block size, so exchanged blocks
-/// are noticed.
+/// Filler of long lines. Its length of 37 bytes does not divide a block size, so swapped blocks are
+/// detected.
 const FILLER: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789-";
 
 /// A token for a line of `bytes` bytes, or for the shortest line if that is longer.
@@ -45,12 +45,12 @@ pub fn line(token: &str) -> String {
 pub fn bytes(token: &str) -> u64 {
     let shortest = token.len() as u64 + 1;
     let asked = token.split_once('+').and_then(|(_, bytes)| bytes.parse::<u64>().ok());
-    // One more byte than the shortest line leaves no room for a filler after the blank.
+    // One byte more than the shortest line leaves no room for a filler after the space.
     asked.filter(|asked| *asked > shortest + 1).unwrap_or(shortest)
 }
 
-/// The tokens of a text. A line that does not match its token is returned itself, truncated, and
-/// belongs to no write.
+/// The tokens of a text. A line that does not match its token is returned as it is, truncated, so
+/// that it matches no write.
 #[must_use]
 pub fn tokens(text: &str) -> Vec<String> {
     text.split_inclusive('\n').map(token_of).collect()

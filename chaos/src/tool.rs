@@ -14,9 +14,6 @@ pub fn run(tool: &str, args: &[&str]) -> Result<String, HarnessError> {
 }
 
 /// As [`run`], with `input` on its standard input.
-///
-/// # Errors
-/// As [`run`].
 pub fn feed(tool: &str, args: &[&str], input: &str) -> Result<String, HarnessError> {
     let failed = |reason: String| HarnessError::Tool { tool: tool.to_owned(), reason };
     let path = std::env::var("PATH").unwrap_or_default();
@@ -33,7 +30,7 @@ pub fn feed(tool: &str, args: &[&str], input: &str) -> Result<String, HarnessErr
         _ => failed(error.to_string()),
     })?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A tool that ends without reading its input reports why.
+        // If the tool exits without reading its input, its own error says why.
         let _ = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output().map_err(|error| failed(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Judges from the history and the faults of a run which promises were kept. Pure.
+//! Judges from the history and the faults of a run which promises were kept. No I/O.
 //!
 //! A promise that the run did not test counts as not shown. A run that does not show every promise
 //! of its scenario fails.
@@ -113,7 +113,7 @@ pub struct Evidence<'a> {
     pub backups_detected: usize,
     /// The result of comparing all replicas at the end.
     pub states: &'a States,
-    /// Factor for promised times, for slow builds and machines.
+    /// Factor by which the promised times are multiplied, for slow builds and machines.
     pub slack: f64,
 }
 
@@ -243,7 +243,7 @@ impl Evidence<'_> {
         }
     }
 
-    /// How long writes failed after each kind of fault; without a kind, after several at once.
+    /// How long writes failed after each kind of fault; the kind is `None` for overlapping faults.
     #[must_use]
     pub fn recovery_times(&self) -> BTreeMap<Option<FaultKind>, Times> {
         let acks = acks_by_tenant(self.history);
@@ -369,7 +369,8 @@ fn acks_by_tenant(history: &[Operation]) -> BTreeMap<&str, Vec<u64>> {
     acks
 }
 
-/// The longest time without an acknowledged write between two instants, starting at the first.
+/// The longest time without an acknowledged write between two instants. The first gap begins at
+/// `from_us`.
 fn gap(acks: &[u64], from_us: u64, to_us: u64) -> Option<Duration> {
     let within = &acks[acks.partition_point(|at| *at < from_us)..];
     let within = &within[..within.partition_point(|at| *at < to_us)];
@@ -386,7 +387,7 @@ fn count(history: &[Operation], is: impl Fn(&Outcome) -> bool) -> usize {
 }
 
 /// Number of requests that got no answer until their client gave up. A client sends one request at
-/// a time, so the time of its next request shows this.
+/// a time, so the time of its next request shows when it gave up.
 fn hung(history: &[Operation]) -> usize {
     let mut by_client = BTreeMap::<u32, Vec<(u64, bool)>>::new();
     for operation in history {

@@ -50,7 +50,7 @@ pub struct Workload {
     pub admin: Option<String>,
     /// Number of concurrent clients.
     pub clients: u32,
-    /// Number of scrolls that each circle of clients shares.
+    /// Number of scrolls that each circle (a group of clients) shares.
     pub scrolls: u32,
     /// Number of clients of a tenant that share scrolls.
     pub circle: u32,
@@ -73,8 +73,8 @@ pub struct Workload {
     pub watch_events_max: u32,
     /// Percentage of a watcher's requests with which it begins again, and lists all scrolls.
     pub relist_percent: u32,
-    /// Makes one client delete scrolls without recording it, as if the ranch had lost them. The
-    /// checker must always notice this canary.
+    /// Makes one client delete scrolls without recording it, as if the ranch had lost them. This is
+    /// a canary: the checker must always report it.
     pub canary: bool,
     /// Usage of the first tenant outside the phext of this workload, in bytes.
     pub ballast_bytes: u64,
@@ -220,8 +220,8 @@ impl RunningWorkload {
         until(&what, limit, async || (self.acked() >= goal).then_some(())).await
     }
 
-    /// Waits until the flood has reached its full strength: until about as many batches have been
-    /// answered as it has clients.
+    /// Waits until the flood runs at full strength, that is, until about one batch per flood client
+    /// has been answered.
     pub(crate) async fn wait_for_flood(&self, limit: Duration) -> Result<(), HarnessError> {
         let clients = u64::from(self.workload.flood);
         let is_full = async || (self.shared.flood_batches.load(Relaxed) >= clients).then_some(());
@@ -240,9 +240,9 @@ impl RunningWorkload {
         self.stopped.send_replace(true);
         let mut watchers = join(&mut self.watchers).await?;
         let mut last = Vec::new();
-        // The watchers catch up twice. Before the final reads, so that these show whether a missing
-        // change was replaced. And after them, so that the watchers receive every deletion that the
-        // reads show.
+        // The watchers catch up twice: before the final reads, so that the reads show whether a
+        // missing change was replaced, and after them, so that the watchers receive every deletion
+        // that the reads show.
         if catch_up(&mut watchers).await && self.read_all(&history, &mut last).await? {
             catch_up(&mut watchers).await;
         }
@@ -318,7 +318,7 @@ async fn join<T: 'static>(clients: &mut JoinSet<T>) -> Result<Vec<T>, HarnessErr
     Ok(results)
 }
 
-/// Has all watchers read the changes until the present. Returns false if there is no service.
+/// Makes all watchers catch up. Returns false if there is no service.
 async fn catch_up(watchers: &mut [Watcher]) -> bool {
     for watcher in watchers {
         if !watcher.catch_up().await {

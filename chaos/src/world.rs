@@ -2,10 +2,10 @@
 //! itself again.
 //!
 //! Everything that a run creates in them (bridges, cables, mounts, loop devices, processes) belongs
-//! to these namespaces. The kernel removes it when their first process ends, so nothing is left
-//! behind, however the harness ends. One directory remains outside. The shell of [`crate::reaper`]
-//! removes it, and thaws a disk that was stalled when the harness was killed, because until then
-//! the kernel cannot end the processes that write to it.
+//! to these namespaces. The kernel removes all of it when their first process ends, so nothing is
+//! left behind, however the harness ends. One directory remains outside. The shell of
+//! [`crate::reaper`] removes it, and thaws a disk that was stalled when the harness was killed,
+//! because until then the kernel cannot end the processes that write to it.
 
 pub mod disk;
 pub mod network;
@@ -34,7 +34,7 @@ pub enum World {
     User,
 }
 
-/// The namespaces of a world. Its first process ends with `unshare`.
+/// The namespaces of a world. Its first process is killed when `unshare` ends.
 const NAMESPACES: [&str; 7] =
     ["--net", "--mount", "--pid", "--ipc", "--fork", "--kill-child", "--mount-proc"];
 /// Name of a FIFO in the directory outside, which the harness inside holds open.
@@ -89,8 +89,8 @@ impl World {
             .map_err(|error| HarnessError::io(starting)(error.into()))?;
         reaper.watches(&fifo);
         let this = std::env::current_exe().map_err(HarnessError::io(starting))?;
-        // On this thread, because the parent-death signal depends on the thread that starts the
-        // child.
+        // Start the child on this thread, because the parent-death signal fires when the starting
+        // thread ends.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let status = runtime.map_err(HarnessError::io(starting))?.block_on(async {
             let child = Command::new("setpriv")

@@ -84,7 +84,7 @@ fn wait(mut child: Child, limit: Duration) -> Option<i32> {
     let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let (over, ended) = mpsc::sync_channel(1);
     let waiting = thread::spawn(move || {
-        // Nobody receives this after the time limit.
+        // After the time limit, the receiver is gone.
         let _ = over.send(child.wait());
     });
     let status = ended.recv_timeout(limit);

@@ -1,4 +1,4 @@
-//! Checks that the bank is in order. `make bugs` checks that its bugs are caught.
+//! Checks that the seeded bugs are valid and apply. `make bugs` checks that they are caught.
 
 use super::*;
 use crate::scenario::Promise;

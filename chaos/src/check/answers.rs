@@ -1,4 +1,4 @@
-//! Rule 8: answers that are wrong by themselves, whatever else was answered.
+//! Rule 8: answers that are wrong on their own, regardless of all other answers.
 
 use super::index::Index;
 use super::violation::Violation;

@@ -94,7 +94,7 @@ impl<'a> Revisions<'a> {
             let writes = &index.scrolls.get(&(tenant, name))?.writes;
             Some(writes.get(writes.partition_point(|&(revision, _)| revision <= shown))?.0)
         };
-        // The lowest revision at which any scroll shown had changed again.
+        // The lowest revision at which any of the scrolls that were read had changed again.
         let until = reads.iter().filter(|(_, shown)| **shown > 0);
         let until = until.filter_map(|(name, shown)| next(name, *shown)).min();
         let until = until.unwrap_or(u64::MAX);

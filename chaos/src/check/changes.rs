@@ -1,10 +1,10 @@
 //! Rule 10: a watcher receives changes in the order of their revisions, and misses only those that
 //! had been replaced.
 //!
-//! A watcher that receives a revision has passed all lower ones. If it did not receive one of them,
-//! a later write to the same scroll must have taken effect by then ([`Effects`]). This also holds
-//! for the last changes, which nothing replaces: so in the end a watcher has the final state of
-//! every scroll.
+//! A watcher that receives a revision has passed all lower revisions. If it did not receive one of
+//! them, a later write to the same scroll must have taken effect by then ([`Effects`]). Nothing
+//! replaces the last change of a scroll, so in the end a watcher has the final state of every
+//! scroll.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -44,7 +44,8 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
 }
 
 /// The earliest time at which each revision of a tenant can have taken effect, in order. Writes
-/// take effect in the order of their revisions, so that is after all up to it had been sent.
+/// take effect in the order of their revisions, so a revision cannot take effect before all writes
+/// up to it have been sent.
 #[derive(Default)]
 struct Effects(Vec<(u64, u64)>);
 
@@ -66,7 +67,7 @@ impl Effects {
         by_tenant
     }
 
-    /// The earliest time for a revision that a write has.
+    /// The earliest time at which the write with this revision can have taken effect.
     fn earliest_us(&self, revision: u64) -> u64 {
         let found = self.0.binary_search_by_key(&revision, |effect| effect.0);
         found.map_or(0, |found| self.0[found].1)
@@ -81,13 +82,13 @@ impl Effects {
 struct Watcher<'a> {
     client: u32,
     tenant: &'a str,
-    /// The revisions that it reached, each with the time, in order.
+    /// The revisions that the watcher reached, in order, each with its time.
     steps: Vec<(u64, u64)>,
     /// The changes of each scroll, by revision.
     changes: HashMap<&'a str, BTreeMap<u64, Change>>,
-    /// When it sent the last request after which it had everything.
+    /// When the watcher sent the last request that brought it fully up to date.
     complete_since_us: u64,
-    /// Whether the cluster version supported it.
+    /// Whether the cluster version supported watches.
     is_supported: bool,
 }
 
@@ -238,7 +239,7 @@ fn may_be_replaced(index: &Index<'_>, scroll: &Scroll, change: Position, passed_
         return false;
     }
     let Some(token) = index.history[change].action.token() else { return true };
-    // A read that shows the change also shows everything that came after it.
+    // A read that shows the change also shows the writes that followed it.
     let reads = scroll.operations.iter().map(|&at| &index.history[at]);
     let mut later = reads.filter_map(|read| match &read.outcome {
         Outcome::Seen { tokens, .. }

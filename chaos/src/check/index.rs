@@ -101,8 +101,8 @@ impl<'a> Index<'a> {
     }
 
     /// Infers revisions of writes with unknown outcome. The revision of a scroll is that of its
-    /// last write, so a read that ends with such a write reveals it. So does the answer to a
-    /// repetition.
+    /// last write, so a read whose last line comes from such a write reveals its revision. The
+    /// answer to a repeated request does, too.
     fn infer_revisions(&mut self) {
         for operation in self.history {
             let (token, revision) = match (&operation.action, &operation.outcome) {
@@ -121,8 +121,9 @@ impl<'a> Index<'a> {
         }
     }
 
-    /// If one write of an atomic batch took effect, all did, with nothing in between. So each write
-    /// of unknown outcome gets the known revision as its place among the writes of its scroll.
+    /// If one write of an atomic batch took effect, all did, with nothing in between. So the
+    /// batch's other writes use the known revision as their position among the writes of their
+    /// scrolls.
     fn infer_batch_writes(&self) -> HashMap<Position, u64> {
         let mut inferred = HashMap::new();
         for parts in self.batches.values() {

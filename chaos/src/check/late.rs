@@ -44,7 +44,8 @@ fn present_revision(index: &Index<'_>, at: Position) -> Option<u64> {
     (revision > 0).then_some(revision)
 }
 
-/// For each write of unknown revision that a read shows, the revision of a line before it.
+/// For each write of unknown revision that a read shows, the revision of an earlier line of that
+/// read.
 fn floors(index: &Index<'_>, scroll: &Scroll) -> HashMap<Position, u64> {
     let mut floors = HashMap::new();
     for &read in &scroll.operations {

@@ -11,8 +11,8 @@ use super::sweep::{Ceilings, sweep};
 use super::violation::Violation;
 use crate::history::{Action, Operation, Outcome};
 
-/// Checks that each write of a tenant has a higher revision than all that was answered before it
-/// was sent.
+/// Checks that each write of a tenant has a higher revision than every operation that was answered
+/// before it was sent.
 pub fn tenants(index: &Index<'_>, violations: &mut Vec<Violation>) {
     let mut by_tenant: BTreeMap<&str, Vec<Position>> = BTreeMap::new();
     for (at, operation) in index.history.iter().enumerate() {
@@ -34,7 +34,8 @@ pub fn tenants(index: &Index<'_>, violations: &mut Vec<Violation>) {
     }
 }
 
-/// Checks that no read of a scroll shows less than was answered before it was sent.
+/// Checks that no read of a scroll shows an older revision than an operation that was answered
+/// before the read was sent.
 pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>) {
     let ceilings = Ceilings::of(index, &scroll.writes);
     sweep(index.history, &scroll.operations, |at, floor| {

@@ -1,7 +1,7 @@
 //! Rule 9: a historical read shows the scroll as the last write up to the requested revision left
 //! it. Its text is checked by rule 3.
 //!
-//! The client knew the requested revision, so everything up to it had been decided.
+//! The client knew the requested revision, so all writes up to it had been committed.
 
 use super::index::{Index, Scroll};
 use super::violation::Violation;

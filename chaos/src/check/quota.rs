@@ -1,8 +1,9 @@
 //! Rule 7: a tenant never stores more than its quota, no write that fits is refused, and the usage
 //! reported at the end equals the sum of the last reads.
 //!
-//! A scroll counts its text plus [`SCROLL_COST`]. Replaying the certain writes by revision gives
-//! the minimum stored at each revision; writes of unknown outcome may add to it.
+//! A scroll counts its text plus [`SCROLL_COST`]. Replaying the writes that certainly took effect,
+//! in the order of their revisions, gives the minimum stored at each revision; writes of unknown
+//! outcome may add to it.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,7 +17,7 @@ use crate::token;
 pub const SCROLL_COST: u64 = 64;
 /// The status of a write that does not fit.
 pub const QUOTA_EXCEEDED: u16 = 507;
-/// Time after which a write of unknown outcome has taken effect or never will.
+/// Time after which a write of unknown outcome has either taken effect or never will.
 const SETTLED_US: u64 = 60_000_000;
 
 /// Checks all tenants with a known quota.
@@ -50,8 +51,8 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
 /// A tenant's storage over its revisions.
 struct StoredBytes {
     writes: Vec<(u64, Position)>,
-    /// The minimum stored after each write. Scrolls that may have been emptied do not count, and
-    /// neither do steps within an atomic batch, which is checked as a whole.
+    /// The minimum bytes stored after each write. Excludes scrolls that may have been emptied, and
+    /// intermediate steps of an atomic batch, which is checked as a whole.
     minimum: Vec<(u64, u64)>,
     /// Bytes stored after each write if only the certain writes took effect.
     certain: Vec<(u64, u64)>,
@@ -147,7 +148,8 @@ impl StoredBytes {
     }
 }
 
-/// The maximum that each refused write can have needed; for an atomic batch, all its writes.
+/// The maximum bytes that each refused write can have needed. For an atomic batch, this is the sum
+/// of its writes.
 fn needs(index: &Index<'_>, operations: &[Position]) -> HashMap<Position, u64> {
     let need =
         |at: Position| index.history[at].action.token().map_or(0, token::bytes) + SCROLL_COST;

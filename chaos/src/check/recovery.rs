@@ -1,10 +1,12 @@
 //! Checks histories of appends and reads in which a majority was lost.
 //!
 //! A recovery may lose acknowledged writes, but only the last ones of each tenant, only those that
-//! no survivor has, and only if its plan says so. The rest of the history must pass [`check`].
+//! no survivor has, and only if the recovery's plan announces the loss. The rest of the history
+//! must pass [`check`].
 //!
 //! Writes that were under way when the survivors were cut off count as having an unknown outcome. A
-//! survivor may have logged such a write as a leader, before its successor gave it another place.
+//! survivor may have logged such a write as a leader, before its successor committed it at another
+//! log index.
 //!
 //! [`check`]: super::check
 
@@ -13,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use super::violation::Violation;
 use crate::history::{Action, Operation, Outcome};
 
-/// Revisions of a tenant that are this far apart have a recovery between them.
+/// Two revisions of a tenant that differ by this much have a recovery between them.
 const GAP: u64 = 1_000_000_000;
 
 /// A recovery, with times on the clock of the history.

@@ -1,8 +1,8 @@
 //! Rule 3: a read shows exactly the writes up to its revision.
 //!
-//! Writes of unknown outcome may stand between them. If one of those replaced or deleted the
-//! scroll, it also removed everything before it, so the certain writes shown need only be the last
-//! ones of the replay. A write that a read showed under its revision is certain from then on.
+//! Writes of unknown outcome may appear between them. If such a write replaced or deleted the
+//! scroll, it also removed all earlier lines, so the read may show only a suffix of the certain
+//! writes. Once a read has revealed the revision of a write, that write counts as certain.
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,7 +23,8 @@ pub fn scroll<'a>(index: &Index<'a>, scroll: &Scroll, violations: &mut Vec<Viola
         }
         let shown = ObservedRead { scroll, read, revision: 0, tokens };
         let mut found = shown.tokens_are_its_own(index);
-        // A read that ends with a write of unknown revision cannot be placed more precisely.
+        // A read whose last line comes from a write of unknown revision cannot be placed more
+        // precisely.
         if let (Ok(()), Some(revision)) = (&found, index.shown(read)) {
             let shown = ObservedRead { revision, ..shown };
             found = shown.ends_at_its_revision(index).and_then(|()| shown.equals(index, &replay));

@@ -9,8 +9,8 @@
 //! exponential only in those that overlap, so only scrolls with few clients are checked.
 //!
 //! A write of unknown outcome whose token was read took effect before that answer. The search first
-//! assumes that the others did not take effect, and tries every choice only if that explains
-//! nothing.
+//! assumes that the other writes of unknown outcome did not take effect, and tries all combinations
+//! only if that finds no order.
 
 mod order;
 mod scroll;
@@ -28,11 +28,11 @@ use scroll::Entries;
 /// Limits of the search.
 #[derive(Clone, Copy, Debug)]
 pub struct Sampling {
-    /// Selects the scrolls if there are more than `scrolls_max`.
+    /// Seed that selects the scrolls if there are more than `scrolls_max`.
     pub seed: u64,
     /// Maximum number of scrolls.
     pub scrolls_max: usize,
-    /// Maximum number of clients of a scroll; others are skipped.
+    /// Maximum number of clients of a scroll. Scrolls with more clients are skipped.
     pub clients_max: usize,
     /// Maximum number of configurations per scroll.
     pub budget: u64,

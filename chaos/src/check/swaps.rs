@@ -40,8 +40,8 @@ fn may_be_hidden(index: &Index<'_>, scroll: &Scroll, expected: u64) -> bool {
     expected != 0 && !known && scroll.operations.iter().any(|&at| index.is_open(at))
 }
 
-/// Checks that the condition of each refused write failed to hold at some moment between request
-/// and answer.
+/// Checks that the condition of each refused write was false at some moment between request and
+/// answer.
 fn refusals(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>) {
     let first_open_us = scroll
         .operations

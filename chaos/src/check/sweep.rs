@@ -24,7 +24,7 @@ pub fn sweep(
     let mut returned = by_return.into_iter().peekable();
     let mut floor = 0;
     for &at in &by_invocation {
-        // Only earlier answers count: equal instants of a coarse clock are concurrent.
+        // Only earlier answers count: events with equal timestamps count as concurrent.
         while let Some((_, nth)) = returned.next_if(|&(us, _)| us < history[at].invoked_us) {
             floor = floor.max(raises[nth]);
         }

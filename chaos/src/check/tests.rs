@@ -68,7 +68,7 @@ fn writes_of_unknown_outcome_may_show_or_not() {
     let start = || HistoryBuilder::default().append(0, "a", 1).unknown(10, append("u"));
     start().read(20, 1, &["a"]).passes();
     start().read(20, 2, &["a", "u"]).append(30, "b", 3).read(40, 3, &["a", "u", "b"]).passes();
-    // It may even take effect much later.
+    // A write of unknown outcome may even take effect much later.
     start().append(20, "b", 2).read(30, 2, &["a", "b"]).read(40, 3, &["a", "b", "u"]).passes();
 
     let start = || HistoryBuilder::default().append(0, "a", 1).unknown(10, write("u"));
@@ -111,7 +111,7 @@ fn shared_revisions_are_detected() {
     let builder =
         HistoryBuilder::default().append(0, "a", 1).append(3, "b", 1).read(20, 1, &["a", "b"]);
     assert_fails!(builder, Violation::RevisionShared { revision: 1, .. });
-    // Also if one of them is only known from a read.
+    // The same holds if one of the revisions is known only from a read.
     let builder = HistoryBuilder::default().append(0, "a", 5).unknown(10, append("u"));
     assert_fails!(builder.read(20, 5, &["a", "u"]), Violation::RevisionShared { .. });
     let builder = HistoryBuilder::default().append(0, "a", 5).append(3, "a", 6).read(20, 6, &["a"]);
@@ -132,7 +132,7 @@ fn revisions_against_real_time_are_detected() {
 #[test]
 fn stale_reads_are_detected() {
     let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).until(100);
-    // It is not acknowledged yet, but a read has shown it.
+    // The write is not acknowledged yet, but a read has shown it.
     let builder = start().read(20, 2, &["a", "b"]).read(30, 1, &["a"]).read(110, 2, &["a", "b"]);
     assert_fails!(builder, Violation::StaleRead { revision: 1, floor: 2, .. });
     // A read shows a delete, and the next read ignores it.
@@ -174,7 +174,7 @@ fn reappearing_and_reordered_writes_are_detected() {
         HistoryBuilder::default().append(0, "a", 1).unknown(5, append("u")).append(10, "b", 3);
     let wandering = two.read(20, 3, &["a", "u", "b"]).read(30, 3, &["u", "a", "b"]);
     assert_fails!(wandering, Violation::Reordered { .. });
-    // A replacing write that left a line before it.
+    // A write that should have replaced the scroll, but left an earlier line.
     let builder =
         HistoryBuilder::default().append(0, "a", 1).unknown(5, write("u")).append(10, "b", 3);
     assert_fails!(builder.read(20, 3, &["a", "u", "b"]), Violation::Reordered { .. });
@@ -202,7 +202,7 @@ fn conditional_writes_are_held_to_their_condition() {
     start().swap(20, "c", 2, 3).read(30, 3, &["c"]).passes();
     start().refused(20, swap("c", 1), 412).read(30, 2, &["a", "b"]).passes();
     start().delete(20, 3).swap(30, "c", 0, 4).read(40, 4, &["c"]).passes();
-    // The write that it lost against may have been concurrent.
+    // The write that made the condition fail may have been concurrent.
     let beside = start().append(20, "c", 3).refused(22, swap("d", 2), 412);
     beside.read(40, 3, &["a", "b", "c"]).passes();
     let unknown = || start().unknown(20, append("u")).refused(30, swap("d", 2), 412);
@@ -284,7 +284,7 @@ fn historical_reads_show_the_last_state_up_to_their_revision() {
     // The text of another revision.
     assert_fails!(end(start().read(30, 2, &["a", "b"]).past(3)), Violation::WrongRevision { .. });
     assert_fails!(end(start().read(30, 4, &["b"]).past(5)), Violation::Lost { .. });
-    // Something of unknown outcome may have deleted it.
+    // A write of unknown outcome may have deleted the scroll.
     let unknown = HistoryBuilder::default().append(0, "a", 2).unknown(10, Action::Delete);
     unknown.absent(30).past(4).absent(90).passes();
 }
@@ -447,7 +447,7 @@ fn quotas_hold_and_refuse_nothing_that_fits() {
         2,
         "reported and counted: {found:?}"
     );
-    // Also if the quota was exceeded only for a while.
+    // It is a violation even if the quota was exceeded only temporarily.
     let over = start().append(15, "c", 3).append(16, "d", 4).delete(20, 5).absent(80);
     assert_fails!(over.measured(90, 0, 70), Violation::QuotaExceeded { used: 72, .. });
 

@@ -40,7 +40,7 @@ pub enum Violation {
         /// The highest revision known before.
         floor: u64,
     },
-    /// A read showed less than was answered before it was sent.
+    /// A read showed an older revision than was known before it was sent.
     #[error("R2: a read of {scroll} showed revision {revision}, but {floor} had been answered")]
     StaleRead {
         scroll: String,
@@ -56,7 +56,7 @@ pub enum Violation {
         /// The revision known before the read.
         floor: u64,
     },
-    /// A read with a revision showed no lines.
+    /// A read returned a revision, but no lines.
     #[error("R1: a read of {scroll} at revision {revision} showed an empty text")]
     Emptied {
         scroll: String,
@@ -167,7 +167,7 @@ pub enum Violation {
         /// The revision of the other write.
         revision: u64,
     },
-    /// The reads of one batch show different moments.
+    /// The reads of one batch show states from different moments.
     #[error(
         "R2: batch {id} shows {scroll} at revision {shown}, and something else as it was at \
          {moment}, when that scroll had changed"
@@ -312,7 +312,7 @@ pub enum Violation {
     /// A recovery lost a write that a survivor had.
     #[error("R1: {token} was lost, though a survivor had it")]
     NotRecovered { token: String },
-    /// A watcher was not told that changes which it has received may be lost.
+    /// A watcher was not told that changes it has already received may be lost.
     #[error("R2: watcher {client} of {tenant} continued after a recovery without a 410")]
     WatchedAcrossRecovery { client: u32, tenant: String },
     /// Writes appear in an order that contradicts their revisions or another read.
@@ -325,7 +325,7 @@ pub enum Violation {
 }
 
 impl Violation {
-    /// Whether it breaks this promise. A history that proves nothing breaks all of them.
+    /// Whether this violation breaks `promise`. An inconclusive history breaks all promises.
     #[must_use]
     pub fn concerns(&self, promise: Promise) -> bool {
         let broken = match self {

@@ -35,9 +35,6 @@ pub struct EventStream {
 
 impl Client {
     /// Opens a stream of events.
-    ///
-    /// # Errors
-    /// As [`Client::send`].
     pub async fn events(
         &self,
         target: &str,

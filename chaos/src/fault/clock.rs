@@ -2,8 +2,8 @@
 //!
 //! Each node runs with libfaketime, which reads the setting of its clock from a file, so a clock
 //! can change while the process runs. The monotonic clock stays correct: the kernel's timers use
-//! the real one, and a process in which the two differ would only test libfaketime. Each node
-//! also gets a boot clock of its own, as on separate machines, if the kernel has time namespaces.
+//! the real monotonic clock, so faking it would only test libfaketime. Each node also gets a boot
+//! clock of its own, as on separate machines, if the kernel has time namespaces.
 
 use std::fs::{self, File, FileTimes};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ const LIBRARIES: [&str; 5] = [
 ];
 /// Directory of the clock settings, in memory.
 const FILES: &str = "/run/clocks";
-/// Clock jumps in seconds, from a bad time server to an empty battery.
+/// Clock jumps in seconds, ranging from a bad time server to a dead clock battery.
 const JUMPS_S: [f64; 8] =
     [-86_400.0, -3_600.0, -30.0, -0.5, 0.5, 30.0, 3_600.0, 10.0 * 365.0 * 86_400.0];
 /// Clock rates.
@@ -111,7 +111,7 @@ impl SkewedClocks {
         Ok(Self { nodes: nodes.to_vec() })
     }
 
-    /// Corrects the clocks. Returns the number of nodes that had read an incorrect one.
+    /// Corrects the clocks. Returns the number of nodes that had read an incorrect clock setting.
     ///
     /// # Errors
     /// When a file cannot be read or written.
@@ -137,7 +137,7 @@ fn file(node: u32) -> PathBuf {
     PathBuf::from(FILES).join(node_name(node))
 }
 
-/// Replaces a clock setting atomically, marked as never read.
+/// Replaces a clock setting atomically, and marks the file as never read.
 fn set(node: u32, time: &str) -> Result<(), HarnessError> {
     let write = || {
         let new = PathBuf::from(FILES).join("new");
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_drifting_clock_is_right_at_first() {
-        // start + offset + age * rate is start + age.
+        // start + offset + age * rate must equal start + age.
         assert_eq!(drifting(2.0, Duration::from_secs(10)), "-10.000 x2\n");
         assert_eq!(drifting(0.5, Duration::from_secs(10)), "+5.000 x0.5\n");
         assert_eq!(format!("{:+}", JUMPS_S[0]), "-86400");

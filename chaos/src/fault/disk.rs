@@ -118,7 +118,7 @@ fn mount_of(ranch: &Ranch, node: u32) -> Result<PathBuf, HarnessError> {
     Ok(disk.mount.clone())
 }
 
-/// Fills a disk up to a few blocks.
+/// Fills a disk until only a few blocks are free.
 fn fill(mount: &Path) -> Result<(), HarnessError> {
     let filling = "filling a disk";
     let stat = statvfs(mount).map_err(|error| HarnessError::io(filling)(error.into()))?;
@@ -202,7 +202,7 @@ impl IntermittentStall {
 impl Drop for IntermittentStall {
     fn drop(&mut self) {
         self.ended.store(true, Relaxed);
-        // The task thaws the disk shortly, and the runtime waits for it at its end.
+        // The task thaws the disk soon, and the runtime waits for the task when it shuts down.
         drop(self.task.take());
     }
 }
@@ -230,7 +230,8 @@ impl FailingCalls {
             ])
             .unwrap_or(&("fdatasync", "EIO"));
         let when = rng.u32(1..=CALLS_MAX);
-        // Writes to sockets use other calls, and the process may fail to write its log.
+        // Writes to sockets use other system calls, so they still succeed. Writes to the process's
+        // log may fail.
         let inject = format!("inject={calls}:error={error}:when={when}+");
         let tracer = Command::new("strace")
             .args(["-f", "-qq", "-o", "/dev/null", "-p", &pid, "-e"])
@@ -263,7 +264,8 @@ fn cut_power(
     ranch.revive()?;
     nodes.iter().try_for_each(|node| ranch.node(*node)?.pause())?;
     for mount in mounts {
-        // One process does both, because the kernel may write unsynced data at any moment.
+        // One process writes the file and cuts the power, because the kernel may flush unsynced
+        // data at any moment.
         let (write, file) = ("pwrite -q -S 7 0 4096", mount.join(UNSYNCED));
         let file = file.to_string_lossy();
         tool::run("xfs_io", &["-x", "-f", "-c", write, "-c", "shutdown", &file])?;
@@ -279,7 +281,8 @@ fn cut_power(
         let kept = std::fs::read(mount.join(UNSYNCED)).unwrap_or_default();
         lost += u64::from(kept != [7; 4096]);
         if !kept.is_empty() {
-            // If it reached the disk after all, it must not be mistaken for the next one.
+            // If the file reached the disk after all, it must not be mistaken for the file of the
+            // next power cut.
             let removed = std::fs::remove_file(mount.join(UNSYNCED));
             removed.map_err(HarnessError::io("removing a file that was not lost"))?;
         }

@@ -1,4 +1,4 @@
-//! Membership changes: machines that join, leave, die for good, or are away until they are
+//! Membership changes: machines that join, leave, die permanently, or are away until they are
 //! replaced.
 
 use std::time::Duration;
@@ -47,9 +47,6 @@ impl MembershipChange {
 
     /// Completes the change: removes a dead machine, or restarts one after others have replaced its
     /// replicas. Returns the number of replicas that had to move.
-    ///
-    /// # Errors
-    /// As [`Self::begin`].
     pub async fn heal(self, ranch: &mut Ranch) -> Result<u64, HarnessError> {
         let Self { kind, node, replicas } = self;
         match kind {

@@ -125,7 +125,7 @@ fn halves(targets: &[u32], all: &[u32]) -> Vec<Direction> {
     left.iter().flat_map(across).collect()
 }
 
-/// The directions between all nodes except the last one that is not a target.
+/// The directions between all nodes except the hub, which is the last node that is not a target.
 fn spokes(targets: &[u32], all: &[u32]) -> Vec<Direction> {
     let hub = all.iter().rfind(|node| !targets.contains(node));
     let rest: Vec<u32> = all.iter().filter(|node| Some(*node) != hub).copied().collect();
@@ -141,8 +141,8 @@ fn spokes(targets: &[u32], all: &[u32]) -> Vec<Direction> {
 fn drops(table: &str, directions: &[Direction], share: Option<u32>) -> String {
     let pairs: Vec<_> = directions.iter().map(|(from, to)| format!("{from} . {to}")).collect();
     let some = share.map_or_else(String::new, |share| format!("numgen random mod 100 < {share} "));
-    // Packets between machines pass the prerouting hook, and those of clients, which run here, the
-    // output hook.
+    // Packets between machines pass the prerouting hook. Packets of clients, which run in this
+    // namespace, pass the output hook.
     format!(
         "table {table} {{\n\
          chain cut {{\nip saddr . ip daddr {{ {} }} {some}counter drop\n}}\n\

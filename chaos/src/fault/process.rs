@@ -28,7 +28,7 @@ impl DownNodes {
         let Injection { spec, nodes, .. } = injection;
         let sudden = matches!(spec.kind, FaultKind::Kill | FaultKind::LostDisk);
         if sudden && nodes.len() > 1 {
-            // Paused first, so that no node notices the death of another.
+            // Pause all nodes first, so that none notices the death of another.
             nodes.iter().try_for_each(|node| ranch.node(*node)?.pause())?;
         }
         for &node in nodes {

@@ -49,7 +49,7 @@ impl Drop for TransferStorm {
 
 async fn transfer_repeatedly(mut client: Client, mut rng: Rng, granted: Arc<AtomicU64>) {
     loop {
-        // During other faults, some requests get no answer. The next one may.
+        // During other faults, some requests get no answer. The next request may succeed.
         if let Ok(true) = request_transfer(&mut client, &mut rng).await {
             granted.fetch_add(1, Relaxed);
         }

@@ -1,8 +1,9 @@
-//! Replays the requests of a folder client on a model, and compares it with what was read. Pure.
+//! Replays the requests of a folder client on a model, and compares it with what was read. No I/O.
 //!
-//! 1. Each request gets the status that the model gives, and changes as many scrolls.
-//! 2. A phext, read at any revision between two requests, is what the earlier ones have left.
-//! 3. No reader finds a revision within an operation on up to 10,000 scrolls.
+//! 1. Each request gets the same status as in the model, and changes the same number of scrolls.
+//! 2. A read of the phext at any revision between two requests shows the result of the earlier
+//!    requests.
+//! 3. No read sees an intermediate state of an operation on up to 10,000 scrolls.
 //! 4. During a larger move, no scroll is missing or doubled.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,13 +36,13 @@ pub enum Request {
         is_move: bool,
     },
     Delete(&'static str),
-    /// Undoes so many of the latest steps.
+    /// Undoes a number of the latest steps.
     Restore {
         back: usize,
     },
 }
 
-/// A request with its response. The numbers of a refused one are 0.
+/// A request with its response. For a refused request, the numbers are 0.
 #[derive(Clone, Debug)]
 pub struct Step {
     pub request: Request,
@@ -61,7 +62,7 @@ pub struct Snapshot {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest {
     scrolls: u64,
-    /// Sum of the hashes of all texts, which a move keeps.
+    /// Sum of the hashes of all texts. A move does not change it.
     texts: u64,
     /// Sum of the hashes of all paths with their texts.
     places: u64,
@@ -85,7 +86,7 @@ pub fn hash(value: &impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
-/// Adds the judgement of these clients to a verdict on applying writes once.
+/// Combines a verdict on R3 (every write is applied once) with the results of these clients.
 #[must_use]
 pub fn judge(histories: &[FolderHistory], verdict: Verdict) -> Verdict {
     let violation = |it: &FolderHistory| Some(format!("{}: {}", it.phext, it.check().err()?));
@@ -158,7 +159,7 @@ impl FolderHistory {
     }
 }
 
-/// Changes `model` as a request must. Returns the status, and the number of changed scrolls.
+/// Applies a request to `model`. Returns the expected status and the number of changed scrolls.
 fn apply(request: &Request, model: &mut Model, earlier: &[Model]) -> (u16, u64) {
     let below = |model: &Model, folder: &str| -> Vec<(String, u64)> {
         let prefix = format!("{folder}/");

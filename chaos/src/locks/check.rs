@@ -1,7 +1,8 @@
-//! Checks from the records of clients that locks were exclusive, and expired in time. Pure.
+//! Checks from the records of clients that locks were exclusive, and expired in time. No I/O.
 //!
 //! 1. No lock ends before the time to live has passed since its last renewal was sent.
-//! 2. The next holder has a higher token, and gets the lock only after it has ended.
+//! 2. The next holder has a higher token, and gets the lock only after the previous tenure has
+//!    ended.
 //! 3. The log that a lock protects has the acknowledged writes, in the order of their tokens.
 //! 4. Without a fault, a lock is gone within a second of its deadline.
 
@@ -42,8 +43,8 @@ pub struct Tenure {
     pub released: Option<Duration>,
     /// When the client first learned that the lock was gone.
     pub lost: Option<Duration>,
-    /// Writes to the log that were acknowledged, that have another outcome, and that were rejected
-    /// because of their token.
+    /// The numbers of writes to the log that were acknowledged, that had another outcome, and that
+    /// were rejected because of their token.
     pub written: usize,
     pub maybe_written: usize,
     pub fenced_off: usize,
@@ -57,7 +58,7 @@ pub struct Sighting {
 }
 
 impl LockHistory {
-    /// `slack` is the factor for promised times.
+    /// Judges the history. `slack` multiplies the promised times.
     #[must_use]
     pub fn judge(&self, outages: &[Range<Duration>], slack: f64) -> Verdict {
         let mut broken = Vec::new();

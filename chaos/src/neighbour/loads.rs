@@ -29,7 +29,7 @@ const LARGEST_SCROLL_MIB: usize = 64;
 const STALLED_DOWNLOADS: u64 = 300;
 /// Maximum number of watches: twice the default of `[limits] max_connections`.
 const WATCHES_MAX: u64 = 8_192;
-/// Open files that the watches leave to the rest of the harness.
+/// Number of file descriptors that the watches must leave for the rest of the harness.
 const FILES_RESERVED: u64 = 512;
 
 /// A load of the loud tenant.
@@ -40,7 +40,7 @@ pub enum LoudLoad {
     Import,
     /// 16 clients send atomic batches of 9,000 writes.
     AtomicBatches,
-    /// The same, but not atomic.
+    /// 16 clients send non-atomic batches of 9,000 writes.
     Batches,
     /// 4 clients write scrolls of 64 MiB.
     LargeWrites,

@@ -38,7 +38,7 @@ pub(super) struct Request {
     pub method: Method,
     pub target: String,
     pub body: Bytes,
-    /// What a successful response counts as.
+    /// Returns how much a successful response adds to [`Achieved::amount`].
     pub amount: fn(&Response) -> u64,
 }
 
@@ -137,7 +137,7 @@ async fn import(tenant: LoudTenant, tally: Arc<Tally>) {
     }
 }
 
-/// Follows the number of scrolls that imports add, because the last import does not finish.
+/// Counts imported scrolls while the imports run, because the last import does not finish.
 async fn count_scrolls(tenant: LoudTenant, tally: Arc<Tally>) {
     let mut admin = Client::new(tenant.router, Some(ADMIN_KEY));
     let target = format!("/api/v2/admin/tenants/{TENANT}/stats");
@@ -179,7 +179,8 @@ async fn hold(client: Client, target: &str, count: u64, tally: Arc<Tally>) {
             Err(error) => error.to_string(),
         };
         tally.fail(failure).await;
-        // Hundreds of clients that reconnect without this pause would measure the kernel.
+        // Without this pause, hundreds of reconnecting clients would load the kernel more than the
+        // ranch.
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     std::future::pending::<()>().await;

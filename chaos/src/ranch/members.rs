@@ -140,17 +140,11 @@ impl Ranch {
 
     /// As [`Self::exchange_names`], for addresses. All of these nodes must stop before the first
     /// one starts again, because two nodes cannot listen on the same address.
-    ///
-    /// # Errors
-    /// As [`Self::exchange_names`].
     pub fn exchange_addresses(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
         self.exchange(ids, |place| &mut place.addr)
     }
 
     /// As [`Self::exchange_names`], for zones.
-    ///
-    /// # Errors
-    /// As [`Self::exchange_names`].
     pub fn exchange_zones(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
         self.exchange(ids, |place| &mut place.zone)
     }

@@ -19,9 +19,6 @@ const RELEASED_NODES: &[u8] =
 impl Ranch {
     /// As [`Ranch::launch`], with the data of the last release. The ranch keeps the cluster version
     /// of that data until [`Ranch::finish_upgrade`].
-    ///
-    /// # Errors
-    /// As [`Ranch::launch`].
     pub async fn launch_released(
         binary: impl Into<PathBuf>,
         layout: &Layout,
@@ -37,7 +34,7 @@ impl Ranch {
     }
 
     /// Restarts nodes until all run the binary under test, and raises the cluster version, which
-    /// starts the migration. From then on, the other binary is a copy of that one.
+    /// starts the migration. From then on, the other binary is a copy of the binary under test.
     ///
     /// # Errors
     /// When a node does not return, or the version is not raised.

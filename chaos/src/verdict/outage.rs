@@ -13,8 +13,8 @@ use crate::history::{Operation, Outcome};
 const NOTICED_MAX: Duration = Duration::from_secs(3);
 
 impl Evidence<'_> {
-    /// Describes the writes that took effect although their clients had been answered that they
-    /// failed, or that their outcome was unknown.
+    /// Describes the writes that took effect although their clients had been told that they failed,
+    /// or that their outcome was unknown.
     pub(super) fn late_writes(&self) -> Vec<String> {
         let shape = &self.scenario.ranch;
         // With more nodes than replicas, some shards keep their majority.

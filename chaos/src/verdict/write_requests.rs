@@ -7,8 +7,8 @@ use crate::history::Operation;
 /// The write requests of one tenant.
 #[derive(Default)]
 pub(super) struct WriteRequests {
-    /// For each request, sorted by end: when it ended (`u64::MAX` for never), and when the earliest
-    /// of all that ended no sooner began.
+    /// For each request, sorted by end time: its end (`u64::MAX` for never), and the earliest start
+    /// among the requests that ended at this time or later.
     ends: Vec<(u64, u64)>,
 }
 
@@ -31,8 +31,8 @@ impl WriteRequests {
         asked
     }
 
-    /// When the tenant began to wait for a write, at `from_us` or later; `None` if it requested
-    /// none any more.
+    /// When the tenant began to wait for a write, at `from_us` or later; `None` if it requested no
+    /// further write.
     pub(super) fn since(&self, from_us: u64) -> Option<u64> {
         let after = self.ends.partition_point(|(ended, _)| *ended < from_us);
         self.ends.get(after).map(|(_, began)| (*began).max(from_us))

@@ -1,8 +1,8 @@
-//! Clients that send nothing but the largest batches, so that a shard carries out more operations
-//! than it can remember while other requests wait.
+//! Clients that send nothing but the largest batches, so that a shard's window of request ids
+//! overflows while other requests wait.
 //!
-//! Their writes are not part of the history. The clients beside them notice whatever the flood does
-//! to their own writes.
+//! Their writes are not part of the history. Any harm that the flood does shows in the writes of
+//! the other clients.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,7 +14,7 @@ use serde_json::json;
 use super::{Shared, Workload};
 use crate::client::Client;
 
-/// Operations of a batch: a little less than the 10,000 that one may have.
+/// Operations in a batch: slightly below the limit of 10,000.
 const OPS: u32 = 9_000;
 /// The phext that the flood writes to.
 const PHEXT: &str = "flood";

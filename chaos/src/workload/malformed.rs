@@ -49,7 +49,7 @@ impl Worker {
     }
 }
 
-/// The first two are valid requests, but from an unauthorized client.
+/// The first two variants are valid requests from an unauthorized client.
 fn malformed_request(variant: u32, scroll: &str, token: &str) -> MalformedRequest {
     let line = token::line(token);
     let insert = |at: &str| endpoint("insert", PHEXT, at);

@@ -30,7 +30,7 @@ pub struct Mix {
     pub malformed: u32,
     /// Requests for a tenant's usage.
     pub measure: u32,
-    /// Reads of scrolls as they were.
+    /// Reads of earlier versions of scrolls.
     pub past: u32,
     pub search: u32,
 }

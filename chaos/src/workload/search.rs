@@ -1,4 +1,4 @@
-//! Searches for tokens. Those of other tenants must not be found.
+//! Searches for tokens. The tokens of other tenants must not be found.
 
 use serde::Deserialize;
 

@@ -2,7 +2,7 @@
 //!
 //! After an interruption a watcher continues with the last revision that it has reached. Now and
 //! then it interrupts itself. If the ranch has dropped changes after that revision, a new watcher
-//! with a number of its own begins with everything.
+//! with a new number starts from revision 0.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -144,7 +144,7 @@ impl Watcher {
         let last = self.revision.to_string();
         let mut headers = Vec::new();
         if self.revision > 0 && self.rng.bool() {
-            // As browsers do it.
+            // Keep the original query, as browsers do when they reconnect.
             target.push_str("&from=0");
             headers.push(("last-event-id", last.as_str()));
         } else {

@@ -19,7 +19,7 @@ const AFTER_FAILURE: Duration = Duration::from_millis(20);
 const ATTEMPTS: u32 = 20;
 /// Maximum number of acknowledged requests that a client keeps, to repeat one.
 const REMEMBERED_MAX: usize = 8;
-/// Maximum number of revisions that a client keeps, to read the past.
+/// Maximum number of revisions that a client keeps, for historical reads.
 const REVISIONS_MAX: usize = 64;
 /// The canary deletes a scroll once in this many operations.
 const CANARY: usize = 10;
@@ -223,7 +223,8 @@ impl Worker {
         self.revisions.get(nth).map_or(Action::Read, |&at| Action::PastRead { at })
     }
 
-    /// A write on condition of the last known revision, or sometimes of an absent scroll.
+    /// A conditional write that expects the last known revision, or sometimes that the scroll is
+    /// absent.
     pub fn swap(&mut self, scroll: &str) -> Action {
         let known = self.known.get(scroll).copied().unwrap_or(0);
         let expected = if self.rng.u8(0..10) == 0 { 0 } else { known };

@@ -52,7 +52,7 @@ impl Frontier {
 
 struct ConcurrentOperations<'a> {
     places: [Option<&'a Entry>; PLACES],
-    /// Those that may never take effect.
+    /// The concurrent operations that may never take effect, as a bit set.
     optional: u64,
     left: u64,
 }

@@ -37,9 +37,10 @@ enum Effect {
     Append(u128),
     /// Replaces the text by a token.
     Write(u128),
-    /// Replaces the text if this write was the last one; absent if that write is unknown.
+    /// A conditional write: replaces the text if the given write was the last one. `None` if the
+    /// expected write is unknown.
     Swap(u128, Option<u32>),
-    /// Fails because another write was the last one.
+    /// A refused conditional write: the given write was not the last one.
     Mismatch(u32),
     /// Deletes the scroll.
     Remove,
@@ -50,7 +51,7 @@ enum Effect {
 pub struct Entries(pub Vec<Entry>);
 
 impl Entries {
-    /// Selects the operations that say something about the states of the scroll.
+    /// Selects the operations that constrain the states of the scroll.
     pub fn of(operations: &[&Operation]) -> Self {
         let (writers, seen_us) = (writers(operations), seen_us(operations));
         let entry = |(at, operation): (usize, &&Operation)| {
@@ -71,7 +72,7 @@ impl Entries {
         self.0.iter().any(|entry| entry.unseen)
     }
 
-    /// The operations without those writes.
+    /// The operations without the writes that no answer shows.
     pub fn without_unseen(&self) -> Self {
         Self(self.0.iter().filter(|entry| !entry.unseen).cloned().collect())
     }
@@ -95,8 +96,8 @@ impl Entry {
     }
 }
 
-/// Maps each revision to the position of its write, counted from 1. A condition that names a
-/// revision means the write that an earlier answer showed under it.
+/// Maps each revision to the position of its write, counted from 1. The revision in a condition
+/// refers to the write that an earlier answer showed with this revision.
 fn writers(operations: &[&Operation]) -> HashMap<u64, u32> {
     let mut tokens = HashMap::new();
     let mut writers = HashMap::from([(0, 0)]);

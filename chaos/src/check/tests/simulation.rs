@@ -316,7 +316,7 @@ fn forget_a_line(history: &mut [Operation], rng: &mut Rng) -> bool {
     let tokens = tokens_of(&mut history[at]).unwrap();
     let nth = rng.usize(..tokens.len());
     let (gone, before) = (tokens.remove(nth), tokens[..nth].to_vec());
-    // Something of unknown outcome may have removed the first lines.
+    // A write of unknown outcome may have removed the first lines.
     let may_remove = |one: &Operation| {
         one.scroll == history[at].scroll
             && one.action.replaces()
@@ -368,8 +368,8 @@ fn repeat_an_old_answer(history: &mut [Operation], _: &mut Rng) -> bool {
 }
 
 fn acknowledge_a_failed_condition(history: &mut [Operation], _: &mut Rng) -> bool {
-    // The answer says that it took effect, but other operations show that its condition did not
-    // hold.
+    // Changes a refused conditional write into an acknowledged one, although other operations show
+    // that its condition did not hold.
     let refused = history.iter_mut().find(|operation| {
         operation.outcome == Outcome::Refused { status: 412 }
             && matches!(operation.action, Action::Swap { expected, .. } if expected > 0)

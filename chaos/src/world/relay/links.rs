@@ -1,4 +1,4 @@
-//! Decides how long each packet takes, and which ones are reordered or duplicated. Pure: time and
+//! Decides how long each packet takes, and which ones are reordered or duplicated. No I/O: time and
 //! packets come from the caller, and random choices from a seed.
 
 use std::cmp::Reverse;
