@@ -68,7 +68,7 @@ use ranch_http_client::test_server;
 
 use error::CliError;
 
-/// Examples of commands that the client does not have.
+/// Examples of the commands that exist only with the feature `server`.
 const SERVER_EXAMPLES: &str = "\
   ranch up                              start this machine's nodes and a router
   ranch doctor                          check clock, disk, network and limits of this machine
@@ -234,8 +234,8 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
 const CLOSE_LIMIT: std::time::Duration = std::time::Duration::from_secs(20);
 
 impl Command {
-    /// Whether the command prints before its work is done or its result is known, so that a closed
-    /// output must not count as success.
+    /// Whether the command prints before its work is done or its result is known, in which case a
+    /// closed standard output must not count as success.
     fn needs_output(&self) -> bool {
         match self {
             #[cfg(feature = "server")]

@@ -1,5 +1,5 @@
-//! The commands of the `ranch` binary. As a library, they are compiled at the same time as the
-//! other crates and not after them.
+//! The commands of the `ranch` binary. They form a library, so that cargo can compile them in
+//! parallel with the other crates instead of after them.
 //!
 //! Each command parses its arguments, calls a library and prints the result. An error is one
 //! sentence on standard error and a non-zero exit status.

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Instructions for which `scripts/rocksdb` compiles `RocksDB`, but which this processor lacks.
+/// Names the CPU instructions that `scripts/rocksdb` compiles `RocksDB` for, if this processor
+/// lacks them.
 #[cfg(feature = "server")]
 fn missing_instructions() -> Option<&'static str> {
     #[cfg(target_arch = "x86_64")]
@@ -25,7 +26,7 @@ fn main() -> ExitCode {
         eprintln!("ranch: this processor lacks the instructions {missing}; use a newer machine");
         return ExitCode::FAILURE;
     }
-    // A huge page is cleared as a whole at the first access. With huge pages, the start of a node
+    // The kernel zeroes a whole huge page at its first access. With huge pages, the start of a node
     // takes twice the memory and three times the processor time, which slows down other processes.
     // If they cannot be disabled, everything still works.
     #[cfg(target_os = "linux")]

@@ -139,7 +139,7 @@ impl PhextClient {
     }
 
     /// Lists one page of all scrolls with their sizes, after the coordinate `after`. With `as_of`,
-    /// they are those of that revision.
+    /// lists the scrolls as of that revision.
     ///
     /// The response is JSON, so that a truncated page is an error.
     pub async fn entries(
@@ -220,7 +220,8 @@ pub struct Page {
     /// Whether to include size, revision and time.
     pub long: bool,
     pub json: bool,
-    /// The revision as of which scrolls are listed, or after which they were deleted.
+    /// The revision as of which scrolls are listed. For deleted scrolls, the revision after which
+    /// they were deleted.
     pub at: Option<String>,
     pub deleted: bool,
 }

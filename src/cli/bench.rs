@@ -173,7 +173,7 @@ impl CommandError for BenchError {}
 
 /// Measures, and prints the results.
 pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {
-    // With an address and a key, a faulty ranch.toml in this directory does not matter.
+    // If an address and a key are given, a faulty ranch.toml in this directory does not matter.
     if args.target.contains(&TargetKind::Ranch)
         && !(args.admin.url.is_given() && args.key.is_some())
     {

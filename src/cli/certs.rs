@@ -1,8 +1,8 @@
 //! `ranch certs`: a small certificate authority (CA) for one ranch, in one directory.
 //!
-//! Files have the same names as in `[tls] dir` of every machine, which gets copies of those that it
-//! needs. `ca.key` issues certificates and must not be on any of them. Existing files are not
-//! overwritten unless requested, and new certificates are verified before they are stored.
+//! The files have the same names as in `[tls] dir`, and each machine gets copies of the files that
+//! it needs. `ca.key` issues certificates and must not be on any node or router. Existing files are
+//! not overwritten unless requested, and new certificates are verified before they are stored.
 
 mod authority;
 mod files;

@@ -1,4 +1,5 @@
-//! `ranch diff` lists the scrolls that differ between two moments, and on request their lines.
+//! `ranch diff` lists the scrolls that differ between two moments, and optionally the changed
+//! lines.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::options::ClientArgs;
 use super::output;
 use super::scroll::phext_client;
 
-/// Time after which the comparison of two texts settles for a longer patch.
+/// Time after which the comparison of two texts stops looking for the shortest patch.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]

@@ -54,9 +54,6 @@ impl Destination {
     }
 
     /// Appends bytes.
-    ///
-    /// # Errors
-    /// When they cannot be written.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
         self.bytes += bytes.len() as u64;
         let written = match &mut self.target {
@@ -107,7 +104,7 @@ impl Target {
 }
 
 /// Resolves symlinks; the file need not exist. Returns `None` for a descriptor of a process, such
-/// as `/dev/stdout`: others have its file open, so it must not be replaced.
+/// as `/dev/stdout`: other processes have that file open, so it must not be replaced.
 fn behind_symlinks(path: &Path) -> std::io::Result<Option<PathBuf>> {
     let mut path = path.to_owned();
     for _ in 0..SYMLINKS_MAX {

@@ -103,7 +103,7 @@ fn private_dir() -> io::Result<tempfile::TempDir> {
     builder.prefix("ranch-edit-").tempdir()
 }
 
-/// A harmless name that ends like the path, so that the editor recognizes the type of the text.
+/// A safe file name with the same ending as the path, so that the editor recognizes the file type.
 fn file_name(at: &Coordinate) -> String {
     let path = at.path().unwrap_or_default();
     let word = path.rsplit('/').next().unwrap_or_default();
@@ -130,7 +130,7 @@ async fn run_editor(file: &Path) -> Result<(), EditError> {
     if status.success() { Ok(()) } else { Err(EditError::Editor { editor: name(), status }) }
 }
 
-/// As in git, the variable is a command of the shell, so it can have arguments.
+/// As in git, the variable is a shell command, so it can have arguments.
 fn editor_command(editor: &OsStr, file: &Path) -> Command {
     let mut command;
     if cfg!(windows) {
@@ -172,7 +172,8 @@ async fn save(
     if text.is_empty() {
         return Err(EditError::Empty { at: at.clone() });
     }
-    // A scroll can get an expiry without a new revision. Older routers reject the parameter.
+    // Check the expiry now, because it can be set without a new revision. Send `keep_ttl` only if
+    // necessary, because older routers reject it.
     let expires = client.read_current(at).await?.is_some_and(|scroll| scroll.expires);
     let keep_ttl = expires.then_some(("keep_ttl", "true"));
     let unchanged = revision.map_or(Precondition::Absent, Precondition::Revision);

@@ -1,7 +1,7 @@
 //! `ranch export` writes all scrolls of a phext to a file, to a folder or to standard output.
 //!
 //! Scrolls are read in pages and batches of JSON with known sizes, so that a response that a proxy
-//! truncated is never taken for a complete one.
+//! truncated is never mistaken for a complete one.
 
 mod folder;
 
@@ -31,7 +31,7 @@ const READ_BYTES: u64 = 4 << 20;
 const READ_SCROLLS: usize = 5_000;
 /// Maximum attempts to read a large scroll that changes meanwhile.
 const ATTEMPTS: usize = 8;
-/// Maximum delimiters in an export. Scrolls that would need more go to the second file.
+/// Maximum delimiters in an export. Scrolls that would need more go to the JSON Lines file instead.
 const DELIMITERS_MAX: u64 = 1 << 30;
 /// Size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -162,7 +162,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         return export.finish();
     }
     let mut export = Export::new(&args.file, args.format)?;
-    // `copy` and `copy.phext` have the same second file.
+    // `copy` and `copy.phext` have the same JSON Lines file.
     if let Some(path) = export.beside.clone().filter(|beside| beside.exists())
         && !args.file.exists()
         && !args.overwrite
@@ -281,8 +281,8 @@ impl Export {
         self.delimiters + delimiters_between(self.at, to) <= DELIMITERS_MAX
     }
 
-    /// Whether an import of the file would take a part of the text for something else: for the
-    /// bytes of a chain, or for a byte order mark.
+    /// Whether an import of the file would mistake a part of the text for the separators of a
+    /// chain, or for a byte order mark.
     fn is_misread(&self, to: [u32; 9], text: &str) -> bool {
         let is_marked = to == [1; 9] && text.starts_with('\u{feff}');
         self.beside.is_some() && (is_marked || has_chain_byte(text.as_bytes()))
@@ -336,8 +336,8 @@ impl Export {
             });
         };
         if !has_others && beside.is_file() {
-            // The file belongs to the previous export: an import would bring back scrolls that have
-            // been deleted.
+            // The file is left from the previous export. Importing it would bring back scrolls that
+            // have been deleted.
             fs::remove_file(&beside).map_err(CliError::file("remove", &beside))?;
             output::notice(&format!("removed {} of the earlier export", beside.display()));
         }
@@ -419,7 +419,7 @@ impl<'a> ScrollReader<'a> {
         let read = if count == 0 { None } else { self.batch(&entries).await? };
         let read = match read {
             Some(read) => read,
-            // They are too large for a batch, or have become so.
+            // The scrolls are too large for a batch, or have grown since they were listed.
             None => self.read_one_by_one(entries).await?,
         };
         self.last = read.last().map(|(at, _)| at.to_string()).or(self.last.take());
@@ -461,7 +461,7 @@ impl<'a> ScrollReader<'a> {
         Ok(read)
     }
 
-    /// Reads a scroll until its size is the one that the ranch lists.
+    /// Reads a scroll again until its size matches the size that the ranch lists.
     async fn read_large(&self, at: &Coordinate, entry: Entry) -> Result<Option<String>, CliError> {
         let mut size = entry.size;
         for _ in 0..ATTEMPTS {

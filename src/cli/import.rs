@@ -234,7 +234,7 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
     migrate::report_problems(&[installation.problems, problems].concat())
 }
 
-/// Fails at once if there is no ranch, for which an import would wait.
+/// Fails at once if the ranch is unreachable. The import itself would keep retrying.
 async fn check_connection(http: &Http) -> Result<(), ClientError> {
     match http.ask_bytes(&Call::get("/api/v2/version", "checking the key")).await {
         Err(error @ ClientError::Refused { .. }) if error.is_transient() => Ok(()),
@@ -254,7 +254,7 @@ fn parse_target(text: &str) -> Result<String, String> {
 struct Totals {
     scrolls: u64,
     bytes: u64,
-    /// Scrolls that contain U+FFFD, which replaces text that was lost earlier.
+    /// Scrolls that contain U+FFFD, which indicates that text was lost in an earlier conversion.
     with_lost_text: u64,
     /// XXH3-128 of the phext text, as the ranch calculates it.
     checksum: Option<u128>,

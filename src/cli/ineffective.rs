@@ -1,4 +1,4 @@
-//! Names settings that have no effect: misspelt environment variables, values that are fixed at
+//! Reports settings that have no effect: misspelt environment variables, values that are fixed at
 //! the first start of a ranch, and edits that a running node has not read.
 
 use std::collections::BTreeSet;
@@ -16,10 +16,10 @@ use super::output;
 
 /// Prefix of all variables.
 const PREFIX: &str = "RANCH_";
-/// Maximum different letters between a misspelt name and the right one.
+/// Maximum edit distance between a misspelt name and the correct one.
 const DISTANCE_MAX: usize = 2;
 
-/// Prints a notice for each variable that looks like a setting and is none.
+/// Prints a notice for each variable that looks like a setting, but is not one.
 pub fn warn_of_variables(command: &Command) {
     let known = known_variables(command);
     let given = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());

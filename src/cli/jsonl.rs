@@ -1,5 +1,5 @@
 //! Scrolls as lines of JSON. Exports and archives use them for scrolls that phext text cannot hold:
-//! those at names, and those that would need gigabytes of delimiters.
+//! those at named coordinates, and those that would need gigabytes of delimiters.
 
 use std::borrow::Cow;
 use std::ffi::OsString;
@@ -32,7 +32,7 @@ pub fn is_phext(file: &Path) -> bool {
     without_suffix(name.as_encoded_bytes(), PHEXT_SUFFIX).is_some()
 }
 
-/// A file name without its suffix, whose letters may have any case, as on Windows.
+/// A file name without its suffix. The suffix is matched case-insensitively, as on Windows.
 pub fn without_suffix<'a>(name: &'a [u8], suffix: &str) -> Option<&'a [u8]> {
     let (stem, end) = name.split_at_checked(name.len().checked_sub(suffix.len())?)?;
     end.eq_ignore_ascii_case(suffix.as_bytes()).then_some(stem)

@@ -68,14 +68,15 @@ pub async fn phexts(args: PhextsArgs) -> Result<(), CliError> {
     for_each_page(fetch, args.limit, args.after, print).await.map(drop)
 }
 
-/// Prints `{"results":[…],"next":…}`. `fetch` receives the limit and the `after` of a page.
+/// Prints `{"results":[…],"next":…}`. `fetch` receives the limit and the `after` parameter of each
+/// page.
 pub async fn print_json(
     fetch: impl AsyncFn(u64, Option<String>) -> Result<JsonPage, ClientError>,
     limit: Option<u64>,
     after: Option<String>,
 ) -> Result<(), CliError> {
     const START: &str = "{\"results\":[";
-    // Nothing is printed before the first page has arrived, which may be an error.
+    // Print nothing until the first page has arrived, because its request may fail.
     let mut separator = START;
     let print = |results: &[Value]| {
         let mut text = String::new();
@@ -89,7 +90,7 @@ pub async fn print_json(
     output::line(&format!("{start}],\"next\":{}}}", json!(next)))
 }
 
-/// Returns where the list continues if `limit` has ended it.
+/// Returns the position from which to continue if `limit` has cut the list off.
 async fn for_each_page(
     fetch: impl AsyncFn(u64, Option<String>) -> Result<JsonPage, ClientError>,
     limit: Option<u64>,

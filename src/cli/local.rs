@@ -18,8 +18,9 @@ pub const ADMIN_KEY_FILE: &str = "admin.key";
 pub const ROUTER_URL_FILE: &str = "router.url";
 /// File in the data directory with the key of the demo tenant.
 pub const DEMO_KEY_FILE: &str = "demo.key";
-/// Name of that file while `ranch up` creates the demo tenant. The router is not ready meanwhile.
-/// It is not `demo.key.new`, which versions up to 0.2.0 may leave behind.
+/// Name of the demo key's file while `ranch up` creates the demo tenant. The router is not ready
+/// while it exists. The name differs from `demo.key.new`, which versions up to 0.2.0 may leave
+/// behind.
 pub const NEW_DEMO_KEY_FILE: &str = "demo.key.pending";
 /// Configuration files that are tried in this order if none is given.
 const CONFIG_FILES: [&str; 2] = ["ranch.toml", "/etc/ranch/ranch.toml"];
@@ -118,7 +119,8 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Whether a process runs. A file of a killed process would name whatever uses its port now.
+/// Whether a process is running. The URL file of a killed process is stale: another program may use
+/// its port now.
 fn is_running(process: &str) -> bool {
     let processes = Path::new("/proc");
     !processes.join("self").exists() || processes.join(process).exists()

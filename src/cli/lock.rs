@@ -1,8 +1,8 @@
 //! `ranch lock`: runs a command while it holds a scroll that expires.
 //!
-//! The ranch counts the time to live from a moment after the request was sent. So the lock is held
-//! for at least that long after the last successful request was sent, and the command is stopped
-//! before then.
+//! The ranch starts counting the time to live after the request was sent. So the lock is held for
+//! at least this time from when the last successful request was sent, and the command is stopped
+//! before that time ends.
 
 mod child;
 
@@ -23,7 +23,7 @@ use super::scroll::{TTL_S_MAX, phext_client};
 use super::shutdown::StopSignals;
 use child::Child;
 
-/// Average time between two looks at a lock that somebody else holds.
+/// Average time between two checks of a lock that somebody else holds.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two attempts to renew.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -74,7 +74,7 @@ impl CommandError for LockError {
         match self {
             Self::Held { .. } => 75,
             Self::Lost { .. } => 76,
-            // As in a shell.
+            // The same exit status as in a shell.
             Self::Start { source, .. } if source.kind() == io::ErrorKind::NotFound => 127,
             Self::Start { .. } => 126,
             Self::Failed { status } => *status,
@@ -99,7 +99,7 @@ pub async fn run(args: LockArgs) -> Result<(), CliError> {
     let outcome = supervise(&mut lock, &args.command).await;
     let client = with_retries(&lock.client);
     let is_lost = matches!(outcome, Err(LockError::Lost { .. }));
-    // After a loss, the ranch is probably unreachable.
+    // If the lock was lost, the ranch is probably unreachable, so do not wait long.
     let limit = if is_lost { RETRY_INTERVAL * 10 } else { RELEASE_TIMEOUT };
     match timeout(limit, client.release(&lock.name, lock.token)).await {
         Ok(Ok(())) => {}
@@ -187,12 +187,12 @@ impl Lock {
         Ok(true)
     }
 
-    /// The end of the time to live, which is left for the command to stop.
+    /// The last part of the time to live, which is reserved for stopping the command.
     fn stop_timeout(&self) -> Duration {
         STOP_TIMEOUT.min(self.ttl / 5)
     }
 
-    /// Renews the lock until that fails for good, or until only [`Lock::stop_timeout`] is left.
+    /// Renews the lock until that fails permanently, or until only [`Lock::stop_timeout`] is left.
     async fn keep(&mut self) -> LockError {
         loop {
             sleep_until(self.renewed + self.ttl / 3).await;

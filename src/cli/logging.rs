@@ -34,11 +34,11 @@ pub fn start(config: &LogConfig) -> WorkerGuard {
     guard
 }
 
-/// Libraries log their internals at `info`, so their lines appear from `warn` on, or all at
-/// `debug`. Some messages of openraft are suppressed. It warns about every heartbeat to a node that
-/// is down, which the links report once. It logs errors when the leader changes during a membership
-/// change, and for every message to a group that stops; callers get these errors and handle them.
-/// Actions of administrators are always logged.
+/// Libraries log their internals at `info`, so only their warnings and errors appear, unless the
+/// level is `debug`. Some messages of openraft are suppressed. openraft warns about every heartbeat
+/// to a node that is down, which the links report once. It logs errors when the leader changes
+/// during a membership change, and for every message to a group that stops; callers get these
+/// errors and handle them. Actions of administrators are always logged.
 fn directives(level: LogLevel) -> String {
     match level {
         LogLevel::Error | LogLevel::Debug => format!("{},audit=info", level.as_str()),

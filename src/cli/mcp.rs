@@ -33,7 +33,7 @@ use subscription::Subscription;
 const WHAT: &str = "forwarding a message";
 /// Content type of a stream of notifications.
 const EVENTS: &[u8] = b"text/event-stream";
-/// Maximum size of a message, in bytes; that of the router.
+/// Maximum size of a message in bytes, the same as at the router.
 const LINE_MAX: usize = 16 << 20;
 /// Maximum requests at a time.
 const RUNNING_MAX: usize = 32;
@@ -81,7 +81,7 @@ async fn forward(
                 let message = Message::new(line);
                 let id = message.json["id"].clone();
                 if let Some(cancelled) = message.cancels() {
-                    // Its answer is not sent any more.
+                    // A cancelled request gets no response.
                     requests.iter().filter(|(id, _)| *id == cancelled).for_each(|(_, request)| {
                         request.abort();
                     });
@@ -100,7 +100,7 @@ async fn forward(
                     let (running, request) = abortable(subscription.run(http, notify.clone()));
                     requests.push((name.clone(), request));
                     subscriptions.push(async move {
-                        // The error says that it was cancelled.
+                        // The only possible error is the cancellation itself.
                         let _ = running.await;
                         name
                     });
@@ -136,7 +136,7 @@ fn print_line(
     print(format!("{message}\n").as_bytes())
 }
 
-/// The answer to a request that the router did not answer.
+/// The error response for a request that the router did not answer.
 fn refusal(id: &Value, reason: &str) -> Value {
     json!({"jsonrpc": "2.0", "id": id, "error": {"code": INTERNAL_ERROR, "message": reason}})
 }
@@ -149,7 +149,7 @@ struct Lines<R> {
 }
 
 impl<R: AsyncRead + Unpin> Lines<R> {
-    /// The next line that is not empty; `None` at the end. If it is cancelled, nothing is lost.
+    /// The next line that is not empty; `None` at the end. Cancel-safe.
     async fn next(&mut self) -> std::io::Result<Option<Vec<u8>>> {
         loop {
             let left = (LINE_MAX + 1).saturating_sub(self.line.len()) as u64;
@@ -174,7 +174,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
 #[derive(Clone)]
 struct Message {
     text: Bytes,
-    /// Null if the text is not JSON. The router says what is wrong with it.
+    /// Null if the text is not JSON. The router then reports the error.
     json: Value,
 }
 
@@ -215,7 +215,7 @@ impl Message {
         read_answer(http, response).await.map(Some)
     }
 
-    /// Sends the message, and returns the response if it is one of the protocol.
+    /// Sends the message, and returns the response if it is an MCP response.
     async fn open(&self, http: &Http) -> Result<Response<Incoming>, ClientError> {
         let mut call = Call::new(Method::POST, "/mcp".to_owned(), WHAT.to_owned());
         call.headers = self.headers();
@@ -246,7 +246,7 @@ impl Message {
     }
 }
 
-/// Reads the answer in a response.
+/// Reads the JSON-RPC message in an HTTP response.
 async fn read_answer(http: &Http, response: Response<Incoming>) -> Result<Value, ClientError> {
     let mut body = response.into_body();
     let mut answer = Vec::new();

@@ -52,8 +52,8 @@ impl UrlArgs {
         self.url.as_deref().unwrap_or(DEFAULT_URL)
     }
 
-    /// The same with the address of the local ranch, unless an address was given. Another machine
-    /// is never chosen without being named, because it would get the key.
+    /// Returns these arguments with the address of the local ranch, unless an address was given.
+    /// Another machine is never chosen implicitly, because it would receive the key.
     pub fn or_local(&self, local: &LocalConfig) -> Self {
         let url = local.router_url();
         if self.url.is_some() || !is_url_of_this_machine(&url) {
@@ -68,8 +68,9 @@ impl UrlArgs {
         self.url.as_deref().is_none_or(is_loopback_url)
     }
 
-    /// Creates a client for the scrolls of a tenant. Without a key, it uses that of the tenant demo
-    /// if `ranch up` was started in this directory. A ranch may also accept requests without one.
+    /// Creates a client for the scrolls of a tenant. Without a key, it uses the key of the tenant
+    /// `demo` if `ranch up` was started in this directory. A ranch may also accept requests without
+    /// one.
     pub fn tenant_http(&self, key: Option<&Secret>, local: &LocalArgs) -> Result<Http, CliError> {
         if self.url.is_some() && key.is_some() {
             // A faulty ranch.toml in this directory does not matter.
@@ -144,7 +145,7 @@ impl ClientArgs {
         self.http_with(&LocalArgs::default())
     }
 
-    /// The same with the configuration and data at these locations.
+    /// Like [`Self::http`], with the configuration and data at these locations.
     pub fn http_with(&self, local: &LocalArgs) -> Result<Http, CliError> {
         self.url.tenant_http(self.key.as_ref(), local)
     }

@@ -121,7 +121,7 @@ pub fn table(rows: &[Vec<String>]) -> String {
 /// A progress bar for `total` steps, which is visible only if standard error is a terminal.
 pub fn progress(total: u64, what: &'static str) -> ProgressBar {
     let bar = ProgressBar::new(total);
-    // For `per_sec`, the width is the number of decimals.
+    // For `per_sec`, the number after the colon is the number of decimals.
     let template = "{prefix} {wide_bar} {human_pos}/{human_len} ({per_sec:0}, {eta} left)";
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Reads from `offset` of a file, whose own position others may use at the same time.
+/// Reads at `offset` without relying on the file's position, which other readers may be using.
 #[cfg(unix)]
 pub fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     std::os::unix::fs::FileExt::read_at(file, buffer, offset)
@@ -44,8 +44,8 @@ pub fn is_volume(_: &Path) -> bool {
     false
 }
 
-/// Gives way to other processes: lowers the priority of this thread and of those that it starts.
-/// When they compete for a processor, they get about a tenth of its time.
+/// Lowers the priority of this thread and of the threads that it starts. When they compete with
+/// other processes for a processor, they get about a tenth of its time.
 pub fn lower_priority() {
     // The work is done even if this fails.
     #[cfg(unix)]

@@ -14,7 +14,7 @@ use super::options::ClientArgs;
 use super::output;
 use super::scroll::{check_phext, phext_client};
 
-/// Exit status for wrong arguments, as clap has it.
+/// Exit status for wrong arguments, the same as clap's.
 const USAGE: u8 = 2;
 
 /// Arguments of `ranch mv` and `ranch cp`.
@@ -118,7 +118,7 @@ pub async fn delete(
     let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs, verb };
     let done = run(client, request, report).await?;
     if done.scrolls == 0 {
-        // A repeated deletion succeeds.
+        // Deleting what is already gone is not an error.
         let absent = RangeError::NoMatch { pattern: pattern.clone(), phext: client.name() };
         output::notice(&check_phext(client).await.err().unwrap_or(absent.into()).to_string());
     }

@@ -121,7 +121,7 @@ fn print_plan(args: &RecoverArgs, plan: &RecoverResponse) -> Result<(), CliError
     if plan.needed { output::line(&plan_text::render(plan)) } else { Ok(()) }
 }
 
-/// Prints a sentence, which must not mix with JSON.
+/// Prints a message, and keeps it out of the JSON output.
 fn report(args: &RecoverArgs, text: &str) -> Result<(), CliError> {
     if args.json {
         output::notice(text);

@@ -170,7 +170,8 @@ pub async fn write(args: WriteArgs) -> Result<(), CliError> {
     let only_if = absent.or(args.if_revision.map(Precondition::Revision));
     let (client, at) = (phext_client(args.client)?, args.at);
     if text.is_empty() && !asks_to_delete {
-        // The input is also empty if the command that should provide it has failed.
+        // Empty input may mean that the command that should provide it has failed, so it must not
+        // delete the scroll.
         return match client.write(&at, text, Some(Precondition::Absent)).await {
             Err(error) if error.is_precondition() => Err(CliError::EmptyInput { at }),
             response => print_response(&response?),
@@ -213,7 +214,7 @@ pub async fn delete(args: DeleteArgs) -> Result<(), CliError> {
     {
         return Err(CliError::NotOneScroll { path: path.into_owned() });
     }
-    // A repeated deletion succeeds.
+    // Deleting what is already gone is not an error.
     let absent = CliError::NoScroll { at, phext: client.name() };
     let reason = check_phext(&client).await.err().unwrap_or(absent);
     output::notice(&format!("nothing was deleted: {reason}"));

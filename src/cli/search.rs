@@ -15,10 +15,10 @@ use super::scroll::{check_phext, phext_client};
 
 /// Maximum results of one request.
 const PAGE: u64 = 100;
-/// Requests that may end without a result because time runs out, before the command gives up.
+/// Maximum requests that may time out without a result before the command gives up.
 const ATTEMPTS: u32 = 5;
 
-/// Codes for terminals: where a result is, a match in it, and other text.
+/// Terminal colour codes for the address of a result, for a match, and for other text.
 const PLACE: &str = "\x1b[35m";
 const MATCH: &str = "\x1b[1;31m";
 const PLAIN: &str = "\x1b[0m";

@@ -10,7 +10,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::signal::windows::{CtrlC, ctrl_c};
 use tokio::sync::oneshot;
 
-/// Signals that ask this process to stop. They are caught from the creation of this value on.
+/// Signals that ask this process to stop. They are caught as soon as this value is created.
 pub struct StopSignals {
     #[cfg(unix)]
     interrupt: Signal,
@@ -69,7 +69,7 @@ impl StopSignals {
     }
 }
 
-/// Reads on a separate thread, because a runtime waits for its own blocked reads when it ends.
+/// Reads on a separate thread, because tokio's shutdown would wait for a blocked read.
 async fn parent_exit() {
     let (gone, exited) = oneshot::channel();
     let watching = thread::Builder::new().name("parent".to_owned()).spawn(move || {

@@ -70,7 +70,7 @@ fn text(response: &ClusterResponse) -> String {
     let shards = output::table(&shard_rows(response));
     let count = response.tenants.len();
     let version = cluster.cluster_version;
-    // Routers of the first versions do not send it.
+    // Routers of the first versions do not send the cluster version.
     let version = if version > 0 { format!("cluster version {version}\n") } else { String::new() };
     let plural = if count == 1 { "" } else { "s" };
     let tenants = format!("{version}{count} tenant{plural}\n");

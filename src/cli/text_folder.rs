@@ -16,7 +16,7 @@ use unicode_normalization::UnicodeNormalization;
 pub const DIGESTS_FILE: &str = ".ranch-export";
 /// Folder in the root of a file system, which only the superuser can read.
 const LOST_AND_FOUND: &str = "lost+found";
-/// Extensions of files that people write. A folder without phexts is imported if it has any.
+/// Extensions of text documents. A folder without phexts is imported if it has such a file.
 const DOCUMENTS: [&str; 8] = ["md", "markdown", "mdx", "txt", "text", "rst", "org", "adoc"];
 
 /// The scrolls that belong to a folder.
@@ -60,12 +60,13 @@ impl Scope {
     }
 }
 
-/// A name with accents in the form that the paths of scrolls have. macOS often uses another one.
+/// Converts accents in a name to the Unicode normal form that the paths of scrolls use. macOS often
+/// uses another form.
 pub fn normalized(name: &str) -> String {
     name.nfc().collect()
 }
 
-/// Whether the extension of a file is one that people write texts with.
+/// Whether a file has the extension of a text document.
 pub fn is_document(name: &str) -> bool {
     let extension = Path::new(name).extension().and_then(|extension| extension.to_str());
     extension.is_some_and(|found| DOCUMENTS.iter().any(|known| known.eq_ignore_ascii_case(found)))
@@ -82,7 +83,7 @@ pub struct FolderEntry {
     /// Its path within the folder, with `/`; `None` if that is not UTF-8.
     pub name: Option<String>,
     /// Whether it is a regular file. Folders are listed only if they are skipped: hidden ones,
-    /// `lost+found`, and links, which may lead in circles.
+    /// `lost+found`, and links, which may form cycles.
     pub is_file: bool,
 }
 

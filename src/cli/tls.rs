@@ -47,8 +47,9 @@ pub fn load_and_watch(config: &Config, node: Option<&NodeConfig>) -> Result<Secu
     Ok(security)
 }
 
-/// Loads the certificates of a router. It also reports the expiry of those in `links`; for an
-/// embedded router, its node does that. Must be called in a runtime.
+/// Loads the certificates of a router. A stand-alone router also reports the expiry of the
+/// certificates in `links`; for an embedded router, the node does that. Must be called in a
+/// runtime.
 pub fn for_router(config: &Config, links: &Security) -> Result<RouterTls, ServerError> {
     let links = links.credentials().map(|links| Arc::clone(links) as Arc<dyn CertificateHealth>);
     let mut router_tls = RouterTls {

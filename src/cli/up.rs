@@ -28,7 +28,7 @@ use control::{ControlRequest, ControlResponse, ControlServer, PendingRequest};
 use plan::Plan;
 use supervisor::{Event, Supervisor};
 
-/// Maximum time until a ranch is ready whose nodes are all on this machine.
+/// Maximum time until the ranch is ready, if all its nodes are on this machine.
 const READY_TIMEOUT: Duration = Duration::from_mins(2);
 /// Pause between checks whether it is ready.
 const READY_PAUSE: Duration = Duration::from_millis(100);
@@ -188,8 +188,8 @@ async fn wait_until_ready(
             },
             () = tokio::time::sleep(READY_PAUSE) => {}
         }
-        // Errors are expected until the router has started. Its socket exists before it does, so a
-        // response may take long.
+        // Errors are expected until the router has started. Its socket is open before it starts, so
+        // a response may take a long time.
         if tokio::time::timeout(READY_CHECK_TIMEOUT, has_leaders(http)).await == Ok(true) {
             spinner.finish_and_clear();
             return Ok(());

@@ -106,7 +106,8 @@ async fn healthy_status(http: &Http, binary: &Binary) -> Result<ClusterStatus, C
         let status = ClusterStatus::ask(http).await?;
         binary.check(&status)?;
         let down = status.nodes.iter().filter(|node| node.state == "down").count();
-        // A node that did not come back is where an upgrade continues, or is undone.
+        // One node may be down: an upgrade continues, or is undone, at the node that did not come
+        // back.
         let Some(trouble) = status.blocking_reason().filter(|_| down != 1) else {
             return Ok(status);
         };
@@ -187,8 +188,8 @@ fn accept_json(mut call: Call) -> Call {
     call
 }
 
-/// Whether a node runs as another process than before. In a container, its process id stays the
-/// same. Routers of 0.2.0 and older report no boot id, so other signs must do there.
+/// Whether a node has restarted. In a container, the process id stays the same. Routers of 0.2.0
+/// and older report no boot id, so other signs are used with them.
 fn is_restarted(before: &Node, now: &Node, was_starting: bool) -> bool {
     if let (Some(before), Some(now)) = (&before.boot_id, &now.boot_id) {
         return before != now;

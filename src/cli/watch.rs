@@ -16,8 +16,8 @@ use super::scroll::phext_client;
 
 /// Purpose of the requests, for error messages.
 const WHAT: &str = "watching for changes";
-/// Pause before the watch continues after an interruption: the first and the longest one. It
-/// doubles in between.
+/// The first and the longest pause before the watch continues after an interruption. The pause
+/// doubles after each attempt.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 /// Arguments of `ranch watch`.
@@ -75,7 +75,7 @@ pub async fn run(args: WatchArgs) -> Result<(), CliError> {
         match changes.follow(&client, &pairs).await {
             Ok(()) if changes.left == 0 => return Ok(()),
             Ok(()) => {}
-            // Before the first event, the address may be wrong.
+            // Retry only after the first event, because an earlier error may mean a wrong address.
             Err(CliError::Client(error)) if error.is_transient() && changes.has_begun => {}
             Err(error) => return Err(error),
         }

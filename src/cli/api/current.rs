@@ -1,4 +1,4 @@
-//! Reads a scroll with what a client needs to write it back.
+//! Reads a scroll together with the metadata that a client needs to write it back.
 
 use bytes::Bytes;
 use http::header::ETAG;

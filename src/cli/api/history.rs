@@ -36,7 +36,7 @@ impl PhextClient {
         self.http.ask_bytes(&Call::get(path, format!("reading {at}"))).await
     }
 
-    /// Writes the text again that the scroll at `at` had at `moment`.
+    /// Restores the text that the scroll at `at` had at `moment`, as a new revision.
     pub async fn restore(&self, at: &Coordinate, moment: &str) -> Result<Bytes, ClientError> {
         let path = self.endpoint_path(&resource("restore", at), &[("at", moment)]);
         self.http.ask_bytes(&Call::new(Method::POST, path, format!("restoring {at}"))).await

@@ -14,7 +14,7 @@ pub struct RangeRequest<'a> {
     /// The pattern or coordinate in the path, if the endpoint has one.
     pub argument: Option<String>,
     pub pairs: Vec<(&'static str, &'a str)>,
-    /// What it does, as in "moving".
+    /// The action for messages, such as "moving".
     pub verb: &'static str,
 }
 
@@ -42,7 +42,7 @@ impl PhextClient {
                 return Ok(report);
             }
             on_progress(&report);
-            // An operation that has begun outlasts a restart of the router.
+            // Once an operation has begun, retry through a restart of the router.
             http = http.with_retries();
         }
     }
@@ -57,7 +57,8 @@ impl PhextClient {
         self.http.ask_json(&Call::get(path, "reading the history")).await
     }
 
-    /// The tenant's revision at a moment, or now. Fails with a router that would ignore `at`.
+    /// The tenant's revision at a moment, or now. Fails if the router is so old that it would
+    /// ignore `at`.
     pub async fn revision_at(&self, moment: Option<&str>) -> Result<u64, ClientError> {
         let now = u64::MAX.to_string();
         Ok(self.diff("*", &[("at", moment.unwrap_or(&now)), ("limit", "0")]).await?.at)

@@ -14,7 +14,7 @@ pub struct Row {
     figure: &'static str,
     target: String,
     value: Spread,
-    /// The figure of the first target divided by this one; absent for the first target.
+    /// The first target's figure divided by this target's figure; absent for the first target.
     ratio: Option<Spread>,
 }
 

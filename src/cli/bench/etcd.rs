@@ -55,7 +55,8 @@ pub struct EtcdClient {
     size: usize,
 }
 
-/// Creates all clients and distributes them over the connections, and these over the addresses.
+/// Creates all clients. Distributes the clients over the connections, and the connections over the
+/// addresses.
 pub async fn clients(args: &BenchArgs) -> Result<Vec<EtcdClient>, CliError> {
     let urls = args.etcd_url.iter().cycle().take(args.etcd_connections as usize);
     let mut connections = Vec::new();

@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 use super::super::error::CliError;
 use super::{BenchArgs, BenchError, Mode};
 
-/// Number of different texts, so that the target cannot store one text once for all.
+/// Number of different texts, so that the target cannot deduplicate them all into one.
 pub(super) const TEXTS: usize = 32;
-/// Maximum latency that is recorded, in microseconds; longer ones count as this.
+/// Maximum latency that is recorded, in microseconds; longer latencies are clamped to it.
 const LONGEST_US: u64 = 120_000_000;
 
 /// One client's connection to the system under test.
@@ -118,7 +118,7 @@ pub async fn fill<T: Target>(
         return Ok(clients);
     }
     let count = clients.len() as u32;
-    // Dropping it aborts its tasks, so that no write follows an interrupt.
+    // Dropping the set aborts its tasks, so that no write follows an interrupt.
     let mut fills = JoinSet::new();
     for (mut client, index) in clients.into_iter().zip(0_u32..) {
         let plan = Arc::clone(plan);

@@ -1,6 +1,6 @@
-//! The key-value store of NATS `JetStream` as a target, with one bucket for each tenant. Only the
-//! part of the protocol is implemented that requests with one reply need. Reads go to the leader of
-//! the bucket, which does not confirm that it still leads.
+//! The key-value store of NATS `JetStream` as a target, with one bucket for each tenant. Implements
+//! only the request-reply part of the protocol. Reads go to the leader of the bucket, which does
+//! not confirm that it still leads.
 
 use std::io::{self, Write as _};
 use std::time::Duration;
@@ -68,7 +68,7 @@ struct StoredMessage<'a> {
 }
 
 impl NatsClient {
-    /// Succeeds also if the bucket exists.
+    /// Creates the bucket. Also succeeds if it exists.
     async fn create_bucket(&mut self, replicas: usize) -> Result<(), String> {
         let bucket = &self.bucket;
         let stream = json!({

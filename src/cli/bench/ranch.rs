@@ -28,13 +28,13 @@ const PHEXT: &str = "bench";
 const CHECKED_SCROLLS: u64 = 10;
 /// Maximum time for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
-/// Maximum addresses that are built in advance for each endpoint. Each takes about 200 bytes.
+/// Maximum URIs that are built in advance for each endpoint. Each takes about 200 bytes.
 const PREPARED_URIS_MAX: u32 = 100_000;
 
 /// What all clients share.
 struct Shared {
     authority: String,
-    /// For https://, with the name the certificate must be for.
+    /// For https://, the connector and the host name that the certificate must match.
     tls: Option<(TlsConnector, ServerName<'static>)>,
     host: HeaderValue,
     reads: Uris,
@@ -42,12 +42,13 @@ struct Shared {
     size: usize,
 }
 
-/// The addresses of the scrolls at one endpoint.
+/// The URIs of the scrolls at one endpoint.
 struct Uris {
     /// The path of the ranch's address.
     base: String,
     verb: &'static str,
-    /// Those of the first scrolls, so that most loads spend no time on them.
+    /// The URIs of the first scrolls, built in advance so that most loads spend no time on
+    /// formatting.
     prepared: Vec<Uri>,
 }
 
@@ -94,14 +95,14 @@ pub async fn clients(args: &BenchArgs, keys: &[Secret]) -> Result<Vec<RanchClien
         })
         .collect();
     for key in keys {
-        // Reports a wrong key as an error, instead of many failed requests.
+        // Reports a wrong key as one error, instead of many failed requests.
         let http = args.admin.url.http(Some(key))?;
         check_phext(&PhextClient { http, phext: Some(PHEXT.to_owned()), tenant: None }).await?;
     }
     Ok(clients)
 }
 
-/// Checks that the first scrolls of the phext, if it has any, are those of a benchmark.
+/// Checks that the first scrolls of the phext, if it has any, were written by a benchmark.
 async fn check_phext(scrolls: &PhextClient) -> Result<(), CliError> {
     let page = Page { limit: CHECKED_SCROLLS, ..Page::default() };
     let listed = scrolls.list(&Pattern::ALL, &page).await?;

@@ -131,8 +131,8 @@ impl Schedule {
         Self { next: start + turn * index, interval: turn * clients }
     }
 
-    /// Waits for the next scheduled time and returns it. It is in the past if the client is late,
-    /// and also if the timer is; both count as latency.
+    /// Waits for the next scheduled time and returns it. The time is in the past if the client or
+    /// the timer is late; both delays count as latency.
     async fn wait(&mut self) -> Instant {
         let intended = self.next;
         self.next += self.interval;

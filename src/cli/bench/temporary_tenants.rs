@@ -31,7 +31,7 @@ impl TemporaryTenants {
     pub async fn create(&mut self, count: u32, stop: &mut StopSignals) -> Result<(), CliError> {
         let run = fastrand::u32(..);
         for number in 1..=count {
-            // No request is abandoned half-way: its tenant could appear after the others were
+            // Never abandon a request half-way: its tenant could appear after the others have been
             // deleted.
             if stop.is_signalled().await {
                 return Err(BenchError::Interrupted.into());

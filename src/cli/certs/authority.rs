@@ -18,7 +18,7 @@ use super::CertsError;
 use super::files::{self, CERT_MODE, KEY_MODE};
 use super::subject::Subject;
 
-/// New certificates are valid from this long ago, for machines whose clock is slow.
+/// New certificates are backdated by this much, for machines whose clock is behind.
 const BEFORE: Duration = Duration::hours(1);
 /// Maximum characters of the ranch's name in the name of its CA.
 const NAME_MAX: usize = 40;
@@ -63,7 +63,7 @@ impl<'a> Authority<'a> {
             CertsError::from(TlsError::Malformed { path, detail })
         })?;
         let trusted = read(&certs.cert(CA_STEM))?;
-        // A file with certificates has at least one.
+        // A certificate file that was parsed has at least one certificate.
         let name = trusted.first().and_then(|ca| ca.common_name.clone()).unwrap_or_default();
         Ok(Self { certs, issuer: Issuer::new(ca_params(&name), key), trusted })
     }
@@ -86,7 +86,7 @@ impl<'a> Authority<'a> {
         files::write(&self.certs.cert(stem), &cert, CERT_MODE)
     }
 
-    /// Verifies a new certificate like the process that will use it.
+    /// Verifies a new certificate in the same way as the process that will use it.
     fn verify(
         &self,
         config: &Config,
@@ -153,8 +153,8 @@ pub fn existing_names(certs: &CertFiles, subject: &Subject) -> Vec<String> {
     read.ok().and_then(|all| all.into_iter().next()).map(|leaf| leaf.names).unwrap_or_default()
 }
 
-/// Checks that a renewal would not replace the certificate of another ranch. It does repair a file
-/// that holds the certificate of another node of this one.
+/// Checks that a renewal would not replace the certificate of another ranch. A file with the
+/// certificate of another node of this ranch may be replaced.
 pub fn check_identity(
     certs: &CertFiles,
     config: &Config,
@@ -215,7 +215,7 @@ fn leaf_params(
     params.distinguished_name.remove(DnType::CommonName);
     params.distinguished_name.push(DnType::CommonName, subject.stem());
     let identity = subject.identity(config).to_string();
-    // An identity is ASCII by its encoding.
+    // An identity is percent-encoded, so it is ASCII.
     let uri =
         Ia5String::try_from(identity).map_err(|error| creation_error(subject.stem(), &error))?;
     params.subject_alt_names.push(SanType::URI(uri));

@@ -1,5 +1,5 @@
 //! The subject of a certificate: a node of `ranch.toml`, a node that joined by token, which is
-//! known here only by its certificate, or all routers, which share one.
+//! known here only by its certificate, or the routers, which all share one certificate.
 
 use std::fs;
 
@@ -35,9 +35,6 @@ impl Subject {
     }
 
     /// Finds nodes by name or id, and `router`.
-    ///
-    /// # Errors
-    /// [`CertsError::Unknown`].
     pub fn named(
         config: &Config,
         certs: &CertFiles,
@@ -64,7 +61,7 @@ impl Subject {
     /// have the name or the id.
     ///
     /// # Errors
-    /// [`CertsError::Taken`], and a name that no node can have.
+    /// If the name or the id is taken, or if the name is invalid.
     pub fn with_id(
         config: &Config,
         certs: &CertFiles,

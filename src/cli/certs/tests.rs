@@ -193,7 +193,7 @@ fn an_unlisted_node_needs_an_unused_id() {
     // For nodes in `ranch.toml`, the id is optional.
     say(dir, &["issue", "node2", "--id", "2", "--force"]).unwrap();
 
-    // It is renewed with the others, and an old CA is kept while it is needed.
+    // The node's certificate is renewed with the others, and an old CA is kept while it is needed.
     say(dir, &["rotate"]).unwrap();
     assert_ne!(all(dir)["late.crt"], made["late.crt"]);
     let late = certificates_at(&dir.join("certs/late.crt"));

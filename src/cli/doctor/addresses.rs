@@ -16,7 +16,7 @@ use crate::cli::local;
 /// Whether it is possible to listen on an address.
 type BindResult = Result<(), ErrorKind>;
 
-/// Checks the address of a node of this machine; `probed` is the answer from there.
+/// Checks the address of a node of this machine; `probed` is the result of probing this address.
 pub fn check_node(node: &NodeConfig, config: &Config, probed: Option<&ProbeResult>) -> Finding {
     let probed = probed.cloned().unwrap_or(ProbeResult::Refused);
     judge_node(node, &config.cluster.name, &probed, try_bind(node.bind_addr()))

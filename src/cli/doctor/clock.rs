@@ -1,14 +1,16 @@
 //! Compares this machine's clock with those of other nodes, and checks whether it is synchronized.
 //!
 //! Ranch does not order anything by clocks. But the leader of a shard stamps writes with its clock,
-//! and uses it for the expiry of keys and the daily and per-second limits of tenants. A wrong clock
-//! therefore shows when the leader changes. The validity of certificates depends on clocks as well.
+//! and uses it for the expiry of keys and the daily and per-second limits of tenants. So a wrong
+//! clock has visible effects when the leader changes. The validity of certificates depends on
+//! clocks as well.
 
 use std::time::Duration;
 
 use super::finding::{Finding, format_ms};
 
-/// Larger than the jitter of a network and the error of NTP.
+/// Offset above which clocks cause a warning. It is larger than network jitter and the error of
+/// NTP.
 const CLOCK_SKEW_WARNING: Duration = Duration::from_millis(500);
 /// From this offset on, keys expire noticeably early or late.
 const WRONG: Duration = Duration::from_secs(10);

@@ -1,9 +1,9 @@
-//! Measures the latency of fsync like the log writer needs it: it overwrites 4 KiB of a file whose
-//! blocks are allocated, as in a recycled log file, and calls `fdatasync`.
+//! Measures the latency of fsync as the log writer experiences it: it overwrites 4 KiB of a file
+//! whose blocks are allocated, as in a recycled log file, and calls `fdatasync`.
 //!
-//! Every write waits for one fsync on at least two machines, and every vote for one on each voter,
-//! during which the group is unavailable. So the thresholds are derived from the timers in
-//! `[cluster]`.
+//! Every write waits for one fsync on at least two machines. Every election waits for one fsync on
+//! each voter, and the group is unavailable meanwhile. So the thresholds are derived from the
+//! timers in `[cluster]`.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -20,13 +20,13 @@ use super::finding::{Finding, format_ms};
 const SAMPLES: usize = 100;
 /// Bytes written before each fsync: one page of a log.
 const PAGE_BYTES: usize = 4 << 10;
-/// Maximum time for all measurements. On a slow disk there are fewer, so that nobody waits for
-/// minutes.
+/// Maximum time for all measurements. A slow disk gets fewer measurements, so that the command does
+/// not take minutes.
 const DURATION_MAX: Duration = Duration::from_secs(10);
-/// No durable disk is faster: a flush takes about this long on a good SSD with power-loss
+/// A faster fsync cannot be durable: it takes about this long on a good SSD with power-loss
 /// protection, and a microsecond in memory.
 const DURABLE_MIN: Duration = Duration::from_micros(10);
-/// Latency of a rotating disk. A write of Ranch takes longer than that.
+/// The fsync latency of a rotating disk. Every write in Ranch takes longer than one fsync.
 const SLOW: Duration = Duration::from_millis(10);
 
 /// Measured latencies.
@@ -98,7 +98,7 @@ pub async fn measure(dir: &Path) -> io::Result<Latencies> {
     let path = dir.join(format!(".ranch-doctor-{}", std::process::id()));
     let measuring = tokio::task::spawn_blocking(move || {
         let measured = times(&path);
-        // Removed also after an error.
+        // Remove the file even after an error.
         let _ = fs::remove_file(&path);
         measured
     });

@@ -1,5 +1,5 @@
-//! Checks the limits for open files and address space. If the node is running, its own limits are
-//! checked, which a service manager may have set, otherwise those of this shell.
+//! Checks the limits for open files and address space. If the node is running, checks the limits of
+//! its process, which a service manager may have set. Otherwise checks the limits of this shell.
 
 use std::fs;
 
@@ -7,8 +7,9 @@ use ranch_proto::config::{Config, NodeConfig};
 
 use super::finding::Finding;
 
-/// Maximum files that a node opens by itself: 512 of its state (`store/src/db/options.rs`), its
-/// logs, a few connections to each other node, and a reserve of the same size.
+/// Maximum files that a node opens by itself: 512 for its state database
+/// (`store/src/db/options.rs`), its logs, a few connections to each other node, and a reserve of
+/// the same size.
 const NODE_FILES: u64 = 1_024;
 
 /// Limits of a process.
@@ -37,8 +38,8 @@ pub fn judge(limits: &Limits, files: u64) -> Vec<Finding> {
             let says = format!("{whose} may open {limit} files, but may need {files}");
             let remedy = "set LimitNOFILE=65536 in the unit, or run `ulimit -n 65536` before the \
                           start";
-            // Too few files cause errors only under load, unless the node's own files exceed the
-            // limit.
+            // A low limit causes errors only under load, unless the node's own files already exceed
+            // it.
             if *limit < NODE_FILES / 2 {
                 Finding::problem("open files", says, remedy)
             } else {

@@ -33,7 +33,8 @@ pub fn judge(memory: &Memory, config: &Config, nodes: usize) -> Finding {
         return Finding::ok(CHECK, "the available memory is unknown");
     };
     let limits = &config.limits;
-    // The default limit is that of the nodes' control group, which may differ from this one.
+    // The default limit comes from the nodes' control group, which may differ from that of this
+    // process.
     let limit = match memory.limit {
         Some(limit) if limits.memory_mb == 0 => limit.max(MEMORY_MB_MIN << 20),
         _ => memory::process_bytes(limits),
@@ -69,7 +70,7 @@ pub fn judge(memory: &Memory, config: &Config, nodes: usize) -> Finding {
     if all < minimum * count {
         return Finding::problem(CHECK, says, remedy);
     }
-    // A limit that follows the size of the machine is only reached under the heaviest load.
+    // A limit that is derived from the size of the machine is reached only under the heaviest load.
     let wanted = if limits.memory_mb > 0 { limit } else { 2 * minimum };
     if all < wanted * count {
         return Finding::warning(CHECK, says, remedy);

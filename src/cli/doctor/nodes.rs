@@ -32,8 +32,8 @@ pub fn configuration(local: &LocalConfig) -> Finding {
     }
 }
 
-/// Determines the nodes of this machine. There are several only if none has the host's name, as in
-/// a ranch on a single machine.
+/// Determines the nodes of this machine. There are several only if no node is named after the host,
+/// as in a ranch on a single machine.
 pub fn local_nodes(config: &Config, machine: &ThisMachine) -> (Vec<NodeConfig>, Finding) {
     let known: Vec<_> = config.nodes.iter().map(|node| node.name.as_str()).collect();
     let known = known.join(", ");

@@ -70,7 +70,7 @@ impl ProbeResult {
 }
 
 impl NodeAnswer {
-    /// Describes the mismatch if another node than `node` has answered.
+    /// Describes the mismatch if a node other than `node` has answered.
     pub fn mismatch(&self, node: &NodeConfig, ranch: &str) -> Option<String> {
         let Self { node: id, ranch: found, .. } = self;
         (*id != node.id || found != ranch)
@@ -86,7 +86,7 @@ pub struct Peers {
 impl Peers {
     /// Probes all nodes of a configuration concurrently; `me` is this machine's node.
     pub async fn probe(config: &Config, me: Option<&NodeConfig>) -> Self {
-        // Problems with certificates are a finding of their own.
+        // Problems with certificates are reported by a separate check.
         let security = tls::load(config, me).unwrap_or_default();
         let me = me.map_or(0, |node| node.id);
         let links = Links::new(LinkOptions {

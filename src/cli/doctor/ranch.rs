@@ -67,7 +67,7 @@ fn request_failed(error: &CliError) -> Finding {
 async fn report(args: &AdminArgs, local: &LocalConfig) -> Result<Option<RanchReport>, CliError> {
     let key = match &args.key.admin_key {
         Some(key) => Some(key.clone()),
-        // An unreadable file is a finding of its own.
+        // An unreadable file is reported by a separate check.
         None => key_file::read(&local.root.join(ADMIN_KEY_FILE)).unwrap_or(None),
     };
     let Some(key) = key else { return Ok(None) };

@@ -1,9 +1,9 @@
 //! Exports the scrolls of a phext to a folder, each as a file at its path. `ranch import` reads the
 //! folder back.
 //!
-//! A file with another text is replaced only if nobody has edited it: if it is what an earlier
-//! export wrote, or an earlier version of its scroll. The folder has a hidden file with the digests
-//! of the exported texts, because the history may be too short.
+//! A file with a different text is replaced only if nobody has edited it, that is, if it matches an
+//! earlier export or an earlier version of its scroll. The folder has a hidden file with the
+//! digests of the exported texts, because the history may be too short.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -21,9 +21,10 @@ use super::super::output;
 use super::super::text_folder::{self, DIGESTS_FILE, FolderEntry, Scope, is_document, is_hidden};
 use super::ExportError;
 
-/// Begins a text with the byte order mark, which editors use to mark UTF-8.
+/// The byte order mark, which some editors put at the beginning of UTF-8 files.
 const MARK: char = '\u{feff}';
-/// Maximum versions of a scroll that are listed, and that are read, to recognize a file.
+/// Maximum versions of a scroll that are listed, and maximum versions that are read, to recognize a
+/// file.
 const LISTED_VERSIONS_MAX: u64 = 1_000;
 const READ_VERSIONS_MAX: usize = 16;
 
@@ -33,14 +34,15 @@ pub struct FolderExport<'a> {
     scope: Scope,
     /// Whether edited files are replaced, too.
     overwrite: bool,
-    /// Files whose names differ from the paths of their scrolls, such as in the form of accents.
+    /// Files whose names differ from the paths of their scrolls, for example in the Unicode
+    /// normalization of accents.
     spellings: HashMap<Coordinate, String>,
-    /// By file, the digest of the text that was last exported to it.
+    /// For each file, the digest of the text that was last exported to it.
     digests: BTreeMap<String, String>,
     /// Files that were written, or already had the right text.
     files: BTreeSet<String>,
     bytes: u64,
-    /// Scrolls for which there cannot be a file.
+    /// Scrolls that cannot be represented as files.
     left_out: Vec<Coordinate>,
     /// Files that were not replaced.
     kept: BTreeMap<String, KeptFile>,
@@ -105,7 +107,7 @@ impl<'a> FolderExport<'a> {
     /// Writes the file of a scroll, if it belongs to the folder.
     ///
     /// # Errors
-    /// When the disk is full or does not allow it.
+    /// When the disk is full, or the file may not be written.
     pub fn scroll(&mut self, at: &Coordinate, text: &str) -> Result<(), CliError> {
         let Some(name) = self.scope.file_of(at) else { return Ok(()) };
         let name = self.spellings.get(at).cloned().unwrap_or(name);
@@ -135,7 +137,8 @@ impl<'a> FolderExport<'a> {
         Ok(())
     }
 
-    /// The digest includes the address, so that another phext does not replace the file.
+    /// The digest includes the scroll's address, so that an export of another phext does not
+    /// replace the file.
     fn digest(&self, at: &Coordinate, text: &str) -> String {
         let phext = self.scrolls.phext.as_deref().unwrap_or(DEFAULT_PHEXT);
         let text = hex::encode(&backup::digest(text.as_bytes()));
@@ -169,7 +172,7 @@ impl<'a> FolderExport<'a> {
         Ok(())
     }
 
-    /// Stores the digests, and reports the result and the files that no scroll has.
+    /// Stores the digests, and reports the result and the files that have no scroll.
     ///
     /// # Errors
     /// [`ExportError::Edited`] if files were kept, [`ExportError::NoFile`] if scrolls were left
@@ -225,7 +228,7 @@ fn list(folder: &Path) -> Result<Vec<FolderEntry>, CliError> {
     text_folder::list(folder).map_err(CliError::file("read", folder))
 }
 
-/// On Windows, a word of a path may contain `\..\` or begin with a drive.
+/// On Windows, a component of a path may contain `\..\` or begin with a drive.
 fn stays_in_folder(name: &str) -> bool {
     Path::new(name).components().all(|part| matches!(part, Component::Normal(_)))
 }
@@ -259,7 +262,7 @@ fn read(path: &Path) -> Local {
 /// Writes a file. Returns false if there cannot be such a file, for example because another scroll
 /// needs a folder of its name.
 fn write(path: &Path, text: &str) -> Result<bool, CliError> {
-    // An import removes one mark.
+    // An import strips one byte order mark, so double it.
     let mark = if text.starts_with(MARK) { MARK.to_string() } else { String::new() };
     let parent = atomic_file::parent(path);
     let written = fs::create_dir_all(parent).map_err(CliError::file("create", parent));

@@ -81,7 +81,7 @@ fn writes_the_same_phext_text_as_phext_writer() {
     // There are four billion delimiters before it.
     let too_far = Coordinate::Numeric([2, 1, 1, 1, 5, 1, 1, 1, u32::MAX]);
     export.scroll(&too_far, "too far").unwrap();
-    // An import would take these bytes for the end of a chain.
+    // An import would mistake these bytes for the end of a chain.
     export.scroll(&Coordinate::Numeric([3, 1, 1, 1, 1, 1, 1, 1, 1]), "\u{3}").unwrap();
     let done = export.finish().unwrap();
     assert_eq!((done.count, done.bytes), (5, expected.len() as u64));

@@ -23,7 +23,7 @@ pub enum Chain {
     Open,
 }
 
-/// Whether a phext file with this text would be taken for a chain.
+/// Whether a phext file with this text would be mistaken for a chain.
 pub fn has_chain_byte(text: &[u8]) -> bool {
     text.iter().any(|byte| matches!(*byte, BREAK | CLOSE))
 }

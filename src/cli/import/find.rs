@@ -279,8 +279,8 @@ fn not_archive(name: &str, reason: String) -> CliError {
 }
 
 impl FoundFiles {
-    /// Skips an entry such as a broken link. If it is named like a file of scrolls, these are
-    /// missing.
+    /// Skips an entry such as a broken link. If it is named like a file of scrolls, this is a
+    /// problem, because these scrolls are missing.
     fn skip_irregular(&mut self, file: &str, shown: &str) {
         let is_named = |suffix| jsonl::without_suffix(file.as_bytes(), suffix).is_some();
         let has_scrolls = is_named(jsonl::PHEXT_SUFFIX) || is_named(jsonl::ARCHIVE_FILE);

@@ -16,7 +16,7 @@ use super::source::{Input, Source, SourceFormat};
 
 /// Bytes at the beginning of a skipped file that show whether it may be a text.
 const SAMPLE_BYTES: u64 = 4 << 10;
-/// Maximum size of a file that a scroll may be able to hold: in UTF-16, with a byte order mark.
+/// Maximum size of a file whose text may fit into a scroll, assuming UTF-16 with a byte order mark.
 const FILE_BYTES_MAX: u64 = 2 * SCROLL_BYTES_MAX as u64 + 2;
 const TOO_LARGE: &str = "it is larger than 64 MiB";
 
@@ -27,7 +27,8 @@ pub struct TextFolder {
     pub files: Vec<(Coordinate, PathBuf)>,
 }
 
-/// The scrolls that a folder describes. If it has no file for one of them, that file was deleted.
+/// The range of scrolls that a folder covers. If the folder has no file for such a scroll, the file
+/// counts as deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage {
     pub scope: Scope,
@@ -48,7 +49,7 @@ impl Coverage {
     }
 }
 
-/// Finds the texts of a folder. Other files are skipped and named.
+/// Finds the texts of a folder. Other files are skipped and reported.
 ///
 /// # Errors
 /// When the folder cannot be read.

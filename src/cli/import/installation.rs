@@ -48,7 +48,7 @@ pub struct Installation {
 
 impl Installation {
     /// Finds the tenants file at `path`: the file itself, or the one in a directory. With
-    /// `any_name`, that may have any name if it lists tenants, as SQ's scripts name it differently.
+    /// `any_name`, any file that lists tenants qualifies, because SQ's scripts use other names.
     ///
     /// # Errors
     /// When there are several.
@@ -228,7 +228,8 @@ impl Installation {
             .filter(|path| {
                 let path = same(path);
                 let is_owned = |path: &PathBuf| owned.iter().any(|owned| owned.starts_with(path));
-                // If a tenant has this directory itself, its files have been reported.
+                // If this directory is itself a tenant's data directory, its files have already
+                // been reported.
                 !path.is_some_and(|path| {
                     is_owned(&path) || path.parent().is_some_and(|dir| owned.contains(&dir.into()))
                 })
@@ -293,8 +294,8 @@ fn is_tenants_file(path: &Path) -> bool {
     is("json") || is("toml")
 }
 
-/// Finds a tenant's data directory: as the file says, or the directory of the same name beside the
-/// file, if the installation was copied from another machine.
+/// Finds a tenant's data directory: the path that the tenants file gives or, if the installation
+/// was copied from another machine, the directory of the same name beside the file.
 fn directory(base: &Path, given: &str) -> Option<PathBuf> {
     let name = given.trim_end_matches(['/', '\\']).rsplit(['/', '\\']).next()?;
     let candidates = [base.join(given), PathBuf::from(given), base.join(name)];

@@ -2,7 +2,7 @@
 //! whole tenants, which are first added with their keys and settings.
 //!
 //! An interrupted import can be repeated: an existing tenant keeps its settings, a phext whose
-//! checksum is the same is skipped, and a scroll that has another text by now keeps it unless
+//! checksum is the same is skipped, and a scroll that has been changed since is kept unless
 //! `--update` or `--replace` is given.
 //!
 //! `--replace` deletes a scroll only if the files were read completely, are not empty, and all
@@ -52,7 +52,7 @@ struct Counts {
     deleted: u64,
     /// Bytes of the new and the changed scrolls.
     bytes: u64,
-    /// Number of phexts whose checksum was the same before.
+    /// Number of phexts that were skipped because their checksum already matched.
     unchanged_phexts: u64,
 }
 
@@ -180,7 +180,7 @@ impl Migration {
         Ok(())
     }
 
-    /// Adds a tenant with its previous keys, as far as a ranch accepts them.
+    /// Adds a tenant with those of its previous keys that the ranch accepts.
     async fn add(&mut self, new: &NewTenant, tenant: &TenantData) -> Result<(), CliError> {
         let fits = |key: &&ranch_proto::api_key::Secret| key.expose().len() >= CHOSEN_KEY_MIN;
         let mut keys = tenant.keys.iter().filter(fits);
@@ -242,7 +242,7 @@ impl Migration {
         let (mut refused, mut kept, counts) = (Vec::new(), Vec::new(), &mut self.counts);
         let done = |scroll: super::source::Scroll, outcome| {
             let is_refused = matches!(outcome, Outcome::Refused(_));
-            // A single acknowledged scroll is not worth listing its whole phext.
+            // After a single acknowledged scroll, it is not worth listing the whole phext.
             let is_stored = !is_one && !is_refused && !policy.dry_run;
             match outcome {
                 Outcome::Stored => {
@@ -296,7 +296,7 @@ impl Migration {
         }
         let scrolls = self.scrolls(tenant, Some(phext));
         let name = contents.file.clone();
-        // An archive has an end mark, so it is not empty by accident.
+        // An archive has an end marker, so an empty one is not the result of truncation.
         let may_be_empty = tenant.complete || self.policy.allow_empty;
         let obstacle = if !tenant.is_whole {
             Some("they may be in other files, which could not be read")
@@ -344,7 +344,7 @@ impl Migration {
         Ok(())
     }
 
-    /// Deletes and names the scrolls that `file` lacks. Returns how many have changed meanwhile.
+    /// Deletes and reports the scrolls that `file` lacks. Returns how many have changed meanwhile.
     async fn delete(
         &mut self,
         scrolls: &PhextClient,
@@ -374,8 +374,8 @@ impl Migration {
     }
 }
 
-/// Finds the phexts that a tenant's files describe completely, at numeric coordinates or also at
-/// names.
+/// Finds the phexts that a tenant's files describe completely, either only the numeric coordinates
+/// or also the named ones.
 fn described_phexts(tenant: &TenantData) -> BTreeMap<Arc<str>, FileContents> {
     let mut phexts = BTreeMap::<Arc<str>, FileContents>::new();
     let files = || {
@@ -421,9 +421,6 @@ fn report(refused: &[ClientError]) {
 }
 
 /// Prints all problems, and fails if there are any.
-///
-/// # Errors
-/// [`ImportError::Problems`].
 pub fn report_problems(problems: &[Problem]) -> Result<(), CliError> {
     for problem in problems {
         output::notice(&format!("not imported: {}", output::escaped(problem)));

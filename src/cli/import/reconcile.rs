@@ -7,7 +7,7 @@ use super::super::api::{Entry, Op, PhextClient};
 use super::super::http::ClientError;
 use super::folder::Coverage;
 
-/// The last numeric coordinate. Only scrolls at names are listed after it.
+/// The last numeric coordinate. Only scrolls at named coordinates are listed after it.
 const LAST_NUMERIC: Coordinate = Coordinate::Numeric([u32::MAX; 9]);
 /// Maximum scrolls that are deleted in one request.
 const DELETED_AT_ONCE: usize = 2_000;
@@ -15,17 +15,18 @@ const DELETED_AT_ONCE: usize = 2_000;
 /// Contents of one phext according to its files.
 #[derive(Default)]
 pub struct FileContents {
-    /// File that messages name for the phext.
+    /// The file name that messages use for this phext.
     pub file: String,
     /// Coordinates in the files, and whether the ranch must have a scroll there.
     scrolls: Vec<(Coordinate, bool)>,
     /// Whether the files contain all scrolls at numeric coordinates.
     pub numeric: bool,
-    /// Whether the files contain all scrolls at names.
+    /// Whether the files contain all scrolls at named coordinates.
     pub named: bool,
     /// If the files are a folder of texts, the scrolls that it describes.
     pub folder: Option<Coverage>,
-    /// Whether the ranch has rejected a scroll, which may replace one that the files lack.
+    /// Whether the ranch has rejected a scroll. That scroll may be the replacement for one that the
+    /// files lack.
     pub has_refused: bool,
 }
 

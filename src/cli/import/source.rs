@@ -58,7 +58,8 @@ pub enum SourceFormat {
 /// Contents of a file, which are read several times.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// A range of a file that is opened for each read, because there may be very many.
+    /// A range of a file. The file is opened for each read, because there may be too many files to
+    /// keep open.
     File(PathBuf, Range<u64>),
     /// A part of an open file.
     FileRange(FileRange),

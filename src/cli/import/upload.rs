@@ -163,7 +163,7 @@ impl<'a> Upload<'a> {
         Ok(outcomes)
     }
 
-    /// Writes scrolls, with `if_absent` only where none exists.
+    /// Writes scrolls. With `if_absent`, existing scrolls are not replaced.
     async fn write(
         &self,
         batch: &[(usize, &Scroll)],
@@ -213,7 +213,8 @@ impl<'a> Upload<'a> {
         }
     }
 
-    /// Compares the texts of scrolls with those in the ranch; `None` where it has no scroll.
+    /// Compares the texts of scrolls with those in the ranch; `None` for a scroll that the ranch
+    /// does not have.
     async fn compare(
         &self,
         batch: &[(usize, &Scroll)],
@@ -316,7 +317,7 @@ impl<I: Iterator<Item = Result<Scroll, CliError>>> Iterator for Batches<I> {
                     self.next = Some(scroll);
                     break;
                 }
-                // The file was verified before, so it has changed since.
+                // The file was verified earlier, so this error means that it has changed since.
                 Some(Err(error)) => return Some(Err(error)),
                 None => break,
             }

@@ -15,7 +15,7 @@ pub struct Child {
     group: Option<Pid>,
 }
 
-/// The text of a lock, for people who wonder who holds it.
+/// The text of a lock, which tells people who holds it.
 pub fn describe_this_process() -> String {
     #[cfg(unix)]
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -34,7 +34,8 @@ fn command_with_token(words: &[OsString], token: u64) -> io::Result<Command> {
 #[cfg(unix)]
 impl Child {
     /// The command gets its own process group, so that signals also reach its children. In a
-    /// terminal it does not, because only the foreground group may read from there.
+    /// terminal it stays in this group, because only the foreground group may read from the
+    /// terminal.
     pub fn start(words: &[OsString], token: u64) -> io::Result<Self> {
         let mut command = command_with_token(words, token)?;
         let has_group = std::fs::File::open("/dev/tty").is_err();

@@ -13,13 +13,14 @@ use super::{EVENTS, Message, WHAT, read_answer, refusal};
 
 /// JSON-RPC's code for invalid parameters.
 const INVALID_PARAMS: i32 = -32602;
-/// Pause before a repetition: the first and the longest one. It doubles in between.
+/// The first and the longest pause before a retry. The pause doubles after each attempt.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 pub struct Subscription {
-    /// The id of the request. In versions before 2026-07-28, what [`name_of`] returns.
+    /// Identifies the subscription: the id of the request or, in versions before 2026-07-28, the
+    /// result of [`name_of`].
     name: Value,
-    /// The id of `resources/subscribe`, which such a version has instead.
+    /// The id of the `resources/subscribe` request, which versions before 2026-07-28 use instead.
     subscribe: Option<Value>,
     listen: Message,
     /// Whether the agent knows that the subscription has begun.
@@ -27,7 +28,8 @@ pub struct Subscription {
     pause: Duration,
 }
 
-/// The name of a subscription to a resource. No request has an object as its id.
+/// The name of a subscription to a resource. It is a JSON object, so it cannot collide with the id
+/// of a request.
 pub fn name_of(uri: &str) -> Value {
     json!({ "uri": uri })
 }
@@ -95,7 +97,7 @@ impl Subscription {
                 let message: Value =
                     serde_json::from_slice(data).map_err(|error| http.unexpected(WHAT, &error))?;
                 match message["method"].as_str() {
-                    // The router stops, and another one may go on.
+                    // The router is stopping. Another router may continue the subscription.
                     None => return Ok(None),
                     Some("notifications/subscriptions/acknowledged") => {
                         let refused = self.begin(message, lines).await;
@@ -139,7 +141,7 @@ impl Subscription {
     }
 }
 
-/// The request that follows one resource.
+/// The `subscriptions/listen` request for one resource.
 fn listen(id: &Value, uri: &str) -> Message {
     let params = json!({
         "_meta": {

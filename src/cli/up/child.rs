@@ -48,7 +48,7 @@ pub struct ChildSpec {
 /// A started process.
 pub struct RunningChild {
     child: Child,
-    /// Connection that shows the child whether this process still runs.
+    /// The connection by which the child detects that this process has exited.
     pipe: Option<ParentLink>,
     log: PathBuf,
     /// Length of the log when the process started.
@@ -161,8 +161,8 @@ impl RunningChild {
     }
 }
 
-/// Finds the last error in the log after `start`, which has the program's name as a prefix; without
-/// one, the last line.
+/// Finds the last error in the log after `start`. Errors begin with the program's name. If there is
+/// none, returns the last line.
 fn last_line(log: &Path, start: u64) -> io::Result<Option<String>> {
     let mut file = File::open(log)?;
     let length = file.metadata()?.len();

@@ -109,7 +109,7 @@ async fn serve(stream: UnixStream, requests: mpsc::Sender<PendingRequest>) {
             }
             Err(error) => ControlResponse::Refused(format!("invalid request: {error}")),
         };
-        // Names can always be encoded.
+        // Encoding these strings cannot fail.
         let line = serde_json::to_string(&response).unwrap_or_default() + "\n";
         if output.write_all(line.as_bytes()).await.is_err() {
             return;

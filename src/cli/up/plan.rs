@@ -25,7 +25,7 @@ pub struct UrlFile {
 
 impl Drop for UrlFile {
     fn drop(&mut self) {
-        // Otherwise commands say that they cannot connect to this address.
+        // If the file stays, commands only report that they cannot connect to its address.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -115,8 +115,8 @@ impl Plan {
         Ok(UrlFile { path })
     }
 
-    /// How to verify the router at [`Self::url`]: by its certificate, since it may be for another
-    /// name.
+    /// How to verify the router at [`Self::url`]: by pinning its certificate, which may be issued
+    /// for another host name.
     pub fn trust(&self) -> Trust {
         self.https_cert().map_or(Trust::System, |cert| Trust::Pinned(cert.to_owned()))
     }

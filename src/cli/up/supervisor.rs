@@ -15,12 +15,12 @@ use super::control::ControlResponse;
 
 /// A process that has run for this long is healthy, and earlier failures are forgotten.
 const HEALTHY_AFTER: Duration = Duration::from_mins(1);
-/// The first and the longest pause before a restart. It doubles in between.
+/// The first and the longest pause before a restart. The pause doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Maximum failures in a row, after which a process is not restarted.
 const FAILURES_MAX: u32 = 20;
-/// Maximum time for a new router to serve before it replaces the old one.
+/// Maximum wait for a new router to begin serving when it replaces the old one.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval at which the length of logs is checked.
 const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -192,8 +192,8 @@ struct Restart {
 
 /// Why a process has ended.
 enum End {
-    /// It exited by itself, for this reason. The flag tells whether it may be restarted at the
-    /// start of `ranch up`.
+    /// The process exited by itself, for this reason. The flag says whether it may be restarted
+    /// even while `ranch up` is still starting.
     Exited(String, bool),
     /// It is a node that was removed from its ranch.
     Left,
@@ -291,7 +291,8 @@ impl Monitor {
     }
 
     /// Replaces a process by one with another binary. A new router serves before the old one is
-    /// stopped. A node is stopped first, because both would use its data.
+    /// stopped. An old node is stopped before the new one starts, because both would use the same
+    /// data.
     async fn replace(
         &mut self,
         program: PathBuf,

@@ -42,7 +42,7 @@ pub fn prepare(plan: &Plan) -> Result<(), CliError> {
     if aside.exists() { discard(&aside) } else { Ok(()) }
 }
 
-/// Removes a key that no tenant has got.
+/// Removes a key that was never given to a tenant.
 fn discard(aside: &Path) -> Result<(), CliError> {
     std::fs::remove_file(aside).map_err(CliError::file("remove", aside))
 }

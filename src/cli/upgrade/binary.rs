@@ -40,7 +40,8 @@ impl BinaryVersions {
         build_name(&self.version, self.commit.as_deref())
     }
 
-    /// Whether a node runs this build. The formats count, because 0.2.0 calls itself 0.1.0.
+    /// Whether a node runs this build. The supported formats are compared, too, because release
+    /// 0.2.0 reports its version as 0.1.0.
     pub fn runs_on(&self, node: &Node) -> bool {
         let protocols_match = node.protocols.is_none_or(|protocols| protocols == self.protocols);
         node.build() == self.build() && node.formats == self.formats && protocols_match

@@ -123,7 +123,7 @@ async fn intervals_add_up_to_the_whole_run() {
 async fn a_stopped_run_reports_what_it_measured() {
     let mut plan = Arc::into_inner(plan(Mode::Write, None)).unwrap();
     plan.measured = Duration::from_hours(1);
-    // The time begins when it is first polled.
+    // The sleep begins when the future is first polled.
     let stop = async { tokio::time::sleep(Duration::from_millis(50)).await };
     let mut reported = None;
     let on_interval = |interval| {

@@ -138,7 +138,7 @@ fn finds_the_read_ahead_of_a_mount() {
 #[test]
 fn finds_the_read_ahead_of_this_systems_disks() {
     let disks = fs::read_dir("/sys/block").into_iter().flatten().flatten();
-    // That of loop devices may change at any time, because other tests use some.
+    // The read-ahead of loop devices may change at any time, because other tests use them.
     let lasting = disks.filter(|disk| !disk.file_name().to_string_lossy().starts_with("loop"));
     let known = lasting.filter_map(|disk| {
         let kib = fs::read_to_string(disk.path().join("queue/read_ahead_kb")).ok()?;
