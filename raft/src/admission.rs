@@ -21,13 +21,14 @@ pub(crate) use self::fair_queue::{FairQueue, Flow};
 pub(crate) use self::turns::{TURN_TIMEOUT, Turn, Turns};
 use ranch_store::StateStore;
 
-/// Work of bulk writes in progress for each processor. It includes the time for replication.
+/// Maximum work of bulk writes in progress, for each processor. It includes the time for
+/// replication.
 const WRITES_PER_PROCESSOR: Duration = Duration::from_millis(128);
 /// Pages that are read at a time for each processor.
 const PAGES_PER_PROCESSOR: u32 = 4;
 /// Memory of a decoded command and its entry, for each byte of its encoding.
 const MEMORY_PER_BYTE: u64 = 4;
-/// A tenant may hold this many times the memory for commands that is still free.
+/// A tenant may hold this multiple of the command memory that is still free.
 const SHARE_OF_FREE: u64 = 4;
 /// Searches that run at a time.
 const SEARCHES: u32 = 8;
@@ -71,7 +72,7 @@ impl Admission {
     /// Takes all threads that are free to help a search.
     pub(crate) fn search_helpers(&self) -> Option<OwnedSemaphorePermit> {
         let free = self.search_helpers.available_permits() as u32;
-        // Another search may be faster.
+        // Fails if another search has taken the threads first.
         Arc::clone(&self.search_helpers).try_acquire_many_owned(free).ok()
     }
 

@@ -20,23 +20,19 @@ use crate::types::{Entry, LogId, Membership, Proposal, SnapshotMeta, StoredMembe
 #[error("a {message} lacks its {field}")]
 pub struct MissingField {
     pub message: &'static str,
-    /// The required field.
     pub field: &'static str,
 }
 
 type LeaderId = openraft::alias::LeaderIdOf<crate::types::TypeConfig>;
 
-/// Encodes a log id.
 pub fn log_id_to_wire(id: &LogId) -> wire::LogId {
     wire::LogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
 }
 
-/// Decodes a log id.
 pub fn log_id_from_wire(id: &wire::LogId) -> LogId {
     LogId { leader_id: LeaderId::new(id.term, id.leader), index: id.index }
 }
 
-/// Encodes a vote.
 pub fn vote_to_wire(vote: &Vote) -> wire::Vote {
     wire::Vote {
         term: vote.leader_id.term,
@@ -45,12 +41,10 @@ pub fn vote_to_wire(vote: &Vote) -> wire::Vote {
     }
 }
 
-/// Decodes a vote.
 pub fn vote_from_wire(vote: &wire::Vote) -> Vote {
     Vote { leader_id: LeaderId::new(vote.term, vote.replica), committed: vote.committed }
 }
 
-/// Encodes a membership.
 pub fn membership_to_wire(membership: &Membership) -> wire::Membership {
     let sets = membership.get_joint_config().iter();
     let voters =

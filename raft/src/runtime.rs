@@ -3,8 +3,8 @@
 //! openraft abandons a request for a vote after the minimum election timeout. A voter answers only
 //! when its vote is on disk, so with slower disks or links no candidate could ever win. openraft
 //! has no setting for this. It uses [`AsyncRuntime::timeout`] only for requests to other replicas
-//! and while it stops, so this runtime extends those timeouts, and the network sets the shorter
-//! ones.
+//! and while it stops, so this runtime extends those timeouts, and the network layer applies
+//! shorter timeouts where they are needed.
 
 use std::time::Duration;
 

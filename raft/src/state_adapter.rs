@@ -1,4 +1,5 @@
-//! Lets openraft drive a state machine of `ranch-store`, which knows only the stored messages.
+//! Lets openraft drive a state machine of `ranch-store`, which uses the stored protobuf messages
+//! instead of openraft's types.
 
 use std::io;
 

@@ -23,7 +23,7 @@ pub(crate) struct Needle {
 struct Probe {
     offset: usize,
     byte: u8,
-    /// ASCII case bit, ORed into each byte before comparison.
+    /// The ASCII case bit. Setting it in each byte before the comparison makes letters lowercase.
     case_bit: u8,
 }
 

@@ -4,7 +4,7 @@
 //! Each flow has a virtual time, which advances by the cost of each of its items, divided by its
 //! weight. The flow with the earliest time is next. A flow that was idle starts at the time of the
 //! last item that was taken, so it waits for at most one item of each other flow, and it cannot
-//! save up for later.
+//! accumulate credit while idle.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A flow may occupy this many times the space that is still free. A single flow gets four fifths
-/// of the queue, and many flows together still leave space for another one.
+/// of the queue, and many flows together still leave space for another flow.
 const SHARE_OF_FREE: u64 = 4;
 
 /// Requests that keep their order and have one share: usually those of a tenant.
@@ -27,7 +27,7 @@ impl Flow {
         Self { id: xxh3_64(tenant.as_bytes()), weight: weight.max(1) }
     }
 
-    /// A second flow of the same tenant, whose requests do not wait behind those of this one.
+    /// A second flow of the same tenant, whose requests do not wait behind this flow's requests.
     pub(crate) fn sibling(self) -> Self {
         Self { id: !self.id, ..self }
     }
@@ -41,14 +41,14 @@ impl Flow {
 #[derive(Debug)]
 struct Queued<T> {
     item: T,
-    /// Virtual time that it takes.
+    /// Virtual time that the item takes.
     time: u128,
     size: u64,
 }
 
 #[derive(Debug)]
 struct Lane<T> {
-    /// Virtual time at which its next item starts.
+    /// Virtual time at which the lane's next item starts.
     start: u128,
     size: u64,
     items: VecDeque<Queued<T>>,
@@ -57,8 +57,8 @@ struct Lane<T> {
 /// Items of several flows.
 #[derive(Debug)]
 pub(crate) struct FairQueue<T> {
-    /// An empty lane stays until its time has come, so that a flow with one item at a time also
-    /// pays for its items.
+    /// An empty lane is kept until the virtual time reaches its start, so that a flow with one item
+    /// at a time is also charged for its items.
     lanes: HashMap<u64, Lane<T>>,
     /// The start and the id of each lane.
     order: BTreeSet<(u128, u64)>,
@@ -117,7 +117,7 @@ impl<T> FairQueue<T> {
         }
     }
 
-    /// Delays the next items of a flow, because one took longer than estimated.
+    /// Delays the next items of a flow, because an earlier item took longer than estimated.
     pub(crate) fn charge(&mut self, flow: Flow, work: Duration) {
         let lane = self.lane(flow);
         let before = lane.start;
@@ -172,8 +172,9 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// The milliseconds that each flow gets of 10,000. A flow is its weight, the milliseconds of
-    /// each item, and how many items it keeps in the queue.
+    /// Simulates 10,000 ms of work, and returns the milliseconds that each flow gets. A flow is
+    /// given as its weight, the milliseconds of each item, and the number of items that it keeps in
+    /// the queue.
     fn shares<const N: usize>(flows: [(u32, u32, usize); N]) -> [u32; N] {
         let mut queue = FairQueue::new(1_000);
         let push = |queue: &mut FairQueue<usize>, number: usize| {

@@ -18,15 +18,16 @@ use super::fair_queue::{FairQueue, Flow};
 /// Maximum wait for a turn. It is shorter than a router's first attempt, so that the router gets a
 /// rejection, which leaves no doubt about the outcome.
 pub(crate) const TURN_TIMEOUT: Duration = Duration::from_millis(750);
-/// Maximum work that waits.
+/// Maximum total work of the waiting requests.
 const QUEUED_MAX: Duration = Duration::from_secs(1);
-/// A request occupies at most this fraction of the capacity and of the queue, however large it is.
+/// A request occupies at most `1 / REQUESTS_MIN` of the capacity and of the queue, however large it
+/// is.
 const REQUESTS_MIN: u32 = 8;
 
 /// Hands out turns.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    /// What the turns are for, in the plural.
+    /// The kind of work, in the plural, for error messages.
     name: &'static str,
     capacity: Duration,
     state: Mutex<State>,
@@ -37,7 +38,7 @@ struct State {
     waiting: FairQueue<Waiter>,
     waiters: u64,
     in_progress: Duration,
-    /// Number of turns of each flow that has any.
+    /// Number of turns that each flow holds, for the flows that hold any.
     turns: HashMap<u64, u32>,
 }
 
@@ -75,8 +76,8 @@ impl Turns {
     /// Waits for a turn. A caller that is cancelled leaves the queue.
     ///
     /// # Errors
-    /// [`ShardError::Overloaded`] at once if the flow has its share of the queue, and otherwise
-    /// after [`TURN_TIMEOUT`].
+    /// [`ShardError::Overloaded`] at once if the flow has used up its share of the queue, and
+    /// otherwise after [`TURN_TIMEOUT`].
     pub(crate) async fn take(
         self: &Arc<Self>,
         flow: Flow,
@@ -109,7 +110,7 @@ impl Turns {
             let Some(waiter) = next else { return };
             state.in_progress += self.occupied_by(waiter.work);
             *state.turns.entry(waiter.flow.id).or_default() += 1;
-            // If the caller is being cancelled, its `Turn` ends this turn.
+            // If the caller is being cancelled, dropping its `Turn` ends this turn.
             let _ = waiter.wake.send(());
         }
     }

@@ -18,7 +18,7 @@ const BYTES_PER_US: u64 = 64;
 const READ_BYTES: u64 = 4 << 10;
 /// Work of dropping expired versions of a tenant.
 const EXPIRY: Duration = Duration::from_millis(5);
-/// Minimum work of a step on many scrolls. No command follows it in its entry.
+/// Minimum work of a step of a range operation, so that no further command joins its entry.
 const RANGE_MIN: Duration = Duration::from_millis(8);
 /// Maximum work of a small command, which never waits for a turn: 16 KiB, or 24 operations.
 pub(crate) const SMALL_MAX: Duration = Duration::from_micros(270);
@@ -29,9 +29,9 @@ pub(crate) const LIGHT_MAX: Duration = Duration::from_micros(2_100);
 const SMALL_SCROLLS_MAX: u32 = 128;
 /// Work of a read of one scroll.
 pub(crate) const LOOKUP: Duration = Duration::from_micros(10);
-/// Work of a page. The time that it takes beyond this is charged afterwards.
+/// Work of a page. Time beyond this estimate is charged afterwards.
 pub(crate) const PAGE: Duration = Duration::from_millis(2);
-/// Work of a search. The time that it takes beyond this is charged afterwards.
+/// Work of a search. Time beyond this estimate is charged afterwards.
 pub(crate) const SEARCH: Duration = Duration::from_millis(20);
 
 /// The work of writing a number of operations and bytes.
@@ -39,15 +39,15 @@ pub(crate) fn of_write(operations: usize, bytes: u64) -> Duration {
     OPERATION * operations.max(1) as u32 + Duration::from_micros(bytes / BYTES_PER_US)
 }
 
-/// The work of a command. That of a commit is the work of the staged command.
+/// The work of a command. For a commit, this is the work of the staged command.
 pub(crate) fn of_command(command: &Command) -> Duration {
     if let Some(commit) = &command.commit {
-        // The parts of an uploaded text are its rows already.
+        // The parts of an uploaded text are already stored as its rows, so they cost nothing here.
         let bytes = if commit.write.is_some() { 0 } else { commit.length };
         return of_write(commit.operations as usize, bytes);
     }
     if let Some(range) = &command.range {
-        // A move changes two scrolls for each that it selects.
+        // A move changes two scrolls for each selected scroll.
         let work = of_write(2 * range.limit as usize, step_copy_bytes(range.limit));
         return work.max(RANGE_MIN);
     }

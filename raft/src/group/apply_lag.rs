@@ -1,4 +1,4 @@
-//! Notices that a replica applies entries long after they were committed, as after a restart under
+//! Detects that a replica applies entries long after they were committed, as after a restart under
 //! full load. Its log is complete, so it could win an election, but it would answer nothing until
 //! it has caught up.
 
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 /// Maximum time from commit to apply for a replica that is ready to lead.
 const LAG_MAX: Duration = Duration::from_secs(1);
 
-/// Measures the time until one committed entry after the other is applied.
+/// Measures the time from commit to apply, for one sampled entry at a time.
 #[derive(Debug, Default)]
 pub(super) struct ApplyLag {
     /// An index that is not applied yet, and since when it is known to be committed.
     awaited: Option<(u64, Instant)>,
-    /// While the replica lags, when the first entry that it applied late was committed.
+    /// While the replica lags: the commit time of the first entry that it applied late.
     lagging_since: Option<Instant>,
 }
 

@@ -14,7 +14,7 @@
 //! A follower may also have shown an entry to a client that accepts stale reads, as soon as it knew
 //! that the entry was committed. Later reads here must show the entry, too. Therefore, after its
 //! round, a read waits for the entries of its tenant that were announced to followers as committed.
-//! It also waits for those whose clients were told that the outcome is unknown; see
+//! It also waits for the entries whose clients were told that the outcome is unknown; see
 //! [`super::pending_proposals`].
 
 use std::collections::BTreeSet;
@@ -48,12 +48,13 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time for a confirmation by votes. After that, heartbeats are used.
 const VOTES_TIMEOUT: Duration = Duration::from_millis(100);
-/// Time after such a timeout during which only heartbeats are used, because the followers may
-/// always be that far away.
+/// Time after a [`VOTES_TIMEOUT`] during which only heartbeats are used, because the followers'
+/// latency may always be that high.
 const VOTES_BACKOFF: Duration = Duration::from_secs(1);
-/// Maximum wait for the followers that confirmed the last round. After that, all are asked.
+/// Maximum wait for the followers that confirmed the last round. After that, all followers are
+/// asked.
 const PREFERRED_TIMEOUT: Duration = Duration::from_millis(20);
-/// One of this many rounds asks all followers, to find the fastest ones.
+/// One in this many rounds asks all followers, to find the fastest ones.
 const ASK_ALL_ROUNDS: u64 = 64;
 
 /// Receives the index that was announced as committed when its round began.
@@ -156,7 +157,7 @@ async fn run_rounds<F: Followers>(leadership: Leadership<F>, mut waiters: mpsc::
     }
 }
 
-/// What is needed to confirm that a replica leads.
+/// The state that is needed to confirm that a replica leads.
 pub(super) struct Leadership<F> {
     pub(super) replica: ReplicaId,
     pub(super) raft: RaftHandle,
@@ -179,8 +180,8 @@ struct Confirmer<F> {
 }
 
 impl<F: Followers> Confirmer<F> {
-    /// Confirms leadership with a majority. Returns the index that followers knew to be committed
-    /// before.
+    /// Confirms leadership with a majority. Returns the highest index that was announced to
+    /// followers as committed before the confirmation.
     async fn confirm(&mut self) -> Result<u64, ShardError> {
         let announced = self.leadership.followers.announced_commit();
         if self.confirm_by_votes().await {

@@ -1,10 +1,10 @@
 //! The commands that wait for a log entry, and the rule for which of them are next.
 //!
-//! Entries are applied in order, so a command waits for all work that was proposed before it.
-//! Small and bulk commands therefore have separate queues and separate entries. Small ones go
-//! first, and while they keep arriving, only a few milliseconds of bulk work are in flight. Within
-//! each queue, tenants take turns by work. Pressure stops bulk commands first, but not if small
-//! ones do as much work in their place.
+//! Entries are applied in order, so a command waits for all work that was proposed before it. Small
+//! and bulk commands therefore have separate queues and separate entries. Small ones go first, and
+//! while they keep arriving, only a few milliseconds of bulk work are in flight. Within each queue,
+//! tenants take turns by work. Under pressure, bulk commands wait first. They get their turn again
+//! once small commands have done a comparable amount of work.
 
 use std::time::{Duration, Instant};
 
@@ -13,17 +13,16 @@ use ranch_proto::limit::Limit;
 use super::flow_control::{BULK_BACKLOG_MAX, SMALL_BACKLOG_MAX};
 use crate::admission::{FairQueue, Flow, work};
 
-/// Maximum entries of each class in flight. While there are as many, commands wait for the next
-/// entry.
+/// Maximum entries of each class in flight. At this limit, commands wait for the next entry.
 const IN_FLIGHT_MAX: usize = 4;
 /// Maximum number of commands in one entry.
 const COMMANDS_MAX: usize = 256;
-/// An entry with this much work gets no further command. This is less than 512 KiB, and a shard's
-/// commands are not larger than that either, so its entries do not exceed 1 MiB.
+/// An entry with this much work gets no further command. This work corresponds to less than 512
+/// KiB, and a shard's commands are not larger than that either, so its entries do not exceed 1 MiB.
 const ENTRY_WORK_TARGET: Duration = Duration::from_millis(8);
 /// Bulk work in flight from which further bulk commands wait, while the group has small commands.
 const SHARED_BULK_TARGET: Duration = Duration::from_millis(6);
-/// Time after a small command for which further ones are expected.
+/// Time after a small command during which further small commands are expected.
 const SHARED_FOR: Duration = Duration::from_secs(5);
 
 /// The queue in which a command waits.
@@ -66,7 +65,7 @@ pub(super) struct CommandQueue<T> {
     small: ClassQueue<T>,
     bulk: ClassQueue<T>,
     shared_until: Option<Instant>,
-    /// Work that small commands may do while bulk ones wait, before it is the turn of those.
+    /// Work that small commands may still do before the waiting bulk commands get their turn.
     small_allowance: Duration,
 }
 
@@ -197,7 +196,7 @@ mod tests {
         queue
     }
 
-    /// The entries that may be proposed without waiting for any.
+    /// The entries that may be proposed before any entry completes.
     fn entries(queue: &mut CommandQueue<usize>, pressure: Pressure) -> Vec<Vec<usize>> {
         let next = || queue.next_class(pressure).map(|class| queue.take_entry(class).0);
         std::iter::from_fn(next).collect()

@@ -29,8 +29,8 @@ use crate::log::{GroupLog, LatestVote};
 use crate::state_adapter::StateAdapter;
 use crate::types::TypeConfig;
 
-/// Minimum number of entries to purge before a learner is added. A new learner receives a shorter
-/// log as it is, and no snapshot.
+/// Minimum number of entries to purge before a learner is added. If the log is shorter, a new
+/// learner receives the log instead of a snapshot.
 const LEARNER_PURGE_MIN: u64 = 64;
 
 /// The openraft handle of a group.
@@ -41,18 +41,10 @@ pub type RaftHandle = Raft<TypeConfig, StateAdapter>;
 pub enum GroupError {
     /// openraft cannot start or has stopped, for example after an error of its storage.
     #[error("group {group} cannot run: {detail}")]
-    Fatal {
-        group: GroupId,
-        /// openraft's message.
-        detail: String,
-    },
+    Fatal { group: GroupId, detail: String },
     /// openraft rejected a membership change. A retry may succeed.
     #[error("cannot change the members of group {group} now: {detail}")]
-    Members {
-        group: GroupId,
-        /// openraft's message.
-        detail: String,
-    },
+    Members { group: GroupId, detail: String },
 }
 
 /// A running replica. Cheap to clone.
@@ -153,7 +145,7 @@ impl GroupCore {
     /// this role when it loses its majority.
     fn has_lost_majority(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
         /// Number of election timeouts without an acknowledgement after which the majority counts
-        /// as lost. Heartbeats of a busy machine may be late by fewer.
+        /// as lost. On a busy machine, heartbeats may be late by a few timeouts.
         const ELECTION_TIMEOUTS: u32 = 4;
 
         let mut limit = self.lease() * ELECTION_TIMEOUTS;
@@ -200,7 +192,8 @@ impl GroupCore {
     #[must_use]
     pub fn apply_progress(&self) -> ApplyProgress {
         let committed = self.raft.metrics().borrow_watched().local_committed;
-        // openraft's metrics advance only after all entries that were committed together.
+        // Reads the state machine's progress, because openraft's metrics advance only after all
+        // entries that were committed together.
         let applied = self.progress.applied();
         let unapplied = committed.map_or(0, |id| id.index.saturating_sub(applied));
         ApplyProgress { applied, unapplied }
@@ -247,8 +240,8 @@ impl GroupCore {
     }
 
     /// As [`GroupCore::read_barrier`], but each replica of the majority answers only after
-    /// everything it has received is on its disk. Call this before deleting data because other
-    /// replicas have it.
+    /// everything it has received is on its disk. Call this before deleting data on the grounds
+    /// that other replicas have it.
     ///
     /// # Errors
     /// As [`GroupCore::read_barrier`].

@@ -4,9 +4,9 @@
 //! leader does not need it, because the node sends its heartbeats. A follower does not need it
 //! before the lease of its leader has expired, or while the group is asleep.
 //!
-//! A replica that has voted does not stand for election while that election may still succeed. How
-//! long this is depends on the speed of its disk, and on the number of elections that have failed.
-//! With a fast disk, the first election causes no wait.
+//! A replica that has voted does not stand for election while that election may still succeed. The
+//! length of this wait depends on the speed of its disk, and on the number of elections that have
+//! failed. With a fast disk, the first election causes no wait.
 
 use std::time::{Duration, Instant};
 
@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use super::core::RaftHandle;
 use crate::log::VoteWrite;
 
-/// Writes that an election needs after a replica's own vote: the vote of another replica, that of
-/// the winner, and one to spare.
+/// Number of disk writes that an election needs after a replica's own vote: another replica's vote,
+/// the winner's vote, and one spare.
 const ELECTION_WRITES: u32 = 3;
-/// Additional wait after the second election in a row. It doubles with each further one.
+/// Additional wait after the second election in a row. It doubles with each further election.
 const BACKOFF_MIN: Duration = Duration::from_millis(300);
 /// Maximum time that a replica waits for others that are slow but connected.
 pub(super) const PATIENCE_MAX: Duration = Duration::from_secs(4);

@@ -5,10 +5,11 @@
 //! estimated work of the entries that the leader has applied and the follower has not. The leader
 //! proposes only while the backlog of a majority is below a limit.
 //!
-//! A follower outside of that majority may fall far behind, and later be needed for one. The group
-//! must not wait until it has applied its log. So its backlog counts only up to the limit, and each
-//! entry that it applies earns the leader a quarter of that entry's work. While a majority does
-//! without such a follower, it gets no further entries until it has applied some of its own.
+//! A follower outside of that majority may fall far behind, and later be needed for a majority. The
+//! group must not wait until it has applied its log. So its backlog counts only up to the limit,
+//! and each entry that it applies earns the leader a quarter of that entry's work. While a majority
+//! makes progress without such a follower, the follower gets no further entries until it has
+//! applied some of those that it has.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -24,7 +25,7 @@ pub(super) const SMALL_BACKLOG_MAX: Duration = Duration::from_millis(320);
 /// Work that a follower beyond the limit must apply for each unit that the leader proposes. Even
 /// if several such followers take turns in the majority, all of them catch up.
 const CATCH_UP_FACTOR: u32 = 4;
-/// Committed entries that a follower has not applied, from which it gets no further ones.
+/// Number of committed but unapplied entries at which a follower gets no further entries.
 const UNAPPLIED_MAX: u64 = 4_096;
 /// Time without an applied entry after which the group no longer relies on a follower.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -41,16 +42,16 @@ pub struct Backlogs(Mutex<State>);
 struct State {
     entries: Entries,
     followers: HashMap<ReplicaId, Follower>,
-    /// The voters other than the leader; none while they change.
+    /// The voters other than the leader; empty during a membership change.
     voters: Vec<ReplicaId>,
 }
 
 #[derive(Debug, Default)]
 struct Follower {
-    /// The index that it reported last.
+    /// The applied index that the follower reported last.
     applied: Option<u64>,
     reported: Option<Instant>,
-    /// When that index has last grown.
+    /// When that index last grew.
     progressed: Option<Instant>,
     /// Committed entries in its log that it has not applied.
     unapplied: u64,
@@ -103,7 +104,8 @@ impl Backlogs {
                 && voter.progressed.is_some_and(|at| now - at < PROGRESS_TIMEOUT)
         };
         let others = voters.iter().filter_map(|voter| followers.get(voter)).filter(keeps_pace);
-        // Only replies renew a report, and those to heartbeats may all be too late.
+        // Ignores old reports: only replies renew a report, and the replies to heartbeats may all
+        // arrive too late.
         let has_many = |follower: &Follower| {
             follower.unapplied >= UNAPPLIED_MAX
                 && follower.reported.is_some_and(|at| now - at < PROGRESS_TIMEOUT * 2)
@@ -129,7 +131,7 @@ impl Backlogs {
         }
     }
 
-    /// The least backlog that a majority of each set of voters does not exceed.
+    /// The smallest backlog that a majority of each set of voters does not exceed.
     pub(super) fn of_majority(&self, leader: ReplicaId, voters: &[BTreeSet<u64>]) -> Duration {
         let State { followers, voters: others, .. } = &mut *self.0.lock();
         others.clear();

@@ -5,13 +5,13 @@
 //! |---|---|
 //! | has new entries | at every tick, to announce commits |
 //! | has none | three in each lease |
-//! | is asleep | one in three leases, which says so: see decision 027 |
+//! | is asleep | one every three leases, marked as asleep: see decision 027 |
 //! | has lost its majority | muted half of the time |
 //!
 //! In a bridge partition, the remaining followers of a leader without a majority can only vote for
-//! another one while it is muted. openraft's own option for this would also mute a leader that
-//! wakes up. A majority that is connected but does not answer is probably waiting for its disks,
-//! and gets more time.
+//! another candidate while the leader is muted. openraft's own option for this would also mute a
+//! leader that wakes up. A majority that is connected but does not answer is probably waiting for
+//! its disks, and gets more time.
 
 use std::time::{Duration, Instant};
 
@@ -51,7 +51,7 @@ pub(super) struct LeaderState {
     pub(super) term: u64,
     /// Indexes of the last entry and of the last applied one.
     pub(super) progress: (Option<u64>, Option<u64>),
-    /// When the last message was sent that a majority has acknowledged.
+    /// The send time of the last message that a majority has acknowledged.
     pub(super) acked: Option<Instant>,
     /// A majority answers pings.
     pub(super) is_connected: bool,
@@ -76,7 +76,7 @@ struct Schedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Awake,
-    /// With this time between heartbeats.
+    /// The group sleeps, with this interval between heartbeats.
     Asleep(Duration),
     Muted,
 }

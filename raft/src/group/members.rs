@@ -13,9 +13,9 @@ pub trait Members: Send + Sync + 'static {
     /// Whether the last response of a replica said that it applies entries late.
     fn is_apply_lagging(&self, replica: ReplicaId) -> bool;
 
-    /// How much they have yet to apply.
+    /// How much work the other replicas have yet to apply.
     fn backlogs(&self) -> &Backlogs;
 
-    /// The heartbeats that the network sends to them.
+    /// The heartbeats that the network sends to the other replicas.
     fn heartbeats(&self) -> &Heartbeats;
 }

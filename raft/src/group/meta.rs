@@ -114,7 +114,7 @@ impl MetaGroup {
         self.proposer.propose(command, 1, None).await
     }
 
-    /// As [`Self::propose`], for a client that gets an answer at the `deadline` in any case.
+    /// As [`Self::propose`], for a client that gets an answer by the `deadline` at the latest.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -126,9 +126,6 @@ impl MetaGroup {
         self.proposer.propose(command, 1, deadline).await
     }
 
-    /// As [`super::ShardGroup::transfer_leadership`].
-    ///
-    /// # Errors
     /// As [`super::ShardGroup::transfer_leadership`].
     pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<(), TransferError> {
         transfer_leadership(&self.core, self.proposer.pause(), to).await

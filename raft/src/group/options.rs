@@ -60,7 +60,7 @@ pub fn config(timers: Timers, log_keep_entries: u64) -> Result<Arc<Config>, Conf
         // A restarted leader may lack entries that a later leader has committed, so it must be
         // elected again.
         enable_leader_restore: Some(false),
-        // Reads rely on it: see `linearizable_reads_can_rely_on_openraft`.
+        // Reads rely on this setting: see `linearizable_reads_can_rely_on_openraft`.
         broadcast_submitted_on_append: Some(false),
         // `Heartbeats` mutes a leader without a majority instead.
         quorum_loss_probe_interval: None,
@@ -76,8 +76,8 @@ pub fn config(timers: Timers, log_keep_entries: u64) -> Result<Arc<Config>, Conf
 
 /// Value for openraft's heartbeat interval. openraft sends no heartbeats here, but derives other
 /// times from it: how often a group checks its timers (13/64 of it), and how long a heartbeat may
-/// take. openraft accepts little more than this beside the election timeout, and a long interval
-/// wakes an idle node less often.
+/// take. The value is close to the maximum that openraft accepts for the election timeout, because
+/// a long interval wakes an idle node less often.
 fn heartbeat_interval_ms(timers: Timers) -> u64 {
     timers.heartbeat_ms.max(timers.election_min_ms * 4 / 5)
 }

@@ -2,8 +2,9 @@
 //!
 //! A client whose write has an unknown outcome reads before it writes again. Its entry may still be
 //! in the leader's log, and be committed as soon as a majority is available again. So a read waits
-//! for the pending entries whose writers may have been answered. It also waits for those that a
-//! follower may have shown already. In both cases, only entries of the read's tenant count.
+//! for the pending entries whose writers may have been answered. It also waits for the entries that
+//! a follower may already have shown to a stale read. In both cases, only entries of the read's
+//! tenant count.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +19,7 @@ use crate::types::LeaderId;
 /// its connection, or have a shorter timeout than the router.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 
-/// The value by which commands and reads of one tenant find each other.
+/// The hash by which a read is matched with the pending commands of its tenant.
 pub(super) fn tenant_hash(tenant: &str) -> u64 {
     xxh3_64(tenant.as_bytes())
 }
@@ -27,7 +28,7 @@ pub(super) fn tenant_hash(tenant: &str) -> u64 {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingWrite {
     pub(super) tenant_hash: u64,
-    /// Its client is not told before this moment that the outcome is unknown.
+    /// The earliest moment at which the client may be told that the outcome is unknown.
     pub(super) expires: Instant,
 }
 
@@ -66,7 +67,7 @@ impl PendingProposals {
     ) -> Option<PendingProposal> {
         let number = self.added.fetch_add(1, Ordering::Relaxed);
         let mut is_in_time = false;
-        // No read waits for a further entry, so none is woken.
+        // Adding an entry unblocks no read, so no read is woken.
         self.entries.send_if_modified(|entries| {
             // Read under the lock: a read that has not seen this entry arrived before `now`.
             let now = Instant::now();
@@ -80,7 +81,7 @@ impl PendingProposals {
         is_in_time.then(|| PendingProposal { proposals: Arc::clone(self), number })
     }
 
-    /// Forgets the entries of the leaderships before this one, whose first entry is applied here.
+    /// Forgets the entries of leaderships before `leader`, whose first entry has been applied here.
     pub(super) fn settle_before(&self, leader: LeaderId) {
         self.remove(|entry| entry.leader < leader);
     }
@@ -90,12 +91,12 @@ impl PendingProposals {
     }
 
     /// Waits for the writes whose clients may have had an answer when a read `arrived`. Without a
-    /// `tenant` hash, those of all tenants count.
+    /// `tenant` hash, the writes of all tenants count.
     pub(super) async fn wait_for_overdue(&self, tenant: Option<u64>, arrived: Instant) {
         self.wait_for(tenant, |entry, write| entry.overdue.min(write.expires) <= arrived).await;
     }
 
-    /// Waits for the entries of a tenant that may have an index up to this one.
+    /// Waits for the entries of a tenant that may have an index up to `index`.
     pub(super) async fn wait_for_index(&self, tenant: u64, index: u64) {
         self.wait_for(Some(tenant), |entry, _| entry.index_min <= index).await;
     }

@@ -5,9 +5,9 @@
 //! command first waits for its tenant's turn on the node ([`crate::admission`]), and
 //! [`super::command_queue`] decides which commands are next.
 //!
-//! A command is proposed only while its client still waits and a majority is connected. Later, the
-//! client has been told that its write failed or has an unknown outcome, and must not be surprised
-//! by a write that takes effect after minutes.
+//! A command is proposed only while its client still waits and a majority is connected. After that,
+//! the client has been told that its write failed or has an unknown outcome, and must not be
+//! surprised by a write that takes effect after minutes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -34,8 +34,8 @@ use crate::types::{Proposal, TypeConfig};
 
 /// Interval at which a group with waiting bulk commands or a backlog checks its pressure.
 const PRESSURE_INTERVAL: Duration = Duration::from_millis(5);
-/// Backlog from which followers get heartbeats at that interval. A heartbeat tells a follower what
-/// is committed, and its reply tells the leader what is applied.
+/// Backlog from which followers get heartbeats every [`PRESSURE_INTERVAL`]. A heartbeat tells a
+/// follower what is committed, and its reply tells the leader what is applied.
 const POLLED_BACKLOG_MIN: Duration = Duration::from_millis(16);
 /// Maximum time that a command without a deadline waits.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,7 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
     fn work(command: &Self::Command) -> Duration;
     /// A value that only retries of this command share.
     fn retry_id(command: &Self::Command) -> Option<u128>;
-    /// The tenant that pays for a command; empty for commands of the cluster itself.
+    /// The tenant that is charged for a command; empty for commands of the cluster itself.
     fn tenant(command: &Self::Command) -> &str;
     /// Encodes an entry with these commands for the given cluster version.
     fn encode(&self, version: u32, stamp_ms: u64, commands: Vec<Self::Command>) -> Bytes;
@@ -81,7 +81,8 @@ impl<C: EntryCodec> QueuedCommand<C> {
         Class::of(self.work) == Class::Bulk && !C::tenant(&self.command).is_empty()
     }
 
-    /// Whether the command has waited so long that its router should hold it instead.
+    /// Whether the command has waited so long that it should be rejected, and wait in its router
+    /// instead.
     fn is_overdue(&self, now: Instant) -> bool {
         self.is_tenants_bulk() && now - self.arrived > TURN_TIMEOUT
     }
@@ -134,8 +135,8 @@ impl<C: EntryCodec> Proposer<C> {
         &self.pause
     }
 
-    /// Proposes a command of a tenant with this `weight`, and waits until it is applied here. At
-    /// the `deadline` the client gets an answer in any case, so the command is not proposed later.
+    /// Proposes a command of a tenant with this `weight`, and waits until it is applied here. The
+    /// client gets an answer by the `deadline` at the latest, so the command is not proposed later.
     pub(super) async fn propose(
         &self,
         command: C::Command,
@@ -156,7 +157,7 @@ impl<C: EntryCodec> Proposer<C> {
         let flow = if work > work::LIGHT_MAX { flow } else { flow.sibling() };
         let queued = QueuedCommand { command, flow, work, arrived: now, propose_before };
         let _memory = self.admission.reserve_memory(flow, size)?;
-        // Another replica names the leader at once.
+        // Only a leader waits for a turn. Any other replica replies `NotLeader` immediately.
         let _turn = if queued.is_tenants_bulk() && self.core.is_leader() {
             Some(Box::pin(self.admission.writes.take(flow, work)).await?)
         } else {
@@ -345,7 +346,7 @@ impl<C: EntryCodec> Batcher<C> {
         }
     }
 
-    /// The leader's clock in milliseconds, but never less than before.
+    /// The leader's clock in milliseconds, but never less than the previous stamp.
     fn next_stamp(&mut self) -> u64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
         self.stamp_ms = self.stamp_ms.max(now);

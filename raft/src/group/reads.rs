@@ -18,15 +18,15 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::admission::{Admission, Flow, Turn, Turns, work};
 
-/// Time of a search if the request specifies none.
+/// Time limit of a search if the request specifies none.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
-/// Maximum time of a search.
+/// Maximum time limit of a search.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 /// Size of a reply from which a lookup delays other requests noticeably, in bytes.
 const LARGE_REPLY_BYTES: usize = 64 << 10;
 /// Maximum number of changes that take less time to read than a switch to another thread.
 const FEW_CHANGES_MAX: u64 = 8;
-/// Number of flags among which the tenants of a shard are divided.
+/// Number of `has_large_lookups` flags. Tenants are hashed to these flags.
 const FLAGS: usize = 256;
 
 /// The reads of one shard. Cheap to clone.
@@ -42,7 +42,7 @@ struct Inner {
     has_large_lookups: [AtomicBool; FLAGS],
 }
 
-/// A read that has got its turn.
+/// A read that has been admitted, and holds its turn.
 struct Admitted {
     turn: Turn,
     waited: Duration,

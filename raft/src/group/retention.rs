@@ -2,15 +2,15 @@
 //!
 //! A leader keeps the entries that a member needs to catch up: all entries after the snapshot that
 //! is being sent to it, however long that takes, and while the member receives entries, all entries
-//! after its last one. openraft does not do this. It purges entries after a snapshot that is being
-//! sent, so that the member then needs another snapshot. And while a replication stream needs one
-//! entry of a purge, it purges nothing at all. So openraft is asked to purge only entries that no
-//! member needs.
+//! after its last entry. openraft does not do this. It purges entries after a snapshot that is
+//! being sent, so that the member then needs another snapshot. And while a replication stream needs
+//! one entry of a purge, it purges nothing at all. So openraft is asked to purge only entries that
+//! no member needs.
 //!
 //! If a member needs more entries than there is space for, the leader stops serving it from the
 //! log: its stream ends, the log is purged, and the member receives a snapshot. A member that fell
 //! behind although it was connected is slow: more log would not let it catch up, so the leader
-//! keeps no more for it during and after its snapshots than for any other member.
+//! keeps no more entries for it during and after its snapshots than for any other member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,16 +29,16 @@ const PURGE_ENTRIES_MIN: u64 = 256;
 /// Bytes by which a follower may always lag: a disk that stalls for some seconds is no reason to
 /// send a snapshot.
 const LAG_BYTES: u64 = 32 << 20;
-/// A connected member without progress for this long counts as away.
+/// A connected member without progress for this long counts as absent.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// The same for a member that has just installed a snapshot, connected or not. Keeping the log
-/// costs less than sending another snapshot.
+/// As [`SILENCE_MAX`], for a member that has just installed a snapshot, connected or not. Keeping
+/// the log costs less than sending another snapshot.
 const SILENCE_AFTER_SNAPSHOT_MAX: Duration = Duration::from_mins(1);
 
-/// How much of a log to keep. Each index is that of the last entry to purge.
+/// How much of a log to keep. Each index names the last entry to purge.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RetentionLimits {
-    /// Number of entries to keep for members that are away.
+    /// Number of entries to keep for members that are absent.
     pub entries: u64,
     /// Purge these entries when all members have them.
     pub purge_replicated: Option<u64>,
@@ -63,14 +63,15 @@ pub struct Retention {
 
 #[derive(Clone, Copy, Debug)]
 struct Member {
-    /// Index of its last entry, or of the last one in the snapshot that is being sent to it.
+    /// Index of the member's last entry, or of the last entry in the snapshot that is being sent to
+    /// it.
     position: u64,
-    /// When it last made progress or had all entries.
+    /// When the member last made progress or had all entries.
     progressed: Instant,
     snapshot: SnapshotStatus,
-    /// Whether the last purge kept entries for it.
+    /// Whether the last purge kept entries for this member.
     is_served: bool,
-    /// It fell too far behind while it was connected, and has not caught up since.
+    /// The member fell too far behind while it was connected, and has not caught up since.
     is_slow: bool,
 }
 
@@ -81,9 +82,9 @@ enum SnapshotStatus {
     None,
     Sending,
     Installed {
-        /// Maximum number of entries that it may lag: twice the number that were written while the
-        /// snapshot was sent. A member that lags more is not catching up. `None` until the next
-        /// call of [`Retention::purge_index`].
+        /// Maximum number of entries by which the member may lag: twice the number that were
+        /// written while the snapshot was sent. A member that lags more is not catching up. `None`
+        /// until the next call of [`Retention::purge_index`].
         lag_max: Option<u64>,
     },
 }
@@ -156,7 +157,8 @@ impl Retention {
         self.snapshot_bytes.store(bytes, Relaxed);
     }
 
-    /// Has the log purged up to an index as soon as that is durable, whatever members need.
+    /// Requests a purge up to an index as soon as that index is durable, regardless of what members
+    /// need.
     pub fn erase_up_to(&self, index: u64) {
         self.to_erase.fetch_max(index, Relaxed);
     }
@@ -171,7 +173,7 @@ impl Retention {
     ) -> Option<u64> {
         let durable = metrics.snapshot.as_ref()?.index;
         let first = first_index(metrics);
-        // By number of entries.
+        // First, the limit on the number of entries.
         let excess = durable.checked_sub(limits.entries);
         let mut members = self.members.lock();
         update_members(&mut members, metrics, excess, now);
@@ -250,7 +252,7 @@ impl Member {
 }
 
 /// Updates the members' positions from the metrics of a leader. The metrics of other replicas have
-/// none. A member that has all entries up to `excess` has caught up after its snapshot.
+/// no positions. A member that has all entries up to `excess` has caught up after its snapshot.
 fn update_members(
     members: &mut BTreeMap<ReplicaId, Member>,
     metrics: &RaftMetrics<TypeConfig>,
@@ -277,7 +279,8 @@ fn update_members(
         if has_all_entries || matched.is_some_and(|matched| matched > member.position) {
             member.progressed = now;
         }
-        // The position of a new member is only assumed, so it cannot fall behind.
+        // The position of a new member is only assumed, so the member does not count as falling
+        // behind.
         member.is_served &= matched.is_some();
         member.position = match member.snapshot {
             SnapshotStatus::Installed { .. } => member.position.max(matched.unwrap_or(0)),

@@ -46,7 +46,7 @@ impl EntryCodec for ShardCodec {
     }
 
     fn retry_id(command: &Command) -> Option<u128> {
-        // Parts of a large command and internal commands have no operations.
+        // Parts of a large command and internal commands have no operations, and get no retry id.
         let has_effect = !command.ops.is_empty() || command.range.is_some();
         dedup_id(command).filter(|_| has_effect).map(|id| u128::from_be_bytes(id.0))
     }
@@ -112,7 +112,7 @@ impl ShardGroup {
     }
 
     /// Proposes a command of a tenant with this `weight`, and waits until it is applied. The client
-    /// gets an answer at the `deadline` in any case.
+    /// gets an answer by the `deadline` at the latest.
     ///
     /// # Errors
     /// - [`ShardError::Overloaded`]: the tenant has too much work waiting, and nothing was done.
@@ -163,15 +163,15 @@ impl ShardGroup {
         self.reads.read(&request, weight).await
     }
 
-    /// Answers as [`ShardGroup::read`] does. While there is no change, waits for one as long as the
-    /// request says.
+    /// Answers as [`ShardGroup::read`] does. While there is no change, waits for one for up to the
+    /// request's `wait_ms`.
     async fn read_changes(
         &self,
         mut request: ReadRequest,
         weight: u32,
         wait: Duration,
     ) -> Result<ReadReply, ShardError> {
-        /// Time after which a replica that no longer leads is noticed.
+        /// Interval at which a waiting read checks whether this replica still leads.
         const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
         let deadline = Instant::now() + wait;
@@ -217,9 +217,9 @@ impl ShardGroup {
         }
     }
 
-    /// Gives change rows to further scrolls that were stored before changes were recorded. Returns
-    /// whether there may be more of them. Only a leader can do this, and only from the cluster
-    /// version of [`Feature::Changes`] on.
+    /// Backfills change rows for the next scrolls that were stored before changes were recorded.
+    /// Returns whether there may be more of them. Only a leader can do this, and only from the
+    /// cluster version of [`Feature::Changes`] on.
     ///
     /// # Errors
     /// As [`ShardGroup::propose`].

@@ -31,12 +31,8 @@ pub enum TransferError {
     NotLeader { group: GroupId },
     /// The target is not a voter.
     #[error("node {} does not vote in group {group}", to.node())]
-    NotVoter {
-        group: GroupId,
-        /// The target.
-        to: ReplicaId,
-    },
-    /// The members or the leader are changing already.
+    NotVoter { group: GroupId, to: ReplicaId },
+    /// A membership change or another transfer is in progress.
     #[error("the members or the leader of group {group} are changing; try again in a moment")]
     Busy { group: GroupId },
     /// The target lacks too many entries.
@@ -46,18 +42,13 @@ pub enum TransferError {
     )]
     Lagging {
         group: GroupId,
-        /// The target.
         to: ReplicaId,
         /// Number of entries that it lacks.
         entries: u64,
     },
     /// The target did not become the leader.
     #[error("node {} did not take over group {group} in time", to.node())]
-    TimedOut {
-        group: GroupId,
-        /// The target.
-        to: ReplicaId,
-    },
+    TimedOut { group: GroupId, to: ReplicaId },
 }
 
 /// Transfers leadership to `to`, and returns when this replica knows that `to` leads.

@@ -5,7 +5,7 @@
 /// Aborts the process if a test has configured the failpoint `name` with the action `return`.
 #[inline]
 pub(super) fn crash_point(name: &'static str) {
-    // The macro uses it only if failpoints are compiled in.
+    // The macro uses `name` only if failpoints are compiled in.
     let _ = name;
     fail::fail_point!(name, |_| std::process::abort());
 }

@@ -78,7 +78,8 @@ impl LogDirectory {
         self.path.join(NEW_SEGMENTS).exists()
     }
 
-    /// Copies all rows of a database that does not change meanwhile. A failure has no effect.
+    /// Copies all rows of a database to segments. The database must not change meanwhile. A failure
+    /// has no effect.
     pub(super) fn copy_to_segments(&self, database: &dyn LogEngine) -> Result<(), EngineError> {
         self.check_space()?;
         let dir = self.path.join(NEW_SEGMENTS);
@@ -108,7 +109,8 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Makes the copy the log. After a failure, only a restart can tell which engine has the log.
+    /// Makes the copy the active log. After a failure, only a restart can tell which engine has the
+    /// log.
     pub(super) fn switch_to_segments(&self) -> Result<Engine, EngineError> {
         crash_point("log_before_switch");
         fs::rename(self.path.join(NEW_SEGMENTS), self.path.join(SEGMENTS))?;
@@ -131,7 +133,7 @@ impl LogDirectory {
 }
 
 /// Opens the engine of a stopped node without changing any file. The returned lock keeps the node
-/// from starting. A log of version 0.1.0 has none.
+/// from starting. A log of version 0.1.0 has no lock.
 pub(super) fn open_read_only(
     path: &Path,
 ) -> Result<(Box<dyn LogEngine>, Option<File>), EngineError> {
@@ -156,7 +158,7 @@ fn lock_error(error: TryLockError) -> EngineError {
     }
 }
 
-/// Whether the rows of a log have at most `bytes_max`. Reads no more than that.
+/// Whether the rows of a log have at most `bytes_max` bytes in total. Reads no more than that.
 pub(super) fn fits(engine: &dyn LogEngine, bytes_max: usize) -> Result<bool, EngineError> {
     let mut bytes = 0;
     engine.scan(&[], KEYS_END, &mut |key, value| {

@@ -16,28 +16,16 @@ use ranch_store::DiskSpace;
 pub enum EngineError {
     /// Another process has opened the database.
     #[error("locked: {detail}")]
-    Locked {
-        /// The database's message.
-        detail: String,
-    },
+    Locked { detail: String },
     /// Files of the database are damaged or missing.
     #[error("{detail}")]
-    Corrupt {
-        /// The database's message.
-        detail: String,
-    },
+    Corrupt { detail: String },
     /// The disk had no space for a write, and no fsync has failed.
     #[error("{detail}")]
-    NoSpace {
-        /// The system's message.
-        detail: String,
-    },
+    NoSpace { detail: String },
     /// Reading or writing failed.
     #[error("{detail}")]
-    Failed {
-        /// The database's message.
-        detail: String,
-    },
+    Failed { detail: String },
 }
 
 impl EngineError {

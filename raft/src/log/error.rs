@@ -22,17 +22,13 @@ pub enum LogError {
         "the log in {path} is in use by another process: stop that process, or give this node \
          another data directory"
     )]
-    InUse {
-        /// The log directory.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// The log ends before its watermark.
     #[error(
         "the log in {path} has been rolled back: it ends at sequence number {found}, but it had \
          acknowledged everything up to {expected}, so acknowledged entries are missing; {REFILL}"
     )]
     RolledBack {
-        /// The log directory.
         path: PathBuf,
         /// Sequence number at the end of the log.
         found: u64,
@@ -53,7 +49,6 @@ pub enum LogError {
          the version of ranch that wrote it"
     )]
     UnknownFormat {
-        /// The log directory.
         path: PathBuf,
         /// The format found; 0 if the directory contains a database that is not a log.
         found: u32,
@@ -63,11 +58,9 @@ pub enum LogError {
     /// A record of the log is damaged.
     #[error("{row} in the log in {path} is damaged: {fault}; {REFILL}")]
     Damaged {
-        /// The log directory.
         path: PathBuf,
         /// The damaged record.
         row: DamagedRow,
-        /// The damage.
         fault: RecordError,
     },
     /// Entries are missing within the log, or at its end.
@@ -76,7 +69,6 @@ pub enum LogError {
         found.map_or_else(String::new, |found| format!(", and the next one is {found}"))
     )]
     Hole {
-        /// The log directory.
         path: PathBuf,
         group: GroupId,
         /// The first missing index.
@@ -91,7 +83,6 @@ pub enum LogError {
         last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at {last}"))
     )]
     CommittedMissing {
-        /// The log directory.
         path: PathBuf,
         group: GroupId,
         /// The last committed entry.
@@ -114,29 +105,20 @@ pub enum LogError {
     /// The database failed.
     #[error("{action} the log in {path}: {source}")]
     Engine {
-        /// The log directory.
         path: PathBuf,
         /// The action that failed.
         action: &'static str,
-        /// The error of the database.
         source: EngineError,
     },
     /// Files of the database are damaged or missing.
     #[error("the log in {path} cannot be read: {source}; {REFILL}")]
-    Corrupt {
-        /// The log directory.
-        path: PathBuf,
-        /// The error of the database.
-        source: EngineError,
-    },
+    Corrupt { path: PathBuf, source: EngineError },
     /// A file operation failed.
     #[error("{action} {path}: {source}")]
     Io {
-        /// The file or directory.
         path: PathBuf,
         /// The action that failed.
         action: &'static str,
-        /// The error of the operating system.
         source: io::Error,
     },
 }

@@ -32,8 +32,8 @@ struct CommitState {
     latest: Option<LogId>,
     /// The value in the database, or in the batch that is being written.
     saved: Option<LogId>,
-    /// Truncations that the log writer has not reached. Until then, a written entry may have the
-    /// index of `latest` and yet be another one.
+    /// Number of truncations that the log writer has not processed yet. Until it has, the written
+    /// entry at the index of `latest` may be an outdated one.
     queued_truncations: usize,
 }
 

@@ -47,7 +47,8 @@ pub enum RecordError {
         /// The index in the record.
         found: u64,
     },
-    /// The record was written after another record than the one that precedes it now.
+    /// The record does not continue the record that now precedes it: it was written after a
+    /// different one.
     #[error("it does not continue the entry before it, so one of the two is outdated")]
     BrokenChain,
     /// No version of ranch writes such a key.
@@ -136,7 +137,8 @@ impl ChainDecoder {
     pub(super) fn decode_next(&mut self, record: &Bytes, index: u64) -> Result<Entry, RecordError> {
         let entry = decode_entry(record, index)?;
         let link = wire::LogLink::decode(record.slice(HEADER_BYTES..))?;
-        // The first record of a log has no hash, nor have records of older versions.
+        // The first record of a log has no hash of a prior record, and neither do records of older
+        // versions.
         if link.prior != 0 && self.last.is_some() && link != link_to_wire(self.last) {
             return Err(RecordError::BrokenChain);
         }

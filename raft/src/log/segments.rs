@@ -1,8 +1,8 @@
 //! Segment files as the engine of the log, from cluster version 3 on.
 //!
 //! Each batch is one [`frame`], which the [`appender`] writes to the newest segment. An [`index`]
-//! in memory says where the value of each key is; [`replay`] builds it at startup. The [`cleaner`]
-//! retires the oldest segments, whose files are then overwritten by new ones.
+//! in memory records where the value of each key is; [`replay`] builds it at startup. The
+//! [`cleaner`] retires the oldest segments, whose files are then overwritten by new ones.
 //!
 //! Invariants:
 //!
@@ -43,11 +43,12 @@ use super::options::LogOptions;
 /// The open segments of a directory. Locks are taken in the order of the fields.
 pub(super) struct Segments {
     dir: PathBuf,
-    /// Maximum bytes that the cleaner moves in one run, of which there is one in a second.
+    /// Maximum bytes that the cleaner moves in one run. It runs once per second.
     moved_bytes_max: u64,
-    /// Held by the cleaner while it runs: retired segments that no durable frame excludes yet.
+    /// The retired segments that no durable frame excludes yet. The cleaner holds this lock while
+    /// it runs.
     cleaning: Mutex<Vec<SegmentId>>,
-    /// Held by readers, so that the cleaner can wait for them before it gives up a file.
+    /// Held by readers, so that the cleaner can wait for them before it reuses or removes a file.
     reading: RwLock<()>,
     appender: Mutex<Appender>,
     index: RwLock<Index>,
@@ -160,7 +161,8 @@ impl LogEngine for Segments {
         self.has_failed.load(Relaxed).into()
     }
 
-    /// Dashboards and alerts know the log by the metrics of `RocksDB`, where it was in blob files.
+    /// Reports the log under the metric names of `RocksDB`, which dashboards and alerts use. The
+    /// bytes of segments are reported as those of blob files.
     fn metrics(&self) -> Vec<MetricFamily> {
         let index = self.index.read();
         let usage = index.usage();

@@ -1,5 +1,5 @@
-//! An index from the size of a log to its entries, to find out which entries must be purged for the
-//! rest to have a given size.
+//! Tracks the cumulative size of a log, to find how far it must be purged to shrink to a given
+//! size.
 //!
 //! It stores one entry for each MiB, and covers only entries appended since the log was opened.
 
@@ -45,8 +45,8 @@ impl LogSizeIndex {
         while self.samples.pop_front_if(|sample| sample.index <= upto).is_some() {}
     }
 
-    /// Index of the last entry to purge for the rest to have at most `bytes`, accurate to one
-    /// sample interval; `None` if the log is not larger.
+    /// Index of the last entry to purge so that at most `bytes` remain, accurate to one sample
+    /// interval; `None` if the log is not larger.
     pub(super) fn purge_index_for_size(&self, bytes: u64) -> Option<u64> {
         let is_excess = |sample: &Sample| self.bytes - sample.bytes_before > bytes;
         let kept = self.samples.partition_point(is_excess);

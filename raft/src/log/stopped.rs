@@ -13,7 +13,7 @@ use super::record::ChainDecoder;
 use super::recovery::{Recovery, engine_error};
 use crate::convert::{entry_to_store, log_id_to_wire, vote_to_wire};
 
-/// The logs of all groups of a node, which cannot start while this exists.
+/// The logs of all groups of a node, which cannot start while this value exists.
 pub struct StoppedLog {
     path: PathBuf,
     engine: Box<dyn LogEngine>,

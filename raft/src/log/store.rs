@@ -54,7 +54,7 @@ pub(super) struct Shared {
     pub(super) options: LogOptions,
     /// Replaced when the log is converted.
     pub(super) engine: RwLock<Arc<dyn LogEngine>>,
-    /// After the engine, so that it stays locked until that is closed.
+    /// Declared after the engine, so that the directory stays locked until the engine is closed.
     pub(super) directory: LogDirectory,
     /// The log has format 1, and this process has not tried to convert it.
     pub(super) awaits_conversion: AtomicBool,
@@ -155,7 +155,8 @@ impl LogStore {
     fn start(path: &Path, options: LogOptions) -> Result<Self, LogError> {
         let failed = |source| engine_error(path, "opening", source);
         let directory = LogDirectory::lock(path, &options).map_err(failed)?;
-        // Before the engine, which would take an unknown format for damage.
+        // Checks the watermark before opening the engine, which would mistake an unknown format for
+        // damage.
         let watermark_path = path.join(WATERMARK);
         let stored = Watermark::open(&watermark_path)?;
         let (Engine { reader: engine, mut writer }, format) =
@@ -288,9 +289,8 @@ impl LogStore {
         Ok(true)
     }
 
-    /// Index of the last entry that must be purged for the rest of a group's log to have about
-    /// `bytes`; `None` if the log is not larger. Entries from before the store was opened do not
-    /// count.
+    /// Index of the last entry that must be purged so that about `bytes` of a group's log remain;
+    /// `None` if the log is not larger. Entries from before the store was opened do not count.
     #[must_use]
     pub fn purge_index_for_size(&self, group: GroupId, bytes: u64) -> Option<u64> {
         let state = self.shared().groups.lock().get(&group).cloned()?;
@@ -323,8 +323,8 @@ impl LogStore {
         collected.map_err(|source| self.shared().failure("freeing space in", source))
     }
 
-    /// Whether the files have an entry of a group up to an index whose purge is not durable. Blocks
-    /// on the disk.
+    /// Whether the files still have an entry of a group at or before `index`, because its purge is
+    /// not durable yet. Blocks on the disk.
     ///
     /// # Errors
     /// When files cannot be read.

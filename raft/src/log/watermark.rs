@@ -47,7 +47,7 @@ pub(super) struct Watermark {
     file: File,
     path: PathBuf,
     format: Format,
-    /// Slot of the next write, which has the older number.
+    /// Slot of the next write: the slot with the older sequence number.
     next_slot: usize,
 }
 

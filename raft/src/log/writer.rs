@@ -171,7 +171,8 @@ impl Writer {
         self.commit();
         let Shared { directory, engine, path, .. } = &*self.shared;
         directory.copy_to_segments(&**engine.read())?;
-        // First, so that no older version opens the obsolete database after a crash.
+        // Updates the watermark first, so that no older version opens the obsolete database after a
+        // crash.
         let marked = self.watermark.publish_durably(Format::Segments, engine.read().sequence());
         let switched = marked.map_err(Into::into).and_then(|()| directory.switch_to_segments());
         let new = switched.unwrap_or_else(|error| abort("converting", path, &error));
@@ -241,7 +242,8 @@ impl Writer {
         self.shared.evict();
     }
 
-    /// Commits the engine's batch. While the disk has no space for it, waits until the log closes.
+    /// Commits the engine's batch. While the disk has no space, retries until there is space or the
+    /// log closes.
     fn commit_batch(&mut self) -> Result<u64, EngineError> {
         let mut has_waited = false;
         loop {

@@ -301,7 +301,8 @@ async fn a_crash_during_the_conversion_loses_nothing() {
     }
 }
 
-/// Direct writes survive the power cuts of `ranch-chaos` without a sync, but not real ones.
+/// Direct writes survive the simulated power cuts of `ranch-chaos` without a sync, but not real
+/// power cuts.
 #[test]
 fn each_write_to_a_segment_is_synced() {
     let dir = scratch();

@@ -30,7 +30,7 @@ pub fn options() -> LogOptions {
     LogOptions { write_buffer_bytes: 4 << 20, segment_bytes: 64 << 10, ..LogOptions::default() }
 }
 
-/// If it is set, tests do not convert their logs to segments.
+/// If this environment variable is set, tests do not convert their logs to segments.
 pub const FORMAT_1_VARIABLE: &str = "RANCH_TEST_LOG_FORMAT_1";
 
 pub fn uses_segments() -> bool {

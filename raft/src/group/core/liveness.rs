@@ -12,7 +12,8 @@ use crate::group::heartbeats::{HeartbeatTick, LeaderState};
 use crate::types::LogId;
 
 impl GroupCore {
-    /// Time after a message of its leader in which a follower refuses to vote for another one.
+    /// Time after a message of its leader during which a follower refuses to vote for another
+    /// candidate.
     #[must_use]
     pub fn lease(&self) -> Duration {
         Duration::from_millis(self.raft.config().election_timeout_max)
@@ -56,13 +57,13 @@ impl GroupCore {
     /// entry.
     pub(in crate::group) async fn wake(&self) {
         let (heartbeats, lease) = (self.members.heartbeats(), self.lease());
-        // Another task may have woken the group, and still wait for the followers.
+        // Another task may have woken the group, and may still be waiting for the followers.
         let is_waking = || {
             heartbeats.has_slept_within(lease)
                 && acked_ago(&self.raft.metrics().borrow_watched()) > Some(lease / 2)
         };
         if heartbeats.wake(Instant::now()) || is_waking() {
-            // Takes at most a lease. If it fails, openraft rejects what the caller does next.
+            // Takes at most a lease. If it fails, openraft rejects the caller's next request.
             let _ = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         }
     }
@@ -101,20 +102,20 @@ impl GroupCore {
     }
 
     /// Whether this replica has voted in an election that may still succeed. Another election would
-    /// end that one.
+    /// abort it.
     #[must_use]
     pub fn awaits_election_result(&self) -> bool {
         self.election_timer.awaits_result(self.latest_vote.write(), Instant::now())
     }
 
-    /// Whether this replica applies entries so late that another one should lead.
+    /// Whether this replica applies entries so late that another replica should lead.
     #[must_use]
     pub fn is_apply_lagging(&self) -> bool {
         self.apply_lag.lock().is_lagging()
     }
 
     /// Ends the lease of the group's leader, whose process has ended, so that this replica votes
-    /// for another one at once. Does nothing if another replica leads.
+    /// for another candidate at once. Does nothing if another replica leads.
     pub async fn end_lease(&self, leader: ReplicaId) {
         let vote = {
             let metrics = self.raft.metrics();

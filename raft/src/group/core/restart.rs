@@ -1,10 +1,11 @@
 //! Restarts a group that has lost its majority from one replica. See docs/decisions/036.
 //!
-//! The replica receives entries as if from the leader of a much later term. The first one makes it
-//! the only voter. openraft's followers use a membership as soon as it is in their log, without
-//! asking who could have committed it. So the replica elects itself, and commits its whole log.
+//! The replica receives entries as if from the leader of a much later term. The first entry makes
+//! this replica the only voter. openraft's followers use a membership as soon as it is in their
+//! log, without checking who could have committed it. So the replica elects itself, and commits its
+//! whole log.
 //!
-//! The restart begins a new *era* of terms. A replica that hears a higher term adopts it. If the
+//! The restart begins a new *era* of terms. A replica that sees a higher term adopts it. If the
 //! lost replicas did so, their majority could elect a leader who overwrites the new history. So no
 //! replica answers a message from an earlier era.
 
@@ -20,11 +21,11 @@ use crate::types::{Entry, LeaderId, LogId, Membership, Proposal, Vote};
 
 /// Number of terms in an era: more than a group can use by elections.
 const ERA_TERMS: u64 = 1_000_000_000;
-/// The author of the entries of a restart. No replica has this id.
+/// The leader id in the entries of a restart. No replica has this id.
 const NO_REPLICA: u64 = 0;
 
 impl GroupCore {
-    /// The first term of the era after that of `term`.
+    /// The first term of the era that follows the era of `term`.
     #[must_use]
     pub fn next_era(term: u64) -> u64 {
         (term / ERA_TERMS + 1) * ERA_TERMS
@@ -43,7 +44,7 @@ impl GroupCore {
     }
 
     /// Makes this replica the only voter, from `term` on or later. `commands` are encoded entries
-    /// that precede all further ones. They reach the disk together with the membership.
+    /// that precede all further entries. They reach the disk together with the membership.
     ///
     /// `last` must be the last entry of the log, and the other voters must be unable to elect a
     /// leader ever again.

@@ -1,4 +1,4 @@
-//! Gives entries to openraft, so that none takes effect after a read has missed it.
+//! Submits entries to openraft in such a way that no entry takes effect after a read has missed it.
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
@@ -17,7 +17,8 @@ impl GroupCore {
     ///
     /// The entry is bound to the leadership that this replica had before the expiry was checked. So
     /// however long it waits for openraft, no later leadership of this replica appends it. It is
-    /// also encoded in that leadership, so its clock is read after those of all earlier entries.
+    /// also encoded in that leadership, so its clock is read after the clocks of all earlier
+    /// entries.
     pub(in crate::group) async fn submit(
         &self,
         encode: Box<dyn FnOnce() -> Proposal + Send + '_>,

@@ -12,7 +12,7 @@ use crate::log::store::Shared;
 /// Maximum bytes of a log that is converted while it is in use.
 const ONLINE_BYTES_MAX: usize = 4 << 20;
 
-/// Allows the conversion. Only the first call after a start has an effect.
+/// Allows the conversion to segments. Only the first call after a start has an effect.
 pub(in crate::log) fn allow(shared: &Shared) -> Result<(), EngineError> {
     if !shared.awaits_conversion.swap(false, Relaxed) {
         return Ok(());
@@ -26,7 +26,7 @@ pub(in crate::log) fn allow(shared: &Shared) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Completes what an earlier process has allowed or begun.
+/// Completes a conversion that an earlier process has allowed or begun.
 pub(in crate::log) fn resume(shared: &Shared) -> Result<(), EngineError> {
     if !shared.awaits_conversion.load(Relaxed) {
         shared.directory.remove_database()?;

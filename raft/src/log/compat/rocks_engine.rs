@@ -114,7 +114,7 @@ fn database_options(options: &LogOptions) -> Options {
     o.create_if_missing(true);
     o.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     o.set_recycle_log_file_num(RECYCLED_FILES);
-    // With a single column family, this limits nothing but the allocation.
+    // With a single column family, this option only limits how much space is preallocated.
     o.set_max_total_wal_size(ALLOCATION_BYTES);
     o.set_compression_type(DBCompressionType::None);
     o.set_write_buffer_size(options.write_buffer_bytes);

@@ -6,7 +6,7 @@
 //!
 //! The space of the newest segment and of one blank file is allocated in advance. So votes and
 //! deletions can be written after another process has filled the disk. A write that finds no space
-//! can be repeated, because it writes its whole frame again. A failed fsync cannot.
+//! can be repeated, because it writes its whole frame again. A failed fsync cannot be repeated.
 
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
@@ -28,7 +28,7 @@ const GROWTH_BYTES: usize = 256 << 10;
 pub(super) const SPARES_MAX: usize = 32;
 /// Maximum time that a file is kept for reuse. Logs are purged more often than that.
 const SPARE_AGE_MAX: Duration = Duration::from_secs(20);
-/// The file that becomes the next segment if there is no retired one.
+/// The file that becomes the next segment if there is no retired segment.
 const BLANK: &str = "blank";
 
 /// The end of the log.
@@ -39,12 +39,13 @@ pub(super) struct Appender {
     file_bytes: usize,
     /// Whether the space of the whole segment is allocated.
     is_allocated: bool,
-    /// The same for the blank file.
+    /// Whether the space of the blank file is allocated.
     has_blank: bool,
     end: Position,
-    /// Chosen in advance, so that a second attempt to begin it leaves no other file.
+    /// The next segment. It is chosen in advance, so that a second attempt to begin it leaves no
+    /// stray file.
     next_segment: SegmentId,
-    /// Retired segments, and since when.
+    /// Retired segments, each with the time of its retirement.
     spares: VecDeque<(SegmentId, Instant)>,
     buffer: Vec<u8>,
 }
@@ -79,7 +80,7 @@ impl Appender {
         (rest + usize::from(self.has_blank) * self.segment_bytes) as u64
     }
 
-    /// Tries to allocate the blank file, unless that is done.
+    /// Tries to allocate the blank file, unless it is already allocated.
     pub(super) fn prepare_blank(&mut self) {
         if !self.has_blank {
             let file = open_file(&self.dir.join(BLANK));
@@ -88,7 +89,7 @@ impl Appender {
     }
 
     /// Writes and syncs a frame, and returns its position. The error of an fsync never has the kind
-    /// `StorageFull`, so that nobody repeats it.
+    /// `StorageFull`, so that callers do not retry it.
     pub(super) fn append(&mut self, frame: &Frame<'_>) -> io::Result<Position> {
         if self.end.offset >= self.segment_bytes {
             self.begin_segment()?;
@@ -133,12 +134,13 @@ impl Appender {
         Ok(())
     }
 
-    /// Offers files for reuse that no durable log includes and nobody reads.
+    /// Offers files for reuse. No durable log may include them, and no reader may use them.
     pub(super) fn add_spares(&mut self, retired: Vec<SegmentId>) {
         self.spares.extend(retired.into_iter().map(|segment| (segment, Instant::now())));
     }
 
-    /// Gives up the spare files that are not worth their disk space, and all beyond `kept_max`.
+    /// Removes from the list and returns the spare files that are not worth their disk space, and
+    /// all beyond `kept_max`.
     pub(super) fn take_surplus(&mut self, kept_max: usize) -> Vec<SegmentId> {
         let recent = self.spares.iter().filter(|(_, since)| since.elapsed() < SPARE_AGE_MAX);
         let surplus = self.spares.len() - recent.count().min(kept_max);
@@ -149,7 +151,7 @@ impl Appender {
 /// Opens or creates a segment, and makes its name durable. Returns the file and its length.
 fn open(dir: &Path, segment: SegmentId) -> io::Result<(File, usize)> {
     let file = open_file(&segment.path(dir))?;
-    // The log works without this, which not every file system supports.
+    // Errors are ignored: not every file system supports direct I/O, and the log works without it.
     let _ = fcntl_setfl(&file, OFlags::DIRECT);
     sync_dir(dir).map_err(io::Error::other)?;
     let length = file.metadata()?.len() as usize;
@@ -160,7 +162,7 @@ fn open_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(false).open(path)
 }
 
-/// Returns whether the file now occupies this space. Not every file system supports it.
+/// Returns whether the file now occupies this space. Not every file system supports preallocation.
 fn allocate(file: &File, bytes: usize) -> bool {
     fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes as u64).is_ok()
 }

@@ -16,11 +16,12 @@ use super::replay::{Frames, lost};
 use crate::log::crash_point::crash_point;
 use crate::log::engine::EngineError;
 
-/// Bytes after which a batch of moved rows is written. The log writer waits for one at most.
+/// Bytes after which a batch of moved rows is written. The log writer waits for at most one such
+/// batch.
 const BATCH_BYTES: usize = 256 << 10;
 /// Minimum bytes to free for each byte that is moved.
 const GAIN_MIN: f64 = 3.0;
-/// The same while disk space is scarce.
+/// As [`GAIN_MIN`], while disk space is scarce.
 const SCARCE_GAIN_MIN: f64 = 0.25;
 
 /// A row, and where it was found.
@@ -52,7 +53,7 @@ pub(super) fn run(segments: &Segments, disk: DiskSpace) -> Result<(), EngineErro
     Ok(())
 }
 
-/// Moves all rows to new files and removes the old ones. None is reused, because a reused file
+/// Moves all rows to new files and removes the old ones. No file is reused, because a reused file
 /// keeps old bytes beyond its frames.
 pub(super) fn replace_all(segments: &Segments, disk: DiskSpace) -> Result<(), EngineError> {
     let mut retired = segments.cleaning.lock();
@@ -76,7 +77,7 @@ pub(super) fn replace_all(segments: &Segments, disk: DiskSpace) -> Result<(), En
     Ok(sync_dir(&segments.dir)?)
 }
 
-/// The oldest segments, as many as give the best balance of freed and moved bytes.
+/// The prefix of the oldest segments that gives the best balance of freed and moved bytes.
 fn worth_freeing(full: &[(SegmentId, Usage)], gain_min: f64) -> &[(SegmentId, Usage)] {
     let (mut balance, mut best, mut count) = (0.0, 0.0, 0);
     for (position, (_, usage)) in full.iter().enumerate() {

@@ -15,10 +15,10 @@ use crate::log::engine::EngineError;
 /// A segment, whose file is `NUMBER-SALT.log`, both hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SegmentId {
-    /// One more than that of the previous segment.
+    /// One more than the number of the previous segment.
     pub(super) number: u64,
-    /// Part of all checksums. It is random, so that no text of a client can pass for a frame,
-    /// and a rename is enough to empty a file.
+    /// Part of all checksums. It is random, so that no text of a client can be mistaken for a
+    /// frame, and a rename is enough to empty a file.
     pub(super) salt: u64,
 }
 
@@ -100,7 +100,7 @@ impl<'a> ValueReader<'a> {
             Some((segment, file)) if segment == at.segment => file,
             _ => {
                 let file = File::open(at.segment.path(self.dir))?;
-                // Reading ahead would cache blocks while they are written past the cache.
+                // Disables read-ahead, which could cache blocks while direct writes change them.
                 fadvise(&file, 0, None, Advice::Random)?;
                 file
             }

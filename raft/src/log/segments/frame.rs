@@ -7,8 +7,8 @@
 //!
 //! Numbers are big-endian, `length` counts the bytes of the operations, and the padding fills the
 //! last block. The checksum is the XXH3 of everything between it and the link. Its seed is the salt
-//! of the segment XOR the checksum of the previous frame there. So frames that remain from an
-//! earlier use of the file are invalid, as are all frames after one that was replaced.
+//! of the segment XOR the checksum of the previous frame in the segment. So frames that remain from
+//! an earlier use of the file are invalid, as are all frames after one that was replaced.
 //!
 //! The link repeats that previous checksum, so that a frame can be recognized after a damaged one.
 //! It is absent if the last block has no room for it, and 0 in frames of version 0.2.0.
@@ -80,7 +80,7 @@ impl Batch {
 /// A batch with its place in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Frame<'a> {
-    /// One more than that of the previous frame.
+    /// One more than the sequence number of the previous frame.
     pub(super) sequence: u64,
     /// Number of the oldest segment of the log.
     pub(super) oldest: u64,
@@ -127,7 +127,7 @@ impl<'a> Frame<'a> {
             .filter(|(frame, checksum)| frame.checksum(bytes, seed) == *checksum)
     }
 
-    /// The same without comparing the checksum.
+    /// As [`Frame::decode`], without comparing the checksum.
     pub(super) fn decode_unchecked(bytes: &'a [u8]) -> Option<(Self, u64)> {
         let (mut header, rest) = bytes.split_at_checked(HEADER_BYTES)?;
         let checksum = header.get_u64();

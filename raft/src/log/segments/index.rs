@@ -11,9 +11,9 @@ use crate::log::engine::EngineError;
 /// Bytes of one or more segments.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
-    /// Of all frames, with their padding.
+    /// Bytes of all frames, with their padding.
     pub(super) written: u64,
-    /// Of the rows that have not been replaced or deleted.
+    /// Bytes of the rows that have not been replaced or deleted.
     pub(super) live: u64,
 }
 
@@ -23,7 +23,7 @@ impl Usage {
     }
 }
 
-/// The result of all durable frames.
+/// The index of the rows that result from all durable frames.
 pub(super) struct Index {
     rows: BTreeMap<Box<[u8]>, Location>,
     segments: BTreeMap<SegmentId, Usage>,
@@ -84,7 +84,7 @@ impl Index {
         self.rows.get(key).copied()
     }
 
-    /// The rows from a key on and before `to`.
+    /// The rows from the bound `from` up to, but not including, `to`.
     pub(super) fn rows(
         &self,
         from: Bound<&[u8]>,

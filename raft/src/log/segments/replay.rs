@@ -35,8 +35,9 @@ impl<'a> Frames<'a> {
         Self { bytes, next: Position::start_of(segment) }
     }
 
-    /// Whether an intact frame follows the next one, which has then been synced. The header of a
-    /// damaged frame does not say where that frame ends, so any block may begin the following one.
+    /// Whether an intact frame follows the next frame, which proves that the next frame was synced.
+    /// The header of a damaged frame does not say where that frame ends, so any block may begin the
+    /// following frame.
     fn is_continued(&self) -> bool {
         let is_intact = |next| Self { next, ..*self }.next().is_some();
         (self.next.offset..self.bytes.len()).step_by(BLOCK_BYTES).any(|offset| {
