@@ -1,7 +1,8 @@
 //! Tests that a world is created, and that nothing of it remains however the harness ends.
 //!
-//! The ranch in it is a program that does nothing, so the harness waits for it with everything in
-//! place. If the kernel permits no namespaces, the harness must say so, and these tests end.
+//! The ranch binary is replaced by a program that does nothing, so the harness sets everything up
+//! and then waits. If the kernel permits no namespaces, the harness must say so, and these tests
+//! end.
 
 // In a test, a panic reports a failure.
 #![allow(clippy::unwrap_used, clippy::expect_used)]

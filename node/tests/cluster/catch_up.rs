@@ -71,8 +71,8 @@ async fn one_snapshot_is_enough_during_writes() {
     ranch.stop().await;
 }
 
-/// Gives the log of a stopped node the end that it would have after a stalled disk: entries of an
-/// earlier leader in place of the last applied one.
+/// Changes the log of a stopped node as a stalled disk would leave it: it ends with entries of an
+/// earlier leader instead of the last applied entry.
 async fn undo_last_writes(ranch: &Ranch, node: NodeId, group: GroupId) {
     let store = LogStore::open(&ranch.data_dir(node).join("log"), LogOptions::default());
     let store = store.expect("the log can be opened");

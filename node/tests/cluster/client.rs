@@ -54,7 +54,7 @@ impl Client {
         self.send(node, Request { group: group.0, body, ..Request::default() }, limit).await
     }
 
-    /// Asks one node once, and has it record a call of the tenant.
+    /// Asks one node once, and makes it record a call of the tenant.
     pub async fn ask_and_record(
         &self,
         node: NodeId,
@@ -190,7 +190,7 @@ impl Client {
         self.send(node, Request { group, body, expires_ms, ..Request::default() }, expires).await
     }
 
-    /// Asks a replica once whether it has voted for no other leader since this one.
+    /// Asks a replica once whether it has voted for no later leader than `leader`.
     pub async fn still_follows(
         &self,
         at: ReplicaId,

@@ -1,4 +1,4 @@
-//! The bytes of a purged tenant leave all files of all nodes.
+//! The bytes of a purged tenant are erased from all files of all nodes.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use ranch_proto::{GroupId, RequestId};
 use crate::history::wait_until;
 use crate::ranch::{CONVERGED, NODES, Ranch, SOON};
 
-/// A text that compression leaves as it is.
+/// An incompressible text.
 fn random_text(seed: u64, bytes: usize) -> String {
     let mut random = fastrand::Rng::with_seed(seed);
     (0..bytes).map(|_| random.alphanumeric()).collect()

@@ -66,8 +66,8 @@ impl History {
             .count()
     }
 
-    /// Panics unless `text` has all acknowledged tokens, and no others than those with an unknown
-    /// outcome.
+    /// Panics unless `text` has all acknowledged tokens, and no other tokens except those with an
+    /// unknown outcome.
     pub fn check(&self, text: &str) {
         let found: Vec<&str> = text.split_inclusive(';').collect();
         let mut accounted = 0;

@@ -14,7 +14,7 @@ use crate::client::{Client, Tenant};
 use crate::history::wait_until;
 use crate::ranch::{Ranch, SOON, others_than};
 
-/// Has one node record a call of the tenant.
+/// Asks one node to record a call of the tenant.
 async fn record_call_at(client: &Client, node: NodeId, tenant: &Tenant) -> Result<(), ShardError> {
     let calls = TenantCalls { tenant: tenant.id.clone(), ..TenantCalls::default() };
     let body = request::Body::PendingCalls(PendingCalls { tenants: vec![calls] });

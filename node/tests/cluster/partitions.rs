@@ -87,7 +87,7 @@ async fn check_without(ranch: Ranch, tenant: &Tenant, leader: NodeId) {
     ranch.wait_for_leader(&others, tenant.group).await;
     majority.append(tenant, RequestId::random(), "second;", SOON).await.expect("two are enough");
     ranch.network.heal();
-    // A retry under the same id applies once, whether or not the first attempt did.
+    // A retry under the same id is applied once, whether or not the first attempt was applied.
     majority.append(tenant, open, "open;", SOON).await.expect("all nodes are connected again");
     let text = ranch.read_identical_text(tenant).await;
     let mut tokens: Vec<&str> = text.split_inclusive(';').collect();

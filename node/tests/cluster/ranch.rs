@@ -39,10 +39,11 @@ struct Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Set only after a test has failed. Otherwise the node was killed or stopped.
+        // The runtime is still present only if the test has failed. Otherwise the node was killed
+        // or stopped.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
-            // A running node could abort the process when that ends.
+            // A node that is still running could abort the process at its exit.
             assert!(std::thread::panicking(), "the test did not stop its ranch");
         }
     }

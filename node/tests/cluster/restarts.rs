@@ -179,8 +179,8 @@ async fn keeps_large_entries_that_a_follower_lacks() {
 }
 
 /// R1, R10: the node that bootstrapped the ranch loses its disk and returns under incarnation 2.
-/// Its new replicas are refilled and replace the old ones as voters. They count: when another node
-/// dies, everything acknowledged is still there, and the ranch still writes.
+/// Its new replicas are refilled and replace the old ones as voters. They are real voters: when
+/// another node dies, everything acknowledged is still there, and the ranch still writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_its_disk_returns_under_a_new_incarnation() {
     let mut ranch = Ranch::start("lost-disk", |_| ()).await;

@@ -45,8 +45,8 @@ impl Proxy {
     }
 }
 
-/// Forwards bytes, or drops them once `lost` is set. Ends with the connection they come from, and
-/// leaves the other one open.
+/// Forwards bytes, or drops them once `lost` is set. Ends when the source connection ends, and
+/// leaves the destination open.
 async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, lost: Arc<AtomicBool>) {
     let mut bytes = vec![0; 64 << 10];
     while let Ok(count @ 1..) = from.read(&mut bytes).await {

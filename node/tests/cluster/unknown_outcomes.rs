@@ -1,4 +1,4 @@
-//! R3: a write with an unknown outcome does not take effect after a read has missed it.
+//! R3: a write with an unknown outcome does not take effect after a later read has not shown it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use crate::client::append;
 use crate::partitions::with_tenant;
 use crate::ranch::{SOON, others_than};
 
-/// Delay of a late command. A link survives it.
+/// Delay of a late command. It is short enough that the link stays up.
 const DELAY: Duration = Duration::from_millis(200);
 
 struct LateCommands;

@@ -61,7 +61,7 @@ async fn a_scroll_over_the_limit_is_refused_before_it_is_read() {
     client.post("/api/v2/update", "x".repeat(100)).await.is(200, "Updated 100 bytes");
     client.post("/api/v2/update", "x".repeat(101)).await.is(413, text);
     client.get(&format!("/api/v2/update?s={}", "x".repeat(101))).await.is(413, text);
-    // An announced body is not waited for.
+    // The router does not wait for an announced body that is too large.
     let head = format!(
         "POST /api/v2/update HTTP/1.1\r\nHost: x\r\nAuthorization: {WILL}\r\n\
          Content-Length: 99999999999\r\n\r\n"

@@ -1,5 +1,6 @@
-//! Random requests made of words of the API and of nonsense. None may break the router, and a
-//! refused one must not have any effect. Each run uses new requests, and a failure prints its own.
+//! Random requests built from the vocabulary of the API and from nonsense. None may break the
+//! router, and a refused one must not have any effect. Each run uses new requests, and prints the
+//! one that fails.
 
 use http::Method;
 use proptest::prelude::*;
@@ -173,7 +174,7 @@ async fn no_request_breaks_the_router() {
         }
     }
     assert!(accepted > REQUESTS / 10, "{accepted} of {REQUESTS} were accepted");
-    // All forms can show what was stored.
+    // Every output format must be able to show what was stored.
     for phext in ["index", "1", "a"] {
         let export = plain.get(&format!("/api/v2/json-export?p={phext}")).await;
         assert!(export.json().is_array());

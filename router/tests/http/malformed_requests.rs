@@ -1,5 +1,5 @@
 //! Malformed, ambiguous or oversized requests, byte by byte. The client gets a readable error, and
-//! nothing of the request is stored or taken for another request.
+//! nothing of the request is stored or mistaken for another request.
 
 use std::time::{Duration, Instant};
 
@@ -46,8 +46,8 @@ async fn ambiguous_framing_is_refused_or_read_in_one_way() {
         assert_eq!(answer.matches("HTTP/1.1").count(), 1, "{name}: {answer}");
         assert_eq!(router.shards.state.lock().applied, 0, "{name}");
     }
-    // With both kinds of framing, chunked counts, and the connection ends. So what another server
-    // may take for a body is never a request here.
+    // If a request has both kinds of framing, chunked takes precedence and the connection is
+    // closed. So bytes that another server may treat as a body are never a request here.
     for framing in [format!("{cl}{te}"), format!("{te}{cl}")] {
         let bytes = format!("{}{framing}\r\n2\r\nok\r\n0\r\n\r\n{smuggled}", request_head());
         let answer = raw(router.addr, bytes.as_bytes()).await;
@@ -137,7 +137,7 @@ async fn expect_continue_is_answered_before_the_body() {
         assert!(read > 0, "{answer}");
         answer.push_str(std::str::from_utf8(&buffer[..read]).unwrap());
     }
-    // A body that is too large is refused without it.
+    // A body that is too large is refused without `100 Continue`.
     let mut stream = TcpStream::connect(router.addr).await.unwrap();
     let head =
         format!("{}Expect: 100-continue\r\nContent-Length: 99999999\r\n\r\n", request_head());

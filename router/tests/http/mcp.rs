@@ -13,13 +13,13 @@ use crate::support::{Client, READER, Router, TINY, WILL};
 
 const PATH: &str = "/mcp";
 
-/// Sends a request of a version with a handshake.
+/// Sends a request of a protocol version with a handshake.
 async fn ask(client: &Client, method: &str, params: Value) -> Reply {
     let body = json!({"jsonrpc": "2.0", "id": 7, "method": method, "params": params});
     client.post(PATH, body.to_string()).await
 }
 
-/// Sends a request of a version without one.
+/// Sends a request of a protocol version without a handshake.
 async fn ask_modern(client: &Client, method: &str, mut params: Value) -> Reply {
     let name = params["name"].as_str().or(params["uri"].as_str()).unwrap_or_default().to_owned();
     params["_meta"] = json!({
@@ -168,7 +168,7 @@ async fn arguments_are_accepted_as_models_send_them() {
         "coordinate": "a", "old_text": "hay\noats", "new_text": "oats\nhay", "if_revision": 1.0,
     });
     answer_of(&client, "edit_scroll", edit).await;
-    // Neither a missing text nor a misspelt condition may cost the scroll.
+    // Neither a missing text nor a misspelt condition may delete or overwrite the scroll.
     for arguments in [
         json!({"coordinate": "a", "text": null}),
         json!({"coordinate": "a", "text": "x", "if_rev": 1}),
@@ -250,7 +250,7 @@ async fn a_conflict_answers_the_current_text() {
     let absent = json!({"coordinate": "none", "text": "a", "if_revision": 5});
     assert!(refusal_of(&client, "append_scroll", absent).await.contains("there is no scroll"));
 
-    // An agent that took the first part for the whole text would cut the scroll off.
+    // An agent that mistook the first part for the whole text would truncate the scroll.
     client.post("/api/v2/write/plan", "x".repeat(50_000)).await;
     let (_, texts) = use_tool(&client, "write_scroll", write("mine", revision)).await;
     assert!(texts[0].contains("Only the beginning"), "{}", texts[0]);
@@ -508,7 +508,7 @@ async fn older_clients_subscribe_in_a_session() {
     drop(stream);
     client.post("/api/v2/write/t%C3%B6do%20list", "a").await;
 
-    // Another router continues, and knows nothing but the last event.
+    // Another router continues the stream from the id of the last event alone.
     let other = Router::over(router.shards.clone(), Router::options()).await;
     let client = other.client(WILL).with("mcp-session-id", &session).with("last-event-id", &id);
     let mut stream = Stream::open(&client, Method::GET, &Value::Null).await;

@@ -157,13 +157,13 @@ async fn a_download_breaks_off_with_its_key() {
     }
 }
 
-/// R3: any status would promise something about the write.
+/// R3: no status would be true while the write may still be applied.
 #[tokio::test]
 async fn a_write_in_flight_gets_no_response() {
     let router = Router::start().await;
     router.learn_leaders().await;
     let client = router.client(WILL);
-    // Later writes need no read of the applied index first.
+    // A first write, so that later ones need not read the applied index first.
     client.post("/api/v2/update", "x").await.is(200, "Updated 1 bytes");
     router.shards.take_calls();
     router.shards.fail_next(&[Fault::Hang]);

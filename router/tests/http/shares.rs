@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use crate::support::client::read_to_end;
 use crate::support::{ADMIN, ANN, Client, Router, WILL};
 
-/// Less than the interval of bookmarks, whose failure would end a watch, too.
+/// Shorter than the interval of bookmarks, because a failed bookmark would also end a watch.
 const SOON: Duration = Duration::from_secs(8);
 
 /// Sends the head of a request of `will`.

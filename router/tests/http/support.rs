@@ -73,8 +73,8 @@ impl Router {
 
     /// Lets the router learn the leader of `will`'s shard, so that each request is one call.
     pub async fn learn_leaders(&self) {
-        // First attempts rotate over the nodes, so one of these is redirected, which teaches the
-        // router.
+        // First attempts rotate over the nodes, so one of these requests is redirected, and the
+        // router learns the leader.
         for _ in 0..3 {
             self.client(WILL).get("/api/v2/status").await;
         }

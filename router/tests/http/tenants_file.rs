@@ -103,7 +103,7 @@ async fn a_file_adds_and_changes_what_differs() {
     }
     let metrics = router.client(ADMIN).get("/api/v2/metrics").await;
     assert!(metrics.text().contains("\nranch_tenants_file_errors_total 0"), "{}", metrics.text());
-    // Tiny was not in the file: now it is, with a hash.
+    // The tenant `tiny` was not in the file. Now it is, with the hash of its key.
     let tiny = place.json()["tenants"][4].clone();
     assert_eq!(tiny["id"], "tiny");
     assert!(tiny["api_key_hash"].as_str().unwrap().starts_with("blake3:"));
@@ -235,7 +235,7 @@ async fn changes_by_the_api_are_written_back_and_stay() {
             && entry("gone").is_null()
     })
     .await;
-    // Another edit does not restore either.
+    // Another edit restores neither the key nor the tenant.
     let text = std::fs::read_to_string(place.path()).unwrap();
     place.write(&text.replace("\"mine\"", "\"yours\""));
     let summary = admin.post("/api/v2/reload", "").await.json();

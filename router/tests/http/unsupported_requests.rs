@@ -147,7 +147,7 @@ async fn a_connection_is_reused_after_an_unread_body_or_announces_its_end() {
             }
         }
     }
-    // A client that waits to be told to send its body, and is refused, may not send it at all.
+    // A client that waits for `100 Continue` and is refused may not send its body at all.
     let mut stream = TcpStream::connect(router.addr).await.unwrap();
     let head = "POST /api/v2/insert HTTP/1.1\r\nHost: x\r\nAuthorization: wrong-key\r\n\
                 Expect: 100-continue\r\nContent-Length: 5\r\n\r\n";

@@ -18,11 +18,11 @@ const FILE: &str = r#"{"tenants":[
     {"id":"three","api_key":"the-key-of-three"}
 ]}"#;
 
-/// Keeps a router from writing, even if it runs as root: there is a directory in the place of a
-/// file.
+/// Prevents a router from writing, even if it runs as root, by putting a directory where a file
+/// belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Obstacle {
-    /// As with a file that is mounted by itself, whose directory is writable.
+    /// Like a file that is bind-mounted on its own into a writable directory.
     File,
     /// As with a directory that is mounted read-only.
     Directory,

@@ -45,7 +45,7 @@ impl Events {
         }
     }
 
-    /// Checks the next events, in short.
+    /// Checks the next events, given in short form.
     #[track_caller]
     fn are<'a>(&'a mut self, expected: &'a [&str]) -> impl Future<Output = ()> + 'a {
         let caller = std::panic::Location::caller();

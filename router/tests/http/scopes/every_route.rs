@@ -323,7 +323,7 @@ async fn the_tenants_differ_for_a_key_without_a_scope() {
     for request in ["GET phexts", "GET list", "GET checksum", "GET search?q=hay&in=shared/"] {
         let first = succeed(&one.router.client(WILL), request).await;
         let second = succeed(&other.router.client(WILL), request).await;
-        // Only the scrolls of a pattern count for scores.
+        // Scores depend only on the scrolls that match the pattern.
         assert_eq!(comparable(&first) == comparable(&second), request.contains("in="), "{request}");
     }
 }

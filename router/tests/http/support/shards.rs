@@ -32,7 +32,7 @@ pub enum Fault {
     NotLeader(Option<u32>),
     /// The node has no such replica.
     NoReplica,
-    /// The request never left.
+    /// The request was never sent.
     Unavailable,
     /// The request was executed, and the reply was lost.
     LostAnswer,
@@ -347,7 +347,8 @@ impl Shards for MemoryShards {
         let Request { record_call, relay, group, body, .. } = request;
         let mut body = body.unwrap();
         if matches!(&body, request::Body::Read(read) if read.stale && read.tenant.is_empty()) {
-            // The router asks for the applied index before its first write, not for a client.
+            // The router's own request for the applied index before its first write is not a
+            // client's call.
             return Ok(Reply { body: Some(self.execute(node, relay, group, record_call, body)?) });
         }
         let request_id = match &body {

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 
 /// The time of revision 0.
 pub const EPOCH_MS: u64 = 1_772_366_400_000;
-/// A phext that an earlier release changed last, so that the time of the change is unknown.
+/// A phext that was last changed by an earlier release, so that the time of the change is unknown.
 pub const OLD_PHEXT: &str = "old";
 /// Scrolls or changes per page.
 const PAGE: u32 = 3;
