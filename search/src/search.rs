@@ -80,9 +80,9 @@ impl Search {
         self.cursor.last.is_some()
     }
 
-    /// Whether several threads may share the texts. A thread that looks for the newest matches
-    /// drops older ones, which would be missing if another thread ran out of time at an earlier
-    /// key.
+    /// Whether several threads may share the texts. In the order `Newest`, a thread drops older
+    /// matches. These matches would be missing from the page if another thread ran out of time at
+    /// an earlier key.
     pub fn allows_threads(&self) -> bool {
         self.order != Order::Newest || self.is_repeated()
     }

@@ -169,8 +169,8 @@ pub(super) struct Leadership<F> {
 /// Confirms leadership, once in each round.
 struct Confirmer<F> {
     leadership: Leadership<F>,
-    /// Vote of the leadership that openraft has confirmed. All writes acknowledged before it are
-    /// applied here.
+    /// The vote of the leadership that openraft has confirmed. This replica has applied all writes
+    /// that earlier leaders acknowledged.
     ready_vote: Option<Vote>,
     /// Until this time, only heartbeats are used.
     heartbeats_until: Option<Instant>,

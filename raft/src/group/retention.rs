@@ -301,9 +301,9 @@ pub(super) fn first_index(metrics: &RaftMetrics<TypeConfig>) -> u64 {
     metrics.purged.as_ref().map_or(0, |id| id.index + 1)
 }
 
-/// Index of the last entry that all members have and whose effects are durable here; `None` if a
-/// member has no entries. A replica that does not lead knows only its own entries.
-/// `snapshot_position` returns the last entry in a snapshot that a member has received or is
+/// Index of the last entry that every member has and that is durable in this replica's state;
+/// `None` if a member has no entries. On a replica that does not lead, only its own entries count.
+/// `snapshot_position` returns the last entry of the snapshot that a member has received or is
 /// receiving.
 pub(super) fn replicated_to_all(
     metrics: &RaftMetrics<TypeConfig>,

@@ -166,7 +166,8 @@ impl Writer {
         self.completions.push(completion);
     }
 
-    /// Continues with a copy of the log in segments. Returns the old engine for closing.
+    /// Copies the log to segments and switches to them. Returns the old engine, which the caller
+    /// closes.
     fn convert(&mut self) -> Result<Engine, EngineError> {
         self.commit();
         let Shared { directory, engine, path, .. } = &*self.shared;

@@ -26,7 +26,7 @@ impl StateStore {
     /// caller repeats this every second. Blocks on the disk when something changes.
     ///
     /// # Errors
-    /// When the database refuses.
+    /// When the database rejects the options.
     pub fn adjust_compactions(&self, disk: DiskSpace) -> Result<(), StateError> {
         let is_ample = !disk.scarce && disk.free_bytes > AMPLE_BYTES;
         if self.compacts_rarely.load(Relaxed) != is_ample {

@@ -12,7 +12,7 @@ impl StateStore {
     /// row. Blocks on the disk.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the write fails.
     pub fn corrupt_row(&self, group: GroupId, kind: Kind) -> Result<bool, StateError> {
         let mut batch = WriteBatch::default();
         self.for_each(keys::kind_bounds(group, kind), |key, row| {

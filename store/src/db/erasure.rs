@@ -80,7 +80,7 @@ impl StateStore {
     /// disk, possibly for a long time.
     ///
     /// # Errors
-    /// When a file cannot be read, or the database refuses.
+    /// When a file cannot be read, or the database rejects the options.
     pub fn erase_from_blob_files(
         &self,
         erasure: &Erasure,
@@ -139,7 +139,7 @@ impl StateStore {
     /// Removes the marks of an erasure that is complete. Blocks on the disk.
     ///
     /// # Errors
-    /// When the database refuses.
+    /// When the write fails.
     pub fn finish_erasure(&self, erasure: &Erasure) -> Result<(), StateError> {
         let mut batch = WriteBatch::default();
         erasure.marks.iter().for_each(|mark| batch.delete(mark));

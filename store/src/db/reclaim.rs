@@ -46,7 +46,7 @@ impl StateStore {
     /// disk when something changes.
     ///
     /// # Errors
-    /// When the database refuses.
+    /// When the database rejects the options.
     pub fn adjust_blob_gc(&self, disk: DiskSpace) -> Result<(), StateError> {
         let regulated = self.collector.adjust(self.db(), disk);
         regulated.map_err(StateError::engine("change its garbage collection"))
@@ -55,7 +55,7 @@ impl StateStore {
     /// Reclaims the disk space of a removed group, on a thread of its own.
     ///
     /// # Errors
-    /// When the system has no more threads.
+    /// When the thread cannot be started.
     pub fn reclaim_group(self: &Arc<Self>, group: GroupId) -> Result<(), StateError> {
         self.compact(format!("reclaim-{group}"), vec![keys::shard_bounds(group)], 0)
     }
@@ -92,7 +92,7 @@ impl StateStore {
     /// repeats this every second.
     ///
     /// # Errors
-    /// When the system has no more threads.
+    /// When the thread cannot be started.
     pub fn reclaim_removed_rows(self: &Arc<Self>, scarce: bool) -> Result<(), StateError> {
         let mut removed = self.removed.lock();
         let many = removed.ranges.len() >= RANGES_MAX;

@@ -141,7 +141,7 @@ impl StateStore {
     /// Makes all rows durable. Blocks on the disk.
     ///
     /// # Errors
-    /// When the disk refuses. The rows stay in memory, but the log must not be purged further.
+    /// When the flush fails. The rows stay in memory, but the log must not be purged further.
     pub fn flush(&self) -> Result<(), StateError> {
         crash_point("state-before-flush");
         let mut options = FlushOptions::default();
@@ -177,7 +177,7 @@ impl StateStore {
     /// The group's state machine must not be open. Blocks on the disk.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the write fails.
     pub fn remove_group(&self, group: GroupId) -> Result<(), StateError> {
         let range = keys::shard_bounds(group);
         let mut batch = WriteBatch::default();

@@ -171,8 +171,8 @@ impl<'a> EarlierVersions<'a> {
         Ok((owner, between))
     }
 
-    /// The revision of the first version from a revision on that has a row, or else that of the
-    /// current version.
+    /// The revision of the first version at or after `from` that has a row. If there is none, the
+    /// revision of the current version.
     fn chain_start(self, from: u64) -> Result<Option<u64>, StateError> {
         let mut start = None;
         self.view.for_each(keys::version_bounds(self.scroll, from, u64::MAX), |key, row| {

@@ -530,7 +530,7 @@ impl ShardReader {
             };
             page.more = page.phexts.len() == limit || bytes >= bytes_max;
             if !page.more {
-                // A key and a length precede each entry.
+                // Protobuf adds a field tag and a length to each entry.
                 bytes += 3 + info.encoded_len();
                 page.phexts.push(info);
             }

@@ -66,7 +66,7 @@ pub fn families(label: &str, db: &DB) -> Vec<MetricFamily> {
     families_of(label, |property| db.property_int_value(property).ok().flatten())
 }
 
-/// The same gauges with any values, by the names of their properties.
+/// As [`families`], with the values that `value` returns for the names of the properties.
 pub fn families_of(label: &str, value: impl Fn(&str) -> Option<u64>) -> Vec<MetricFamily> {
     let family = |(property, name, help): &(&str, &str, &str)| {
         let mut family = MetricFamily::gauge(name, help);

@@ -32,8 +32,7 @@ pub(crate) struct ScrollMeta {
     /// Bytes of the text.
     pub(crate) length: u64,
     /// The revision at which the text was first stored in its parts; 0 if the text is not in parts,
-    /// or was stored before changes were recorded. Valid only after a `find` that requested the
-    /// text.
+    /// or was stored before changes were recorded. Valid only after a `find` with `with_text`.
     pub(crate) since: u64,
     /// Bytes of the text that are in chunks. Valid only when `since` is.
     pub(crate) appended: u64,
@@ -195,8 +194,8 @@ impl BatchScrolls {
     }
 
     /// Moves a long text that an earlier cluster version has left in the body row to rows of its
-    /// own. The scroll must have been found with its text. Returns the bytes moved. Clients notice
-    /// nothing, so the move is not reverted when a command fails.
+    /// own. Requires a `find` with `with_text`. Returns the bytes moved. Clients notice nothing, so
+    /// the move is not reverted when a command fails.
     pub(crate) fn move_to_rows(&mut self, slot: usize, batch: &mut ApplyBatch) -> u64 {
         let Slot { key, scroll: Some((meta, text)), dirty, .. } = &mut self.slots[slot] else {
             return 0;
@@ -212,8 +211,7 @@ impl BatchScrolls {
         meta.length
     }
 
-    /// Whether the text has rows to which chunks can be added. The scroll must have been found with
-    /// its text.
+    /// Whether the text has rows to which chunks can be added. Requires a `find` with `with_text`.
     pub(crate) fn is_in_rows(&self, slot: usize) -> bool {
         matches!(self.slots[slot].scroll, Some((_, Text::InRows { .. })))
     }
@@ -234,7 +232,7 @@ impl BatchScrolls {
         self.slots[slot].scroll.as_ref().map(|(meta, _)| *meta)
     }
 
-    /// The whole text; `None` if there is no scroll. The scroll must have been found with its text.
+    /// The whole text; `None` if there is no scroll. Requires a `find` with `with_text`.
     pub(crate) fn text(
         &mut self,
         store: &StateStore,
@@ -262,8 +260,8 @@ impl BatchScrolls {
         Ok(Some(text.into()))
     }
 
-    /// The current text, for the history. The scroll must have been found with its text. `new` is
-    /// the text that replaces it, if there is one.
+    /// The current text, for the history. Requires a `find` with `with_text`. `new` is the text
+    /// that replaces it, if there is one.
     pub(crate) fn old_text(
         &mut self,
         slot: usize,
@@ -324,7 +322,7 @@ impl BatchScrolls {
         Undo { slot, was_dirty, before: PreviousValue::Scroll(before) }
     }
 
-    /// Appends to a scroll that was found with its text, or creates it.
+    /// Appends to a scroll, or creates it. Requires a `find` with `with_text`.
     pub(crate) fn append(&mut self, slot: usize, meta: ScrollMeta, addition: &Bytes) -> Undo {
         self.loaded_bytes += addition.len();
         let current = &mut self.slots[slot];

@@ -39,7 +39,8 @@ impl ShardMachine {
         }
         let fence = self.fences.get(&command.tenant);
         self.staging.begin_command(fence.upload_offset);
-        // The leader's own commands name no generation. They apply to the rows that are there.
+        // The leader's own commands name no generation. They apply to whichever tenant's rows the
+        // shard has.
         let tenure = command.generation.map_or(u64::MAX, |_| tenure_of(command));
         let is_final = match fence.check(tenure) {
             _ if command.generation.is_some_and(|generation| generation.purge) => return Ok(None),
@@ -102,7 +103,8 @@ impl ShardMachine {
                 return Ok(OpStatus::OpMoved);
             }
             Step::Prepare(_) if state != State::Incoming => {
-                // The batch may have begun before the mover registered for changed keys.
+                // Ends the batch, which may have begun before the move started to track changed
+                // keys.
                 batch.close();
                 fence
             }

@@ -31,7 +31,7 @@ const SPARE_AGE_MAX: Duration = Duration::from_secs(20);
 /// The file that becomes the next segment if there is no retired segment.
 const BLANK: &str = "blank";
 
-/// The end of the log.
+/// Writes frames at the end of the log.
 pub(super) struct Appender {
     dir: PathBuf,
     segment_bytes: usize,
