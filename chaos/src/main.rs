@@ -49,6 +49,9 @@ struct BugsArgs {
     /// Directory for the clone and its build; below TMPDIR if omitted.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
+    /// Run only the simulation, with the bugs that it catches.
+    #[arg(long)]
+    simulation: bool,
     /// List the bugs without running them.
     #[arg(long)]
     list: bool,
@@ -153,7 +156,10 @@ fn list() -> Result<bool, HarnessError> {
 fn catch_bugs(args: BugsArgs) -> Result<bool, HarnessError> {
     let bank = bugs::bank(&args.checkout)?;
     let asked = |bug: &&Bug| args.bugs.is_empty() || args.bugs.iter().any(|name| bug.is(name));
-    let chosen: Vec<_> = bank.iter().filter(asked).collect();
+    let mut chosen: Vec<_> = bank.iter().filter(asked).cloned().collect();
+    if args.simulation {
+        chosen = chosen.iter().filter_map(Bug::in_simulation).collect();
+    }
     if args.list {
         for Bug { name, manifest, .. } in &chosen {
             println!("{name:<32} {:<4} {}", manifest.promise, manifest.what);

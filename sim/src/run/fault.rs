@@ -1,0 +1,65 @@
+//! The kinds of faults.
+
+macro_rules! faults {
+    ($($(#[$doc:meta])* $name:ident = $weight:literal,)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Fault {
+            $($(#[$doc])* $name,)+
+        }
+
+        impl Fault {
+            /// All kinds, each with its relative frequency.
+            pub const WEIGHTS: &[(Self, usize)] = &[$((Self::$name, $weight),)+];
+        }
+    };
+}
+
+faults! {
+    /// A node's process ends, and its peers get resets.
+    Kill = 3,
+    /// A node falls silent, and loses what it has not synced.
+    PowerCut = 3,
+    PowerCutOfAll = 2,
+    Restart = 1,
+    Pause = 2,
+    KillRouter = 1,
+    LostDisk = 3,
+    /// A node is cut off from the other nodes. Routers reach both sides.
+    Partition = 4,
+    /// A node is cut off from all nodes and routers.
+    Isolation = 2,
+    /// Each direction of each link is cut by chance.
+    RandomCuts = 2,
+    /// A node's replies do not reach the routers, which then retry what it has applied.
+    LostReplies = 4,
+    SlowLinks = 3,
+    /// A router's requests arrive after it has reported their outcome as unknown.
+    LateRequests = 4,
+    /// The connections from or to a node deliver late, while new ones work.
+    StalledConnections = 2,
+    Resets = 2,
+    Duplicates = 3,
+    SlowFsync = 2,
+    /// The fsyncs of all nodes but one, or of all, stop for a time.
+    StalledFsync = 4,
+    SlowApply = 2,
+    ClockJump = 2,
+    LeadershipTransfers = 2,
+    TenantMoves = 6,
+    AddShard = 1,
+    Join = 2,
+    /// A running node is removed, after another has joined if there are too few.
+    Leave = 2,
+    /// A node dies for good, another joins, and the dead one is removed.
+    Replace = 2,
+    /// All processes restart with the newest format, so that the cluster version rises. Only runs
+    /// that begin with an older one have it.
+    Upgrade = 0,
+}
+
+impl Fault {
+    /// Its name in the counts of a run.
+    pub fn counter(self) -> String {
+        format!("fault: {self:?}")
+    }
+}

@@ -1,0 +1,134 @@
+//! Runs the clients of `ranch-chaos`, and gives what they record to its checkers.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use fastrand::Rng;
+use ranch_chaos::check::search::{Sampling, search};
+use ranch_chaos::folders::{self, FolderClients, Size};
+use ranch_chaos::locks::Lockers;
+use ranch_chaos::verdict::Verdict;
+use ranch_chaos::workload::RunningWorkload;
+use ranch_chaos::{Workload, check};
+
+use super::admin;
+use super::failure::Failure;
+use super::plan::{AMPLE_QUOTA_KB, Plan, pick};
+use super::rare_paths::Counts;
+use crate::cluster::{ADMIN_KEY, Cluster, Host};
+
+/// Number of clients that share scrolls. The search for an order takes at most five.
+const CIRCLE: u32 = 4;
+/// Maximum size of a text in an import, in bytes. Texts over 4 KiB have rows of their own.
+const LARGE_BYTES: u64 = 6 << 10;
+const LOCKER_PAUSE: Duration = Duration::from_millis(300);
+/// Time in which all routers learn of new keys.
+const KEY_DELAY: Duration = Duration::from_millis(100);
+/// Maximum number of violations in a failure.
+const SHOWN_MAX: usize = 3;
+
+pub struct Load {
+    workload: RunningWorkload,
+    lockers: Option<Lockers>,
+    folder_clients: Option<FolderClients>,
+}
+
+impl Load {
+    /// Adds the tenants, and starts their clients.
+    pub async fn start(plan: &Plan, rng: &mut Rng) -> Result<Self, Failure> {
+        let embedded = plan.config.nodes.iter().filter(|node| node.listen.is_some());
+        let embedded = embedded.map(|node| Host::Node(node.id));
+        let routers = (1..=plan.routers).map(Host::Router).chain(embedded);
+        let mut routers: Vec<_> = routers.map(Host::http_addr).collect();
+        rng.shuffle(&mut routers);
+        let (load, seed) = (&plan.load, rng.u64(..));
+        let mut tenants = Vec::new();
+        for id in (1..=load.tenants).map(|number| format!("tenant-{number}")) {
+            let key = admin::add_tenant(&id, load.quota_kb).await?;
+            tenants.push((id, key));
+        }
+        let locks_key = key_if_used("locks", load.lockers).await?;
+        let folders_key = key_if_used("folders", load.folder_clients).await?;
+        tokio::time::sleep(KEY_DELAY).await;
+        let router = pick(rng, &routers);
+        let workload = Workload {
+            routers,
+            tenants,
+            admin: Some(ADMIN_KEY.to_owned()),
+            clients: load.clients,
+            scrolls: load.scrolls,
+            circle: CIRCLE,
+            seed,
+            mix: load.mix,
+            keyed_percent: load.keyed_percent,
+            large_bytes: LARGE_BYTES,
+            rate_per_s: Some(load.rate_per_s.into()),
+            watchers: load.tenants,
+            watch_events_max: load.watch_events_max,
+            relist_percent: load.relist_percent,
+            ..Workload::new(router, "", "")
+        }
+        .start();
+        let began = workload.began();
+        let lockers = locks_key
+            .map(|key| Lockers::start(router, &key, load.lockers, seed, began, LOCKER_PAUSE));
+        let folder_clients = folders_key
+            .map(|key| FolderClients::start(router, &key, load.folder_clients, seed, Size::Small));
+        Ok(Self { workload, lockers, folder_clients })
+    }
+
+    /// The time on the clock of the history.
+    pub fn elapsed(&self) -> Duration {
+        self.workload.began().elapsed()
+    }
+
+    pub fn has_served_all_since(&self, since: Duration) -> bool {
+        self.workload.has_served_all_since(since.as_micros() as u64)
+    }
+
+    /// Stops the clients, and checks what they have recorded. `outages` are the times from the
+    /// first fault of each episode until its recovery.
+    pub async fn finish(
+        self,
+        cluster: &Cluster,
+        outages: &[Range<Duration>],
+        counts: &Counts,
+    ) -> Result<(), Failure> {
+        let history = self.workload.finish().await?;
+        for operation in &history {
+            cluster.trace(format_args!("{operation:?}"));
+        }
+        counts.add_history(&history);
+        let mut found = check(&history).err().unwrap_or_default();
+        if found.is_empty() {
+            found = search(&history, Sampling::default()).err().unwrap_or_default();
+        }
+        let mut violations: Vec<_> = found.iter().map(ToString::to_string).collect();
+        if let Some(lockers) = self.lockers {
+            let locks = lockers.finish().await?;
+            cluster.trace(format_args!("{locks:?}"));
+            counts.add_locks(&locks);
+            violations.extend(broken("R17", locks.judge(outages, 1.0)));
+        }
+        if let Some(clients) = self.folder_clients {
+            let folders = clients.finish().await;
+            cluster.trace(format_args!("{folders:?}"));
+            counts.add_folders(&folders);
+            let verdict = folders::check::judge(&folders, Verdict::Kept(String::new()));
+            violations.extend(broken("R3", verdict));
+        }
+        violations.truncate(SHOWN_MAX);
+        if violations.is_empty() { Ok(()) } else { Err(Failure::Violations { violations }) }
+    }
+}
+
+/// Adds a tenant if it has clients, and returns its key.
+async fn key_if_used(tenant: &str, clients: u32) -> Result<Option<String>, Failure> {
+    Ok(if clients > 0 { Some(admin::add_tenant(tenant, AMPLE_QUOTA_KB).await?) } else { None })
+}
+
+/// The violations of a verdict. One run need not test a promise; a campaign must.
+fn broken(promise: &str, verdict: Verdict) -> Vec<String> {
+    let Verdict::Broken(violations) = verdict else { return Vec::new() };
+    violations.iter().map(|violation| format!("{promise}: {violation}")).collect()
+}

@@ -1,0 +1,136 @@
+//! Faults of the network between the servers.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use super::{Injection, Nemesis};
+use crate::cluster::{Cluster, Host};
+use crate::run::plan::{chance, milliseconds, pick};
+
+/// Number of times that a fault resets or duplicates connections.
+const DISTURBANCES: u32 = 4;
+/// Time by which a cut outlasts the deadline of the requests that it holds.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(600);
+
+/// One direction between two hosts.
+type Link = (Host, Host);
+
+/// The links of one fault, and their delay; `None` if they are cut.
+type LinkFault = (Vec<Link>, Option<Duration>);
+
+/// The cuts and delays in effect, so that one fault can end while others continue.
+pub(super) struct Links<'a> {
+    cluster: &'a Cluster,
+    begun: AtomicU64,
+    active: Mutex<BTreeMap<u64, LinkFault>>,
+}
+
+impl<'a> Links<'a> {
+    pub(super) fn new(cluster: &'a Cluster) -> Self {
+        Self { cluster, begun: AtomicU64::new(0), active: Mutex::default() }
+    }
+
+    async fn cut(&self, links: Vec<Link>, duration: Duration) {
+        self.hold((links, None), duration).await;
+    }
+
+    async fn hold(&self, fault: LinkFault, duration: Duration) {
+        let number = self.begun.fetch_add(1, Relaxed);
+        self.apply(&fault);
+        self.active.lock().insert(number, fault);
+        sleep(duration).await;
+        let mut active = self.active.lock();
+        active.remove(&number);
+        self.cluster.heal();
+        for fault in active.values() {
+            self.apply(fault);
+        }
+    }
+
+    fn apply(&self, (links, delay): &LinkFault) {
+        for &(from, to) in links {
+            match delay {
+                Some(delay) => self.cluster.delay(from, to, *delay),
+                None => self.cluster.cut(from, to),
+            }
+        }
+    }
+}
+
+impl Nemesis<'_> {
+    pub(super) async fn cut_off(&self, injection: Injection, others: &[Host]) {
+        self.links.cut(between(&[injection.target], others), injection.duration).await;
+    }
+
+    pub(super) async fn cut_at_random(&self, mut injection: Injection) {
+        let servers = self.machines.servers();
+        let mut links = from_to(&servers, &servers);
+        links.retain(|_| chance(&mut injection.rng, 25));
+        self.links.cut(links, injection.duration).await;
+    }
+
+    pub(super) async fn lose_replies(&self, mut injection: Injection) {
+        let links = from_to(&self.target_or_all(&mut injection), &self.machines.routers());
+        self.links.cut(links, injection.duration).await;
+    }
+
+    /// Slows the links of a node, or those of a router. Its watchers then read slowly, while other
+    /// routers write at full speed.
+    pub(super) async fn slow_links(&self, Injection { target, duration, mut rng }: Injection) {
+        let host = if rng.bool() { target } else { pick(&mut rng, &self.machines.routers()) };
+        let links = between(&[host], &self.machines.servers());
+        self.links.hold((links, Some(milliseconds(&mut rng, 10..=400))), duration).await;
+    }
+
+    /// The router can send no retry before its deadline. Afterwards, its clients read and write on
+    /// new connections, and then the old connections deliver.
+    pub(super) async fn delay_requests(&self, mut injection: Injection) {
+        let router = pick(&mut injection.rng, &self.machines.routers());
+        let links = from_to(&[router], &self.machines.nodes());
+        let cut_for = self.plan.request_deadline() + DEADLINE_MARGIN;
+        for &(from, to) in &links {
+            self.cluster.stall_connections(from, to, cut_for + injection.duration);
+        }
+        // The stalled connections take requests until the router gives them up.
+        self.links.cut(links, cut_for).await;
+        sleep(injection.duration + DEADLINE_MARGIN).await;
+    }
+
+    pub(super) async fn stall_connections(&self, mut injection: Injection) {
+        for (from, to) in between(&[injection.target], &self.machines.servers()) {
+            if injection.rng.bool() {
+                self.cluster.stall_connections(from, to, injection.duration);
+            }
+        }
+        sleep(injection.duration).await;
+    }
+
+    /// Does something to half of the target's links, several times.
+    pub(super) async fn disturb_links(
+        &self,
+        mut injection: Injection,
+        disturb: fn(&Cluster, Host, Host),
+    ) {
+        for _ in 0..DISTURBANCES {
+            for (from, to) in between(&[injection.target], &self.machines.servers()) {
+                if injection.rng.bool() {
+                    disturb(self.cluster, from, to);
+                }
+            }
+            sleep(injection.duration / DISTURBANCES).await;
+        }
+    }
+}
+
+fn from_to(senders: &[Host], receivers: &[Host]) -> Vec<Link> {
+    let pairs = senders.iter().flat_map(|from| receivers.iter().map(move |to| (*from, *to)));
+    pairs.filter(|(from, to)| from != to).collect()
+}
+
+fn between(one_side: &[Host], other_side: &[Host]) -> Vec<Link> {
+    [from_to(one_side, other_side), from_to(other_side, one_side)].concat()
+}

@@ -1,0 +1,83 @@
+//! Faults that end, pause or restart processes.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ranch_proto::limit::Limit;
+use ranch_proto::versions::FORMATS;
+use tokio::time::sleep;
+
+use super::{Injection, Nemesis};
+use crate::cluster::{Cluster, Host};
+use crate::run::failure::Failure;
+use crate::run::plan::pick;
+
+/// Interval at which an upgrade checks whether another fault has released a process.
+const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Nemesis<'_> {
+    pub(super) async fn crash(&self, injection: Injection, end: fn(&Cluster, Host)) -> bool {
+        let Some(claim) = self.machines.claim(injection.target) else { return false };
+        end(self.cluster, claim.host);
+        claim.start_after(injection.duration).await;
+        true
+    }
+
+    pub(super) async fn kill_router(&self, mut injection: Injection) -> bool {
+        let target = pick(&mut injection.rng, &self.machines.routers());
+        self.crash(Injection { target, ..injection }, Cluster::kill).await
+    }
+
+    /// The nodes return at different times.
+    pub(super) async fn cut_power_of_all(&self, mut injection: Injection) -> bool {
+        let mut starts = Vec::new();
+        for claim in self.machines.nodes().into_iter().filter_map(|node| self.machines.claim(node))
+        {
+            self.cluster.power_off(claim.host);
+            starts.push(claim.start_after(injection.duration.mul_f64(injection.rng.f64())));
+        }
+        !join_all(starts).await.is_empty()
+    }
+
+    pub(super) async fn restart(&self, injection: Injection) -> Result<bool, Failure> {
+        let Some(claim) = self.machines.claim(injection.target) else { return Ok(false) };
+        claim.stop().await?;
+        claim.start_after(injection.duration).await;
+        Ok(true)
+    }
+
+    pub(super) async fn pause(&self, injection: Injection) -> bool {
+        let Some(claim) = self.machines.claim(injection.target) else { return false };
+        self.cluster.pause(claim.host);
+        sleep(injection.duration).await;
+        self.cluster.resume(claim.host);
+        true
+    }
+
+    pub(super) async fn lose_disk(&self, injection: Injection) -> bool {
+        let lose = |cluster: &Cluster, host: Host| {
+            cluster.power_off(host);
+            cluster.wipe(host);
+        };
+        self.may_lose_data.swap(false, Relaxed) && self.crash(injection, lose).await
+    }
+
+    /// Processes that other faults start from now on have the newest format, too.
+    pub(super) async fn upgrade(&self, mut injection: Injection) -> Result<(), Failure> {
+        self.cluster.set_limit(Limit::Format, FORMATS.max.into());
+        let mut old = self.machines.servers();
+        injection.rng.shuffle(&mut old);
+        while let Some(&host) = old.last() {
+            if let Some(claim) = self.machines.claim(host) {
+                claim.stop().await?;
+                claim.start_after(injection.duration).await;
+                old.pop();
+            } else if !self.machines.servers().contains(&host) {
+                old.pop();
+            }
+            sleep(CLAIM_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,229 @@
+//! What a seed chooses before the cluster starts: its configuration, the load and the faults. Pure.
+//!
+//! Each run has only some of the tiny limits and some kinds of faults and requests. If all were in
+//! every run, the disruptive ones would hide the paths that need a working cluster.
+
+use std::iter::repeat_n;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use fastrand::Rng;
+use ranch_chaos::workload::Mix;
+use ranch_proto::config::Config;
+use ranch_proto::limit::Limit;
+use ranch_proto::versions::FORMATS;
+
+use super::fault::Fault;
+use crate::cluster::{base_config, node_config};
+
+/// The limits that a run may lower, each with its range.
+const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
+    (Limit::RequestIdBytes, 100..=5_000),
+    (Limit::HistoryBytes, 300..=10_000),
+    (Limit::Deletions, 2..=16),
+    (Limit::EntryLoadBytes, 100..=5_000),
+    (Limit::PageChanges, 1..=6),
+    (Limit::PageBytes, 100..=2_000),
+    (Limit::FeedChanges, 1..=8),
+    (Limit::DirectoryChanges, 1..=4),
+    (Limit::CommandBytes, 700..=3_000),
+    (Limit::TransferBytes, 500..=10_000),
+    (Limit::EntriesInFlight, 1..=2),
+    (Limit::PurgedEntries, 1..=16),
+    (Limit::LogCacheBytes, 100..=20_000),
+];
+/// A quota that no load reaches, in KiB.
+pub const AMPLE_QUOTA_KB: u32 = 1 << 20;
+/// Percentage of runs whose faults last up to minutes. Their load is light.
+const LONG_PERCENT: u32 = 3;
+const FAULT_MS: RangeInclusive<u64> = 200..=5_000;
+const LONG_FAULT_MS: RangeInclusive<u64> = 15_000..=150_000;
+
+#[derive(Debug)]
+pub struct Plan {
+    /// `ranch.toml` with the initial nodes. Only the first may have an embedded router.
+    pub config: Config,
+    /// Number of stand-alone routers.
+    pub routers: u32,
+    pub limits: Vec<(Limit, u64)>,
+    /// Whether the cluster begins with the previous cluster version.
+    pub is_upgraded: bool,
+    pub load: LoadPlan,
+    /// The cluster must recover after each episode.
+    pub episodes: Vec<Vec<PlannedFault>>,
+}
+
+/// See [`ranch_chaos::Workload`].
+#[derive(Debug)]
+pub struct LoadPlan {
+    pub tenants: u32,
+    pub quota_kb: u32,
+    pub clients: u32,
+    pub scrolls: u32,
+    pub mix: Mix,
+    pub keyed_percent: u32,
+    pub rate_per_s: u32,
+    pub watch_events_max: u32,
+    pub relist_percent: u32,
+    pub lockers: u32,
+    pub folder_clients: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct PlannedFault {
+    pub fault: Fault,
+    /// The time from the beginning of the episode.
+    pub after: Duration,
+    pub duration: Duration,
+}
+
+impl Plan {
+    pub fn choose(rng: &mut Rng) -> Self {
+        let (is_long, is_upgraded) = (chance(rng, LONG_PERCENT), chance(rng, 12));
+        let mut limits = Vec::new();
+        for (limit, range) in TINY_LIMITS {
+            if chance(rng, 65) {
+                limits.push((limit, log_uniform(rng, range)));
+            }
+        }
+        let mut episodes = episodes(rng, is_long);
+        if is_upgraded {
+            limits.push((Limit::Format, u64::from(FORMATS.max - 1)));
+            let (after, duration) = (milliseconds(rng, 500..=3_000), milliseconds(rng, 50..=500));
+            episodes[0].push(PlannedFault { fault: Fault::Upgrade, after, duration });
+        }
+        let (config, load) = (config(rng), LoadPlan::choose(rng, is_long));
+        Self { config, routers: pick(rng, &[1, 1, 2]), limits, is_upgraded, load, episodes }
+    }
+
+    pub fn request_deadline(&self) -> Duration {
+        Duration::from_millis(self.config.limits.request_deadline_ms)
+    }
+}
+
+fn config(rng: &mut Rng) -> Config {
+    let mut config = base_config();
+    let nodes = pick(rng, &[1, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5]);
+    let has_embedded_router = chance(rng, 30);
+    config.nodes = (1..=nodes).map(|id| node_config(id, id == 1 && has_embedded_router)).collect();
+
+    let cluster = &mut config.cluster;
+    cluster.shards = pick(rng, &[1, 2, 2, 2, 3]);
+    cluster.replicas = if nodes == 5 && rng.bool() { 5 } else { 3 };
+    cluster.heartbeat_ms = pick(rng, &[50, 100, 100, 200]);
+    cluster.election_min_ms = cluster.heartbeat_ms * rng.u64(2..=5);
+    cluster.election_max_ms = cluster.election_min_ms * rng.u64(3..=6) / 2;
+
+    let storage = &mut config.storage;
+    storage.flush_interval_ms = log_uniform(rng, 500..=10_000);
+    storage.log_keep_entries = pick(rng, &[1, 2, 8, 32, 4_096]);
+    storage.verify_interval_s = pick(rng, &[0, 0, 5]);
+
+    config.placement.moves_at_once = rng.u32(1..=3);
+    config.placement.replace_dead_after_s = pick(rng, &[0, 10]);
+    config.limits.request_deadline_ms = pick(rng, &[700, 1_200, 1_200, 2_000, 4_000, 10_000]);
+    config.limits.max_queue = pick(rng, &[1, 2, 8, 4_096]);
+    config
+}
+
+impl LoadPlan {
+    fn choose(rng: &mut Rng, is_long: bool) -> Self {
+        let tenants = pick(rng, &[1, 1, 2, 3]);
+        Self {
+            tenants,
+            quota_kb: if chance(rng, 10) { rng.u32(2..=8) } else { AMPLE_QUOTA_KB },
+            clients: tenants * rng.u32(2..=4),
+            scrolls: pick(rng, &[1, 2, 4, 8, 16]),
+            mix: mix(rng),
+            keyed_percent: pick(rng, &[0, 0, 30, 80]),
+            rate_per_s: if is_long { 2 * tenants } else { rng.u32(15..=40) },
+            watch_events_max: pick(rng, &[5, 30, 1_000]),
+            relist_percent: pick(rng, &[0, 20, 60]),
+            lockers: if !is_long && chance(rng, 25) { 3 } else { 0 },
+            folder_clients: u32::from(!is_long && chance(rng, 15)),
+        }
+    }
+}
+
+/// Every mix has reads and writes, which show the effects of all other requests.
+fn mix(rng: &mut Rng) -> Mix {
+    let mut weight = |usual: u32| usual * pick(rng, &[0, 1, 1, 3]);
+    Mix {
+        read: 15 + weight(10),
+        stale: weight(3),
+        glance: weight(2),
+        append: 10 + weight(15),
+        write: 5 + weight(5),
+        swap: weight(5),
+        delete: 2 + weight(8),
+        batch: weight(4),
+        batch_read: weight(3),
+        import: weight(1),
+        again: weight(3),
+        malformed: weight(1),
+        measure: weight(1),
+        past: weight(3),
+        search: weight(1),
+    }
+}
+
+fn episodes(rng: &mut Rng, is_long: bool) -> Vec<Vec<PlannedFault>> {
+    let weighted = Fault::WEIGHTS.iter().flat_map(|&(fault, weight)| repeat_n(fault, weight));
+    let mut kinds: Vec<Fault> = weighted.collect();
+    rng.shuffle(&mut kinds);
+    kinds.truncate(rng.usize(3..=8));
+    let (count, lasts_ms) = if is_long { (1, LONG_FAULT_MS) } else { (rng.u32(1..=2), FAULT_MS) };
+    let episode = |_| {
+        let faults = rng.u64(3..=7);
+        let planned = |_| PlannedFault {
+            fault: pick(rng, &kinds),
+            after: Duration::from_millis(rng.u64(500..=faults * 1_000)),
+            duration: milliseconds(rng, lasts_ms.clone()),
+        };
+        (0..faults).map(planned).collect()
+    };
+    (0..count).map(episode).collect()
+}
+
+pub fn chance(rng: &mut Rng, percent: u32) -> bool {
+    rng.u32(..100) < percent
+}
+
+pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.usize(..choices.len())]
+}
+
+pub fn milliseconds(rng: &mut Rng, range: RangeInclusive<u64>) -> Duration {
+    Duration::from_millis(log_uniform(rng, range))
+}
+
+/// A positive number for which each power of two in the range is about equally likely.
+fn log_uniform(rng: &mut Rng, range: RangeInclusive<u64>) -> u64 {
+    let (low, high) = range.into_inner();
+    let from = low << rng.u32(0..=((high - 1) / low).max(1).ilog2());
+    rng.u64(from..=high.min(2 * from))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plans_are_valid_and_have_every_fault_and_limit() {
+        let plans: Vec<_> = (0..300).map(|seed| Plan::choose(&mut Rng::with_seed(seed))).collect();
+        for plan in &plans {
+            plan.config.validate().unwrap();
+        }
+        let faults = || plans.iter().flat_map(|plan| plan.episodes.iter().flatten());
+        for (fault, _) in Fault::WEIGHTS {
+            assert!(faults().any(|planned| planned.fault == *fault), "{fault:?}");
+        }
+        assert!(faults().any(|planned| planned.duration > Duration::from_mins(2)));
+        for (limit, range) in TINY_LIMITS {
+            let lowered = plans.iter().flat_map(|plan| &plan.limits);
+            let values: Vec<_> = lowered.filter(|one| one.0 == limit).map(|one| one.1).collect();
+            assert!(values.iter().all(|value| range.contains(value)), "{limit:?}");
+            assert!((1..plans.len()).contains(&values.len()), "{limit:?}");
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Counts the faults and the rare paths of a run. A campaign that never reaches one of them has not
+//! tested it, and fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::Mutex;
+use ranch_chaos::check::QUOTA_EXCEEDED;
+use ranch_chaos::folders::check::{FolderHistory, Request};
+use ranch_chaos::history::{Action, GONE, Operation, Outcome};
+use ranch_chaos::locks::check::LockHistory;
+
+use super::fault::Fault;
+
+/// Paths in the servers: parts of their log messages, or the names that they pass to
+/// [`ranch_proto::host::reached`].
+const IN_SERVERS: [&str; 15] = [
+    "a known request id gets its first result",
+    "a command is older than the window of request ids",
+    "a command is postponed to a later entry",
+    "a command meets the fence of a move",
+    "a command is sent in parts",
+    "a command expires in the queue",
+    "a log is truncated",
+    "sending a snapshot",
+    "installing a snapshot",
+    "changing members",
+    "deleted a replica that has moved away",
+    "transferred leadership to the preferred replica",
+    "the tenant has moved",
+    "the move continues later",
+    "an attempt to move the tenant ends",
+];
+
+pub const VERSION_RAISED: &str = "the cluster version rises";
+const UNKNOWN_APPLIED: &str = "a write of unknown outcome is applied";
+const UNKNOWN_UNSEEN: &str = "a write of unknown outcome is never seen";
+const KEY_REPEATED: &str = "an idempotency key gets its first result";
+const OVER_QUOTA: &str = "a write exceeds the quota";
+const PAST_GONE: &str = "a historical read gets 410";
+const WATCH_GONE: &str = "a watcher gets 410";
+const DELETION_WATCHED: &str = "a watcher receives a deletion";
+const LOCK_EXPIRED: &str = "a holder loses its lock";
+const FENCED_OFF: &str = "a write with an expired lock is rejected";
+const FOLDER_RESTORED: &str = "a folder is restored";
+/// Paths that the responses to clients show.
+const IN_CLIENTS: [&str; 11] = [
+    VERSION_RAISED,
+    UNKNOWN_APPLIED,
+    UNKNOWN_UNSEEN,
+    KEY_REPEATED,
+    OVER_QUOTA,
+    PAST_GONE,
+    WATCH_GONE,
+    DELETION_WATCHED,
+    LOCK_EXPIRED,
+    FENCED_OFF,
+    FOLDER_RESTORED,
+];
+
+#[derive(Default)]
+pub struct Counts(Mutex<BTreeMap<String, u64>>);
+
+impl Counts {
+    pub fn add(&self, name: &str, count: u64) {
+        if count > 0 {
+            *self.0.lock().entry(name.to_owned()).or_default() += count;
+        }
+    }
+
+    pub fn add_logged(&self, logged: &BTreeMap<String, u64>) {
+        for name in IN_SERVERS {
+            let matching = logged.iter().filter(|(message, _)| message.contains(name));
+            self.add(name, matching.map(|(_, count)| count).sum());
+        }
+    }
+
+    pub fn add_history(&self, history: &[Operation]) {
+        let seen = history.iter().flat_map(|operation| match &operation.outcome {
+            Outcome::Seen { tokens, .. } => tokens.as_slice(),
+            _ => &[],
+        });
+        let seen: BTreeSet<&str> = seen.map(String::as_str).collect();
+        for Operation { action, outcome, .. } in history {
+            let name = match (action, outcome) {
+                (_, Outcome::Unknown { status: Some(_) }) if action.is_write() => {
+                    let is_seen = action.token().is_some_and(|token| seen.contains(token));
+                    if is_seen { UNKNOWN_APPLIED } else { UNKNOWN_UNSEEN }
+                }
+                (Action::Again(_), Outcome::Acked { .. }) => KEY_REPEATED,
+                (_, Outcome::Refused { status: QUOTA_EXCEEDED }) => OVER_QUOTA,
+                (Action::PastRead { .. }, Outcome::Refused { status: GONE }) => PAST_GONE,
+                (Action::Watch, Outcome::Refused { status: GONE }) => WATCH_GONE,
+                (_, Outcome::Changed { deleted: true, .. }) => DELETION_WATCHED,
+                _ => continue,
+            };
+            self.add(name, 1);
+        }
+    }
+
+    pub fn add_locks(&self, locks: &LockHistory) {
+        for tenure in &locks.tenures {
+            self.add(LOCK_EXPIRED, tenure.lost.is_some().into());
+            self.add(FENCED_OFF, tenure.fenced_off as u64);
+        }
+    }
+
+    pub fn add_folders(&self, folders: &[FolderHistory]) {
+        for step in folders.iter().flat_map(|history| &history.steps) {
+            let is_restore = matches!(step.request, Request::Restore { .. });
+            self.add(FOLDER_RESTORED, (is_restore && step.scrolls > 0).into());
+        }
+    }
+
+    pub fn into_map(self) -> BTreeMap<String, u64> {
+        self.0.into_inner()
+    }
+}
+
+/// The faults and rare paths that are missing from the counts of a campaign.
+#[must_use]
+pub fn never_reached(total: &BTreeMap<String, u64>) -> Vec<String> {
+    let faults = Fault::WEIGHTS.iter().map(|(fault, _)| fault.counter());
+    let paths = IN_SERVERS.into_iter().chain(IN_CLIENTS).map(str::to_owned);
+    faults.chain(paths).filter(|name| total.get(name).is_none_or(|count| *count == 0)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_missing_until_it_is_counted() {
+        let all = never_reached(&BTreeMap::new());
+        assert!(all.contains(&"fault: LostDisk".to_owned()));
+        let counts = Counts::default();
+        for name in all.iter().filter(|name| !IN_SERVERS.contains(&name.as_str())) {
+            counts.add(name, 1);
+        }
+        let logged = IN_SERVERS[1..].iter().map(|name| (format!("{name}: details"), 2));
+        counts.add_logged(&logged.collect());
+        assert_eq!(never_reached(&counts.into_map()), [IN_SERVERS[0]]);
+    }
+}

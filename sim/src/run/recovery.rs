@@ -1,0 +1,76 @@
+//! What must be true within a simulated deadline after the faults have ended (R9, R10).
+
+use std::time::{Duration, Instant};
+
+use ranch_chaos::nemesis::is_healthy;
+use ranch_chaos::states::Group;
+use ranch_chaos::{Comparison, States};
+use ranch_proto::versions::FORMATS;
+
+use super::admin;
+use super::failure::Failure;
+use super::load::Load;
+use super::machines::Machines;
+
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+
+/// Waits until the cluster has exactly its members, all replicas vote and have the same rows, and
+/// each tenant of the load has written.
+pub async fn wait_until_healthy(machines: &Machines, load: Option<&Load>) -> Result<(), Failure> {
+    let load = load.map(|load| (load, load.elapsed()));
+    wait_while(async || {
+        if let Some(host) = machines.running_removed_node() {
+            return Ok(Some(format!("{host} was removed and still runs")));
+        }
+        if load.is_some_and(|(load, since)| !load.has_served_all_since(since)) {
+            return Ok(Some("a tenant cannot write".to_owned()));
+        }
+        let status = match admin::status().await {
+            Ok(status) => status,
+            Err(error) => return Ok(Some(error.to_string())),
+        };
+        let is_settled = status.is_settled_on(&machines.member_ids(), machines.replicas());
+        if !(is_settled && status.is_grown() && is_healthy(&status)) {
+            return Ok(Some(format!("{status:?}")));
+        }
+        compare_replicas().await
+    })
+    .await
+}
+
+pub async fn wait_for_newest_version() -> Result<(), Failure> {
+    wait_while(async || {
+        let status = admin::status().await;
+        let is_raised = status.as_ref().is_ok_and(|status| status.cluster_version == FORMATS.max);
+        Ok((!is_raised).then(|| format!("the cluster version has not risen: {status:?}")))
+    })
+    .await
+}
+
+/// Returns why the replicas cannot all be compared yet; `None` if they are identical.
+async fn compare_replicas() -> Result<Option<String>, Failure> {
+    let comparison = match Comparison::ask(&mut admin::client()).await {
+        Ok(comparison) => comparison,
+        Err(error) => return Ok(Some(error.to_string())),
+    };
+    let groups = States::judge(&comparison).faults.join("; ");
+    if comparison.groups().any(Group::differs) {
+        return Err(Failure::Divergent { groups });
+    }
+    Ok((!groups.is_empty()).then_some(groups))
+}
+
+/// Waits while `obstacle` describes one.
+async fn wait_while(
+    mut obstacle: impl AsyncFnMut() -> Result<Option<String>, Failure>,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
+    while let Some(state) = obstacle().await? {
+        if Instant::now() >= deadline {
+            return Err(Failure::NotRecovered { timeout: RECOVERY_TIMEOUT, state });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
