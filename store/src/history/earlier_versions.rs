@@ -130,19 +130,42 @@ impl<'a> EarlierVersions<'a> {
         })
     }
 
-    /// The revision of the oldest version row such that it and all later version rows were written
-    /// after `time_ms`; `None` if the newest row is not that recent. A reader can skip the chains
-    /// of these rows.
+    /// The revision from which on all versions with rows were written after a time; `None` if the
+    /// newest was not. A reader skips these versions and their chains.
+    ///
+    /// The search bisects the revisions. If it sees that a clock was set back, it returns a later
+    /// revision, so that the reader checks the versions one by one.
     pub(crate) fn first_row_after(self, time_ms: u64) -> Result<Option<u64>, StateError> {
-        let mut first = None;
-        let bounds = keys::version_bounds(self.scroll, 0, u64::MAX);
-        self.view.for_each_reverse(bounds, |key, row| {
-            let version = EarlierVersion::from_row(key, row)?;
-            let is_later = version.modified_ms > time_ms;
-            if is_later {
-                first = Some(version.revision);
+        let mut newest = None;
+        self.view.for_each_reverse(
+            keys::version_bounds(self.scroll, 0, u64::MAX),
+            |key, row| {
+                newest = Some(EarlierVersion::from_row(key, row)?);
+                Ok(false)
+            },
+        )?;
+        let Some(mut first) = newest.filter(|newest| newest.modified_ms > time_ms) else {
+            return Ok(None);
+        };
+        let (mut low, mut high) = (0, first.revision);
+        while low < high {
+            let middle = u64::midpoint(low, high);
+            match self.first_row(middle, high)? {
+                Some(row) if row.modified_ms <= time_ms || row.modified_ms > first.modified_ms => {
+                    low = row.revision + 1;
+                }
+                row => (first, high) = (row.unwrap_or(first), middle),
             }
-            Ok(is_later)
+        }
+        Ok(Some(first.revision))
+    }
+
+    /// The first version with a row, from one revision to before another one.
+    fn first_row(self, from: u64, to: u64) -> Result<Option<EarlierVersion>, StateError> {
+        let mut first = None;
+        self.view.for_each(keys::version_bounds(self.scroll, from, to), |key, row| {
+            first = Some(EarlierVersion::from_row(key, row)?);
+            Ok(false)
         })?;
         Ok(first)
     }
@@ -174,13 +197,8 @@ impl<'a> EarlierVersions<'a> {
     /// The revision of the first version at or after `from` that has a row. If there is none, the
     /// revision of the current version.
     fn chain_start(self, from: u64) -> Result<Option<u64>, StateError> {
-        let mut start = None;
-        self.view.for_each(keys::version_bounds(self.scroll, from, u64::MAX), |key, row| {
-            start = Some(EarlierVersion::from_row(key, row)?.revision);
-            Ok(false)
-        })?;
-        match start {
-            Some(_) => Ok(start),
+        match self.first_row(from, u64::MAX)? {
+            Some(version) => Ok(Some(version.revision)),
             None => Ok(self.current()?.map(|header| header.revision)),
         }
     }
