@@ -24,6 +24,9 @@ pub(crate) enum Stored {
     InJournal,
 }
 
+/// Copies of [`Record::change`] and [`Record::length`].
+type LoadedChange = (Vec<u8>, Option<u32>);
+
 /// The changes of one tenant.
 pub(crate) struct ChangeLog<'a> {
     view: &'a View<'a>,
@@ -121,6 +124,14 @@ impl<'a> ChangeLog<'a> {
         match self.view.get(&keys::change(self.group, self.tenant, revision))? {
             Some(change) => read(&change),
             None => Ok(self.with_record(revision, |record| read(record.change))?.flatten()),
+        }
+    }
+
+    /// A change, if it is still stored.
+    pub(crate) fn load(&self, revision: u64) -> Result<Option<LoadedChange>, StateError> {
+        match self.view.get(&keys::change(self.group, self.tenant, revision))? {
+            Some(change) => Ok(Some((change.to_vec(), None))),
+            None => self.with_record(revision, |it| Ok((it.change.to_vec(), it.length))),
         }
     }
 

@@ -8,7 +8,11 @@
 //! their own, which are merged in where the history does not reach. See [`super::shard`] for how
 //! all of these are written.
 
+mod of_phext;
+
 use std::collections::HashMap;
+use std::iter::Peekable;
+use std::slice::Iter;
 
 use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
@@ -92,6 +96,8 @@ struct Page<'a> {
     limit: usize,
     bytes: usize,
     rows: usize,
+    /// Number of changes that were read, but concern scrolls that the client does not ask for.
+    unrelated: usize,
     reply: ChangesReply,
 }
 
@@ -155,6 +161,7 @@ pub(crate) fn page(
         limit: if limit == 0 { limit_max } else { limit.min(limit_max) },
         bytes: 0,
         rows: 0,
+        unrelated: 0,
         reply,
     };
     Ok(page.fill(&deletions)?)
@@ -222,21 +229,26 @@ impl Page<'_> {
         let mut deletions = deletions[..before_history].iter().peekable();
         let log = self.changes;
         let (start, last) = (self.usage.change_totals().journal_start(), self.reply.as_of);
-        let mut has_room = true;
+        let (mut has_room, mut next_try, mut remaining) = (true, self.first_try_at()?, None);
         log.for_each(self.list.after, start, last, |record, _| {
-            while has_room
-                && let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision)
-            {
-                has_room = self.add_deletion(deletion)?;
-            }
-            if !has_room || record.revision > last {
+            if record.revision > last {
                 return Ok(false);
             }
-            let lookups = log.take_loaded_bytes() + self.appended.take_cost_bytes();
-            self.rows += (record.text.len() + lookups) / ROW_TEXT_BYTES;
-            has_room = self.add(record)?;
-            Ok(has_room)
+            has_room = self.add_with_deletions(record, &mut deletions)?;
+            if has_room && self.unrelated >= next_try {
+                remaining = self.revisions_of_phext(record.revision)?;
+                // Tries that fail take about as long together as the page itself.
+                next_try *= 4;
+            }
+            Ok(has_room && remaining.is_none())
         })?;
+        let mut remaining = remaining.into_iter().flatten();
+        while has_room && let Some(revision) = remaining.next() {
+            if let Some((change, length)) = log.load(revision)? {
+                let record = Record { revision, change: &change, length, ..Record::default() };
+                has_room = self.add_with_deletions(record, &mut deletions)?;
+            }
+        }
         while has_room && let Some(deletion) = deletions.next() {
             has_room = self.add_deletion(deletion)?;
         }
@@ -244,6 +256,22 @@ impl Page<'_> {
             self.reply.complete_to = last;
         }
         Ok(self.reply)
+    }
+
+    /// Adds the deletions up to a change, and then the change. Returns false if the page ends.
+    fn add_with_deletions(
+        &mut self,
+        record: Record<'_>,
+        deletions: &mut Peekable<Iter<'_, Deletion>>,
+    ) -> Result<bool, StateError> {
+        while let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision) {
+            if !self.add_deletion(deletion)? {
+                return Ok(false);
+            }
+        }
+        let lookups = self.changes.take_loaded_bytes() + self.appended.take_cost_bytes();
+        self.rows += (record.text.len() + lookups) / ROW_TEXT_BYTES;
+        self.add(record)
     }
 
     /// The revision that a scroll had at `as_of`, given its current header; `None` if it did not
@@ -300,6 +328,7 @@ impl Page<'_> {
         let in_history = self.list.every && revision > self.history_start;
         let shared = if row.kind == ChangeKind::Delete { row.replaced } else { revision };
         let Some(mut change) = self.matching(row.scroll, shared)? else {
+            self.unrelated += 1;
             return Ok(self.pass(revision));
         };
         change.revision = revision;
