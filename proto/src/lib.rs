@@ -34,6 +34,7 @@ pub mod scroll_counts;
 pub mod shards;
 pub mod shares;
 pub mod stage;
+pub mod tenant_cache;
 pub mod tenant_load;
 mod tenure;
 pub mod text_file;

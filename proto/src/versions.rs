@@ -101,6 +101,8 @@ pub enum Feature {
     SplitKeyedBatches,
     /// Groups restart without their lost replicas, and new tenants avoid dead shards.
     Recovery,
+    /// Shards measure phexts and tell their versions.
+    PhextSizes,
 }
 
 impl Feature {
@@ -130,6 +132,7 @@ impl Feature {
             | Self::TenantMoves
             | Self::PagedReplies
             | Self::Recovery
+            | Self::PhextSizes
             | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,
         }

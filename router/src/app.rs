@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
 
 use ranch_api::admin::Cluster;
 use ranch_proto::Shards;
 
 use crate::budget::Budget;
 use crate::change_feeds::ChangeFeeds;
-use crate::cluster;
+use crate::checksum_cache::ChecksumCache;
+use crate::cluster::{self, shared_query::SharedQuery};
 use crate::forward::Forward;
 use crate::http::cors::{Cors, OriginError};
 use crate::mcp::Sessions;
@@ -17,10 +17,6 @@ use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::pending_calls::PendingCalls;
 use crate::tenants_file::TenantsFile;
-
-/// Minimum time between two queries of the nodes for health endpoints. These endpoints need no key,
-/// so frequent requests must not cause load.
-const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One router.
 pub struct App<S> {
@@ -41,9 +37,10 @@ pub struct App<S> {
     /// The tenants file this router follows.
     pub tenants_file: Option<TenantsFile>,
     pub budget: Budget,
+    pub checksums: ChecksumCache,
     /// The router accepts no new connections, and existing ones close after their next response.
     pub ending: AtomicBool,
-    health: tokio::sync::Mutex<Option<(Instant, Arc<Cluster>)>>,
+    health: SharedQuery,
 }
 
 impl<S: Shards> App<S> {
@@ -66,10 +63,11 @@ impl<S: Shards> App<S> {
                 .clone()
                 .map(|path| TenantsFile::start(Arc::clone(&shards), path)),
             budget: Budget::new(&options),
+            checksums: ChecksumCache::default(),
             shards,
             options,
             ending: AtomicBool::new(false),
-            health: tokio::sync::Mutex::new(None),
+            health: SharedQuery::default(),
         })
     }
 
@@ -81,19 +79,8 @@ impl<S: Shards> App<S> {
         cluster
     }
 
-    /// A status of the cluster that was completed after this call began. Concurrent callers share
-    /// one query of the nodes.
+    /// As [`App::cluster`], but concurrent callers share one query of the nodes.
     pub async fn recent_cluster(&self) -> Arc<Cluster> {
-        let asked = Instant::now();
-        let mut known = self.health.lock().await;
-        if let Some((gathered, cluster)) = &*known {
-            if *gathered > asked {
-                return Arc::clone(cluster);
-            }
-            tokio::time::sleep_until((*gathered + HEALTH_INTERVAL).into()).await;
-        }
-        let cluster = Arc::new(self.cluster().await);
-        *known = Some((Instant::now(), Arc::clone(&cluster)));
-        cluster
+        self.health.run(self.cluster()).await
     }
 }

@@ -217,6 +217,7 @@ mod backlog;
 pub mod backup;
 mod moves;
 mod settings;
+pub mod shared_query;
 pub mod tenant_moves;
 mod verified;
 mod versions;

@@ -27,6 +27,7 @@ mod auth;
 mod budget;
 mod call_accounting;
 mod call_token;
+mod checksum_cache;
 mod cluster;
 mod dispatch;
 mod http;

@@ -4,6 +4,7 @@ pub(crate) mod applied;
 pub(crate) mod apply_barrier;
 mod base_level;
 pub(crate) mod batch;
+pub(crate) mod block_sums;
 pub(crate) mod changed_keys;
 mod compaction_trigger;
 pub(crate) mod component;

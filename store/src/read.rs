@@ -6,6 +6,7 @@ pub(crate) mod expired_history;
 pub(crate) mod expiry;
 pub(crate) mod export;
 pub(crate) mod past;
+pub(crate) mod phext_size;
 pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod scroll_counts;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use prost::Message as _;
 use ranch_proto::range::step_copy_bytes;
 use ranch_proto::schema::read_request::Kind;
-use ranch_proto::schema::{Command, op};
+use ranch_proto::schema::{Command, measure_phext, op};
 
 /// Work of one operation, without its text.
 const OPERATION: Duration = Duration::from_micros(10);
@@ -67,6 +67,7 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
         Kind::Many(many) => many.scrolls.len() > SMALL_SCROLLS_MAX as usize,
         Kind::Changes(list) => list.wait_ms == 0 && is_unlimited(list.limit),
         Kind::Part(_) | Kind::Counts(_) | Kind::Search(_) | Kind::Differences(_) => true,
+        Kind::Measure(measure) => measure.subject() != measure_phext::Subject::Version,
         Kind::Version(get) => get.part > 0,
         Kind::Get(_)
         | Kind::Moment(_)

@@ -5,6 +5,7 @@
 mod delta;
 mod fetch;
 mod listing;
+mod measure;
 mod query;
 mod seed;
 pub(crate) mod text;
@@ -12,8 +13,8 @@ mod toc_modes;
 
 use futures_util::stream;
 use ranch_api::phext::{ExportedScroll, FetchedScroll, KnownScroll, QueriedScroll, Seed};
-use ranch_proto::phext::{self, Checksum};
-use ranch_proto::schema::{ScanScrolls, Scroll};
+use ranch_proto::phext::checksum_hex;
+use ranch_proto::schema::{PhextSize, ScanScrolls, Scroll};
 use ranch_proto::{Coordinate, Shards};
 
 use crate::api::describe::{
@@ -30,8 +31,6 @@ use crate::forward::ForwardError;
 use crate::http::body::Incoming;
 use crate::http::output::Output;
 use crate::http::response::{self, JSON, Response, TEXT};
-
-use text::Text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoint {
@@ -144,42 +143,20 @@ async fn checksum<S: Shards>(
     caller: &Caller,
     phext: String,
 ) -> Result<Response, ApiError> {
-    let (mut text, applied): (Text<S>, _) = text::open(call, caller, phext).await?;
-    let mut checksum = Checksum::new();
-    while let Some(piece) = text.next().await? {
-        checksum.update(&piece);
-        // Delimiters and large texts need no reads, so nothing else would interrupt this loop.
-        tokio::task::yield_now().await;
-    }
-    let mut response = response::text(checksum.hex());
-    text::mark_omitted(&mut response, text.omitted);
+    let (checksum, applied) = measure::checksum(call, caller, &phext).await?;
+    let mut response = response::text(checksum_hex(checksum.value));
+    text::mark_omitted(&mut response, checksum.omitted);
     scrolls::mark_stale(&mut response, applied);
     Ok(response)
 }
 
-/// Includes the bytes of named scrolls, although phext text cannot represent them.
 async fn status<S: Shards>(
     call: &Call<'_, S>,
     caller: &Caller,
     phext: String,
 ) -> Result<Response, ApiError> {
-    let scan = ScanScrolls { phext: phext.clone(), ..ScanScrolls::default() };
-    let mut pages = Pages::new(call, caller, scan, None)?;
-    let (mut bytes, mut count, mut at) = (0, 0_u64, [1; 9]);
-    let applied = loop {
-        let page = pages.next().await?;
-        count += page.scrolls.len() as u64;
-        for scroll in &page.scrolls {
-            bytes += scroll.length;
-            if let Coordinate::Numeric(coordinate) = pages::coordinate(scroll)? {
-                bytes += phext::delimiters_between(at, coordinate);
-                at = coordinate;
-            }
-        }
-        if page.last {
-            break page.applied;
-        }
-    };
+    let (PhextSize { scrolls: count, bytes, .. }, applied) =
+        measure::size_of_text(&Source::new(call, caller)?, &phext).await?;
     let mut response = response::text(format!(
         "Hosting: {phext}.phext\nConnection ID: {}\nPhext Size: {bytes}\nScrolls: {count}",
         call.connection

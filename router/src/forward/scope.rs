@@ -183,6 +183,7 @@ impl Permissions {
             Some(
                 Kind::Scan(_)
                 | Kind::Counts(_)
+                | Kind::Measure(_)
                 | Kind::Phexts(_)
                 | Kind::Changes(_)
                 | Kind::Search(_)
@@ -206,7 +207,12 @@ impl Permissions {
         };
         match &mut reply.kind {
             Some(
-                Kind::Get(_) | Kind::Many(_) | Kind::Part(_) | Kind::Revision(_) | Kind::Dropped(_),
+                Kind::Get(_)
+                | Kind::Many(_)
+                | Kind::Part(_)
+                | Kind::Revision(_)
+                | Kind::Dropped(_)
+                | Kind::Size(_),
             ) => true,
             Some(Kind::Versions(page)) => {
                 page.versions.iter_mut().for_each(hide_origin);

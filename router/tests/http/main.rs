@@ -10,6 +10,7 @@ mod admin;
 mod batch;
 mod connections;
 mod console;
+mod costs;
 mod delta;
 mod expiry;
 mod explorer;

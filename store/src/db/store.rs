@@ -16,9 +16,11 @@ use ranch_proto::boot_clock::BootClocks;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::{LogId, MetricFamily};
+use ranch_proto::tenant_cache::TenantCache;
 use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
 
 use crate::db::applied::decode_applied;
+use crate::db::block_sums::{self, BlockSums};
 use crate::db::changed_keys::KeyTrackers;
 use crate::db::large_command_permit::LargeCommandLimiter;
 use crate::db::options::StateOptions;
@@ -56,6 +58,7 @@ pub struct StateStore {
     /// Limits the memory of apply batches, however many groups have entries to apply.
     pub(crate) large_batches: Arc<tokio::sync::Semaphore>,
     pub(crate) search_indexes: IndexCache,
+    pub(crate) block_sums: TenantCache<Arc<BlockSums>>,
     damage: OnceLock<DamageMarker>,
     pub(crate) collector: BlobGc,
     pub(crate) compacts_rarely: AtomicBool,
@@ -124,6 +127,7 @@ impl StateStore {
             key_trackers: KeyTrackers::default(),
             large_batches: Arc::new(tokio::sync::Semaphore::new(options.large_batches_max)),
             search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
+            block_sums: TenantCache::new(block_sums::CACHE_BYTES),
             damage: OnceLock::new(),
             collector: BlobGc::new(options.blobs()),
             compacts_rarely: AtomicBool::new(false),
@@ -186,6 +190,8 @@ impl StateStore {
         self.write(batch)?;
         self.machines.lock().remove(&group);
         self.search_indexes.remove_group(group);
+        // The rows of the group may have been wrong.
+        self.block_sums.clear();
         self.flush()
     }
 

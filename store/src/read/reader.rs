@@ -33,7 +33,9 @@ use crate::history::earlier_versions::EarlierVersions;
 use crate::history::past::Past;
 use crate::read::expiry::{self, ShardExpiry};
 use crate::read::scroll_history::Versions;
-use crate::read::{changes, expired_history, past, scan, scroll_counts, search, usage_page};
+use crate::read::{
+    changes, expired_history, past, phext_size, scan, scroll_counts, search, usage_page,
+};
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
 use crate::scrolls::tenant_clock::TenantClock;
@@ -161,6 +163,12 @@ impl ShardReader {
             }
             Some(read_request::Kind::Scan(scan)) => {
                 read_reply::Kind::Scan(self.scan(tenant, scan)?)
+            }
+            Some(read_request::Kind::Measure(measure)) => {
+                self.read_past(tenant, Some(&measure.phext), |it| {
+                    let size = phext_size::measure(&self.store, it, measure, &request.scope)?;
+                    Ok(read_reply::Kind::Size(size))
+                })?
             }
             Some(read_request::Kind::Usage(_)) => read_reply::Kind::Usage(self.usage(tenant)?),
             Some(read_request::Kind::Phexts(list)) => {

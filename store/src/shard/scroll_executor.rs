@@ -197,7 +197,7 @@ impl ScrollExecutor {
         (self.entry_bytes, self.trimmed_bytes) = (0, 0);
         self.exact_paths = version >= Feature::ExactPaths.since();
         self.records_changes = records_changes;
-        self.records_phext_changes = version >= Feature::ScrollCounts.since();
+        self.records_phext_changes = text_rows || version >= Feature::ScrollCounts.since();
     }
 
     /// Whether commands for this generation of a tenant are accepted: neither it nor a later one

@@ -8,6 +8,7 @@ mod appends;
 mod calls;
 mod changes;
 mod cluster_versions;
+mod costs;
 mod crash;
 mod expiry;
 mod feed;

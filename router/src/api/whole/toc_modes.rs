@@ -11,12 +11,15 @@
 //! `at` has the first components, or for `matches` with `scale=3` the last three.
 
 use http::StatusCode;
+use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{CountScrolls, ScanScrolls, Scroll, ScrollCount};
 use ranch_proto::shares::Share;
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Shards};
 use serde::Serialize;
 use serde_json::json;
 
+use super::measure::measure;
 use crate::api::pages::{self, Pages, Render};
 use crate::api::source::Source;
 use crate::api::{Call, scroll_counts};
@@ -63,8 +66,7 @@ pub async fn respond<S: Shards>(
     };
     match mode {
         "summary" => {
-            let (counts, _share) = counts(call, caller, phext, &at, at.len().max(1)).await?;
-            let (scrolls, bytes) = total(&counts);
+            let (scrolls, bytes) = summary(call, caller, phext, &at).await?;
             let summary = json!({"mode": mode, "at": at, "scrolls": scrolls, "bytes": bytes});
             Ok(response::json(StatusCode::OK, &summary))
         }
@@ -133,10 +135,26 @@ fn pattern(at: &[u64]) -> Option<String> {
     Some(pattern)
 }
 
-fn total(counts: &[([u32; COMPONENTS], ScrollCount)]) -> (u64, u64) {
-    counts
-        .iter()
-        .fold((0, 0), |(scrolls, bytes), (_, count)| (scrolls + count.scrolls, bytes + count.bytes))
+/// The number and the bytes of the scrolls below `at`.
+async fn summary<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    phext: String,
+    at: &[u64],
+) -> Result<(u64, u64), ApiError> {
+    if pattern(at).is_none() {
+        return Ok((0, 0));
+    }
+    let source = Source::new(call, caller)?;
+    if source.allows(Feature::PhextSizes) {
+        let prefix = at.iter().map(|component| *component as u32).collect();
+        let (size, _) = measure(&source, &phext, Subject::Numeric, prefix).await?;
+        return Ok((size.scrolls, size.bytes));
+    }
+    let (counts, _share) = counts(call, caller, phext, at, at.len().max(1)).await?;
+    let counts = counts.iter().map(|(_, count)| count);
+    Ok(counts
+        .fold((0, 0), |(scrolls, bytes), count| (scrolls + count.scrolls, bytes + count.bytes)))
 }
 
 /// Counts the scrolls below `at`, grouped by their first components. Each count includes one
