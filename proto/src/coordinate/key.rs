@@ -41,8 +41,9 @@ const NAME_END: u8 = 0x00;
 /// Precedes the number of leading zeros of the previous number. Greater than the first byte of any
 /// word.
 const ZEROS: u8 = 0xA0;
-/// Ends a path, where a named coordinate has its third arm. Greater than any component, so that
-/// `a/b/1` sorts after `a/b`, whose named coordinate is padded to the same words.
+/// Ends a path, at the position where the key of a named coordinate has its third arm. It is
+/// greater than any component, so that the path `a/b/1` sorts after `a/b`, whose named coordinate
+/// is padded to the same words.
 const PATH_END: u8 = 0xFF;
 /// The prefix of the keys of all paths: the first arm `1.1`.
 pub(crate) const PATH_ROOT: [u8; 4] = [CLASS_NAMED, 1, 1, ARM_END];

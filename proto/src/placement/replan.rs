@@ -194,9 +194,9 @@ impl Replan {
         }
     }
 
-    /// The next shard whose replica should move, with source and target: the heaviest node that can
-    /// give up a replica, and the lightest node that can take it. `order` lists the nodes by
-    /// weight.
+    /// Chooses the next move of a replica, and returns its shard, source and target. The source is
+    /// the heaviest node that can give up a replica, and the target is the lightest node that can
+    /// take it. `order` lists the nodes by weight.
     fn next_move(
         &self,
         order: &BTreeSet<(u64, NodeId, usize)>,

@@ -6,10 +6,10 @@
 //! proposes only while the backlog of a majority is below a limit.
 //!
 //! A follower outside of that majority may fall far behind, and later be needed for a majority. The
-//! group must not wait until it has applied its log. So its backlog counts only up to the limit,
-//! and each entry that it applies earns the leader a quarter of that entry's work. While a majority
-//! makes progress without such a follower, the follower gets no further entries until it has
-//! applied some of those that it has.
+//! group must not have to wait then until this follower has applied its whole log. So its backlog
+//! counts only up to the limit, and for each entry that it applies, the leader may propose a
+//! quarter of that entry's work. While a majority makes progress without such a follower, the
+//! follower gets no further entries until it has applied some of those that it has.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};

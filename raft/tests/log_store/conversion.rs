@@ -75,7 +75,7 @@ fn a_log_keeps_format_1_if_the_copy_fails() {
 async fn failed_copy() {
     let dir = scratch();
     let store = open_unconverted(dir.path());
-    // The database commits once before the copy.
+    // Let the commit that precedes the copy succeed, and fail the next fsync.
     fail::cfg("log_fsync_fails", "1*off->1*return").unwrap();
     assert!(store.allow_segments().unwrap_err().loss().is_none());
     append(&mut group(&store, 1), 1, 0..10).await;

@@ -273,7 +273,8 @@ impl UsageRow {
         self.storage_bytes + self.sizes.map_or(0, |sizes| sizes.name_bytes)
     }
 
-    /// Whether [`SizeTotals::name_bytes`] includes the names of a scroll with this revision.
+    /// Whether [`SizeTotals::name_bytes`] includes the address and the phext name of a scroll that
+    /// was written at this revision.
     pub(crate) fn counts_names(&self, revision: u64) -> bool {
         self.sizes.is_some_and(|sizes| revision > sizes.names_after)
     }

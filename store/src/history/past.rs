@@ -125,7 +125,7 @@ impl Past<'_> {
 
     /// The part of a scroll's key after the tenant: phext and coordinate.
     pub(crate) fn scroll_part<'k>(&self, key: &'k [u8]) -> &'k [u8] {
-        // After the group and kind, the tenant and the byte that ends it.
+        // Skip the group and the kind (5 bytes), the tenant, and its terminator.
         &key[5 + self.tenant.len() + 1..]
     }
 

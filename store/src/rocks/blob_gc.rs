@@ -37,8 +37,8 @@ const RELOCATED_FRACTION_MAX: f64 = 0.25;
 const FREE_SPACE_FRACTION: f64 = 0.25;
 /// Fraction of garbage in blob files at which collection starts while disk space is scarce.
 const SCARCE_GARBAGE_RATIO: f64 = 0.1;
-/// Collection also needs a minimum amount of garbage: one blob file, or while disk space is scarce,
-/// the size of a blob file divided by this.
+/// Garbage collection needs at least one blob file's worth of garbage. While disk space is scarce,
+/// that minimum is divided by this number.
 const SCARCE_FILE_DIVISOR: u64 = 8;
 
 /// Which values a database keeps in blob files, and when it collects their garbage.

@@ -106,8 +106,8 @@ impl IdempotencyKeys {
         self.pending.insert(row_key, row);
     }
 
-    /// Adopts a row from the source shard of a move, whose age was `source_ms`. The key keeps its
-    /// remaining lifetime.
+    /// Adopts the row of an idempotency key from the source shard of a move. `source_ms` is the
+    /// time on that shard's clock. The key keeps its remaining lifetime.
     pub(super) fn adopt(
         &mut self,
         (tenant, generation): (&str, u64),

@@ -51,7 +51,7 @@ pub enum MovePass {
 /// What the target must receive next.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MovePiece {
-    /// Rows that have changed, or that complete the tenant.
+    /// Rows that have changed since they were copied, or the last rows of the tenant.
     Changed(MovedRows),
     /// Rows of [`MovePass::Copy`], which can be throttled.
     Copied(MovedRows),

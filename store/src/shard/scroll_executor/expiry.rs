@@ -31,7 +31,7 @@ pub(super) struct TenantClocks {
     timer: ShardTimer,
     /// Whether the current entry has advanced the timer.
     has_time: bool,
-    /// Checks for the deadlines of the current batch.
+    /// The checks that the expiry schedule needs for the deadlines that the current batch has set.
     checks: Vec<(String, Check)>,
 }
 
