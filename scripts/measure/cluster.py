@@ -26,6 +26,13 @@ def row(*cells: object) -> None:
     sys.stdout.flush()
 
 
+def positive(text: str) -> int:
+    """Parse a whole number above 0."""
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
 def free_ports(count: int) -> list[int]:
     """Find ports that are not in use."""
     with ExitStack() as stack:

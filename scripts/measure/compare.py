@@ -1,21 +1,37 @@
 #!/usr/bin/env python3
-"""Compare Ranch with etcd and NATS: three nodes of each on this machine, and values of 1 KiB.
+"""Compare Ranch with etcd, NATS and another binary: three nodes of each, and values of 1 KiB.
 
-Needs `etcd` and `nats-server` (Debian: etcd-server, nats-server).
+All systems run on this machine and take turns, each round in another order. Two generators make the
+load: `ranch bench`, and h2load, which cannot speak to NATS. A table has the median rate of each
+system, and the median and range of Ranch's rate divided by that of each other system in the same
+round. Ranch logs its requests, as it does by default. Fails if a request fails.
+
+Needs the Debian packages etcd-server, nats-server and nghttp2-client.
 """
 
 import argparse
+import json
 import subprocess
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from itertools import product
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
+from typing import Any
 
-from cluster import BINARY, free_ports, start_ranch
+from cluster import BINARY, Ranch, free_ports, positive, row, start_ranch
 from etcd import start_members
+from h2load import EtcdLoad, RanchLoad
 
 ELECTION_TIMEOUT_S = 60
+TENANTS = 10
+SUSTAINED_CLIENTS, SUSTAINED_INTERVALS = 64, 10
+
+# Measures the requests per second for a mode, a number of clients and a number of seconds.
+Load = Callable[[str, int, int], float]
 
 
 def urls(scheme: str, ports: list[int]) -> str:
@@ -42,22 +58,129 @@ def start_nats() -> Iterator[list[int]]:
         yield ports[:3]
 
 
-def main(rounds: int, seconds: int) -> None:
-    """Print a table for each kind of request and number of clients."""
-    with start_members() as etcd, start_nats() as nats, start_ranch(log_level="info") as ranch:
-        bench = f"bench --target ranch,etcd,nats --rounds {rounds} --seconds {seconds}"
-        bench += f" --etcd-url {urls('http', etcd)} --nats-url {urls('nats', nats)}"
-        for mode in ("read", "write"):
-            for clients in (1, 64, 256):
-                print(f"{mode}, {clients} client(s)", flush=True)
-                tenants = 1 if clients == 1 else 10
-                load = f"--mode {mode} --clients {clients} --tenants {tenants} --keys {tenants}000"
-                command = [BINARY, *bench.split(), *load.split()]
-                subprocess.run(command, env=ranch.environment(), check=True)
+def bench(words: str, environment: dict[str, str]) -> Iterator[Any]:
+    """Run `ranch bench`, and yield the results of each interval."""
+    command = [BINARY, "bench", "--json", *words.split()]
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as process:
+        for line in process.stdout or []:
+            interval = json.loads(line)
+            if interval["failures"]:
+                process.terminate()
+                raise RuntimeError(interval)
+            yield interval
+    if process.returncode:
+        raise subprocess.CalledProcessError(process.returncode, command)
+
+
+def workload(mode: str, clients: int, keys: int) -> str:
+    """Make the options for a load. Deleting its tenants would slow the next system down."""
+    tenants = min(clients, TENANTS)
+    words = f"--mode {mode} --clients {clients} --tenants {tenants} --keys {tenants * keys}"
+    return f"{words} --keep-tenants"
+
+
+def bench_load(target: str, environment: dict[str, str], keys: int) -> Load:
+    """Make the load of `ranch bench` for a system."""
+
+    def rate(mode: str, clients: int, seconds: int) -> float:
+        words = f"{target} {workload(mode, clients, keys)} --seconds {seconds} --interval {seconds}"
+        first, *_ = bench(words, environment)
+        return float(first["operations"][mode]["per_second"])
+
+    return rate
+
+
+def compare(generator: str, loads: dict[str, Load], arguments: argparse.Namespace) -> None:
+    """Print the table of a generator. The first load is that of Ranch."""
+    ours, *others = names = list(loads)
+    row(f"{generator}, per second", "clients", *names, *(f"{ours} / {name}" for name in others))
+    for mode, clients in product(arguments.modes, arguments.clients):
+        rates: dict[str, list[float]] = {name: [] for name in names}
+        for number in range(arguments.rounds):
+            for name in names[:: -1 if number % 2 else 1]:
+                rates[name].append(loads[name](mode, clients, arguments.seconds))
+        ratios = [[a / b for a, b in zip(rates[ours], rates[name], strict=True)] for name in others]
+        medians = (f"{median(rates[name]):,.0f}" for name in names)
+        ranges = (f"{median(each):.2f} ({min(each):.2f} to {max(each):.2f})" for each in ratios)
+        row(f"{mode}s", clients, *medians, *ranges)
+
+
+def compare_all(arguments: argparse.Namespace) -> None:
+    """Start all systems, and print a table for each generator."""
+    with ExitStack() as stack:
+        binaries = {"Ranch": BINARY, "baseline": arguments.baseline}
+        start = partial(start_ranch, log_level="info")
+        ranches = {
+            name: stack.enter_context(start(binary=binary))
+            for name, binary in binaries.items()
+            if binary
+        }
+        etcd = stack.enter_context(start_members())
+        if "bench" in arguments.generators:
+            nats = stack.enter_context(start_nats())
+            load = partial(bench_load, keys=arguments.keys)
+            loads = {name: load("", ranch.environment()) for name, ranch in ranches.items()}
+            loads["etcd"] = load(f"--target etcd --etcd-url {urls('http', etcd)}", {})
+            loads["NATS"] = load(f"--target nats --nats-url {urls('nats', nats)}", {})
+            compare("ranch bench", loads, arguments)
+        if "h2load" in arguments.generators:
+            folder = Path(stack.enter_context(TemporaryDirectory()))
+            loads = {
+                name: RanchLoad(ranch, folder / name, arguments.keys).rate
+                for name, ranch in ranches.items()
+            }
+            loads["etcd"] = EtcdLoad(etcd, folder / "etcd").rate
+            compare("h2load", loads, arguments)
+
+
+def compaction_seconds(ranch: Ranch) -> float:
+    """Sum the processor time of the threads with which RocksDB compacts."""
+    total_ns = 0
+    for thread in (thread for process in ranch.processes() for thread in process.glob("task/*")):
+        # Other threads end at any time.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "comm").read_text().startswith("rocksdb:low"):
+                total_ns += int((thread / "schedstat").read_text().split()[0])
+    return total_ns / 1e9
+
+
+def sustain(seconds: int, keys: int) -> None:
+    """Write to a new ranch without a pause, and print a row for each part of the time."""
+    length = max(1, seconds // SUSTAINED_INTERVALS)
+    words = f"{workload('write', SUSTAINED_CLIENTS, keys)} --seconds {seconds} --interval {length}"
+    row("from second", "writes per second", "p99, ms", "slowest, ms", "compactions so far, s")
+    with start_ranch(log_level="info") as ranch:
+        for interval in bench(words, ranch.environment()):
+            writes = interval["operations"]["write"]
+            rate, times = f"{writes['per_second']:,.0f}", (writes["p99_ms"], writes["max_ms"])
+            row(round(interval["from_seconds"]), rate, *times, compaction_seconds(ranch))
+
+
+def main() -> None:
+    """Measure what the arguments select."""
+    modes, generators = ["read", "write"], ["bench", "h2load"]
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--baseline", metavar="BINARY", help="another version of Ranch")
+    parser.add_argument("--rounds", type=positive, default=3)
+    parser.add_argument("--seconds", type=positive, default=4, help="of each system in a round")
+    parser.add_argument("--keys", type=positive, default=1000, help="of each tenant")
+    parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256])
+    parser.add_argument("--modes", choices=modes, nargs="+", default=modes)
+    parser.add_argument("--generators", choices=generators, nargs="+", default=generators)
+    parser.add_argument(
+        "--sustained",
+        type=positive,
+        nargs="?",
+        const=600,
+        metavar="SECONDS",
+        help="instead of comparing, write to Ranch for ten minutes, or for this long",
+    )
+    arguments = parser.parse_args()
+    if arguments.sustained:
+        sustain(arguments.sustained, arguments.keys)
+    else:
+        compare_all(arguments)
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=int, default=4, help="duration of each round")
-    main(**vars(parser.parse_args()))
+    main()

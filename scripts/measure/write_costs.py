@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from cluster import BINARY, Client, Ranch, request, row, start_ranch
+from cluster import BINARY, Client, Ranch, positive, request, row, start_ranch
 
 SMALL_BYTES, LARGE_BYTES, APPEND_BYTES = 10_000, 900_000, 100
 # Each scroll is appended to once in a round, and the state is flushed between rounds. Otherwise
@@ -115,13 +115,6 @@ def compare_imports(baseline: str, rounds: int, sections: int) -> None:
             ratios.append(ours / theirs)
             row(f"round {number}", round(ours), round(theirs), ratios[-1])
     row("median", "", "", median(ratios))
-
-
-def positive(text: str) -> int:
-    """Parse a whole number above 0."""
-    if int(text) < 1:
-        raise ValueError(text)
-    return int(text)
 
 
 def main() -> None:
