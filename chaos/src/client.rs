@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use tokio::net::TcpStream;
+use ranch_proto::host::TcpStream;
 use tokio::time::timeout;
 
 pub use events::{Event, EventStream};
@@ -221,7 +221,7 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, ClientError> {
-        let stream = TcpStream::connect(self.addr).await.map_err(|e| self.not_sent(&e))?;
+        let stream = TcpStream::connect(&[self.addr]).await.map_err(|e| self.not_sent(&e))?;
         stream.set_nodelay(true).map_err(|e| self.not_sent(&e))?;
         let (link, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|e| self.not_sent(&e))?;

@@ -33,7 +33,7 @@ pub use reloadable::{CertificateHealth, Expiry, HasExpiry, Reloadable};
 pub use stream::Stream;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// The certificates of a process, which are reloaded when their files change.
 pub type Credentials = Reloadable<Material>;
@@ -80,5 +80,5 @@ impl std::fmt::Debug for Security {
 /// Seconds since the Unix epoch.
 #[must_use]
 pub fn now_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    ranch_proto::host::unix_time().as_secs()
 }

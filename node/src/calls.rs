@@ -12,9 +12,9 @@ mod tenant_counter;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Mutex, RwLock};
+use ranch_proto::host;
 use ranch_proto::schema::{CallMethod, MethodCalls, TenantCalls, TenantRecord, Usage};
 use ranch_proto::{GroupId, ShardError};
 
@@ -148,5 +148,5 @@ impl ShardCounters {
 
 /// The current time, in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    host::unix_time().as_millis() as u64
 }

@@ -11,6 +11,7 @@ use ranch_net::link::{
 use ranch_net::service::ranch_server::RanchServer;
 use ranch_proto::config::Config;
 use ranch_proto::directory::SharedDirectory;
+use ranch_proto::host;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::group::{self, Timers};
@@ -158,7 +159,7 @@ impl Node {
         self.background.abort();
         drop(self.stop_server);
         let store = Arc::clone(&self.handler.replicas.context.store);
-        let merges = tokio::task::spawn_blocking(move || store.cancel_compactions());
+        let merges = host::spawn_blocking(move || store.cancel_compactions());
         // A disk that does not respond must not keep the process from ending.
         let ending = async { tokio::join!(self.handler.shutdown(STOP_TIMEOUT), merges) };
         let _ = tokio::time::timeout(STOP_TIMEOUT, ending).await;
@@ -174,7 +175,7 @@ impl Node {
         drop(self.stop_server);
         self.handler.shutdown(STOP_TIMEOUT).await;
         let store = Arc::clone(&replicas.context.store);
-        let flushing = tokio::task::spawn_blocking(move || {
+        let flushing = host::spawn_blocking(move || {
             let flushed = store.flush();
             store.cancel_compactions();
             flushed

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ranch_net::link::Lane;
 use ranch_proto::config::StorageConfig;
+use ranch_proto::host;
 use ranch_proto::versions::{Feature, SLEEPING_GROUPS_SINCE};
 use ranch_proto::{GroupId, NodeId, ticker};
 use ranch_raft::GroupCore;
@@ -127,7 +128,7 @@ pub(crate) async fn flush_if_possible(replicas: &Replicas) -> bool {
     }
     let store = Arc::clone(&replicas.context.store);
     let flush = move || store.has_space_to_flush().then(|| store.flush_and_publish());
-    match tokio::task::spawn_blocking(flush).await {
+    match host::spawn_blocking(flush).await {
         Ok(Some(Ok(()))) => return true,
         Ok(Some(Err(error))) => tracing::warn!("cannot flush the state: {error}"),
         Ok(None) => {}
@@ -159,7 +160,7 @@ pub(crate) async fn watch_databases(replicas: Arc<Replicas>) {
             status
         };
         // Fails only if the process is ending.
-        let Ok(status) = tokio::task::spawn_blocking(check).await else { continue };
+        let Ok(status) = host::spawn_blocking(check).await else { continue };
         disk.set_stopped_database(status == DatabaseStatus::AwaitsSpace);
         let has_space = disk.measured_level() == Level::Free;
         if status == DatabaseStatus::Running || !has_space {
@@ -257,7 +258,7 @@ pub(crate) async fn convert_log(replicas: Arc<Replicas>) {
         ticker.tick().await;
     }
     let log = replicas.context.log.clone();
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || log.allow_segments()).await {
+    if let Ok(Err(error)) = host::spawn_blocking(move || log.allow_segments()).await {
         tracing::warn!("{error}");
     }
     std::future::pending::<()>().await;
@@ -274,7 +275,7 @@ pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) {
         ticker.tick().await;
         let (store, log) = (Arc::clone(&replicas.context.store), replicas.context.log.clone());
         let disk = replicas.admission.disk().space();
-        let collecting = tokio::task::spawn_blocking(move || {
+        let collecting = host::spawn_blocking(move || {
             store.expire_search_indexes(disk.scarce);
             // The log comes first: its space is freed at once, and compactions of the state need
             // free space.

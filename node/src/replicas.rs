@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock};
 use ranch_net::link::Links;
 use ranch_proto::config::NodeConfig;
+use ranch_proto::host;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};
@@ -206,7 +207,7 @@ impl Replicas {
     pub(crate) async fn open_meta(&self, replica: ReplicaId) -> Result<GroupCore, NodeError> {
         let group = GroupId::META;
         let (store, feed) = (Arc::clone(&self.context.store), Arc::clone(&self.context.feed));
-        let opening = tokio::task::spawn_blocking(move || StateMachine::meta(&store, feed));
+        let opening = host::spawn_blocking(move || StateMachine::meta(&store, feed));
         let machine = joined(group, opening.await)??;
         let log = self.context.log.group(group)?;
         let options = self.group_options(group, replica);
@@ -226,7 +227,7 @@ impl Replicas {
         replica: ReplicaId,
     ) -> Result<GroupCore, NodeError> {
         let store = Arc::clone(&self.context.store);
-        let opening = tokio::task::spawn_blocking(move || StateMachine::shard(&store, group));
+        let opening = host::spawn_blocking(move || StateMachine::shard(&store, group));
         let (machine, reader) = joined(group, opening.await)??;
         let log = self.context.log.group(group)?;
         let options = self.group_options(group, replica);

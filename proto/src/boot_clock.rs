@@ -49,6 +49,9 @@ impl BootClocks {
     /// process.
     #[must_use]
     pub fn of_this_machine() -> Self {
+        if let Some(simulator) = crate::host::simulator() {
+            return simulator.boot_clocks();
+        }
         Self::of_kernel().unwrap_or_else(|| {
             let start = std::time::Instant::now();
             let boot = xxh3_64(&crate::RequestId::random().0);

@@ -15,6 +15,7 @@ pub mod coordinate;
 pub mod directory;
 pub mod hex;
 pub mod history_retention;
+pub mod host;
 pub mod ids;
 pub mod join_token;
 pub mod keys;

@@ -41,7 +41,7 @@ impl Limit {
     #[inline]
     #[must_use]
     pub fn of<T: Ord + TryFrom<u64>>(self, built_in: T) -> T {
-        let lowered: Option<u64> = None;
+        let lowered = crate::host::simulator().and_then(|simulator| simulator.limit(self));
         match lowered.and_then(|lowered| T::try_from(lowered).ok()) {
             Some(lowered) => lowered.min(built_in),
             None => built_in,

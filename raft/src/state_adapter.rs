@@ -7,6 +7,7 @@ use futures_util::{Stream, TryStreamExt as _};
 use openraft::OptionalSend;
 use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use ranch_proto::host::{self, Simulator};
 use ranch_store::{SnapshotBuilder, SnapshotHandle, StateMachine};
 
 use crate::convert::{entry_to_store, snapshot_meta_from_wire, snapshot_meta_to_wire};
@@ -29,6 +30,10 @@ impl RaftStateMachine<TypeConfig> for StateAdapter {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let delay = host::simulator().map(Simulator::apply_delay);
+        if let Some(delay) = delay.filter(|delay| !delay.is_zero()) {
+            tokio::time::sleep(delay).await;
+        }
         let entries = entries.map_ok(|(entry, responder)| (entry_to_store(&entry), responder));
         self.0.apply(entries, ApplyResponder::send).await
     }

@@ -8,6 +8,7 @@
 use std::num::NonZero;
 use std::time::{Duration, Instant};
 
+use ranch_proto::host;
 use ranch_proto::shares::{Owner, Share, Shares};
 
 use crate::options::Options;
@@ -108,7 +109,7 @@ impl Budget {
     ) -> Result<T, BudgetExhausted> {
         let thread = self.in_time(self.threads.take(owner, 1)).await?;
         let began = Instant::now();
-        let running = tokio::task::spawn_blocking(move || {
+        let running = host::spawn_blocking(move || {
             let _thread = thread;
             work()
         });

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 
 use bytes::Bytes;
+use ranch_proto::host;
 
 use crate::forward::ForwardError;
 
@@ -99,7 +100,7 @@ impl SpoolReader {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, ForwardError> {
-    let done = tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten();
+    let done = host::spawn_blocking(work).await.map_err(io::Error::other).flatten();
     done.map_err(|error| {
         tracing::error!(%error, "cannot use a temporary file; free space in its directory, TMPDIR");
         ForwardError::DiskFull { node: 0 }

@@ -2,9 +2,9 @@
 //! shards, so that client requests are served first.
 
 use std::sync::LazyLock;
-use std::thread::JoinHandle;
-use std::{fs, io, thread};
+use std::{fs, io};
 
+use ranch_proto::host::{self, Thread};
 use rustix::process::{Pid, getpid, getpriority_process, setpriority_process};
 
 /// Added to the nice value of background threads. When these threads compete with a request for a
@@ -23,9 +23,12 @@ static PROCESS_NICE: LazyLock<i32> =
 ///
 /// # Errors
 /// When the system cannot start another thread.
-pub fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
-    thread::Builder::new().name(name).spawn(move || {
-        lower_priority(None);
+pub fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> io::Result<Thread> {
+    host::spawn_thread(name, move || {
+        // A simulation reuses its threads, and always waits for the one that runs.
+        if host::simulator().is_none() {
+            lower_priority(None);
+        }
         work();
     })
 }

@@ -7,6 +7,7 @@ pub mod metrics;
 
 use std::path::Path;
 
+use ranch_proto::host;
 use rocksdb::{DB, LogLevel, Options};
 
 use crate::background;
@@ -36,7 +37,10 @@ pub fn options(bytes_per_s: u64) -> Options {
     options.set_max_background_jobs(2);
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     let bytes_per_s = i64::try_from(bytes_per_s).unwrap_or(i64::MAX);
-    options.set_ratelimiter(bytes_per_s, RATE_PERIOD_US, RATE_FAIRNESS);
+    // In a simulation, time does not pass on the threads of `RocksDB`.
+    if host::simulator().is_none() {
+        options.set_ratelimiter(bytes_per_s, RATE_PERIOD_US, RATE_FAIRNESS);
+    }
     options.set_manifest_preallocation_size(MANIFEST_STEP_BYTES);
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(4);
@@ -47,6 +51,12 @@ pub fn options(bytes_per_s: u64) -> Options {
 
 /// Opens the database in `path` and lowers the priority of its compactions.
 pub fn open(options: &Options, path: &Path) -> Result<DB, rocksdb::Error> {
+    if host::simulator().is_some() {
+        // A simulation could not repeat work that nobody waits for.
+        let mut options = options.clone();
+        options.set_disable_auto_compactions(true);
+        return DB::open(&options, path);
+    }
     let db = DB::open(options, path)?;
     background::lower_compaction_priority();
     Ok(db)

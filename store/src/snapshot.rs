@@ -17,6 +17,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::SnapshotMeta;
 
@@ -107,7 +108,7 @@ impl SnapshotBuilder {
 
     async fn flush(&self) -> Result<(), StateError> {
         let store = Arc::clone(&self.store);
-        let task = tokio::task::spawn_blocking(move || store.flush_and_publish());
+        let task = host::spawn_blocking(move || store.flush_and_publish());
         task.await.map_err(|_| StateError::ThreadLost { action: "flush" })?
     }
 

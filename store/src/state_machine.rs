@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::{FutureExt, Stream, StreamExt};
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::entry::Payload;
@@ -321,7 +322,7 @@ impl StateMachine {
         let open_machine = Arc::clone(&self.open_machine);
         let group = self.group;
         let expected = meta.clone();
-        let task = tokio::task::spawn_blocking(move || {
+        let task = host::spawn_blocking(move || {
             let staged = handle.stage_in(&store, group)?;
             if *staged.meta() != expected {
                 return Err(StateError::Snapshot(SnapshotFault::Meta));

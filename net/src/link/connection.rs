@@ -10,10 +10,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ranch_proto::host::TcpStream;
 use ranch_proto::ids::NodeId;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::server::Connected;
 
@@ -105,7 +105,7 @@ fn peer_fault(message: impl Into<String>) -> io::Error {
 
 fn configure(stream: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
-    {
+    if let Some(stream) = stream.real() {
         /// Maximum unsent bytes in the kernel's buffer, where urgent frames cannot overtake them.
         const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
@@ -209,10 +209,9 @@ impl Connection {
         self.read_u8().await?;
         // Takes the place of HTTP/2 pings.
         #[cfg(target_os = "linux")]
-        {
+        if let Some(socket) = self.stream.tcp().real() {
             use rustix::net::sockopt;
 
-            let socket = &*self.stream.tcp();
             sockopt::set_tcp_keepidle(socket, super::KEEPALIVE_INTERVAL)?;
             sockopt::set_tcp_keepintvl(socket, Duration::from_secs(1))?;
             sockopt::set_socket_keepalive(socket, true)?;

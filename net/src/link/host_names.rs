@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
+use ranch_proto::host::{self, TcpListener, TcpStream};
 use tokio::time::Instant;
 
 /// Time between the first two queries for a name. It doubles with each further query.
@@ -35,7 +35,7 @@ type Resolution = Shared<BoxFuture<'static, Result<Vec<SocketAddr>, String>>>;
 
 /// Connects to `host:port`.
 pub(super) async fn connect(addr: &str) -> io::Result<TcpStream> {
-    TcpStream::connect(&RESOLVER.resolve(addr).await?[..]).await
+    TcpStream::connect(&RESOLVER.resolve(addr).await?).await
 }
 
 /// Listens on `host:port`. If the host is a name, waits until it resolves to an address of this
@@ -87,7 +87,7 @@ impl Resolver {
             None => INTERVAL_MIN,
         };
         let (look_up, name) = (self.look_up, addr.to_owned());
-        let task = tokio::task::spawn_blocking(move || look_up(&name));
+        let task = host::spawn_blocking(move || look_up(&name));
         let resolution = task.map(|joined| {
             joined.map_err(io::Error::other).flatten().map_err(|error| error.to_string())
         });
@@ -102,7 +102,7 @@ impl Resolver {
         let deadline = Instant::now() + LISTEN_TIMEOUT;
         let mut has_warned = false;
         loop {
-            let bound = async { TcpListener::bind(&self.resolve(addr).await?[..]).await };
+            let bound = async { TcpListener::bind(&self.resolve(addr).await?).await };
             let error = match bound.await {
                 Ok(listener) => return Ok(listener),
                 Err(error) => error,

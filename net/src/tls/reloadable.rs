@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use ranch_proto::host;
 use ranch_proto::schema::MetricFamily;
 
 use super::certificate::span;
@@ -87,7 +88,7 @@ impl<T: HasExpiry> Reloadable<T> {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 let Some(this) = Weak::upgrade(&this) else { return };
                 // Fails only while the process is stopping.
-                let _ = tokio::task::spawn_blocking(move || this.check()).await;
+                let _ = host::spawn_blocking(move || this.check()).await;
             }
         });
     }

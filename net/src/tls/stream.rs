@@ -4,8 +4,8 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use ranch_proto::host::TcpStream;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 pub enum Stream {
@@ -26,10 +26,7 @@ impl Stream {
     /// Waits for the next byte without consuming it. `None` at the end of the stream.
     pub(crate) async fn peek(&mut self) -> io::Result<Option<u8>> {
         match self {
-            Self::Plain(stream) => {
-                let mut byte = [0];
-                Ok((stream.peek(&mut byte).await? > 0).then_some(byte[0]))
-            }
+            Self::Plain(stream) => stream.peek().await,
             Self::Tls(stream) => Ok(stream.fill_buf().await?.first().copied()),
         }
     }

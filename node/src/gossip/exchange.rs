@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ranch_net::link::Lane;
+use ranch_proto::host;
 use ranch_proto::schema::{Gossip, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
 
@@ -115,7 +116,7 @@ pub(crate) async fn run(replicas: Arc<Replicas>) -> NodeError {
         round += 1;
         if round % SAVE_ROUNDS == 0 {
             let replicas = Arc::clone(&replicas);
-            let saved = tokio::task::spawn_blocking(move || {
+            let saved = host::spawn_blocking(move || {
                 let cluster_id = replicas.context.links.options().cluster_id.read().clone();
                 replicas.log_positions.save(&cluster_id)
             });

@@ -13,6 +13,7 @@ use ranch_net::link::{JoinCallError, ask_to_join};
 use ranch_net::tls::Security;
 use ranch_proto::api_key::Secret;
 use ranch_proto::config::NodeConfig;
+use ranch_proto::host::TcpListener;
 use ranch_proto::schema::{JoinReply, JoinRequest, NodeRecord};
 use ranch_proto::versions::SupportedVersions;
 
@@ -53,7 +54,11 @@ pub struct Joiner {
 pub async fn join(joiner: &Joiner) -> Result<JoinedConfig, NodeError> {
     let (dir, addr) = (&joiner.node.data_dir, joiner.node.bind_addr().to_owned());
     // Checked before the ranch is asked and before anything is created here.
-    let listening = tokio::net::TcpListener::bind(&addr).await;
+    let listening = async {
+        let resolved: Vec<_> = tokio::net::lookup_host(&addr).await?.collect();
+        TcpListener::bind(&resolved).await
+    };
+    let listening = listening.await;
     drop(listening.map_err(|source| NodeError::Listen { addr, source })?);
     let is_new = !Identity::is_in(dir);
     let mut identity = Identity::open_unnumbered(dir)?;

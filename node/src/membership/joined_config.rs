@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::config::NodeConfig;
+use ranch_proto::host;
 use ranch_proto::schema::{NodeRecord, RanchSettings};
 use toml::{Table, Value};
 
@@ -118,7 +119,7 @@ pub(crate) async fn keep_updated(replicas: Arc<Replicas>, dir: PathBuf) {
         // The list is empty if this is the only node, or if the directory is not known yet.
         if !peers.is_empty() && written.as_ref() != Some(&peers) {
             let (path, wanted) = (path.clone(), peers.clone());
-            let updating = tokio::task::spawn_blocking(move || update(&path, own_id, &wanted));
+            let updating = host::spawn_blocking(move || update(&path, own_id, &wanted));
             match updating.await {
                 Ok(Ok(())) => written = Some(peers),
                 // For example on a full disk. The next change of the directory tries again.

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_proto::host;
 use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, ShardError, ticker};
 use ranch_raft::ShardGroup;
@@ -88,7 +89,7 @@ async fn expire(
 ) -> Result<usize, ShardError> {
     let reader = shard.reader().clone();
     let find = move || reader.expiry_commands(now_ms, |tenant| history_ms.get(tenant).copied());
-    let commands = tokio::task::spawn_blocking(find)
+    let commands = host::spawn_blocking(find)
         .await
         .map_err(|error| ShardError::unavailable(error.to_string()))?
         .map_err(|error| ShardError::unavailable(error.to_string()))?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use ranch_proto::host;
 use ranch_proto::schema::{Command, Request, reply, request};
 use ranch_proto::{GroupId, RequestId, ShardError, ticker};
 use ranch_raft::ShardGroup;
@@ -77,7 +78,7 @@ async fn expire_tenant(
     if is_being_restored(handler, tenant.id()) {
         return Ok(());
     }
-    let (ops, tenant) = tokio::task::spawn_blocking(move || (tenant.operations(), tenant))
+    let (ops, tenant) = host::spawn_blocking(move || (tenant.operations(), tenant))
         .await
         .map_err(|error| ShardError::unavailable(error.to_string()))?;
     let ops = ops.map_err(|error| ShardError::unavailable(error.to_string()))?;

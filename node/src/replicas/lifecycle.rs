@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_proto::host;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::GroupCore;
 use ranch_store::StateError;
@@ -61,7 +62,7 @@ impl Replicas {
         }
         self.context.log.remove_group(group).await?;
         let store = Arc::clone(&self.context.store);
-        let removing = tokio::task::spawn_blocking(move || store.remove_group(group)).await;
+        let removing = host::spawn_blocking(move || store.remove_group(group)).await;
         joined::<Result<(), StateError>>(group, removing)??;
         self.context.manifest.remove(group)?;
         if let Err(error) = self.context.store.reclaim_group(group) {

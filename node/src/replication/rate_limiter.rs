@@ -12,6 +12,7 @@ use std::fs;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ranch_proto::host;
 use tokio::time::{Instant, sleep_until};
 
 /// All fractions are in thousandths.
@@ -129,6 +130,9 @@ fn duration(bytes: u64, bytes_per_s: u64, fraction: u64) -> Duration {
 /// The total time since the start of this machine in which some task waited for a processor. `None`
 /// if the kernel does not report it.
 fn time_waited() -> Option<Duration> {
+    if host::simulator().is_some() {
+        return None;
+    }
     parse_total(&fs::read_to_string("/proc/pressure/cpu").ok()?)
 }
 

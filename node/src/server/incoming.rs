@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use ranch_net::link::Connection;
 use ranch_net::tls::Security;
-use tokio::net::TcpListener;
+use ranch_proto::host::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -49,7 +49,7 @@ async fn accept_all(
         // The semaphore is never closed, so waiting cannot fail.
         let permit = Arc::clone(&handshakes).acquire_owned().await.ok();
         let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+            Ok(stream) => stream,
             Err(error) => {
                 tracing::warn!("cannot accept a connection: {error}");
                 tokio::time::sleep(ERROR_PAUSE).await;

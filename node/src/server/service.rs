@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
@@ -12,6 +12,7 @@ use ranch_net::link::{
 };
 use ranch_net::service::ranch_server::Ranch;
 use ranch_net::tls::LogThrottle;
+use ranch_proto::host;
 use ranch_proto::schema::{
     Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply, ProbeRequest,
     RanchSettings, RouterStatus, SnapshotPart, SnapshotReply, WatchEvent, WatchRequest, frame,
@@ -323,8 +324,7 @@ impl Ranch for Service {
 
 /// The time of this machine's clock in microseconds since the Unix epoch, or 0 before that.
 fn clock_us() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_micros() as u64)
+    host::unix_time().as_micros() as u64
 }
 
 /// Sends the changes of the directory since `epoch`, and all further changes, until the subscriber

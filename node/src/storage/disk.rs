@@ -14,9 +14,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::Duration;
 
+use ranch_proto::host;
 use ranch_store::DiskSpace;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
@@ -100,7 +100,7 @@ impl Disk {
         };
         watcher.update(&disk).map_err(failed("measure the disk of"))?;
         let weak = Arc::downgrade(&disk);
-        let started = thread::Builder::new().name("disk".into()).spawn(move || watcher.run(&weak));
+        let started = host::spawn_thread("disk".into(), move || watcher.run(&weak));
         started.map_err(failed("start to watch the disk of"))?;
         Ok(disk)
     }
@@ -207,8 +207,7 @@ impl Watcher {
             failing = updated.is_err();
             let is_ample = disk.free_bytes() > disk.reserve_bytes() + AMPLE_BYTES;
             drop(disk);
-            // Nothing unparks this thread: this is a sleep outside of the runtime.
-            thread::park_timeout(if is_ample { AMPLE_INTERVAL } else { INTERVAL });
+            host::sleep(if is_ample { AMPLE_INTERVAL } else { INTERVAL });
         }
     }
 
@@ -256,9 +255,8 @@ impl Watcher {
     fn measure(&self, allocated: u64) -> io::Result<DiskUsage> {
         let mut fullest: Option<DiskUsage> = None;
         for dir in [self.dir.clone(), self.dir.join("log"), self.dir.join("state")] {
-            let Ok(disk) = statvfs(&dir).map_err(io::Error::from) else { continue };
-            let reserve = self.reserve_max.min(disk.f_blocks * disk.f_frsize / 10);
-            let free = disk.f_bavail * disk.f_frsize;
+            let Some((size, free)) = disk_bytes(&dir) else { continue };
+            let reserve = self.reserve_max.min(size / 10);
             let file_bytes = file_bytes(self.data, reserve);
             let has_recovered = self.above_reserve >= RECOVERED_AFTER;
             let usage = DiskUsage { free, allocated, reserve, file_bytes, has_recovered };
@@ -268,6 +266,15 @@ impl Watcher {
         }
         fullest.ok_or_else(|| io::Error::other("the file system reports no free space"))
     }
+}
+
+/// Size and free space of the disk that holds a directory, in bytes.
+fn disk_bytes(dir: &Path) -> Option<(u64, u64)> {
+    if let Some(simulator) = host::simulator() {
+        return Some(simulator.disk_bytes());
+    }
+    let disk = statvfs(dir).ok()?;
+    Some((disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize))
 }
 
 fn log_level(level: Level, usage: &DiskUsage) {

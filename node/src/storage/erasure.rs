@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_proto::host;
 use ranch_proto::{GroupId, ticker};
 use ranch_store::Erasure;
 use tokio::time::Instant;
@@ -144,7 +145,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Replicas) -> Result<T, NodeError> + Send + 'static,
 ) -> Result<T, NodeError> {
     let replicas = Arc::clone(replicas);
-    match tokio::task::spawn_blocking(move || work(&replicas)).await {
+    match host::spawn_blocking(move || work(&replicas)).await {
         Ok(result) => result,
         // The process is ending.
         Err(_) => std::future::pending().await,

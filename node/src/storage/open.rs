@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ranch_net::link::Links;
+use ranch_proto::host;
 use ranch_proto::{GroupId, NodeId};
 use ranch_raft::convert::log_id_from_wire;
 use ranch_raft::log::{LogOptions, LogStore};
@@ -62,7 +63,7 @@ async fn open_with_space(
     loop {
         recovery.disk.wait_to_open().await;
         let (options, marker) = (options.clone(), recovery.marker());
-        let opened = tokio::task::spawn_blocking(move || open(&options, marker)).await;
+        let opened = host::spawn_blocking(move || open(&options, marker)).await;
         let opened = opened.map_err(|error| NodeError::ReplicaStopped {
             group: GroupId::META,
             detail: error.to_string(),

@@ -4,10 +4,10 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_proto::host;
 use ranch_proto::schema::{KindHash, RowsHash, rows_hash::State};
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_store::background;
@@ -189,7 +189,7 @@ impl ReadLimiter {
             if wait.is_zero() {
                 return true;
             }
-            thread::park_timeout(wait.min(INTERVAL));
+            host::sleep(wait.min(INTERVAL));
         }
     }
 }
@@ -218,12 +218,12 @@ mod tests {
         let (mut first, mut second) =
             (limiter(1 << 40, &busy, &alive), limiter(1 << 40, &busy, &alive));
         assert!(first.wait(1));
-        let waiting = thread::spawn(move || second.wait(1));
+        let waiting = std::thread::spawn(move || second.wait(1));
         drop(first);
         assert!(waiting.join().unwrap(), "the second job gets the permit");
         let mut late = limiter(1, &busy, &alive);
         assert!(late.wait(0));
-        let waiting = thread::spawn(move || late.wait(1 << 40));
+        let waiting = std::thread::spawn(move || late.wait(1 << 40));
         drop(alive);
         assert!(!waiting.join().unwrap(), "the node has ended");
     }

@@ -10,12 +10,13 @@
 //! surprised by a write that takes effect after minutes.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use openraft::raft::ClientWriteResponse;
+use ranch_proto::host;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ShardError};
@@ -348,7 +349,7 @@ impl<C: EntryCodec> Batcher<C> {
 
     /// The leader's clock in milliseconds, but never less than the previous stamp.
     fn next_stamp(&mut self) -> u64 {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
+        let now = host::unix_time().as_millis() as u64;
         self.stamp_ms = self.stamp_ms.max(now);
         self.stamp_ms
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use ranch_proto::ShardError;
+use ranch_proto::host;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{ReadReply, ReadRequest, ScopeRule, SearchScrolls, read_reply};
 use ranch_proto::tenant_load::TenantLoad;
@@ -97,7 +98,7 @@ impl Reads {
         let flow = if is_bulk { flow } else { flow.sibling() };
         let admitted = admit(&self.0.admission.reads, flow, work::PAGE).await?;
         let reads = self.clone();
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = host::spawn_blocking(move || {
             reads.run(admitted, &request.tenant, |reader| reader.read(&request))
         });
         reading.await.map_err(|error| ShardError::unavailable(error.to_string()))?

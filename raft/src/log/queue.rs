@@ -1,12 +1,15 @@
 //! The queue through which the writes of all groups reach the log writer, in order.
 
+use std::future::poll_fn;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, mpsc};
+use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
+use ranch_proto::host;
 use tokio::sync::{Notify, oneshot};
 
 use super::engine::{Engine, EngineError};
@@ -48,7 +51,7 @@ pub(super) enum Write {
     },
     /// Converts the whole log to segments, and returns the engine that they replace.
     Convert {
-        done: mpsc::SyncSender<Result<Engine, EngineError>>,
+        done: oneshot::Sender<Result<Engine, EngineError>>,
     },
 }
 
@@ -69,8 +72,6 @@ pub(super) struct QueueClosed;
 /// A queue with many producers and the log writer as its only consumer.
 pub(super) struct WriteQueue {
     state: Mutex<State>,
-    /// Wakes the log writer.
-    ready: Condvar,
     /// Bytes of writes that are queued or being written.
     bytes: AtomicUsize,
     bytes_max: usize,
@@ -82,14 +83,14 @@ pub(super) struct WriteQueue {
 struct State {
     writes: Vec<Write>,
     is_closed: bool,
-    is_writer_waiting: bool,
+    /// Set while the log writer waits.
+    writer: Option<Waker>,
 }
 
 impl WriteQueue {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self {
             state: Mutex::default(),
-            ready: Condvar::new(),
             bytes: AtomicUsize::new(0),
             bytes_max,
             capacity: Notify::new(),
@@ -127,9 +128,9 @@ impl WriteQueue {
         }
         self.bytes.fetch_add(bytes, Relaxed);
         state.writes.push(write);
-        if std::mem::take(&mut state.is_writer_waiting) {
+        if let Some(writer) = state.writer.take() {
             drop(state);
-            self.ready.notify_one();
+            writer.wake();
         }
         Ok(())
     }
@@ -137,16 +138,15 @@ impl WriteQueue {
     /// Waits for writes and moves all of them into `writes`, which must be empty. Returns `false`
     /// when the queue is closed and empty.
     pub(super) fn take_all(&self, writes: &mut Vec<Write>) -> bool {
-        let mut state = self.state.lock();
-        while state.writes.is_empty() {
-            if state.is_closed {
-                return false;
+        host::block_on(poll_fn(|cx| {
+            let mut state = self.state.lock();
+            if state.writes.is_empty() && !state.is_closed {
+                state.writer = Some(cx.waker().clone());
+                return Poll::Pending;
             }
-            state.is_writer_waiting = true;
-            self.ready.wait(&mut state);
-        }
-        std::mem::swap(&mut state.writes, writes);
-        true
+            std::mem::swap(&mut state.writes, writes);
+            Poll::Ready(!writes.is_empty())
+        }))
     }
 
     /// Frees the capacity of completed writes.
@@ -159,8 +159,11 @@ impl WriteQueue {
 
     /// Rejects further writes. The log writer still receives those in the queue.
     pub(super) fn close(&self) {
-        self.state.lock().is_closed = true;
-        self.ready.notify_one();
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        if let Some(writer) = state.writer.take() {
+            writer.wake();
+        }
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::{OptionalSend, RaftLogReader};
+use ranch_proto::host;
 use ranch_proto::keys;
 
 use super::error::{DamagedRow, LogError};
@@ -55,7 +56,7 @@ impl GroupLogReader {
     async fn read_disk(&self, plan: &ReadPlan, bytes_max: Option<usize>) -> io::Result<Vec<Entry>> {
         let reader = self.clone();
         let plan = ReadPlan { disk: plan.disk.clone(), cached: Vec::new(), ..*plan };
-        let read = tokio::task::spawn_blocking(move || {
+        let read = host::spawn_blocking(move || {
             let scanned = reader.scan(plan.disk.clone(), bytes_max);
             // The entries are not damaged if they were purged or truncated in the meantime.
             if let Err(error) = &scanned

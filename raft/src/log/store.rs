@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::thread;
 
 use parking_lot::{Mutex, RwLock};
 use ranch_proto::atomic_file::sync_dir;
+use ranch_proto::host;
 use ranch_proto::schema::MetricFamily;
 use ranch_proto::{GroupId, keys};
 use ranch_store::{DamageMarker, DiskSpace};
@@ -44,7 +44,7 @@ struct Inner {
 }
 
 struct RunningWriter {
-    thread: thread::JoinHandle<()>,
+    thread: host::Thread,
     finished: oneshot::Receiver<()>,
 }
 
@@ -382,8 +382,7 @@ impl Drop for Inner {
     fn drop(&mut self) {
         self.shared.queue.close();
         if let Some(writer) = self.writer.get_mut().take() {
-            // Fails only if the thread panics, which aborts the process.
-            let _ = writer.thread.join();
+            writer.thread.join();
         }
     }
 }
@@ -419,7 +418,7 @@ fn sync_parent(path: &Path) -> Result<(), LogError> {
 
 fn spawn_writer(writer: Writer, path: &Path) -> Result<RunningWriter, LogError> {
     let (done, finished) = oneshot::channel();
-    let thread = thread::Builder::new().name("log-writer".into()).spawn(move || writer.run(done));
+    let thread = host::spawn_thread("log-writer".into(), move || writer.run(done));
     let thread = thread.map_err(|source| LogError::Io {
         path: path.to_owned(),
         action: "starting the log writer of",

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes, BytesMut};
 use openraft::storage::IOFlushed;
 use prost::Message;
+use ranch_proto::host;
 use ranch_proto::keys;
 use tokio::sync::oneshot;
 
@@ -222,6 +223,9 @@ impl Writer {
     fn commit(&mut self) {
         let started = Instant::now();
         crash_point("log_before_write");
+        if let Some(simulator) = host::simulator() {
+            simulator.wait_for_log_disk();
+        }
         let bytes = self.engine.size();
         let sequence = match self.commit_batch() {
             Ok(sequence) => sequence,
@@ -253,7 +257,7 @@ impl Writer {
                     if !std::mem::replace(&mut has_waited, true) {
                         tracing::error!("the log waits for free disk space: {detail}");
                     }
-                    thread::park_timeout(NO_SPACE_PAUSE);
+                    host::sleep(NO_SPACE_PAUSE);
                 }
                 result => return result,
             }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use prost::Message as _;
+use ranch_proto::host;
 use ranch_proto::schema::{Command, CommandResult, Op, OpStatus, Trial, reply, request};
 use ranch_proto::stage::{CommandParts, STAGE_PART_BYTES, STAGED_BYTES_MAX};
 use ranch_proto::versions::Feature;
@@ -44,7 +45,7 @@ impl<S: Shards> Forward<S> {
         let key_id = command.key_id.clone();
         // Encoding and hashing take milliseconds.
         let split = if has_text_rows { CommandParts::with_text_upload } else { CommandParts::new };
-        let cut = tokio::task::spawn_blocking(move || split(command)).await;
+        let cut = host::spawn_blocking(move || split(command)).await;
         let cut = cut.map_err(|_| ForwardError::Unavailable)?;
         if cut.length() > STAGED_BYTES_MAX {
             return Err(ForwardError::Invalid);

@@ -15,7 +15,7 @@ use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::Watcher;
 use ranch_net::tls::Stream;
 use ranch_proto::Shards;
-use tokio::net::TcpStream;
+use ranch_proto::host::TcpStream;
 use tokio::time::Instant;
 
 use crate::app::App;

@@ -1,13 +1,11 @@
 //! Times in the formats of HTTP and RFC 3339, from milliseconds since the Unix epoch.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use chrono::{DateTime, SecondsFormat, Utc};
+use ranch_proto::host;
 
 /// Now, in milliseconds since the Unix epoch; 0 when the clock is before it.
 pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as u64)
+    host::unix_time().as_millis() as u64
 }
 
 /// `2026-03-01T12:00:00.250Z`.

@@ -11,9 +11,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use ranch_net::tls::Stream;
-use tokio::io::{AsyncWrite, Interest, ReadBuf};
+use tokio::io::AsyncWrite;
 use tokio::time::{Instant, Sleep};
 
 use crate::http::client_timeouts::Activity;
@@ -64,8 +63,7 @@ impl Departure {
             if std::mem::replace(&mut self.request, request) == request {
                 // While nothing has arrived, the socket itself wakes the task, so no timer is
                 // needed.
-                let Poll::Ready(peeked) = stream.tcp().poll_peek(cx, &mut ReadBuf::new(&mut [0]))
-                else {
+                let Poll::Ready(peeked) = stream.tcp().poll_peek(cx) else {
                     return Ok(());
                 };
                 peeked?;
@@ -82,12 +80,8 @@ impl Departure {
         activity: &Activity,
         cx: &mut Context<'_>,
     ) -> io::Result<()> {
-        let ready = stream.tcp().ready(Interest::READABLE).now_or_never().transpose()?;
-        if !ready.is_some_and(tokio::io::Ready::is_read_closed) {
+        if !stream.tcp().is_read_closed()? {
             return Ok(());
-        }
-        if let Some(error) = stream.tcp().take_error()? {
-            return Err(error);
         }
         let now = Instant::now();
         if now < self.next_probe {

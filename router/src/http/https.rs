@@ -8,8 +8,8 @@ use std::time::Duration;
 use ranch_net::tls::{
     Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key, provider,
 };
+use ranch_proto::host::TcpStream;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
 use tokio_rustls::rustls::server::ServerConfig;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{Error, InconsistentKeys};
@@ -81,8 +81,7 @@ impl Https {
     /// # Errors
     /// If the handshake fails. A client that uses plain HTTP has got a response.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-        let mut first = [0];
-        if stream.peek(&mut first).await? == 1 && first[0] != TLS_HANDSHAKE {
+        if stream.peek().await?.is_some_and(|first| first != TLS_HANDSHAKE) {
             refuse_plain_http(stream).await;
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the client uses plain HTTP"));
         }

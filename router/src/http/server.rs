@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use hyper_util::server::graceful::GracefulShutdown;
 use ranch_proto::Shards;
+use ranch_proto::host::{TcpListener, TcpStream};
 use ranch_proto::shards::AnyShards;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -51,12 +51,12 @@ pub enum RouterError {
 /// If the options are invalid, or do not fit the address. An error in a connection ends only that
 /// connection.
 pub async fn serve(
-    listener: TcpListener,
+    listener: impl Into<TcpListener>,
     shards: Arc<impl Shards>,
     options: Options,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), RouterError> {
-    run(listener, AnyShards::new(shards), options, std::pin::pin!(shutdown)).await
+    run(listener.into(), AnyShards::new(shards), options, std::pin::pin!(shutdown)).await
 }
 
 /// Serves HTTP. Because nothing here is generic, the router is compiled with this crate, and not
@@ -140,7 +140,7 @@ fn report(ended: &Result<(), tokio::task::JoinError>) {
 async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok(stream) => {
                 // If this fails, responses only take longer.
                 let _ = stream.set_nodelay(true);
                 return stream;

@@ -11,9 +11,9 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use ranch_net::tls::Stream;
 use ranch_proto::api_key::Secret;
+use ranch_proto::host::TcpStream;
 use ranch_proto::{Coordinate, Pattern};
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::super::api::{self, Page, PhextClient};
@@ -191,7 +191,7 @@ fn tls(args: &BenchArgs, host: &str) -> Result<(TlsConnector, ServerName<'static
 async fn connect(
     shared: &Shared,
 ) -> Result<SendRequest<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = TcpStream::connect(&shared.authority).await?;
+    let stream = TcpStream::Real(tokio::net::TcpStream::connect(&shared.authority).await?);
     stream.set_nodelay(true)?;
     let stream: Stream = match &shared.tls {
         None => stream.into(),

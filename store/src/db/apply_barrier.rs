@@ -6,10 +6,11 @@
 //! new index, or the state machine sees the barrier.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ranch_proto::host;
+use tokio::sync::oneshot;
 
 /// Maximum time that a state machine pauses for a thread. Opening a snapshot takes far less.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -34,13 +35,13 @@ struct BarrierList {
 struct Barrier {
     id: u64,
     index: u64,
-    reached: SyncSender<ApplyPause>,
+    reached: oneshot::Sender<ApplyPause>,
 }
 
 /// Keeps the state machine paused until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ApplyPause {
-    _resume: SyncSender<()>,
+    _resume: oneshot::Sender<()>,
 }
 
 /// A registered barrier, removed when it is dropped.
@@ -48,13 +49,16 @@ pub(crate) struct ApplyPause {
 pub(crate) struct BarrierHandle<'a> {
     barriers: &'a ApplyBarriers,
     id: u64,
-    reached: Receiver<ApplyPause>,
+    reached: oneshot::Receiver<ApplyPause>,
 }
 
 impl BarrierHandle<'_> {
     /// Waits at most `limit` until the state machine pauses for this barrier. Blocks.
-    pub(crate) fn wait(&self, limit: Duration) -> Option<ApplyPause> {
-        self.reached.recv_timeout(limit).ok()
+    pub(crate) fn wait(&mut self, limit: Duration) -> Option<ApplyPause> {
+        if self.reached.is_terminated() {
+            return None;
+        }
+        host::block_on_for(limit, &mut self.reached)?.ok()
     }
 }
 
@@ -75,7 +79,7 @@ impl Default for ApplyBarriers {
 impl ApplyBarriers {
     /// Registers a barrier at `index`. The caller reads the applied index afterwards, not before.
     pub(crate) fn register(&self, index: u64) -> BarrierHandle<'_> {
-        let (sender, reached) = sync_channel(1);
+        let (sender, reached) = oneshot::channel();
         let mut list = self.list.lock();
         let id = list.next_id;
         list.next_id += 1;
@@ -107,10 +111,10 @@ impl ApplyBarriers {
             reached
         };
         for barrier in reached {
-            let (resume, resumed) = sync_channel(1);
+            let (resume, resumed) = oneshot::channel();
             // Sending fails if the thread has stopped waiting.
-            if barrier.reached.try_send(ApplyPause { _resume: resume }).is_ok()
-                && matches!(resumed.recv_timeout(PAUSE_MAX), Err(RecvTimeoutError::Timeout))
+            if barrier.reached.send(ApplyPause { _resume: resume }).is_ok()
+                && host::block_on_for(PAUSE_MAX, resumed).is_none()
             {
                 tracing::warn!(
                     "a thread did not open a snapshot at entry {applied} within {PAUSE_MAX:?}: \
@@ -134,7 +138,7 @@ mod tests {
     fn pauses_once_for_each_barrier_until_its_thread_resumes() {
         let barriers = ApplyBarriers::default();
         assert!(!barriers.is_reached(NO_BARRIER - 1) && !barriers.is_just_before(0));
-        let (low, high) = (barriers.register(5), barriers.register(9));
+        let (mut low, mut high) = (barriers.register(5), barriers.register(9));
         assert!(barriers.is_just_before(6) && !barriers.is_just_before(10));
         assert!(!barriers.is_reached(4) && barriers.is_reached(5));
         std::thread::scope(|scope| {

@@ -155,9 +155,9 @@ impl StateStore {
         self.writer.close();
         self.search_indexes.close();
         self.db().cancel_all_background_work(true);
-        for thread in self.compactions.lock().drain(..) {
-            // A thread that panicked has ended as well.
-            let _ = thread.join();
+        let threads = std::mem::take(&mut *self.compactions.lock());
+        for thread in threads {
+            thread.join();
         }
     }
 }

@@ -8,11 +8,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
-use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 use ranch_proto::atomic_file;
 use ranch_proto::boot_clock::BootClocks;
+use ranch_proto::host::Thread;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::{LogId, MetricFamily};
@@ -64,7 +64,7 @@ pub struct StateStore {
     pub(crate) compacts_rarely: AtomicBool,
     pub(crate) has_small_base_level: AtomicBool,
     /// Threads that compact ranges of removed rows.
-    pub(crate) compactions: Mutex<Vec<JoinHandle<()>>>,
+    pub(crate) compactions: Mutex<Vec<Thread>>,
     /// Ranges of removed rows that are to be compacted.
     pub(crate) removed: Mutex<RemovedRanges>,
 }

@@ -11,6 +11,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use ranch_proto::host;
 use rocksdb::{DB, ErrorKind, WriteBatch, WriteOptions};
 
 use crate::db::batch::SLOW_BYTES;
@@ -98,7 +99,7 @@ impl Writer {
                 if is_copied { WriteBatch::from_data(batch.data()) } else { WriteBatch::default() };
             match db.write_opt(attempt, &self.waiting) {
                 Err(error) if is_no_space(&error) && !self.is_closing() => {
-                    std::thread::park_timeout(NO_SPACE_PAUSE);
+                    host::sleep(NO_SPACE_PAUSE);
                 }
                 Ok(()) if !is_copied => return db.write_opt(batch, &self.waiting),
                 result => return result,

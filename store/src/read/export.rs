@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ranch_proto::backup::{self, Chunk, Chunker};
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{BackupScroll, ExportedTenant, Usage};
@@ -80,7 +81,7 @@ impl ShardExport {
             // Drops the store first, because the receiver of the last piece may close it.
             drop(store);
             // Sending fails if the receiver was dropped, and then nobody needs the result.
-            let _ = last.transpose().map(|last| out.blocking_send(last).is_ok());
+            let _ = last.transpose().map(|last| host::block_on(out.send(last)).is_ok());
         });
         spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
         let (applied, tenants) = opening.await.map_err(|_| LOST)??;
@@ -141,7 +142,7 @@ fn read(
             return Ok(None);
         }
     };
-    let Ok(selection) = beginning.blocking_recv() else { return Ok(None) };
+    let Ok(selection) = host::block_on(beginning) else { return Ok(None) };
     for (position, (exported, usage)) in tenants.into_iter().enumerate() {
         let is_set = |bits: &Bytes| {
             bits.get(position / 8).is_some_and(|byte| byte & (1 << (position % 8)) != 0)
@@ -150,7 +151,7 @@ fn read(
             continue;
         }
         if !export_tenant(&view, group, &exported.tenant, &usage, out)?
-            || out.blocking_send(Ok(ExportPiece::Tenant(exported))).is_err()
+            || host::block_on(out.send(Ok(ExportPiece::Tenant(exported)))).is_err()
         {
             return Ok(None);
         }
@@ -213,7 +214,7 @@ fn export_tenant(
 }
 
 fn send(out: &PieceSender, chunk: Chunk) -> bool {
-    out.blocking_send(Ok(ExportPiece::Chunk(chunk))).is_ok()
+    host::block_on(out.send(Ok(ExportPiece::Chunk(chunk)))).is_ok()
 }
 
 fn scroll(

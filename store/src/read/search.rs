@@ -19,6 +19,7 @@ use std::thread;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::Coordinate;
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds, Kind, ScrollKey};
 use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls, search_scrolls};
@@ -150,6 +151,8 @@ impl Texts<'_> {
         candidates: impl Batches,
         helpers: usize,
     ) -> Result<S, StateError> {
+        // A simulation could not repeat how the threads divide the scrolls.
+        let helpers = if host::simulator().is_some() { 0 } else { helpers };
         let candidates = Mutex::new(candidates);
         let run = || self.search(begin(), &candidates);
         thread::scope(|scope| {

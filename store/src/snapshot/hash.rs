@@ -93,7 +93,7 @@ fn wait_and_hash(
     limit_rate: impl FnMut(usize) -> bool,
 ) -> Result<HashAt, StateError> {
     let Some(progress) = store.progress(group) else { return Ok(HashAt::Stopped) };
-    let barrier = progress.barriers().register(index);
+    let mut barrier = progress.barriers().register(index);
     let mut snapshot = store.db().snapshot();
     let mut applied_index = index_in(&snapshot, group)?;
     if applied_index < index {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd, SnapshotMeta};
 use tokio::sync::{mpsc, oneshot};
@@ -82,7 +83,7 @@ fn stage(
     mut arriving: mpsc::Receiver<SnapshotPiece>,
 ) -> Result<Option<SnapshotHandle>, StateError> {
     let mut stage = SnapshotStage::begin(store, group, meta)?;
-    while let Some(piece) = arriving.blocking_recv() {
+    while let Some(piece) = host::block_on(arriving.recv()) {
         match piece {
             SnapshotPiece::Chunk(chunk) => stage.push(&chunk)?,
             SnapshotPiece::End(end) => return stage.finish(&end).map(Some),

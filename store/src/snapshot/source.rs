@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::limit::Limit;
@@ -68,7 +69,7 @@ impl SnapshotSource {
         group: GroupId,
     ) -> Result<Self, StateError> {
         let (opening, pieces) = start(store, group)?;
-        let meta = opening.blocking_recv().map_err(|_| LOST)??;
+        let meta = host::block_on(opening).map_err(|_| LOST)??;
         Ok(Self { meta, pieces })
     }
 
@@ -86,7 +87,7 @@ impl SnapshotSource {
     }
 
     pub(crate) fn next_blocking(&mut self) -> Result<SnapshotPiece, StateError> {
-        self.pieces.blocking_recv().ok_or(LOST)?
+        host::block_on(self.pieces.recv()).ok_or(LOST)?
     }
 }
 
@@ -111,7 +112,7 @@ fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Piece
         drop(store);
         let last = end.transpose().map(|end| end.map(SnapshotPiece::End));
         // Sending fails if the receiver was dropped, and then nobody needs the result.
-        let _ = last.map(|last| out.blocking_send(last));
+        let _ = last.map(|last| host::block_on(out.send(last)));
     });
     spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
     Ok((opening, pieces))
@@ -140,7 +141,7 @@ fn read(
     let mut hash = RowHasher::default();
     let mut chunk = SnapshotChunk::default();
     let mut bytes = 0;
-    let send = |chunk| out.blocking_send(Ok(SnapshotPiece::Chunk(chunk))).is_ok();
+    let send = |chunk| host::block_on(out.send(Ok(SnapshotPiece::Chunk(chunk)))).is_ok();
     while let Some((key, value)) = rows.item() {
         let key = &key[GROUP_BYTES..];
         if bytes > 0 && bytes + key.len() + value.len() > Limit::TransferBytes.of(CHUNK_BYTES) {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Transfer};
 use ranch_proto::limit::Limit;
@@ -92,15 +93,13 @@ impl TenantSource {
             // Drops the store first, because the receiver of the last piece may close it.
             drop(store);
             // Fails if the move was given up.
-            let _ = out.blocking_send(end.map(|()| None));
+            let _ = host::block_on(out.send(end.map(|()| None)));
         };
         let name = format!("move-{}", self.tracker.group);
         // The last two passes run at normal priority: requests wait for the last pass, and wait
         // longer if the catch-up before it was slow.
         let spawned = match pass {
-            MovePass::CatchUp | MovePass::Last => {
-                std::thread::Builder::new().name(name).spawn(read)
-            }
+            MovePass::CatchUp | MovePass::Last => host::spawn_thread(name, read),
             MovePass::Copy | MovePass::Compare => background::spawn(name, read),
         };
         spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
@@ -234,7 +233,7 @@ impl RowSender<'_> {
     }
 
     fn send(&self, piece: MovePiece) -> Result<(), StateError> {
-        self.out.blocking_send(Ok(Some(piece))).map_err(|_| LOST)
+        host::block_on(self.out.send(Ok(Some(piece)))).map_err(|_| LOST)
     }
 }
 

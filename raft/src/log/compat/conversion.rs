@@ -2,7 +2,9 @@
 //! it, a large one at the next start, because all writes wait for the copy.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc;
+
+use ranch_proto::host;
+use tokio::sync::oneshot;
 
 use crate::log::directory::fits;
 use crate::log::engine::EngineError;
@@ -39,10 +41,10 @@ pub(in crate::log) fn resume(shared: &Shared) -> Result<(), EngineError> {
 }
 
 fn convert(shared: &Shared) -> Result<(), EngineError> {
-    let (done, converted) = mpsc::sync_channel(1);
+    let (done, converted) = oneshot::channel();
     // A closed queue drops the sender, which leaves the conversion to the next start.
     let _ = shared.queue.push(Write::Convert { done });
-    match converted.recv() {
+    match host::block_on(converted) {
         Ok(Ok(database)) => {
             drop(database);
             tracing::info!("converted the log to segment files");
@@ -52,6 +54,6 @@ fn convert(shared: &Shared) -> Result<(), EngineError> {
             shared.directory.allow_conversion()?;
             Err(error)
         }
-        Err(mpsc::RecvError) => Ok(()),
+        Err(_) => Ok(()),
     }
 }

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ranch_proto::atomic_file::sync_dir;
+use ranch_proto::host;
 use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_setfl};
 
 use super::file::{Position, SegmentId};
@@ -107,6 +108,10 @@ impl Appender {
         fail::fail_point!("log_fsync_fails", |_| {
             Err(io::Error::other("a failure injected by a test"))
         });
+        if let Some(simulator) = host::simulator() {
+            let bytes = at.offset as u64..(at.offset + frame.size()) as u64;
+            simulator.before_log_sync(&at.segment.path(&self.dir), bytes);
+        }
         self.file.sync_data().map_err(io::Error::other)?;
         self.end = at.after(frame, checksum);
         Ok(at)

@@ -1,11 +1,10 @@
 //! Join tokens, for nodes that `ranch.toml` does not list.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{RevokedTokens, TokenRequest, TokenResponse};
 use ranch_api::keys::Revoked;
+use ranch_proto::host;
 use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Shards, join_token};
@@ -52,7 +51,7 @@ pub(super) async fn make<S: Shards>(
         let nodes = directory.nodes.values().map(|node| node.addr.clone()).collect();
         (token, hash, nodes)
     };
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
+    let now_ms = host::unix_time().as_millis() as u64;
     let expires_ms = now_ms + request.lifetime_s * 1_000;
     let record = JoinToken {
         hash: hash.0.to_vec().into(),

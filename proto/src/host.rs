@@ -1,0 +1,98 @@
+//! What a process takes from its machine: sockets, threads and the time of day.
+//!
+//! Nodes and routers reach them only through this module, so that `ranch-sim` can replace them. It
+//! installs a [`Simulator`] on each of its threads. Without one, every function here does what its
+//! counterpart in `std` or tokio does.
+
+mod tcp;
+mod threads;
+
+use std::cell::Cell;
+use std::io;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::path::Path;
+use std::task::Waker;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures_util::future::BoxFuture;
+
+pub use self::tcp::{Listener, Socket, TcpListener, TcpStream};
+pub use self::threads::{Thread, block_on, block_on_for, sleep, spawn_blocking, spawn_thread};
+use crate::boot_clock::BootClocks;
+use crate::limit::Limit;
+
+thread_local! {
+    static SIMULATOR: Cell<Option<&'static dyn Simulator>> = const { Cell::new(None) };
+}
+
+/// The machine of one simulated process.
+pub trait Simulator: Send + Sync {
+    /// Starts a thread that runs only while no other thread of the simulation does.
+    fn spawn(&'static self, work: Box<dyn FnOnce() + Send>);
+
+    /// The waker that ends a [`Simulator::park`] of this thread.
+    fn waker(&'static self) -> Waker;
+
+    /// Lets other threads run until this one is woken. Returns `false` after a timeout.
+    fn park(&'static self, timeout: Option<Duration>) -> bool;
+
+    /// Listens on an address of this machine.
+    fn listen(&'static self, addr: SocketAddr) -> io::Result<Box<dyn Listener>>;
+
+    /// Connects to another simulated process.
+    fn connect(&'static self, addr: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn Socket>>>;
+
+    /// The time of day.
+    fn wall_clock(&self) -> SystemTime;
+
+    /// The clock that counts from the boot of this machine.
+    fn boot_clocks(&'static self) -> BootClocks;
+
+    /// Size and free space of the disk, in bytes.
+    fn disk_bytes(&self) -> (u64, u64);
+
+    /// Blocks the log writer for the time that the disk needs for its batch.
+    fn wait_for_log_disk(&'static self);
+
+    /// Reports bytes of the log that are written but not synced. A power failure may tear them.
+    fn before_log_sync(&'static self, file: &Path, bytes: Range<u64>);
+
+    /// Additional time that applying a batch of entries takes.
+    fn apply_delay(&self) -> Duration;
+
+    /// The value to which a built-in limit is lowered.
+    fn limit(&self, limit: Limit) -> Option<u64>;
+
+    /// Counts a rare path; see [`reached`].
+    fn reached(&self, name: &'static str);
+}
+
+/// Makes the code on this thread part of a simulated process.
+pub fn set_simulator(simulator: Option<&'static dyn Simulator>) {
+    SIMULATOR.set(simulator);
+}
+
+/// The machine of this thread's process, if that is simulated.
+#[inline]
+pub fn simulator() -> Option<&'static dyn Simulator> {
+    SIMULATOR.get()
+}
+
+/// The time of day.
+pub fn wall_clock() -> SystemTime {
+    simulator().map_or_else(SystemTime::now, Simulator::wall_clock)
+}
+
+/// The time since 1970; zero if the clock shows an earlier time.
+pub fn unix_time() -> Duration {
+    wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Marks a rare path. A simulation counts how often it gets there.
+#[inline]
+pub fn reached(name: &'static str) {
+    if let Some(simulator) = simulator() {
+        simulator.reached(name);
+    }
+}

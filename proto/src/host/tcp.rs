@@ -1,0 +1,209 @@
+//! TCP connections and listeners, of the kernel or of a simulation.
+
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt as _;
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+
+use super::simulator;
+
+/// One end of a simulated connection. The methods are those of [`TcpStream`].
+pub trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {
+    /// See [`TcpStream::peer_addr`].
+    fn peer_addr(&self) -> SocketAddr;
+
+    /// See [`TcpStream::poll_peek`].
+    fn poll_peek(&self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>>;
+
+    /// See [`TcpStream::is_read_closed`].
+    fn is_read_closed(&self) -> io::Result<bool>;
+}
+
+/// A simulated listener. The methods are those of [`TcpListener`].
+pub trait Listener: Send + Sync {
+    /// See [`TcpListener::local_addr`].
+    fn local_addr(&self) -> SocketAddr;
+
+    /// See [`TcpListener::accept`].
+    fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<Box<dyn Socket>>;
+}
+
+/// One end of a connection.
+pub enum TcpStream {
+    /// A socket of the kernel.
+    Real(tokio::net::TcpStream),
+    /// A socket of a simulation.
+    Simulated(Box<dyn Socket>),
+}
+
+/// Accepts connections.
+pub enum TcpListener {
+    /// A socket of the kernel.
+    Real(tokio::net::TcpListener),
+    /// A socket of a simulation.
+    Simulated(Box<dyn Listener>),
+}
+
+impl TcpStream {
+    /// Connects to the first of these addresses that accepts.
+    pub async fn connect(addrs: &[SocketAddr]) -> io::Result<Self> {
+        match simulator().zip(addrs.first()) {
+            Some((simulator, addr)) => simulator.connect(*addr).await.map(Self::Simulated),
+            None => tokio::net::TcpStream::connect(addrs).await.map(Self::Real),
+        }
+    }
+
+    /// The socket of the kernel, for setting options.
+    pub fn real(&self) -> Option<&tokio::net::TcpStream> {
+        match self {
+            Self::Real(stream) => Some(stream),
+            Self::Simulated(_) => None,
+        }
+    }
+
+    /// Sets whether small writes are sent at once.
+    pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
+        self.real().map_or(Ok(()), |stream| stream.set_nodelay(nodelay))
+    }
+
+    /// The address of the other end.
+    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Real(stream) => stream.peer_addr(),
+            Self::Simulated(socket) => Ok(socket.peer_addr()),
+        }
+    }
+
+    /// Waits for the next byte without consuming it. `None` at the end of the stream.
+    pub async fn peek(&self) -> io::Result<Option<u8>> {
+        poll_fn(|cx| self.poll_peek(cx)).await
+    }
+
+    /// Polls [`TcpStream::peek`].
+    pub fn poll_peek(&self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
+        match self {
+            Self::Real(stream) => {
+                let mut byte = [0];
+                let peeked = stream.poll_peek(cx, &mut ReadBuf::new(&mut byte));
+                peeked.map_ok(|count| (count > 0).then_some(byte[0]))
+            }
+            Self::Simulated(socket) => socket.poll_peek(cx),
+        }
+    }
+
+    /// Whether the other end has closed its sending side, even if bytes remain to be read.
+    ///
+    /// # Errors
+    /// If it has reset the connection.
+    pub fn is_read_closed(&self) -> io::Result<bool> {
+        let stream = match self {
+            Self::Real(stream) => stream,
+            Self::Simulated(socket) => return socket.is_read_closed(),
+        };
+        let ready = stream.ready(Interest::READABLE).now_or_never().transpose()?;
+        if !ready.is_some_and(tokio::io::Ready::is_read_closed) {
+            return Ok(false);
+        }
+        stream.take_error()?.map_or(Ok(true), Err)
+    }
+}
+
+impl TcpListener {
+    /// Listens on the first of these addresses that is available.
+    pub async fn bind(addrs: &[SocketAddr]) -> io::Result<Self> {
+        match simulator().zip(addrs.first()) {
+            Some((simulator, addr)) => simulator.listen(*addr).map(Self::Simulated),
+            None => tokio::net::TcpListener::bind(addrs).await.map(Self::Real),
+        }
+    }
+
+    /// The address on which it listens.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Real(listener) => listener.local_addr(),
+            Self::Simulated(listener) => Ok(listener.local_addr()),
+        }
+    }
+
+    /// Waits for the next connection.
+    pub async fn accept(&self) -> io::Result<TcpStream> {
+        match self {
+            Self::Real(listener) => Ok(TcpStream::Real(listener.accept().await?.0)),
+            Self::Simulated(listener) => {
+                Ok(TcpStream::Simulated(poll_fn(|cx| listener.poll_accept(cx)).await))
+            }
+        }
+    }
+}
+
+impl From<tokio::net::TcpListener> for TcpListener {
+    fn from(listener: tokio::net::TcpListener) -> Self {
+        Self::Real(listener)
+    }
+}
+
+impl std::fmt::Debug for TcpListener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("TcpListener").field(&self.local_addr()).finish()
+    }
+}
+
+impl AsyncRead for TcpStream {
+    #[inline]
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Real(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Simulated(socket) => Pin::new(socket).poll_read(cx, buffer),
+        }
+    }
+}
+
+impl AsyncWrite for TcpStream {
+    #[inline]
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Real(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Simulated(socket) => Pin::new(socket).poll_write(cx, bytes),
+        }
+    }
+
+    #[inline]
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Real(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
+            Self::Simulated(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// A socket has no buffer of its own.
+    fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Real(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Simulated(socket) => Pin::new(socket).poll_shutdown(cx),
+        }
+    }
+}
