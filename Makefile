@@ -18,7 +18,7 @@ export PREFIX ?= /usr/local
 export DESTDIR ?=
 export RANCH_BINARY ?=
 
-.PHONY: help up build install check test test-helm test-tls verify fix bench chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build install check test test-helm test-tls verify fix bench sim chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -67,6 +67,11 @@ fix: ## Format the code and apply the automatic fixes of clippy.
 
 bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).
 	$(CARGO_TARGET_DIR)/release/ranch bench $(ARGS)
+
+# `--test` enables the same features as in `make test`, so no library is built twice.
+sim: deps ## Simulate clusters under load and faults: make sim ARGS="--seed 1 --seeds 1000".
+	cargo build --workspace --locked --quiet --bin ranch-sim --test simulation
+	$(CARGO_TARGET_DIR)/debug/ranch-sim $(ARGS)
 
 # Scenarios of `make chaos`, about a minute each.
 SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone unknown-outcomes \

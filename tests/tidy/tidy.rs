@@ -24,6 +24,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("ranch-api", &["ranch-proto"]),
     ("ranch-router", &["ranch-api", "ranch-net", "ranch-proto", "ranch-search"]),
     ("ranch-chaos", &["ranch-proto"]),
+    ("ranch-sim", &["ranch-chaos", "ranch-net", "ranch-node", "ranch-proto", "ranch-router"]),
     ("ranch-http-client", &["ranch-net", "ranch-proto"]),
     ("ranch-backup", &["ranch-api", "ranch-http-client", "ranch-proto"]),
     (
@@ -50,6 +51,16 @@ const RESTRICTED: [(&str, &[&str]); 2] =
 /// every replica, and when it is repeated.
 const NOT_DETERMINISTIC: [&str; 4] =
     ["SystemTime::now", "Instant::now", "fastrand::", "getrandom::"];
+/// What servers must take from `ranch_proto::host`.
+const NOT_SIMULATED: [&str; 7] = [
+    "task::spawn_blocking",
+    "thread::spawn",
+    "thread::park",
+    ".blocking_send",
+    ".blocking_recv",
+    "SystemTime::now",
+    "net::Tcp",
+];
 
 /// Modules at the top level of `node/src`.
 const NODE_MODULES: &[&str] = &[
@@ -243,6 +254,20 @@ fn state_machines_are_deterministic() {
             for word in NOT_DETERMINISTIC.iter().filter(|word| line.contains(**word)) {
                 faults.push(format!("{}:{}: {word}", file.path, number + 1));
             }
+        }
+    }
+    assert_none(&faults);
+}
+
+#[test]
+fn servers_use_nothing_that_the_simulation_cannot_replace() {
+    let servers = ["net/src", "store/src", "raft/src", "node/src", "router/src"];
+    let mut faults = Vec::new();
+    for Source { path, text } in files(&["rs"]) {
+        if servers.iter().any(|dir| path.starts_with(dir)) && !path.ends_with("tests.rs") {
+            let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+            let found = NOT_SIMULATED.iter().filter(|word| code.contains(**word));
+            faults.extend(found.map(|word| format!("{path}: replace {word} by ranch_proto::host")));
         }
     }
     assert_none(&faults);

@@ -1,0 +1,181 @@
+//! Runs many seeds on all cores, each in a process of its own, and sums up their reports.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::num::NonZero;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+use rustix::time::ClockId;
+use tracing_subscriber::filter::Targets;
+
+use crate::run::{Outcome, never_reached};
+use crate::simulate::{Report, real_time};
+
+/// Minimum number of seeds that must reach every rare path.
+const COVERAGE_SEEDS_MIN: u64 = 100;
+/// Number of seeds between two lines that report the progress.
+const PROGRESS_SEEDS: u64 = 250;
+/// A file system in memory, where an fsync takes no time.
+const MEMORY_DIR: &str = "/dev/shm";
+
+/// The options of a campaign; see `ranch-sim --help`.
+#[derive(Debug)]
+pub struct Campaign {
+    /// The seeds to simulate.
+    pub seeds: RangeInclusive<u64>,
+    /// The file for the traces of all seeds.
+    pub trace: Option<PathBuf>,
+    /// The log messages in traces.
+    pub log: Targets,
+    /// Number of seeds that run at the same time.
+    pub jobs: Option<NonZero<usize>>,
+    /// Whether the first failure ends the campaign.
+    pub fail_fast: bool,
+}
+
+#[derive(Default)]
+struct Totals {
+    seeds: u64,
+    failed: Vec<u64>,
+    counts: BTreeMap<String, u64>,
+    simulated: Duration,
+    processor_time: Duration,
+}
+
+impl Campaign {
+    /// Runs the seeds and prints the results. Returns whether the campaign has passed.
+    pub fn run(&self) -> io::Result<bool> {
+        let began = real_time(ClockId::Monotonic);
+        let trace = self.trace.as_deref().map(create_trace).transpose()?;
+        let scratch = create_scratch()?;
+        let totals = self.run_seeds(&scratch).and_then(|totals| {
+            if let Some(mut trace) = trace {
+                for seed in self.seeds.clone().take(totals.seeds as usize) {
+                    io::copy(&mut File::open(trace_of(seed, &scratch))?, &mut trace)?;
+                }
+            }
+            Ok(totals)
+        });
+        fs::remove_dir_all(&scratch)?;
+        Ok(totals?.print(real_time(ClockId::Monotonic).saturating_sub(began)))
+    }
+
+    fn run_seeds(&self, scratch: &Path) -> io::Result<Totals> {
+        let allowed = sched_getaffinity(None)?;
+        let mut cores: Vec<_> = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect();
+        // Campaigns with few jobs that run at the same time should not all use the first core.
+        let current = sched_getcpu();
+        cores.sort_by_key(|core| *core != current);
+        let jobs = self.jobs.map_or_else(std::thread::available_parallelism, Ok)?.get();
+        let (seeds, totals) = (Mutex::new(self.seeds.clone()), Mutex::new(Totals::default()));
+        let work = |core: usize| -> io::Result<()> {
+            // Only one thread of a simulation runs at a time, and they switch fastest on one core.
+            let mut only = CpuSet::new();
+            only.set(core);
+            sched_setaffinity(None, &only)?;
+            while !self.fail_fast || totals.lock().failed.is_empty() {
+                let Some(seed) = seeds.lock().next() else { break };
+                let report = self.run_seed(seed, scratch)?;
+                totals.lock().add(seed, report);
+            }
+            Ok(())
+        };
+        std::thread::scope(|scope| {
+            let cores = cores.iter().cycle().take(jobs);
+            let workers: Vec<_> = cores.map(|core| scope.spawn(|| work(*core))).collect();
+            let lost = |_| Err(io::Error::other("a thread has panicked"));
+            workers.into_iter().try_for_each(|worker| worker.join().unwrap_or_else(lost))
+        })?;
+        Ok(totals.into_inner())
+    }
+
+    fn run_seed(&self, seed: u64, scratch: &Path) -> io::Result<Report> {
+        let dir = scratch.join(seed.to_string());
+        fs::create_dir(&dir)?;
+        // This path remains valid if a build replaces the binary meanwhile.
+        let mut command = Command::new("/proc/self/exe");
+        command.current_dir(&dir).args(["--child", "--seed", &seed.to_string()]);
+        if self.trace.is_some() {
+            command.arg("--trace").arg(trace_of(seed, scratch));
+            command.args(["--log", &self.log.to_string()]);
+        }
+        let output = command.output()?;
+        fs::remove_dir_all(&dir)?;
+        let report = serde_json::from_slice(&output.stdout).ok();
+        Ok(report.filter(|_| output.status.success()).unwrap_or_else(|| {
+            let errors = String::from_utf8_lossy(&output.stderr);
+            let failure = Some(format!("{}\n{}", output.status, errors.trim()));
+            Report { outcome: Outcome { failure, ..Outcome::default() }, ..Report::default() }
+        }))
+    }
+}
+
+impl Totals {
+    fn add(&mut self, seed: u64, report: Report) {
+        self.seeds += 1;
+        self.simulated += report.simulated;
+        self.processor_time += report.processor_time;
+        for (name, count) in report.outcome.counts {
+            *self.counts.entry(name).or_default() += count;
+        }
+        if let Some(failure) = report.outcome.failure {
+            self.failed.push(seed);
+            println!("seed {seed} failed: {}", failure.trim_end().replace('\n', "\n    "));
+            println!("  replay: make sim ARGS=\"--seed {seed} --seeds 1 --trace trace.txt\"");
+        }
+        if self.seeds.is_multiple_of(PROGRESS_SEEDS) {
+            println!("{} seeds so far, {} failed", self.seeds, self.failed.len());
+        }
+    }
+
+    /// Prints the summary, and returns whether the campaign has passed.
+    fn print(mut self, real: Duration) -> bool {
+        for (name, count) in &self.counts {
+            println!("{count:>10}  {name}");
+        }
+        let missed =
+            if self.seeds < COVERAGE_SEEDS_MIN { Vec::new() } else { never_reached(&self.counts) };
+        for name in &missed {
+            println!("never reached: {name}");
+        }
+        let [simulated, used] = [self.simulated, self.processor_time].map(|t| t.as_secs_f64());
+        println!(
+            "simulated {simulated:.0} s in {:.1} s, with {used:.1} s of processor time: {:.0} \
+             times real time on one core",
+            real.as_secs_f64(),
+            simulated / used.max(f64::EPSILON),
+        );
+        self.failed.sort_unstable();
+        match self.failed.len() {
+            0 => println!("seeds: {}, failed: 0", self.seeds),
+            count => println!("seeds: {}, failed: {count} {:?}", self.seeds, self.failed),
+        }
+        self.failed.is_empty() && missed.is_empty()
+    }
+}
+
+fn create_trace(path: &Path) -> io::Result<File> {
+    let explain = |error| io::Error::other(format!("cannot create {}: {error}", path.display()));
+    File::create(path).map_err(explain)
+}
+
+fn trace_of(seed: u64, scratch: &Path) -> PathBuf {
+    scratch.join(format!("{seed}.trace"))
+}
+
+/// Creates the directory for the data of all seeds, in memory if possible.
+fn create_scratch() -> io::Result<PathBuf> {
+    let now = real_time(ClockId::Realtime).as_nanos();
+    let name = format!("ranch-sim-{}-{now}", std::process::id());
+    let create = |parent: &Path| {
+        let dir = std::path::absolute(parent.join(&name))?;
+        fs::create_dir(&dir).map(|()| dir)
+    };
+    create(Path::new(MEMORY_DIR)).or_else(|_| create(&std::env::temp_dir()))
+}

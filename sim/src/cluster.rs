@@ -1,0 +1,273 @@
+//! How a run controls the simulated cluster: its processes, network, disks and clocks.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ranch_proto::config::{Config, NodeConfig};
+use ranch_proto::limit::Limit;
+
+use crate::servers::{self, Membership};
+use crate::world::World;
+use crate::world::process::Ending;
+
+/// The admin key of every simulated cluster.
+pub const ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
+
+const NODE_PORT: u16 = 7_100;
+const HTTP_PORT: u16 = 1_337;
+
+/// A simulated machine. Numbers are below 256.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Host {
+    /// The machine of a node.
+    Node(u32),
+    /// The machine of a stand-alone router.
+    Router(u32),
+    /// The machine of all clients, and of the run itself.
+    Clients,
+}
+
+impl Host {
+    /// The address of its router.
+    pub fn http_addr(self) -> SocketAddr {
+        SocketAddr::new(self.ip(), HTTP_PORT)
+    }
+
+    pub(crate) fn ip(self) -> IpAddr {
+        match self {
+            Self::Node(number) => [127, 0, 1, number as u8].into(),
+            Self::Router(number) => [127, 0, 2, number as u8].into(),
+            Self::Clients => [127, 0, 3, 1].into(),
+        }
+    }
+
+    /// The server with this address.
+    pub(crate) fn at(ip: IpAddr) -> Option<Self> {
+        let IpAddr::V4(ip) = ip else { return None };
+        match ip.octets() {
+            [127, 0, 1, number] => Some(Self::Node(number.into())),
+            [127, 0, 2, number] => Some(Self::Router(number.into())),
+            _ => None,
+        }
+    }
+}
+
+impl Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(number) => write!(f, "node{number}"),
+            Self::Router(number) => write!(f, "router{number}"),
+            Self::Clients => f.write_str("clients"),
+        }
+    }
+}
+
+/// The `[[node]]` of a simulated node. Its data directory is chosen at each start.
+pub fn node_config(id: u32, with_router: bool) -> NodeConfig {
+    NodeConfig {
+        addr: SocketAddr::new(Host::Node(id).ip(), NODE_PORT).to_string(),
+        listen: with_router.then(|| Host::Node(id).http_addr().to_string()),
+        ..NodeConfig::local(id)
+    }
+}
+
+/// A configuration without nodes, in which nothing depends on the real machine.
+pub fn base_config() -> Config {
+    let mut config = Config::default();
+    config.nodes.clear();
+    config.limits.memory_mb = 1_024;
+    config.router.log_requests = false;
+    config.storage.block_cache_mb = 8;
+    config.storage.disk_reserve_mb = 16;
+    config
+}
+
+/// Controls the simulation. Only tasks of the clients may use it.
+#[derive(Clone)]
+pub struct Cluster {
+    world: &'static World,
+}
+
+impl Cluster {
+    pub(crate) fn new(world: &'static World) -> Self {
+        Self { world }
+    }
+
+    /// Starts a node or a stand-alone router, unless it runs.
+    pub fn start(&self, host: Host, config: Arc<Config>) {
+        if self.is_running(host) {
+            return;
+        }
+        self.trace(format_args!("start {host}"));
+        match self.world.start(host) {
+            Ok(process) => process.spawn_task(async move {
+                let result = match host {
+                    Host::Node(id) => servers::node(process, id, &config).await,
+                    Host::Router(_) | Host::Clients => servers::router(process, &config).await,
+                };
+                process.exit(result.map_err(|error| error.to_string()));
+            }),
+            Err(error) => self.world.exits.lock().push((host, error.to_string())),
+        }
+    }
+
+    /// Starts a new node, which joins through the node `via`. If it ends before it has joined, its
+    /// next start tries again.
+    pub fn join(&self, id: u32, config: Arc<Config>, token: &str, via: u32, with_router: bool) {
+        let (node, at) = (node_config(id, with_router), node_config(via, false).addr);
+        self.world.machine(Host::Node(id)).membership = Membership::joining(node, token, at);
+        self.start(Host::Node(id), config);
+    }
+
+    /// Ends a process at once. Its peers see their connections close.
+    pub fn kill(&self, host: Host) {
+        self.trace(format_args!("kill {host}"));
+        self.world.end(host, Ending::Kill);
+    }
+
+    /// Ends a process, and silences its machine until the next start.
+    pub fn power_off(&self, host: Host) {
+        self.trace(format_args!("power off {host}"));
+        self.world.end(host, Ending::PowerOff);
+    }
+
+    /// Begins an orderly stop.
+    pub fn stop(&self, host: Host) {
+        self.trace(format_args!("stop {host}"));
+        if let Some(process) = self.world.process(host) {
+            process.stop.notify_one();
+        }
+    }
+
+    /// Suspends a process, as `SIGSTOP` does.
+    pub fn pause(&self, host: Host) {
+        self.trace(format_args!("pause {host}"));
+        if let Some(process) = self.world.process(host) {
+            process.set_paused(true);
+        }
+    }
+
+    /// Continues a suspended process.
+    pub fn resume(&self, host: Host) {
+        self.trace(format_args!("resume {host}"));
+        if let Some(process) = self.world.process(host) {
+            process.set_paused(false);
+        }
+    }
+
+    /// Gives a node an empty disk, from its next start on.
+    pub fn wipe(&self, host: Host) {
+        self.trace(format_args!("wipe {host}"));
+        self.world.machine(host).wipe();
+    }
+
+    /// Whether the machine has a process, even a suspended one.
+    pub fn is_running(&self, host: Host) -> bool {
+        self.world.process(host).is_some()
+    }
+
+    /// The processes that have failed since the last call, and their errors.
+    pub fn take_exits(&self) -> Vec<(Host, String)> {
+        std::mem::take(&mut self.world.exits.lock())
+    }
+
+    /// Lowers a limit for the processes that start from now on.
+    pub fn set_limit(&self, limit: Limit, value: u64) {
+        self.trace(format_args!("limit {limit:?} to {value}"));
+        self.world.limits.lock().insert(limit, value);
+    }
+
+    /// Holds back all packets in one direction until [`Cluster::heal`].
+    pub fn cut(&self, from: Host, to: Host) {
+        self.trace(format_args!("cut {from} > {to}"));
+        self.world.network.lock().cut(from, to);
+    }
+
+    /// Delays the packets that are sent in one direction until [`Cluster::heal`].
+    pub fn delay(&self, from: Host, to: Host, time: Duration) {
+        self.trace(format_args!("delay {from} > {to} by {time:?}"));
+        self.world.network.lock().delay(from, to, time.as_millis() as u64);
+    }
+
+    /// Holds back one direction of the open connections for some time. New connections work.
+    pub fn stall_connections(&self, from: Host, to: Host, time: Duration) {
+        self.trace(format_args!("stall connections {from} > {to} for {time:?}"));
+        self.world.network.lock().stall(from, to, time.as_millis() as u64);
+    }
+
+    /// Resets the open connections between two machines.
+    pub fn reset_connections(&self, one: Host, other: Host) {
+        self.trace(format_args!("reset connections between {one} and {other}"));
+        self.world.network.lock().reset(one, other);
+    }
+
+    /// Delivers the requests on the open links of a server again, on new connections.
+    pub fn duplicate(&self, from: Host, to: Host) {
+        self.trace(format_args!("duplicate {from} > {to}"));
+        self.world.network.lock().duplicate(from, to);
+    }
+
+    /// Ends all cuts and delays.
+    pub fn heal(&self) {
+        self.trace("heal the network");
+        self.world.network.lock().heal();
+    }
+
+    /// Sets the time of an fsync of the log. A running one ends within the new maximum.
+    pub fn set_fsync_time(&self, host: Host, time: RangeInclusive<Duration>) {
+        self.trace(format_args!("fsyncs of {host} take {time:?}"));
+        self.world.machine(host).fsync_time = time;
+        self.wake_log_writer(host);
+    }
+
+    /// Lets no fsync of the log return for some time. Replaces an earlier stall.
+    pub fn stall_fsync(&self, host: Host, time: Duration) {
+        self.trace(format_args!("stall fsyncs of {host} for {time:?}"));
+        self.world.machine(host).stalled_until_ms = self.world.now_ms() + time.as_millis() as u64;
+        self.wake_log_writer(host);
+    }
+
+    fn wake_log_writer(&self, host: Host) {
+        if let Some(process) = self.world.process(host) {
+            process.wake_log_writer();
+        }
+    }
+
+    /// Sets the free disk space that a node measures, in bytes; `None` for plenty.
+    pub fn set_free_disk(&self, host: Host, bytes: Option<u64>) {
+        self.trace(format_args!("free disk space of {host} is {bytes:?}"));
+        self.world.machine(host).free_bytes = bytes;
+    }
+
+    /// Sets the time that a node takes to apply a batch of entries.
+    pub fn set_apply_delay(&self, host: Host, time: Duration) {
+        self.trace(format_args!("apply on {host} takes {time:?}"));
+        self.world.machine(host).apply_delay = time;
+    }
+
+    /// Sets the error of a machine's time of day.
+    pub fn set_clock_offset(&self, host: Host, ms: i64) {
+        self.trace(format_args!("clock of {host} is off by {ms} ms"));
+        self.world.machine(host).clock_offset_ms = ms;
+    }
+
+    /// Writes a line to the trace.
+    pub fn trace(&self, text: impl Display) {
+        self.world.note(&text);
+    }
+
+    /// Simulated time since the run began.
+    pub fn elapsed(&self) -> Duration {
+        let clients = self.world.process(Host::Clients);
+        Duration::from_millis(clients.map_or(0, crate::world::process::Process::now_ms))
+    }
+
+    /// How often the servers have logged each message, and reached each rare path.
+    pub fn log_counts(&self) -> BTreeMap<String, u64> {
+        self.world.trace.counts()
+    }
+}

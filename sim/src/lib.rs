@@ -1,0 +1,14 @@
+//! Deterministic simulation of whole clusters.
+//!
+//! The real nodes and routers run in one process, with simulated time, network and log disk. A seed
+//! decides everything, so it repeats a run exactly. See docs/decisions/044-simulation.md.
+
+#![cfg(feature = "simulation")]
+
+pub mod campaign;
+pub mod cluster;
+pub mod run;
+mod servers;
+pub mod simulate;
+mod trace;
+mod world;

@@ -1,0 +1,61 @@
+//! The command `ranch-sim`: simulates a range of seeds, each in a process of its own.
+
+use std::num::NonZero;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Parser;
+use ranch_sim::campaign::Campaign;
+use ranch_sim::simulate::{self, DEFAULT_LOG};
+use rand::SeedableRng as _;
+use tracing_subscriber::filter::Targets;
+
+/// Simulate clusters under load and faults, and check their responses.
+#[derive(Debug, Parser)]
+#[command(after_help = "Examples:
+  ranch-sim --seed 1 --seeds 1000
+  ranch-sim --seed 417 --trace trace.txt")]
+struct Args {
+    /// First seed.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    seed: u64,
+    /// Number of consecutive seeds.
+    #[arg(long, value_name = "COUNT", default_value = "1")]
+    seeds: NonZero<u64>,
+    /// Write faults, packets and log messages to this file, one seed after the other.
+    #[arg(long, value_name = "FILE")]
+    trace: Option<PathBuf>,
+    /// Log messages in the trace, such as "ranch=debug,openraft=info".
+    #[arg(long, value_name = "FILTER", default_value = DEFAULT_LOG)]
+    log: Targets,
+    /// Number of seeds that run at the same time [default: the number of cores].
+    #[arg(long, value_name = "COUNT")]
+    jobs: Option<NonZero<usize>>,
+    /// Start no further seed after a failure.
+    #[arg(long)]
+    fail_fast: bool,
+    /// Simulate the seed in this process and its working directory, and print the report as JSON.
+    #[arg(long, hide = true)]
+    child: bool,
+}
+
+fn main() -> ExitCode {
+    let Args { seed, seeds, trace, log, jobs, fail_fast, child } = Args::parse();
+    let passed = if child {
+        // Linking this crate replaces `getrandom` and `clock_gettime` of the C library.
+        mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
+        let _clocks = mad_turmoil::time::SimClocksGuard::init();
+        simulate::run(seed, trace.as_deref(), log).map(|()| true)
+    } else {
+        let seeds = seed..=seed.saturating_add(seeds.get() - 1);
+        Campaign { seeds, trace, log, jobs, fail_fast }.run()
+    };
+    match passed {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("ranch-sim: {error}");
+            ExitCode::from(2)
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! What outlives a process: the clocks and the disk of its machine.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::ops::{Range, RangeInclusive};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::cluster::Host;
+use crate::servers::Membership;
+
+/// Size of every disk, in bytes.
+pub(crate) const DISK_BYTES: u64 = 1 << 40;
+/// Bytes that a disk writes atomically.
+const SECTOR_BYTES: usize = 512;
+/// The files of a data directory that a process locks.
+const LOCK_FILES: [&str; 3] = ["log/lock", "log/db/LOCK", "state/db/LOCK"];
+
+pub(crate) struct Machine {
+    host: Host,
+    /// Number of processes that have used the data directory.
+    starts: u32,
+    pub(crate) boot_id: u64,
+    pub(crate) booted_ms: u64,
+    /// Error of the time of day.
+    pub(crate) clock_offset_ms: i64,
+    pub(crate) fsync_time: RangeInclusive<Duration>,
+    /// No fsync returns before this time.
+    pub(crate) stalled_until_ms: u64,
+    pub(crate) apply_delay: Duration,
+    pub(crate) free_bytes: Option<u64>,
+    pub(crate) membership: Membership,
+}
+
+impl Machine {
+    pub(super) fn new(host: Host, now_ms: u64) -> Self {
+        Self {
+            host,
+            starts: 0,
+            boot_id: fastrand::u64(1..),
+            booted_ms: now_ms,
+            clock_offset_ms: 0,
+            fsync_time: Duration::ZERO..=Duration::from_millis(2),
+            stalled_until_ms: 0,
+            apply_delay: Duration::ZERO,
+            free_bytes: None,
+            membership: Membership::Configured,
+        }
+    }
+
+    pub(super) fn reboot(&mut self, now_ms: u64) {
+        (self.boot_id, self.booted_ms) = (fastrand::u64(1..), now_ms);
+    }
+
+    fn data_dir(&self) -> PathBuf {
+        format!("{}-{}", self.host, self.starts).into()
+    }
+
+    /// The data directory for a new process. The previous process still has its databases open,
+    /// because closing them would flush them. So the directory gets a new name and new lock files.
+    pub(crate) fn next_data_dir(&mut self) -> io::Result<PathBuf> {
+        let previous = self.data_dir();
+        self.starts += 1;
+        let dir = self.data_dir();
+        ignore_missing(fs::rename(previous, &dir))?;
+        for name in LOCK_FILES {
+            ignore_missing(fs::remove_file(dir.join(name)))?;
+        }
+        Ok(dir)
+    }
+
+    /// Replaces the disk by an empty one.
+    pub(crate) fn wipe(&mut self) {
+        self.starts += 1;
+    }
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Zeroes about half of the sectors in a range, as if they had not been written.
+pub(super) fn tear(file: &Path, bytes: Range<u64>) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(file)?;
+    let mut lost = bytes.step_by(SECTOR_BYTES).filter(|_| fastrand::bool());
+    lost.try_for_each(|offset| file.write_all_at(&[0; SECTOR_BYTES], offset))
+}

@@ -1,0 +1,38 @@
+//! Runs `ranch-sim` with fixed seeds.
+
+// A test fails by panicking.
+#![allow(clippy::unwrap_used)]
+
+use std::process::Command;
+
+/// Runs the command, which must succeed, and returns its output.
+fn simulate(args: &[&str]) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_ranch-sim")).args(args).output().unwrap();
+    let [out, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    assert!(output.status.success(), "{out}{errors}");
+    out.into_owned()
+}
+
+fn trace(seed: &str) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    simulate(&["--seed", seed, "--seeds", "2", "--trace", file.path().to_str().unwrap()]);
+    std::fs::read_to_string(file).unwrap()
+}
+
+#[test]
+fn fixed_seeds_pass() {
+    let output = simulate(&["--seed", "1", "--seeds", "24"]);
+    assert!(output.ends_with("seeds: 24, failed: 0\n"), "{output}");
+}
+
+#[test]
+fn a_seed_gives_the_same_trace_and_another_seed_does_not() {
+    let (first, second) = (trace("1"), trace("1"));
+    let difference = first.lines().zip(second.lines()).find(|(first, second)| first != second);
+    assert_eq!(difference, None);
+    assert!(first == second, "one trace is longer");
+    let events = |run: &str| run.lines().skip(1).take(1_000).collect::<String>();
+    let (one, two) = first.split_once(" clients seed 2\n").unwrap();
+    assert!(one.lines().count() > 1_000 && one.contains("node1 < node2"));
+    assert_ne!(events(one), events(two));
+}
