@@ -45,6 +45,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use ranch_proto::host;
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::keys;
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
@@ -218,7 +219,7 @@ impl ShardMachine {
         if command.sent_after.is_some_and(forgotten) && self.dedup.find(&id).is_none() {
             // Checked before the staged parts are taken: the router may need them to resend the
             // command with a new request id.
-            tracing::debug!("rejecting a command that is older than the window of request ids");
+            host::reached("a command is older than the window of request ids");
             let status = OpStatus::OpTooOld;
             // A command without operations also needs one result, to report the status to its
             // router.
@@ -359,7 +360,7 @@ impl ShardMachine {
             return Ok(postponed());
         }
         if let Some(outcome) = self.dedup.find(&id) {
-            tracing::debug!("repeating the result of a known request id");
+            host::reached("a known request id gets its first result");
             let outcome = outcome.clone();
             return self.repeat_answer(command, &outcome);
         }
@@ -599,7 +600,7 @@ fn single_status(status: OpStatus) -> CommandResult {
 }
 
 fn postponed() -> CommandResult {
-    tracing::debug!("postponing a command");
+    host::reached("a command is postponed to a later entry");
     single_status(OpStatus::OpPostponed)
 }
 

@@ -305,7 +305,7 @@ impl<C: EntryCodec> Batcher<C> {
                 let error = unavailable("the leader reaches no majority of the replicas");
                 self.fail(vec![reply], &error);
             } else if queued.propose_before < now || self.retries.is_abandoned(&reply) {
-                tracing::debug!("dropping a command that has expired or has no caller");
+                host::reached("a command expires in the queue");
                 self.fail(vec![reply], &unavailable("the command waited for too long"));
             } else {
                 let tenant = C::tenant(&queued.command);

@@ -12,6 +12,7 @@ use std::time::Instant;
 use bytes::{BufMut, BytesMut};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend};
+use ranch_proto::host;
 use ranch_proto::keys;
 use tokio::sync::oneshot;
 
@@ -199,7 +200,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
         let (removed, freed) = tail.truncate(last_log_id);
         self.store.shared().cache.shrink(freed);
         if !removed.is_empty() {
-            tracing::debug!("truncating entries that the leader does not have");
+            host::reached("a log is truncated");
             let group = Arc::clone(&self.state);
             self.state.begin_truncation();
             self.queue(&tail, Write::Truncate { group, removed })?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ranch_proto::{NodeId, ShardError};
+use ranch_proto::{NodeId, ShardError, host};
 
 use super::ForwardError;
 
@@ -112,6 +112,7 @@ impl RetryPolicy {
             {
                 // This router could not reach the leader. If only that connection is broken, the
                 // node that answered can relay the request.
+                host::reached("a request is relayed to the leader");
                 self.relayed = true;
                 self.target = node.map(|node| Target { node, relay: true });
                 Next::AtOnce

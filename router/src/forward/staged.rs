@@ -53,7 +53,7 @@ impl<S: Shards> Forward<S> {
         let mib = u32::try_from(cut.length() >> 20).unwrap_or(u32::MAX);
         let until = Instant::now() + self.deadline + TIME_PER_MIB * mib;
         for _ in 0..ROUNDS {
-            tracing::debug!(shard = %location.shard, "staging a command");
+            host::reached("a command is sent in parts");
             self.stage(location, &cut, until).await?;
             let mut commit = Command { key_id: key_id.clone(), ..cut.commit() };
             // Read the index only now, because staging takes a long time. That is safe, because the

@@ -13,11 +13,14 @@ use super::fault::Fault;
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 15] = [
+const IN_SERVERS: [&str; 18] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
     "a command meets the fence of a move",
+    "a retry gets its first result after its tenant has moved",
+    "a page of changes has a replaced write",
+    "a request is relayed to the leader",
     "a command is sent in parts",
     "a command expires in the queue",
     "a log is truncated",

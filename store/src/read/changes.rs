@@ -16,6 +16,7 @@ use std::slice::Iter;
 
 use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::limit::Limit;
@@ -371,6 +372,7 @@ impl Page<'_> {
         (change.length, change.text) = (length.into(), text);
         let has_room = self.push(change);
         if has_room && is_replaced && self.reply.first_replaced == 0 {
+            host::reached("a page of changes has a replaced write");
             self.reply.first_replaced = revision;
         }
         Ok(has_room)

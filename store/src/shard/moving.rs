@@ -5,6 +5,7 @@
 //! apply it. Only then does the router send the command to the target. See decision 041.
 
 use ranch_proto::ShardError;
+use ranch_proto::host;
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::keys::{self, Kind, Transfer};
 use ranch_proto::schema::{
@@ -48,7 +49,7 @@ impl ShardMachine {
             Ok(()) => return Ok(None),
             Err(error) => error == ShardError::Moving { is_final: true },
         };
-        tracing::debug!(is_final, "a command met the fence of a move");
+        host::reached("a command meets the fence of a move");
         Ok(Some(if is_final {
             self.answer_after_move(command, time)
         } else {
@@ -69,6 +70,7 @@ impl ShardMachine {
                     result.set_status(OpStatus::OpAborted);
                 }
             }
+            host::reached("a retry gets its first result after its tenant has moved");
             return repeated;
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
