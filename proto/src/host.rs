@@ -8,6 +8,7 @@ mod tcp;
 mod threads;
 
 use std::cell::Cell;
+use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -56,7 +57,10 @@ pub trait Simulator: Send + Sync {
     fn wait_for_log_disk(&'static self);
 
     /// Reports bytes of the log that are written but not synced. A power failure may tear them.
-    fn before_log_sync(&'static self, file: &Path, bytes: Range<u64>);
+    fn log_written(&'static self, file: &Path, bytes: Range<u64>);
+
+    /// Makes all written bytes of the log durable.
+    fn sync_log(&self);
 
     /// Additional time that applying a batch of entries takes.
     fn apply_delay(&self) -> Duration;
@@ -77,6 +81,13 @@ pub fn set_simulator(simulator: Option<&'static dyn Simulator>) {
 #[inline]
 pub fn simulator() -> Option<&'static dyn Simulator> {
     SIMULATOR.get()
+}
+
+/// Syncs the data of a file of the log.
+pub fn sync_log(file: &File) -> io::Result<()> {
+    let Some(simulator) = simulator() else { return file.sync_data() };
+    simulator.sync_log();
+    Ok(())
 }
 
 /// The time of day.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::task::Waker;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -70,6 +70,8 @@ struct State {
     result: Option<Result<(), String>>,
     /// The log writer, while it waits for the disk.
     log_writer: Option<Waker>,
+    /// The ranges of the log that a power failure may tear.
+    unsynced: Vec<(PathBuf, Range<u64>)>,
 }
 
 impl Process {
@@ -91,6 +93,19 @@ impl Process {
         }));
         process.spawn_task(process.threads.schedule(&world.pool));
         Ok(process)
+    }
+
+    /// Does nothing unless the power has failed.
+    fn tear_unsynced(&self) {
+        if self.ending() != Some(Ending::PowerOff) {
+            return;
+        }
+        let unsynced = std::mem::take(&mut self.state.lock().unsynced);
+        for (file, bytes) in unsynced {
+            let torn = machine::tear(&file, bytes);
+            assert!(torn.is_ok(), "cannot change {}: {torn:?}", file.display());
+            self.reached("log batch torn in a crash");
+        }
     }
 
     /// The process whose code runs on this thread.
@@ -167,6 +182,7 @@ impl Process {
     /// Ends the process. A batch that waits for the disk is either lost or written now.
     pub(super) fn end(&self, ending: Ending) {
         self.state.lock().ending = Some(ending);
+        self.tear_unsynced();
         let Some(writer) = self.state.lock().log_writer.take() else { return };
         if fastrand::bool() {
             self.threads.run_only(&writer, &self.world.pool);
@@ -246,14 +262,16 @@ impl Simulator for Process {
         self.state.lock().log_writer = None;
     }
 
-    fn before_log_sync(&'static self, file: &Path, bytes: Range<u64>) {
-        let Some(ending) = self.ending() else { return };
-        if ending == Ending::PowerOff {
-            let torn = machine::tear(file, bytes);
-            assert!(torn.is_ok(), "cannot change {}: {torn:?}", file.display());
-            self.reached("log batch torn in a crash");
+    fn log_written(&'static self, file: &Path, bytes: Range<u64>) {
+        self.state.lock().unsynced.push((file.to_owned(), bytes));
+        if self.ending().is_some() {
+            self.tear_unsynced();
+            self.halt();
         }
-        self.halt();
+    }
+
+    fn sync_log(&self) {
+        self.state.lock().unsynced.clear();
     }
 
     fn apply_delay(&self) -> Duration {

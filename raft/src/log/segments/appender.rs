@@ -110,9 +110,9 @@ impl Appender {
         });
         if let Some(simulator) = host::simulator() {
             let bytes = at.offset as u64..(at.offset + frame.size()) as u64;
-            simulator.before_log_sync(&at.segment.path(&self.dir), bytes);
+            simulator.log_written(&at.segment.path(&self.dir), bytes);
         }
-        self.file.sync_data().map_err(io::Error::other)?;
+        host::sync_log(&self.file).map_err(io::Error::other)?;
         self.end = at.after(frame, checksum);
         Ok(at)
     }
