@@ -199,7 +199,7 @@ impl Bug {
                 workspace.scenario(name, *seed, *minutes),
             ),
             Catcher::Simulation { seeds } => (
-                workspace.cargo(["build", "--workspace", "--locked", "--bin", "ranch-sim"]),
+                workspace.cargo(["build", "--workspace", "--locked", "--test", "simulation"]),
                 workspace.simulation(*seeds),
             ),
         };
@@ -280,7 +280,7 @@ impl Workspace {
 
     fn simulation(&self, seeds: u64) -> Step {
         let step = Step::new(self.target.join("debug/ranch-sim")).within(&self.tree);
-        step.args(["--seed", "1", "--seeds", &seeds.to_string()])
+        step.args(["--seed", "1", "--seeds", &seeds.to_string(), "--fail-fast"])
     }
 
     fn tmp(&self) -> PathBuf {

@@ -29,7 +29,7 @@ const SUPERVISION_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of nodes beyond the initial ones.
 const EXTRA_NODES_MAX: usize = 2;
 /// Maximum time for which `/health/ready` may still return 200 while a majority is down.
-const READY_MAX: Duration = Duration::from_secs(10);
+pub const READY_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of missing log entries of a replica that counts as caught up.
 const LAG_MAX: u64 = 64;
 

@@ -32,11 +32,21 @@ pub async fn attempt(method: Method, path: &str, body: &Value) -> bool {
 /// Adds a tenant and returns its key.
 pub async fn add_tenant(id: &str, quota_kb: u32) -> Result<String, HarnessError> {
     let tenant = json!({ "tenant_id": id, "quota_mb": f64::from(quota_kb) / 1024.0 });
-    let response = send(Method::POST, "tenants/add", &tenant).await?;
+    create_key("tenants/add", &tenant).await
+}
+
+/// Adds a key that can only read one phext, and returns it.
+pub async fn add_scoped_key(tenant: &str, phext: &str) -> Result<String, HarnessError> {
+    let key = json!({ "role": "ro", "scope": [{ "p": phext }] });
+    create_key(&format!("tenants/{tenant}/keys"), &key).await
+}
+
+async fn create_key(path: &str, body: &Value) -> Result<String, HarnessError> {
+    let response = send(Method::POST, path, body).await?;
     let created: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let key = created["api_key"].as_str().map(str::to_owned);
     key.ok_or_else(|| HarnessError::UnexpectedResponse {
-        asked: format!("adding tenant {id}"),
+        asked: path.to_owned(),
         status: response.status,
         body: response.text(),
     })

@@ -19,6 +19,10 @@ pub enum Failure {
     Divergent { groups: String },
     #[error("R9: a node logged: {message}")]
     Alarm { message: String },
+    #[error("R6: /health/ready returned 200 after {after:?} without a majority")]
+    ReadyWithoutMajority { after: Duration },
+    #[error("R6: the term of shard {shard} rose, although only a follower was cut off")]
+    NeedlessElection { shard: u32 },
     #[error("R10: not recovered after {timeout:?} without faults: {state}")]
     NotRecovered { timeout: Duration, state: String },
     #[error("R10: {host} ended by itself: {error}")]

@@ -20,6 +20,8 @@ faults! {
     /// A node falls silent, and loses what it has not synced.
     PowerCut = 3,
     PowerCutOfAll = 2,
+    /// All nodes but one lose power, until routers must report that they are not ready.
+    LostMajority = 1,
     Restart = 1,
     Pause = 2,
     KillRouter = 1,
@@ -55,6 +57,8 @@ faults! {
     /// All processes restart with the newest format, so that the cluster version rises. Only runs
     /// that begin with an older one have it.
     Upgrade = 0,
+    /// A partition in an episode of its own, which must not disturb the leaders on other nodes.
+    LonePartition = 0,
 }
 
 impl Fault {

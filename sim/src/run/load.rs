@@ -9,7 +9,9 @@ use ranch_chaos::folders::{self, FolderClients, Size};
 use ranch_chaos::locks::Lockers;
 use ranch_chaos::verdict::Verdict;
 use ranch_chaos::workload::RunningWorkload;
-use ranch_chaos::{Workload, check};
+use ranch_chaos::{Client, Workload, check};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
 use super::admin;
 use super::failure::Failure;
@@ -24,11 +26,13 @@ const LARGE_BYTES: u64 = 6 << 10;
 const LOCKER_PAUSE: Duration = Duration::from_millis(300);
 /// Time in which all routers learn of new keys.
 const KEY_DELAY: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of violations in a failure.
 const SHOWN_MAX: usize = 3;
 
 pub struct Load {
     workload: RunningWorkload,
+    scoped_watcher: Option<JoinHandle<String>>,
     lockers: Option<Lockers>,
     folder_clients: Option<FolderClients>,
 }
@@ -49,7 +53,14 @@ impl Load {
         }
         let locks_key = key_if_used("locks", load.lockers).await?;
         let folders_key = key_if_used("folders", load.folder_clients).await?;
-        tokio::time::sleep(KEY_DELAY).await;
+        let mut scoped_key = None;
+        if load.has_scoped_watcher && !plan.is_upgraded {
+            scoped_key = Some(admin::add_scoped_key(&tenants[0].0, "unused").await?);
+        }
+        sleep(KEY_DELAY).await;
+        // The first tenant's other watcher uses the same router.
+        let scoped_watcher = scoped_key
+            .map(|key| tokio::spawn(watch_empty_scope(Client::new(routers[0], Some(&key)))));
         let router = pick(rng, &routers);
         let workload = Workload {
             routers,
@@ -74,7 +85,7 @@ impl Load {
             .map(|key| Lockers::start(router, &key, load.lockers, seed, began, LOCKER_PAUSE));
         let folder_clients = folders_key
             .map(|key| FolderClients::start(router, &key, load.folder_clients, seed, Size::Small));
-        Ok(Self { workload, lockers, folder_clients })
+        Ok(Self { workload, scoped_watcher, lockers, folder_clients })
     }
 
     /// The time on the clock of the history.
@@ -104,6 +115,12 @@ impl Load {
             found = search(&history, Sampling::default()).err().unwrap_or_default();
         }
         let mut violations: Vec<_> = found.iter().map(ToString::to_string).collect();
+        if let Some(watcher) = self.scoped_watcher {
+            watcher.abort();
+            if let Ok(change) = watcher.await {
+                violations.push(format!("R4: a watcher received {change} from outside its scope"));
+            }
+        }
         if let Some(lockers) = self.lockers {
             let locks = lockers.finish().await?;
             cluster.trace(format_args!("{locks:?}"));
@@ -119,6 +136,20 @@ impl Load {
         }
         violations.truncate(SHOWN_MAX);
         if violations.is_empty() { Ok(()) } else { Err(Failure::Violations { violations }) }
+    }
+}
+
+/// Watches with a key whose scope has no scrolls. Returns only if it receives a change.
+async fn watch_empty_scope(client: Client) -> String {
+    loop {
+        if let Ok(mut stream) = client.events("/api/v2/watch?from=0", &[]).await {
+            while let Ok(Some(event)) = stream.next().await {
+                if event.name == "change" {
+                    return event.data;
+                }
+            }
+        }
+        sleep(RECONNECT_DELAY).await;
     }
 }
 

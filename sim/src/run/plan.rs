@@ -65,6 +65,8 @@ pub struct LoadPlan {
     pub rate_per_s: u32,
     pub watch_events_max: u32,
     pub relist_percent: u32,
+    /// Whether the first tenant has a further watcher, whose key has no access to its scrolls.
+    pub has_scoped_watcher: bool,
     pub lockers: u32,
     pub folder_clients: u32,
 }
@@ -91,6 +93,10 @@ impl Plan {
             limits.push((Limit::Format, u64::from(FORMATS.max - 1)));
             let (after, duration) = (milliseconds(rng, 500..=3_000), milliseconds(rng, 50..=500));
             episodes[0].push(PlannedFault { fault: Fault::Upgrade, after, duration });
+        }
+        if chance(rng, 10) {
+            let (after, duration) = (Duration::ZERO, milliseconds(rng, 1_000..=4_000));
+            episodes.push(vec![PlannedFault { fault: Fault::LonePartition, after, duration }]);
         }
         let (config, load) = (config(rng), LoadPlan::choose(rng, is_long));
         Self { config, routers: pick(rng, &[1, 1, 2]), limits, is_upgraded, load, episodes }
@@ -139,6 +145,7 @@ impl LoadPlan {
             rate_per_s: if is_long { 2 * tenants } else { rng.u32(15..=40) },
             watch_events_max: pick(rng, &[5, 30, 1_000]),
             relist_percent: pick(rng, &[0, 20, 60]),
+            has_scoped_watcher: chance(rng, 25),
             lockers: if !is_long && chance(rng, 25) { 3 } else { 0 },
             folder_clients: u32::from(!is_long && chance(rng, 15)),
         }

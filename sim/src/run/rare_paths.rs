@@ -13,7 +13,7 @@ use super::fault::Fault;
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 18] = [
+const IN_SERVERS: [&str; 20] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -24,6 +24,8 @@ const IN_SERVERS: [&str; 18] = [
     "a command is sent in parts",
     "a command expires in the queue",
     "a log is truncated",
+    "log batch lost in a crash",
+    "log batch torn in a crash",
     "sending a snapshot",
     "installing a snapshot",
     "changing members",

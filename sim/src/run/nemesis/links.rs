@@ -7,8 +7,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::{Injection, Nemesis};
+use super::{Injection, Nemesis, REDUNDANT_NODES};
 use crate::cluster::{Cluster, Host};
+use crate::run::admin;
+use crate::run::failure::Failure;
 use crate::run::plan::{chance, milliseconds, pick};
 
 /// Number of times that a fault resets or duplicates connections.
@@ -64,6 +66,25 @@ impl<'a> Links<'a> {
 impl Nemesis<'_> {
     pub(super) async fn cut_off(&self, injection: Injection, others: &[Host]) {
         self.links.cut(between(&[injection.target], others), injection.duration).await;
+    }
+
+    /// The cluster must have no other fault.
+    pub(super) async fn cut_off_alone(&self, injection: Injection) -> Result<bool, Failure> {
+        if self.initial_ids.len() < REDUNDANT_NODES {
+            return Ok(false);
+        }
+        let (target, before) = (injection.target, admin::status().await?);
+        self.cut_off(injection, &self.machines.nodes()).await;
+        let after = admin::status().await?;
+        for (before, after) in before.shards.iter().zip(&after.shards) {
+            // Any other leader transfers its leadership to the preferred replica.
+            let is_preferred = before.leader == before.replicas.first().copied();
+            let is_stable = is_preferred && before.leader.map(Host::Node) != Some(target);
+            if is_stable && after.term > before.term {
+                return Err(Failure::NeedlessElection { shard: before.id });
+            }
+        }
+        Ok(true)
     }
 
     pub(super) async fn cut_at_random(&self, mut injection: Injection) {

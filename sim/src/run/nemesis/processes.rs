@@ -4,12 +4,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_chaos::nemesis::READY_MAX;
 use ranch_proto::limit::Limit;
 use ranch_proto::versions::FORMATS;
 use tokio::time::sleep;
 
-use super::{Injection, Nemesis};
+use super::{Injection, Nemesis, REDUNDANT_NODES};
 use crate::cluster::{Cluster, Host};
+use crate::run::admin;
 use crate::run::failure::Failure;
 use crate::run::plan::pick;
 
@@ -38,6 +40,24 @@ impl Nemesis<'_> {
             starts.push(claim.start_after(injection.duration.mul_f64(injection.rng.f64())));
         }
         !join_all(starts).await.is_empty()
+    }
+
+    pub(super) async fn lose_majority(&self, injection: Injection) -> Result<bool, Failure> {
+        let others = self.machines.nodes().into_iter().filter(|node| *node != injection.target);
+        let claims: Option<Vec<_>> = others.map(|node| self.machines.claim(node)).collect();
+        let Some(claims) = claims.filter(|_| self.initial_ids.len() >= REDUNDANT_NODES) else {
+            return Ok(false);
+        };
+        for claim in &claims {
+            self.cluster.power_off(claim.host);
+        }
+        sleep(READY_MAX).await;
+        let response = admin::client().get("/health/ready").await;
+        if response.is_ok_and(|response| response.status == 200) {
+            return Err(Failure::ReadyWithoutMajority { after: READY_MAX });
+        }
+        join_all(claims.into_iter().map(|claim| claim.start_after(Duration::ZERO))).await;
+        Ok(true)
     }
 
     pub(super) async fn restart(&self, injection: Injection) -> Result<bool, Failure> {
