@@ -7,12 +7,16 @@
 //!    operator requests this on a stopped node ([`offline`]).
 //! 4. The leader of the meta group records the plan in the directory ([`coordinator`]).
 //! 5. Each shard without a majority restarts from the replica that its record names ([`restart`]).
+//! 6. The leader of the meta group makes the directory and the shards agree on where each tenant
+//!    lives ([`reconcile`]).
 //!
-//! Each step can be repeated, and none deletes a log or a row.
+//! Each step can be repeated.
 
 pub(crate) mod coordinator;
 pub(crate) mod fence;
 pub(crate) mod offline;
 mod plan;
+pub(crate) mod reconcile;
+mod repairs;
 pub(crate) mod restart;
 pub(crate) mod survey;

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::calls::flush;
 use crate::disaster_recovery::fence::Fence;
-use crate::disaster_recovery::restart;
+use crate::disaster_recovery::{reconcile, restart};
 use crate::error::NodeError;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
@@ -351,6 +351,7 @@ impl BackgroundTasks {
         tasks.spawn(periodic_tasks::watch_damage(replicas(), data_dir()));
         tasks.spawn(shortages::run(replicas()));
         tasks.spawn(restart::run(replicas()));
+        tasks.spawn(reconcile::run(handler()));
         tasks.spawn(joined_config::keep_updated(replicas(), data_dir()));
         tasks.spawn(run_gossip(replicas()));
         tasks.spawn(verify::rounds::run(handler(), verify_interval));

@@ -43,6 +43,9 @@ use crate::server::request_handler::RequestHandler;
 
 /// Maximum time between two iterations. A change of the directory starts one at once.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Minimum time between two iterations. Each examines all shards and tenants, and moving tenants
+/// change the directory hundreds of times a second.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// The placement loop of one node.
 pub(crate) struct Placement {
@@ -82,7 +85,9 @@ impl Placement {
         let mut epochs = self.replicas().context.feed.epochs();
         let mut ticker = ticker(INTERVAL);
         loop {
+            let earliest_next = tokio::time::Instant::now() + INTERVAL_MIN;
             self.turn().await;
+            tokio::time::sleep_until(earliest_next).await;
             tokio::select! {
                 _ = ticker.tick() => {}
                 Ok(()) = epochs.changed() => {}

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::api_key::KeyHash;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::schema::{
-    BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, Loads, NodeRecord, Record,
+    BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, Loads, NodeRecord, Reconciliation, Record,
     RemovedNode, Revocation, ShardRecord, TenantMove, TenantRecord, record::Entity,
 };
 use crate::versions::{FORMATS, Feature};
@@ -194,6 +194,12 @@ impl Directory {
     #[must_use]
     pub fn allows(&self, feature: Feature) -> bool {
         self.version() >= feature.since()
+    }
+
+    /// Present while a recovery compares the directory with the shards.
+    #[must_use]
+    pub fn reconciliation(&self) -> Option<&Reconciliation> {
+        self.cluster.as_ref()?.reconciliation.as_ref()
     }
 
     /// The node with this name or id, even if it has been removed.

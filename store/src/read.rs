@@ -5,6 +5,7 @@ pub(crate) mod changes;
 pub(crate) mod expired_history;
 pub(crate) mod expiry;
 pub(crate) mod export;
+mod inventory;
 pub(crate) mod past;
 pub(crate) mod phext_size;
 pub(crate) mod reader;

@@ -74,7 +74,7 @@ pub use clock::STEP_MAX_MS;
 use dedup::DedupWindow;
 pub use dedup::{DEDUP_OPS_MAX, DEDUP_WINDOW_MS};
 use fences::Fences;
-pub(crate) use fences::{all_fences, decode_fence};
+pub(crate) use fences::decode_fence;
 pub use idempotency_keys::IDEMPOTENCY_MS;
 use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup};
 pub(crate) use moving::digest_after;

@@ -96,6 +96,11 @@ impl Fence {
         self.state.borrow().clone()
     }
 
+    /// Whether the meta group must restart, or the directory does not show that recovery yet.
+    pub(crate) fn is_pending(&self) -> bool {
+        !self.state.borrow().survivors.is_empty()
+    }
+
     /// Waits until the meta group must restart.
     pub(super) async fn pending(&self) -> FenceState {
         // Cannot fail, because `self` has the sender.

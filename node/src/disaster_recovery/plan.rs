@@ -25,7 +25,8 @@ pub(super) fn plan(directory: &Directory, lost: &[u32], surveys: &[Survey]) -> R
     for record in directory.shards.values() {
         let is_restarting = record.restart.is_some()
             && record.replicas.first().is_some_and(|first| !is_lost(lost, *first));
-        if is_restarting {
+        let waits = directory.reconciliation().is_some_and(|it| it.restarted.contains(&record.id));
+        if is_restarting || waits {
             plan.restarting.push(record.id);
         }
         shards.extend(plan_shard(record, is_restarting, lost, logs_of(record.id)));

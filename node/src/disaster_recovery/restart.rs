@@ -7,9 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::directory::Directory;
-use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
-    Command, RecoveryRequest, ShardEntry, ShardRestart, SurveyRequest, TenantGeneration,
+    Command, RecoveryRequest, ShardEntry, SurveyRequest, TenantGeneration,
 };
 use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, NodeId};
@@ -84,7 +83,7 @@ pub(crate) async fn restart_shard(replicas: &Replicas, group: GroupId) -> bool {
     if last.is_some_and(|last| last.leader_id.term >= requested.term) {
         return true;
     }
-    let restarted = match generations(replicas, &shard, requested) {
+    let restarted = match generations(replicas, &shard) {
         Ok(tenants) => {
             let restarted = restart(replicas, shard.core(), requested.term, entries(tenants)).await;
             restarted.map_err(|error| error.to_string())
@@ -109,32 +108,12 @@ async fn restart(
 }
 
 /// The tenants that lost entries may have changed, each with its generation.
-fn generations(
-    replicas: &Replicas,
-    shard: &ShardGroup,
-    restart: ShardRestart,
-) -> Result<BTreeMap<String, u64>, ReadError> {
+fn generations(replicas: &Replicas, shard: &ShardGroup) -> Result<BTreeMap<String, u64>, ReadError> {
     let group = shard.core().group();
-    let mut stored = Vec::new();
-    replicas.context.store.visit_rows(keys::kind_bounds(group, Kind::Usage), |key, _| {
-        stored.extend(keys::read_usage(key).ok().map(str::to_owned));
-        true
-    })?;
-    let mut tenants = BTreeMap::new();
-    for id in stored {
-        if shard.reader().usage(&id)?.revision > 0 {
-            let generation = shard.reader().generation(&id)?;
-            tenants.insert(id, generation);
-        }
-    }
+    let stored = shard.reader().inventory("", usize::MAX)?.tenants.into_iter();
+    let mut tenants: BTreeMap<_, _> =
+        stored.filter(|it| it.is_written).map(|it| (it.id, it.generation)).collect();
     let directory = replicas.context.feed.directory().read();
-    for (id, generation) in &mut tenants {
-        // The directory had this tenant and has purged it, but the shard has lost the purge. The
-        // rows of a later generation stay: the directory has lost the creation of that tenant.
-        if !directory.tenants.contains_key(id) && *generation <= restart.epoch {
-            *generation += 1;
-        }
-    }
     let listed = directory.tenants.values().filter(|tenant| tenant.shard == group.0);
     tenants.extend(listed.map(|tenant| (tenant.id.clone(), tenant.generation)));
     Ok(tenants)

@@ -17,8 +17,9 @@ use crate::replicas::Replicas;
 
 /// Minimum time between two searches through all tenants.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum moves that make progress at a time.
-const RUNNING_MAX: usize = 4;
+/// Maximum moves that make progress at a time. Their steps share log entries. Each node has a
+/// lower limit for large tenants.
+const RUNNING_MAX: usize = 16;
 /// Maximum moves, including those that fail or wait for a shard.
 const RECORDED_MAX: usize = 64;
 
@@ -53,7 +54,10 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
 impl Queue {
     fn next_commands(&mut self, directory: &Directory, leaders: &LeaderTable) -> Vec<Action> {
         let is_growing = directory.cluster.as_ref().is_some_and(|it| it.growth.is_some());
-        if !is_growing || directory.shards.values().any(|shard| !shard.initialized) {
+        if !is_growing
+            || directory.reconciliation().is_some()
+            || directory.shards.values().any(|shard| !shard.initialized)
+        {
             return Vec::new();
         }
         let (shards, recorded) = (directory.shards.len(), &directory.tenant_moves);

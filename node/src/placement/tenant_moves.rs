@@ -3,91 +3,127 @@
 
 mod copy;
 mod mover;
-mod orphans;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_proto::schema::{
-    Command, HashTenantRows, MoveProgress, TenantMove, move_step::Step, reply, tenant_move::Phase,
+    Command, HashTenantRows, MoveProgress, MoveStep, TenantGeneration, TenantMove, move_step::Step, reply, tenant_move::Phase,
 };
 use ranch_proto::{GroupId, ShardError, ticker};
+use ranch_raft::ShardGroup;
 use tokio::task::JoinSet;
 
 use self::mover::Mover;
+use crate::disaster_recovery::reconcile::is_recovering;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
 
 /// Maximum time between two checks of the moves. A change of the directory causes one at once.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two searches for fences that belong to no move.
-const ORPHANS_INTERVAL: Duration = Duration::from_secs(10);
 /// A node begins a new move only while it runs fewer moves than this.
-const CONCURRENT_MAX: usize = 4;
+const CONCURRENT_MAX: usize = 16;
+/// The same limit for tenants that are not small. Their moves are limited by bytes, not by the
+/// round trips of their steps.
+const CONCURRENT_LARGE_MAX: usize = 2;
 
-/// The progress of the attempts that this node runs, by tenant.
+/// The moves that this node runs.
 #[derive(Default)]
-pub(crate) struct MoveReports(Mutex<BTreeMap<String, (MoveProgress, Instant)>>);
+pub(crate) struct MoveReports {
+    /// The progress of each attempt, by tenant.
+    progress: Mutex<BTreeMap<String, (MoveProgress, Instant)>>,
+    /// The tenants that have a mover, and whether each is large.
+    movers: Mutex<HashMap<String, bool>>,
+}
 
 impl MoveReports {
+    pub(crate) fn has_movers(&self) -> bool {
+        !self.movers.lock().is_empty()
+    }
+
     pub(crate) fn all(&self) -> Vec<MoveProgress> {
         let report = |(progress, began): &(MoveProgress, Instant)| MoveProgress {
             elapsed_ms: began.elapsed().as_millis() as u64,
             ..progress.clone()
         };
-        self.0.lock().values().map(report).collect()
+        self.progress.lock().values().map(report).collect()
+    }
+
+    /// Registers a mover, unless the tenant has one or the move must wait.
+    fn add_mover(&self, source: &ShardGroup, record: &TenantMove) -> bool {
+        let mut movers = self.movers.lock();
+        // An interrupted attempt may be blocking its tenant's requests, so it never waits.
+        let may_wait = record.phase() == Phase::Waiting;
+        if movers.contains_key(&record.tenant) || (may_wait && movers.len() >= CONCURRENT_MAX) {
+            return false;
+        }
+        // Moves that keep failing must not block the other large ones.
+        let is_large = record.failures == 0
+            && copy::estimated_bytes(source, &record.tenant) > copy::SMALL_BYTES_MAX;
+        let large = movers.values().filter(|is_large| **is_large).count();
+        if may_wait && is_large && large >= CONCURRENT_LARGE_MAX {
+            return false;
+        }
+        movers.insert(record.tenant.clone(), is_large);
+        true
     }
 
     fn update(&self, tenant: &str, change: impl FnOnce(&mut MoveProgress)) {
         let new = || (MoveProgress { tenant: tenant.to_owned(), ..<_>::default() }, Instant::now());
-        change(&mut self.0.lock().entry(tenant.to_owned()).or_insert_with(new).0);
+        change(&mut self.progress.lock().entry(tenant.to_owned()).or_insert_with(new).0);
     }
 
     fn remove(&self, tenant: &str) {
-        self.0.lock().remove(tenant);
+        self.progress.lock().remove(tenant);
     }
 }
 
 /// Carries out the moves from the shards that this node leads, until it is dropped.
 pub(crate) async fn run(handler: Arc<RequestHandler>) {
-    tokio::join!(start_movers(&handler), async {
-        let mut tick = ticker(ORPHANS_INTERVAL);
-        loop {
-            tick.tick().await;
-            orphans::repair_all(&handler).await;
-        }
-    });
-}
-
-async fn start_movers(handler: &Arc<RequestHandler>) {
-    let replicas = &handler.replicas;
-    let (mut tasks, mut running) = (JoinSet::new(), HashSet::new());
+    let (replicas, mut tasks) = (&handler.replicas, JoinSet::new());
     let (mut epochs, mut tick) = (replicas.context.feed.epochs(), ticker(INTERVAL));
     loop {
         let moves: Vec<TenantMove> =
             replicas.context.feed.directory().read().tenant_moves.values().cloned().collect();
         let has_moves = !moves.is_empty();
         for record in moves {
-            let source = replicas.shard(GroupId(record.from)).filter(|it| it.core().is_leader());
-            // An interrupted attempt may be blocking its tenant's requests, so it resumes without
-            // waiting.
-            let must_wait = record.phase() == Phase::Waiting && running.len() >= CONCURRENT_MAX;
-            if let Some(source) = source.filter(|_| !must_wait)
-                && running.insert(record.tenant.clone())
+            if let Some(source) = replicas.shard(GroupId(record.from))
+                && source.core().is_leader()
+                && !is_recovering(replicas)
+                && handler.tenant_moves.add_mover(&source, &record)
             {
-                tasks.spawn(Mover::new(Arc::clone(handler), source, record).run());
+                tasks.spawn(Mover::new(Arc::clone(&handler), source, record).run());
             }
         }
         tokio::select! {
             _ = tick.tick(), if has_moves => {}
             Ok(()) = epochs.changed() => {}
             Some(Ok(tenant)) = tasks.join_next() => {
-                running.remove(&tenant);
+                handler.tenant_moves.movers.lock().remove(&tenant);
             }
             else => return,
         }
+    }
+}
+
+/// The command by which a shard applies a step for a tenant.
+pub(crate) fn step_command(
+    replicas: &Replicas,
+    group: GroupId,
+    tenant: &str,
+    attempt: u64,
+    step: Step,
+) -> Command {
+    let directory = replicas.context.feed.directory().read();
+    let known = directory.tenants.get(tenant);
+    Command {
+        tenant: tenant.to_owned(),
+        generation: known.map(|it| TenantGeneration { number: it.generation, purge: false }),
+        arrived: known.filter(|it| it.shard == group.0).map(|it| it.arrived),
+        move_step: Some(Box::new(MoveStep { attempt, step: Some(step) })),
+        ..Command::default()
     }
 }
 
@@ -101,7 +137,8 @@ pub(crate) async fn propose_step(
     handler.verifier.check(group)?;
     let step = command.move_step.as_ref().and_then(|step| step.step.as_ref());
     let step = step.ok_or_else(|| ShardError::invalid("a move without a step"))?;
-    let frees_space = matches!(step, Step::Release(_) | Step::Resume(_) | Step::Discard(_));
+    let frees_space =
+        matches!(step, Step::Release(_) | Step::Resume(_) | Step::Discard(_) | Step::Reopen(_));
     handler.replicas.admission.admit(group, || frees_space)?;
     shard.propose(command, 1, None).await.map(reply::Body::Command)
 }

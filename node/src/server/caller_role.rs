@@ -126,6 +126,7 @@ fn is_for_nodes(body: &request::Body) -> bool {
         | Body::HashTenantRows(_)
         | Body::DivergentRows(_)
         | Body::Survey(_)
+        | Body::Inventory(_)
         | Body::MayDiscardData(_) => true,
         Body::Ping(_)
         | Body::Command(_)
@@ -159,6 +160,7 @@ fn is_command_for_nodes(action: &meta_command::Action) -> bool {
         | Action::SetLoads(_)
         | Action::ForgetNode(_)
         | Action::Recover(_)
+        | Action::Reconcile(_)
         | Action::MarkNodeLost(_) => true,
         Action::AddTenant(_)
         | Action::SetTenant(_)

@@ -21,7 +21,7 @@ use ranch_raft::ShardGroup;
 
 use crate::backup_reader::BackupReader;
 use crate::calls::{CallCounters, now_ms};
-use crate::disaster_recovery::{coordinator, survey};
+use crate::disaster_recovery::{coordinator, reconcile, survey};
 use crate::gossip::disk_admission::{frees_space, is_admitted_when_full};
 use crate::gossip::exchange;
 use crate::membership::{join_server, upgrade};
@@ -248,6 +248,9 @@ impl RequestHandler {
             request::Body::Survey(request) => {
                 Box::pin(survey::answer(replicas, &request)).await.map(reply::Body::Survey)
             }
+            request::Body::Inventory(after) => {
+                Box::pin(reconcile::inventory(self, group, &after)).await
+            }
             request::Body::Recover(request) => {
                 Box::pin(coordinator::recover(replicas, &request)).await.map(reply::Body::Recover)
             }
@@ -385,6 +388,8 @@ impl RequestHandler {
         let result = shard.read(read, weight).await.map(reply::Body::Read);
         self.count_rejection(&id, &result);
         let result = admission.check_fence(&shard, &id, is_stale).and(result);
+        let is_directory_lost = self.replicas.fence.is_pending();
+        let result = admission.check_generation(&shard, &id, is_directory_lost).and(result);
         // If the id was reused meanwhile, the reply could contain the text of the new tenant.
         let is_same = self.admit(TenantRef { generation, ..tenant });
         let result = result.and_then(|body| is_same.map(|_| body));
@@ -458,6 +463,9 @@ impl RequestHandler {
             let status = MetaStatus::MetaExists.into();
             return Ok(reply::Body::Meta(MetaResult { status, reason, ..MetaResult::default() }));
         }
+        if places_tenant(&command) && reconcile::is_recovering(replicas) {
+            return Err(ShardError::unavailable("the cluster is completing a recovery"));
+        }
         dead_shards::add_to(&mut command, replicas);
         let is_admitted = || is_admitted_when_full(command.action.as_ref());
         replicas.admission.admit(GroupId::META, is_admitted)?;
@@ -511,4 +519,14 @@ impl RequestHandler {
     pub(crate) async fn may_discard_data(&self, node: NodeId) -> Result<(), ShardError> {
         may_discard_data(&self.replicas, &self.verifier, node, || self.status()).await
     }
+}
+
+/// Whether a command creates a tenant, or begins to move one.
+const fn places_tenant(command: &MetaCommand) -> bool {
+    use meta_command::Action;
+
+    matches!(
+        command.action,
+        Some(Action::AddTenant(_) | Action::RestoreTenant(_) | Action::MoveTenant(_))
+    )
 }

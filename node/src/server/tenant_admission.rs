@@ -43,6 +43,8 @@ pub(crate) struct TenantAdmission {
     pub(crate) superseded: bool,
     /// The tenant is being restored from a backup that is not complete here yet.
     pub(crate) restoring: bool,
+    /// The directory knows all tenants up to this generation.
+    known_epoch: u64,
 }
 
 impl TenantAdmission {
@@ -69,6 +71,23 @@ impl TenantAdmission {
         }
         fence.check(self.generation.max(self.arrived))
     }
+
+    /// Checks after a read that the rows do not belong to a later tenant with the same id. Only a
+    /// directory that is behind the shard, or has lost changes, admits such a read.
+    pub(crate) fn check_generation(
+        &self,
+        shard: &ShardGroup,
+        tenant: &str,
+        is_directory_lost: bool,
+    ) -> Result<(), ShardError> {
+        let reader = shard.reader();
+        if (!is_directory_lost && reader.newest_generation() <= self.known_epoch)
+            || reader.generation(tenant).is_ok_and(|stored| stored <= self.generation)
+        {
+            return Ok(());
+        }
+        Err(ShardError::unavailable("this node does not know yet that the tenant was deleted"))
+    }
 }
 
 /// Checks that a tenant lives in this shard, and returns its limits.
@@ -80,6 +99,10 @@ pub(crate) fn admit(
         // The router may have received the directory before this node.
         return Err(ShardError::unavailable("this node does not know the tenant yet"));
     };
+    let reconciliation = directory.reconciliation();
+    if reconciliation.is_some_and(|pending| pending.restarted.contains(&wanted.group.0)) {
+        return Err(ShardError::unavailable("the shard is completing a recovery"));
+    }
     let arrived = wanted.arrived.unwrap_or(record.arrived);
     let superseded = arrived < record.arrived;
     if arrived > record.arrived || (record.shard != wanted.group.0 && !superseded) {
@@ -114,6 +137,7 @@ pub(crate) fn admit(
             arrived,
             superseded,
             restoring: record.is_restoring(),
+            known_epoch: reconciliation.map_or(directory.epoch, |pending| pending.epoch),
         }),
     }
 }

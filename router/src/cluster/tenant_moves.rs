@@ -1,4 +1,4 @@
-//! Progress of the moves of tenants, with estimates of the remaining time.
+//! Progress of the moves of tenants, with estimates of the remaining time, and of a recovery.
 
 use ranch_api::admin::{Cluster, Growth, MovePhase, MoveReason, TenantMove};
 use ranch_proto::placement::tenants_to_grow;
@@ -33,6 +33,7 @@ pub(super) fn describe(
             ));
         }
     }
+    describe_recovery(directory, cluster);
     let Some(record) = &directory.cluster else { return };
     (cluster.replicas, cluster.balance_tenants) = (replicas(directory), record.balance_tenants);
     cluster.growth = record.growth.map(|growth| {
@@ -46,6 +47,21 @@ pub(super) fn describe(
             remaining_s: remaining_s(elapsed_ms, growth.moved, left),
         }
     });
+}
+
+/// Reports a recovery that has not ended, and the tenants that one has found.
+fn describe_recovery(directory: &Directory, cluster: &mut Cluster) {
+    if directory.reconciliation().is_some() {
+        let problem = "a recovery is comparing the tenants of all shards, and needs their leaders";
+        cluster.problems.push(problem.to_owned());
+    }
+    let unclaimed = directory.tenants.values().filter(|it| it.unclaimed && !it.purging);
+    cluster.problems.extend(unclaimed.map(|schema::TenantRecord { id, .. }| {
+        format!(
+            "a recovery has found the scrolls of tenant {id} without its keys and settings: add a \
+             key and run `ranch tenant enable {id}`, or run `ranch tenant purge {id}`"
+        )
+    }));
 }
 
 /// Whether a shard has been added and has not elected its first leader yet. The status leaves it

@@ -34,6 +34,8 @@ pub(crate) struct ApplyBatch {
     held_bytes: usize,
     closed: bool,
     removed: RemovedRanges,
+    /// Ranges whose rows were deleted one by one. They need an erasure, but no compaction.
+    emptied: Vec<Bounds>,
     tracked: BatchKeys,
     /// Present while the batch contains a large command.
     permit: Option<LargeCommandPermit>,
@@ -47,6 +49,7 @@ impl Default for ApplyBatch {
             held_bytes: 0,
             closed: false,
             removed: RemovedRanges::default(),
+            emptied: Vec::new(),
             tracked: BatchKeys::default(),
             permit: None,
         }
@@ -130,10 +133,12 @@ impl ApplyBatch {
 
     /// As [`ApplyBatch::delete_range`], for a range that this batch has added nothing to. A small
     /// range is deleted row by row, because thousands of range tombstones slow down all reads.
+    /// `had_rows` says that the files may contain deleted rows of the range.
     pub(crate) fn delete_stored(
         &mut self,
         store: &StateStore,
         bounds: Bounds,
+        had_rows: bool,
     ) -> Result<(), StateError> {
         /// Bytes of rows from which a range tombstone is cheaper.
         const FEW_BYTES_MAX: usize = 64 << 10;
@@ -146,11 +151,11 @@ impl ApplyBatch {
         })?;
         if bytes > FEW_BYTES_MAX {
             self.delete_range(bounds);
-        } else {
+        } else if had_rows || !found.is_empty() {
             for key in found {
                 self.delete(key);
             }
-            self.removed.ranges.push(bounds);
+            self.emptied.push(bounds);
         }
         Ok(())
     }
@@ -176,7 +181,7 @@ impl ApplyBatch {
         applied: &SnapshotMeta,
     ) -> Result<(), StateError> {
         self.rows.put(keys::applied(group), encode_applied(applied));
-        for range in &self.removed.ranges {
+        for range in self.removed.ranges.iter().chain(&self.emptied) {
             store.mark_for_erasure(range, &mut self.rows);
         }
         self.tracked.publish(|| store.write(self.rows))?;

@@ -111,11 +111,12 @@ impl BatchKeys {
     }
 
     pub(super) fn note(&mut self, key: &[u8]) {
+        if self.0.is_empty() {
+            return;
+        }
+        let Some((kind, tenant)) = keys::tenant_of(key) else { return };
         for (tracker, changed) in &mut self.0 {
-            if let Some((kind, tenant)) = keys::tenant_of(key)
-                && tenant == tracker.tenant.as_bytes()
-                && kind.transfer() != Transfer::Last
-            {
+            if tenant == tracker.tenant.as_bytes() && kind.transfer() != Transfer::Last {
                 changed.push(key.to_vec());
             }
         }

@@ -79,6 +79,10 @@ pub(super) fn plan(
         let reason = "this ranch has not been bootstrapped yet".to_owned();
         return Err(Refusal { status: MetaStatus::MetaNotBootstrapped, reason });
     }
+    if matches!(command, Request::AddTenant(_) | Request::RestoreTenant(_) | Request::MoveTenant(_))
+    {
+        recovery::check_reconciled(directory)?;
+    }
     match command {
         Request::Bootstrap(_) => Err(Refusal::exists("this ranch is bootstrapped already")),
         Request::Join(join) => nodes::join(directory, join, stamp_ms),
@@ -111,6 +115,7 @@ pub(super) fn plan(
         Request::FinishGrowth(shards) => Ok(growth::finish(directory, shards)),
         Request::SetLoads(loads) => Ok(Plan::single(put(Entity::Loads(loads)))),
         Request::Recover(recover) => recovery::recover(directory, recover, stamp_ms),
+        Request::Reconcile(request) => recovery::reconcile(directory, &request, stamp_ms),
         Request::ShardInitialized(shard) => shard_initialized(directory, GroupId(shard)),
     }
 }

@@ -14,7 +14,7 @@ use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{
     ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
-    GetVersion, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextInfo,
+    GetVersion, Inventory, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextInfo,
     PhextsReply, ReadReply, ReadRequest, ScanReply, ScanScrolls, ScopeRule, Scroll, SearchReply,
     SearchScrolls, TenantFence, Usage, VersionReply, VersionsReply, read_reply, read_request,
 };
@@ -34,12 +34,12 @@ use crate::history::past::Past;
 use crate::read::expiry::{self, ShardExpiry};
 use crate::read::scroll_history::Versions;
 use crate::read::{
-    changes, expired_history, past, phext_size, scan, scroll_counts, search, usage_page,
+    changes, expired_history, inventory, past, phext_size, scan, scroll_counts, search, usage_page,
 };
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
 use crate::scrolls::tenant_clock::TenantClock;
-use crate::shard::{CallsRow, all_fences, decode_fence, is_storable_phext};
+use crate::shard::{CallsRow, decode_fence, is_storable_phext};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
 const MANY_BYTES_MAX: u64 = 4 << 20;
@@ -486,6 +486,11 @@ impl ShardReader {
         Ok(row.map_or_else(|| Ok(UsageRow::default()), |row| UsageRow::decode(&row))?.generation)
     }
 
+    /// The highest generation that any tenant of this replica has had.
+    pub fn newest_generation(&self) -> u64 {
+        self.totals.newest_generation.load(SeqCst)
+    }
+
     /// Whether any tenant has moved from or to the shard. The value is outdated while a snapshot is
     /// installed.
     pub fn has_fences(&self) -> bool {
@@ -499,9 +504,9 @@ impl ShardReader {
         Ok(row.map(|row| decode_fence(&row)).transpose()?.unwrap_or_default())
     }
 
-    /// All fences, with the ids of their tenants.
-    pub fn fences(&self) -> Result<Vec<(String, TenantFence)>, ReadError> {
-        Ok(all_fences(&self.store, self.group())?)
+    /// Up to `limit` tenants of which the shard has any row, after the id `after`.
+    pub fn inventory(&self, after: &str, limit: usize) -> Result<Inventory, ReadError> {
+        Ok(inventory::page(&self.store, self.group(), after, limit)?)
     }
 
     /// The phexts of a tenant, by name.

@@ -1,6 +1,7 @@
 //! Totals over all tenants of a shard, kept in memory for status reports and for the leader.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crate::db::totals_rows::UsageRow;
 use crate::scrolls::expiry_schedule::ExpirySchedule;
@@ -15,6 +16,8 @@ pub(crate) struct ShardTotals {
     pub(crate) expiry: ExpirySchedule,
     /// Whether any tenant has moved from or to the shard. Set before its fence is written.
     pub(crate) has_fences: AtomicBool,
+    /// The highest generation of any tenant. Set before the tenant's rows are written.
+    pub(crate) newest_generation: AtomicU64,
 }
 
 impl ShardTotals {
@@ -33,6 +36,13 @@ impl ShardTotals {
         let history_bytes = after.history_bytes().wrapping_sub(before.history_bytes());
         self.history_bytes.fetch_add(history_bytes, Relaxed);
         self.last_write_ms.fetch_max(after.last_write_ms, Relaxed);
+        if after.generation != before.generation {
+            self.add_generation(after.generation);
+        }
+    }
+
+    pub(crate) fn add_generation(&self, generation: u64) {
+        self.newest_generation.fetch_max(generation, SeqCst);
     }
 
     pub(crate) fn scrolls(&self) -> u64 {

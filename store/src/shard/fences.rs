@@ -72,7 +72,7 @@ impl Fences {
 }
 
 /// The stored fences of a shard, with the ids of their tenants.
-pub(crate) fn all_fences(
+fn all_fences(
     store: &StateStore,
     group: GroupId,
 ) -> Result<Vec<(String, TenantFence)>, StateError> {

@@ -125,17 +125,21 @@ impl ShardMachine {
                 };
                 next
             }
-            Step::Confirm(_) if fence.floor == attempt && state != State::Incoming => fence,
-            Step::Prepare(_)
-            | Step::Hold(_)
-            | Step::Begin(_)
-            | Step::Rows(_)
-            | Step::Confirm(_) => return Ok(OpStatus::OpInvalid),
+            Step::Prepare(_) | Step::Hold(_) | Step::Begin(_) | Step::Rows(_) => {
+                return Ok(OpStatus::OpInvalid);
+            }
+            Step::Reopen(_) if is_new => {
+                if state == State::Incoming {
+                    self.remove_tenant(tenant, true, batch)?;
+                }
+                self.executor.skip_revisions(tenant, generation_of(command), time.stamp_ms)?;
+                let (floor, upload_offset) = (tenure_of(command), fence.upload_offset);
+                TenantFence { floor, upload_offset, ..fresh }
+            }
             Step::Release(target) if fence.floor < attempt => {
                 self.remove_tenant(tenant, state == State::Held, batch)?;
                 TenantFence { target: *target, attempt: attempt.max(fence.attempt), ..fresh }
             }
-            Step::Resume(_) if fence.floor == attempt => return Ok(OpStatus::OpMoved),
             Step::Resume(_) if (is_new || is_current) && state != State::Incoming => {
                 TenantFence { state: State::Open.into(), attempt, ..fence }
             }
@@ -149,7 +153,7 @@ impl ShardMachine {
                 TenantFence { floor: attempt + 1, ..fresh }
             }
             Step::Discard(_) if is_new => TenantFence { attempt, ..fence },
-            Step::Release(_) | Step::Resume(_) | Step::Discard(_) => fence,
+            Step::Release(_) | Step::Resume(_) | Step::Discard(_) | Step::Reopen(_) => fence,
         };
         if next != fence {
             self.fences.set(tenant, next, batch);
@@ -226,9 +230,10 @@ impl ShardMachine {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let usage = self.executor.replace_totals(tenant, UsageRow::default())?;
+        let had_rows = usage.revision > 0 || self.fences.get(tenant).state() != State::Open;
         for bounds in keys::tenant_rows(self.group, tenant) {
             if is_stored {
-                batch.delete_stored(&self.fences.store, bounds)?;
+                batch.delete_stored(&self.fences.store, bounds, had_rows)?;
             } else {
                 batch.delete_range(bounds);
             }

@@ -166,6 +166,7 @@ impl ScrollExecutor {
             bytes += usage.used_bytes();
             history_bytes += usage.history_bytes();
             last_write_ms = last_write_ms.max(usage.last_write_ms);
+            shard_totals.add_generation(usage.generation);
             Ok(true)
         })?;
         shard_totals.set(scrolls, bytes, history_bytes, last_write_ms);

@@ -87,7 +87,6 @@ impl Move {
         assert!(self.pass(MovePass::Compare));
         step(&mut self.source, Step::Hold(true));
         self.pass(MovePass::Last);
-        step(&mut self.target, Step::Confirm(true));
         step(&mut self.source, Step::Release(4));
     }
 }
@@ -179,7 +178,6 @@ fn with_tenure(command: Command, arrived: u64) -> Command {
 fn steps_of_a_failed_attempt_have_no_effect_after_its_rollback() {
     let mut moving = Move::begin();
     moving.pass(MovePass::Copy);
-    assert_eq!(try_step(&mut moving.target, ATTEMPT, Step::Confirm(true)), OpStatus::OpInvalid);
     step(&mut moving.source, Step::Hold(true));
     step(&mut moving.source, Step::Resume(true));
     step(&mut moving.target, Step::Discard(true));
@@ -245,12 +243,22 @@ fn an_attempt_either_switches_or_rolls_back() {
 }
 
 #[test]
-fn a_switch_that_is_taken_back_gives_the_source_a_later_tenure() {
-    let (mut meta, attempt) = copying();
-    advance(&mut meta, &attempt, Advance::Switch);
-    let reverted = advance(&mut meta, &attempt, Advance::Revert);
-    assert_eq!(reverted, (Some(Phase::RollingBack), attempt.from));
-    assert!(meta.directory().tenants[TENANT].tenure() > attempt.attempt);
+fn reopening_serves_complete_rows_with_new_revisions_and_drops_incomplete_ones() {
+    let mut moving = Move::begin();
+    moving.pass(MovePass::Copy);
+    step(&mut moving.source, Step::Hold(true));
+    for (replica, text) in [(&mut moving.source, "12"), (&mut moving.target, "2")] {
+        assert_eq!(try_step(replica, ATTEMPT + 1, Step::Reopen(true)), OpStatus::OpOk);
+        let revision = run(replica, routed(0, vec![append(A, "2")])).results[0].revision;
+        assert!(revision > 1_000_000_000, "{revision}");
+        assert_eq!(replica.text(A).as_deref(), Some(text));
+    }
+    let first = moving.target.reader().inventory("", 1).unwrap();
+    let second = moving.target.reader().inventory("other", 1).unwrap();
+    assert_eq!((first.tenants[0].id.as_str(), first.more, second.more), ("other", true, false));
+    let item = &second.tenants[0];
+    assert_eq!((item.id.as_str(), item.generation, item.is_written), (TENANT, 7, true));
+    assert_eq!(item.fence.unwrap().attempt, ATTEMPT + 1);
 }
 
 #[test]

@@ -8,9 +8,11 @@ use ranch_proto::GroupId;
 use ranch_proto::schema::{
     MoveProgress, move_progress::Stage, move_step::Step, reply, request, tenant_move::Phase,
 };
+use ranch_raft::ShardGroup;
 use ranch_store::{MovePass, MovePiece, TenantSource};
 
 use super::mover::{MoveError, Mover};
+use crate::disaster_recovery::reconcile::is_recovering;
 
 /// Maximum time for which an attempt holds the tenant before the switch. Routers wait longer.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -21,6 +23,14 @@ const CAUGHT_UP: Duration = Duration::from_millis(25);
 const CAUGHT_UP_MAX: Duration = Duration::from_millis(750);
 /// Approximate bytes of keys and headers that the rows of a scroll have beyond its counted size.
 const SCROLL_OVERHEAD_BYTES: u64 = 250;
+/// Maximum size of a small tenant, whose rows fit into about one command.
+pub(super) const SMALL_BYTES_MAX: u64 = 256 << 10;
+
+/// The approximate size of a tenant's rows.
+pub(super) fn estimated_bytes(source: &ShardGroup, tenant: &str) -> u64 {
+    let usage = source.reader().usage(tenant).unwrap_or_default();
+    usage.storage_bytes + usage.history_bytes + usage.scrolls * SCROLL_OVERHEAD_BYTES
+}
 
 impl Mover {
     /// Copies the tenant completely to the target. Returns the time at which the source began to
@@ -28,15 +38,12 @@ impl Mover {
     pub(super) async fn copy_and_hold(&self) -> Result<Instant, MoveError> {
         let (from, to) = (GroupId(self.record.from), GroupId(self.record.to));
         let tenant = &self.record.tenant;
-        let usage = self.source.reader().usage(tenant).unwrap_or_default();
+        let bytes = estimated_bytes(&self.source, tenant);
         self.report(|progress| {
-            progress.attempt = self.record.attempt;
-            progress.total_bytes =
-                usage.storage_bytes + usage.history_bytes + usage.scrolls * SCROLL_OVERHEAD_BYTES;
+            (progress.attempt, progress.total_bytes) = (self.record.attempt, bytes);
         });
         let mut rows = TenantSource::open(self.source.reader(), tenant);
-        self.step(from, Step::Prepare(true)).await?;
-        self.step(to, Step::Begin(true)).await?;
+        tokio::try_join!(self.step(from, Step::Prepare(true)), self.step(to, Step::Begin(true)))?;
         self.send_pass(&mut rows, MovePass::Copy).await?;
         self.report(|progress| {
             progress.total_bytes = progress.copied_bytes;
@@ -45,7 +52,10 @@ impl Mover {
         self.send_pass(&mut rows, MovePass::Compare).await?;
         self.report(|progress| progress.set_stage(Stage::CatchingUp));
         let mut accepted = CAUGHT_UP;
-        while self.send_pass(&mut rows, MovePass::CatchUp).await? > accepted {
+        // The last changes of a small tenant fit into one command, which no further pass shortens.
+        while estimated_bytes(&self.source, tenant) > SMALL_BYTES_MAX
+            && self.send_pass(&mut rows, MovePass::CatchUp).await? > accepted
+        {
             accepted = CAUGHT_UP_MAX.min(accepted + CAUGHT_UP);
         }
         self.report(|progress| progress.set_stage(Stage::Switching));
@@ -67,7 +77,7 @@ impl Mover {
         let (to, began) = (GroupId(self.record.to), Instant::now());
         rows.begin(pass)?;
         while let Some(piece) = rows.next().await? {
-            if self.is_cancelled() {
+            if self.is_cancelled() || is_recovering(&self.handler.replicas) {
                 return Err(MoveError::Superseded);
             }
             match piece {

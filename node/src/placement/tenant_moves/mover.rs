@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_proto::schema::{
-    AdvanceTenantMove, Command, MetaStatus, MoveStep, OpStatus, Request, TenantGeneration,
-    TenantMove, advance_tenant_move::Step as Advance, meta_command::Action, move_step::Step,
-    record::Entity, reply, request, tenant_fence::State, tenant_move::Phase,
+    AdvanceTenantMove, MetaStatus, MoveReason, OpStatus, Request, TenantMove,
+    advance_tenant_move::Step as Advance, meta_command::Action, move_step::Step, record::Entity,
+    reply, request, tenant_move::Phase,
 };
 use ranch_proto::{GroupId, ShardError};
 use ranch_raft::ShardGroup;
 use ranch_store::{ReadError, StateError};
 
+use super::step_command;
 use crate::calls::flush::flush_shard;
+use crate::disaster_recovery::reconcile::is_recovering;
 use crate::server::request_handler::RequestHandler;
 
 /// Time for which a step is repeated, so that it survives an election.
@@ -46,18 +48,14 @@ pub(super) enum MoveError {
     Superseded,
 }
 
-impl MoveError {
-    fn has_moved(&self) -> bool {
-        matches!(self, Self::Group { source: ShardError::Moving { is_final: true }, .. })
-    }
-}
-
 /// Carries out the move of one tenant while this node leads its source.
 pub(super) struct Mover {
     pub(super) handler: Arc<RequestHandler>,
     pub(super) source: ShardGroup,
     /// The record as the meta group last returned it.
     pub(super) record: TenantMove,
+    /// The epoch of the directory at that time.
+    epoch: u64,
 }
 
 impl Mover {
@@ -66,14 +64,16 @@ impl Mover {
         source: ShardGroup,
         record: TenantMove,
     ) -> Self {
-        Self { handler, source, record }
+        Self { handler, source, record, epoch: 0 }
     }
 
-    /// Runs until the move is over or a step fails, and returns the id of the tenant.
+    /// Runs until the attempt is over or a step fails, and returns the id of the tenant.
     pub(super) async fn run(mut self) -> String {
-        loop {
+        while !is_recovering(&self.handler.replicas) {
             match self.run_phase().await {
-                Ok(Some(record)) if record.from == self.record.from => self.record = record,
+                Ok(Some(next)) if next.from == self.record.from && next.phase() != Phase::Waiting => {
+                    self.record = next;
+                }
                 Ok(_) => break,
                 Err(error) => {
                     tracing::debug!(
@@ -85,7 +85,16 @@ impl Mover {
                 }
             }
         }
+        // Otherwise an outdated record would start another mover.
+        self.wait_for_directory().await;
         self.record.tenant
+    }
+
+    /// Waits until this node's directory has the last recorded step.
+    async fn wait_for_directory(&self) {
+        let mut epochs = self.handler.replicas.context.feed.epochs();
+        let applied = async { epochs.wait_for(|epoch| *epoch >= self.epoch).await.is_ok() };
+        let _ = tokio::time::timeout(REQUEST_TIMEOUT, applied).await;
     }
 
     /// Does the work of the current phase, and returns the record of the next one.
@@ -98,51 +107,36 @@ impl Mover {
                 self.advance(Advance::Fail, format!("shard {from} has changed its leader")).await
             }
             Phase::RollingBack => {
-                match self.step(from, Step::Resume(true)).await {
-                    Err(error) if error.has_moved() => {
-                        return self.advance(Advance::Relocate, String::new()).await;
-                    }
-                    resumed => resumed?,
-                }
+                self.step(from, Step::Resume(true)).await?;
                 self.step(to, Step::Discard(true)).await?;
                 self.advance(Advance::End, String::new()).await
             }
             Phase::Switched => {
-                if self.must_revert().await? {
-                    self.step(to, Step::Begin(true)).await?;
-                    let error = format!("shard {to} has lost rows in a recovery");
-                    return self.advance(Advance::Revert, error).await;
-                }
                 self.step(from, Step::Release(to.0)).await?;
-                flush_shard(&self.handler.replicas, from, &self.handler.calls).await;
+                // An administrator may be waiting. Otherwise the next regular flush suffices.
+                if self.record.reason() == MoveReason::Manual {
+                    self.wait_for_directory().await;
+                    flush_shard(&self.handler.replicas, from, &self.handler.calls).await;
+                }
                 self.advance(Advance::End, String::new()).await
             }
         }
-    }
-
-    /// Whether the source has the only complete copy although the attempt has switched. This only
-    /// happens if `ranch recover` has rolled the target back.
-    async fn must_revert(&self) -> Result<bool, MoveError> {
-        match self.step(GroupId(self.record.to), Step::Confirm(true)).await {
-            Err(MoveError::Refused { .. }) => {}
-            confirmed => return confirmed.map(|()| false),
-        }
-        let group = GroupId(self.record.from);
-        let barrier = self.source.core().read_barrier().await;
-        barrier.map_err(|source| MoveError::Group { group, source })?;
-        let fence = self.source.reader().fence(&self.record.tenant)?;
-        Ok(fence.state() == State::Held && fence.attempt == self.record.attempt)
     }
 
     /// Claims an attempt, and takes it to the switch or to its failure.
     async fn attempt(&mut self) -> Result<Option<TenantMove>, MoveError> {
         let failures = self.record.failures.min(FAILURES_COUNTED_MAX);
-        tokio::time::sleep(FAILURE_PAUSE * failures.saturating_sub(1)).await;
+        for _ in 1..failures {
+            tokio::time::sleep(FAILURE_PAUSE).await;
+            if is_recovering(&self.handler.replicas) {
+                return Ok(None);
+            }
+        }
         let Some(claimed) = self.advance(Advance::Claim, String::new()).await? else {
             return Ok(None);
         };
         self.record = claimed;
-        let (tenant, from, to) = (&self.record.tenant, self.record.from, self.record.to);
+        let TenantMove { tenant, from, to, .. } = self.record.clone();
         let next = match self.copy_and_hold().await {
             Ok(held) => {
                 let next = self.advance(Advance::Switch, String::new()).await;
@@ -160,13 +154,13 @@ impl Mover {
                 self.advance(Advance::Fail, error.to_string()).await
             }
         };
-        self.handler.tenant_moves.remove(tenant);
+        self.handler.tenant_moves.remove(&tenant);
         next
     }
 
     /// Records a step in the meta group, and returns the move as it is afterwards.
-    pub(super) async fn advance(
-        &self,
+    async fn advance(
+        &mut self,
         step: Advance,
         error: String,
     ) -> Result<Option<TenantMove>, MoveError> {
@@ -175,6 +169,7 @@ impl Mover {
         let command = crate::replicas::proposals::meta_command(Action::AdvanceTenantMove(request));
         match self.call(GroupId::META, request::Body::Meta(command)).await? {
             reply::Body::Meta(result) if result.status() == MetaStatus::MetaOk => {
+                self.epoch = result.epoch;
                 Ok(match result.record.and_then(|record| record.entity) {
                     Some(Entity::TenantMove(record)) => Some(record),
                     _ => None,
@@ -186,19 +181,8 @@ impl Mover {
 
     /// Asks the source or the target shard to apply a step.
     pub(super) async fn step(&self, group: GroupId, step: Step) -> Result<(), MoveError> {
-        let TenantMove { tenant, generation, attempt, .. } = &self.record;
-        let arrived = {
-            let directory = self.handler.replicas.context.feed.directory().read();
-            let here = directory.tenants.get(tenant).filter(|known| known.shard == group.0);
-            here.map(|known| known.arrived)
-        };
-        let command = Command {
-            tenant: tenant.clone(),
-            generation: Some(TenantGeneration { number: *generation, purge: false }),
-            arrived,
-            move_step: Some(Box::new(MoveStep { attempt: *attempt, step: Some(step) })),
-            ..Command::default()
-        };
+        let TenantMove { tenant, attempt, .. } = &self.record;
+        let command = step_command(&self.handler.replicas, group, tenant, *attempt, step);
         match self.call(group, request::Body::MoveStep(command)).await? {
             reply::Body::Command(result)
                 if result.results.first().is_some_and(|it| it.status() == OpStatus::OpOk) =>

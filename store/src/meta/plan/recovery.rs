@@ -1,16 +1,18 @@
-//! Recovery from the loss of a majority: removes the lost nodes, and marks the shards that restart.
+//! Recovery from the loss of a majority: removes the lost nodes, marks the shards that restart, and
+//! corrects the directory by the tenants that the shards have.
 
 use std::collections::BTreeMap;
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
 use ranch_proto::schema::{
-    ClusterRecord, GroupRecovery, NodeRecord, Record, Recover, RemovedNode, ShardRecord,
-    ShardRestart, record::Entity,
+    ClusterRecord, FoundTenant, GroupRecovery, NodeRecord, Reconcile, Reconciliation, Record,
+    Recover, RemovedNode, ShardRecord, ShardRestart, TenantMove, TenantRecord, record::Entity,
+    tenant_move::Phase,
 };
 use ranch_proto::versions::Feature;
 
-use super::{Plan, Refusal, put, shard_moves};
+use super::{Plan, Refusal, put, shard_moves, tenant_moves, tenants};
 
 /// Replica numbers that each survivor skips, because lost entries may have given them out.
 const NUMBERS_SKIPPED: u32 = 10_000;
@@ -25,7 +27,12 @@ pub(super) fn recover(
     }
     let cluster = directory.cluster.clone().unwrap_or_default();
     let version = cluster.version.max(Feature::Recovery.since());
-    let mut records = vec![put(Entity::Cluster(ClusterRecord { version, ..cluster }))];
+    let first = Reconciliation { epoch: directory.epoch, restarted: Vec::new() };
+    let mut pending = directory.reconciliation().cloned().unwrap_or(first);
+    pending.restarted.extend(recover.shards.iter().filter(|it| it.restarts).map(|it| it.group));
+    let reconciliation = Some(pending);
+    let cluster = ClusterRecord { version, reconciliation, ..cluster };
+    let mut records = vec![put(Entity::Cluster(cluster))];
     let mut survivors = BTreeMap::new();
     for (id, node) in &directory.nodes {
         if recover.lost.contains(&node.id) {
@@ -38,7 +45,7 @@ pub(super) fn recover(
             survivors.insert(*id, NodeRecord { highest_number, ..node.clone() });
         }
     }
-    let restart = ShardRestart { term: recover.term, epoch: recover.epoch };
+    let restart = ShardRestart { term: recover.term };
     for group in recover.shards {
         records.push(put(Entity::Shard(recover_shard(directory, group, restart, &mut survivors)?)));
     }
@@ -70,4 +77,70 @@ fn recover_shard(
         return Ok(ShardRecord { initialized: false, restart: Some(restart), ..shard });
     }
     Ok(shard)
+}
+
+/// Refuses to create or move a tenant while shards may have rows that the directory does not know.
+pub(super) fn check_reconciled(directory: &Directory) -> Result<(), Refusal> {
+    let refusal = || Refusal::exists("the cluster is completing a recovery; try again");
+    directory.reconciliation().map_or(Ok(()), |_| Err(refusal()))
+}
+
+pub(super) fn reconcile(
+    directory: &Directory,
+    request: &Reconcile,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
+    if request.planned_for.as_ref() != directory.reconciliation() {
+        return Err(Refusal::exists("the reconciliation has ended or has begun again"));
+    }
+    let records = if request.tenants.is_empty() {
+        finish(directory)
+    } else {
+        request.tenants.iter().flat_map(|found| correct(directory, found, stamp_ms)).collect()
+    };
+    Ok(Plan { records, answer: None })
+}
+
+/// The records by which the directory follows the rows of a tenant.
+fn correct(directory: &Directory, found: &FoundTenant, stamp_ms: u64) -> Vec<Record> {
+    let known = directory.tenants.get(&found.id);
+    if found.shard == 0 {
+        // A shard has purged the tenant that the directory knows.
+        let purged = known.map(|it| TenantRecord { enabled: false, purging: true, ..it.clone() });
+        return purged.map(Entity::Tenant).map(put).into_iter().collect();
+    }
+    let (shard, arrived) = (found.shard, directory.epoch + 1);
+    if let Some(known) = known.filter(|known| known.generation == found.generation) {
+        let moved = TenantRecord { shard, arrived, moved_ms: stamp_ms, ..known.clone() };
+        return vec![put(Entity::Tenant(moved))];
+    }
+    // Keys of an earlier tenant with this id must not open the rows.
+    let mut records = tenants::key_removals(directory, &found.id);
+    records.push(put(Entity::Tenant(TenantRecord {
+        id: found.id.clone(),
+        generation: found.generation,
+        shard,
+        arrived,
+        created_ms: stamp_ms,
+        unclaimed: true,
+        ..TenantRecord::default()
+    })));
+    records
+}
+
+/// Ends the reconciliation. The shards have undone all attempts, so moves begin again or end.
+fn finish(directory: &Directory) -> Vec<Record> {
+    let cluster = directory.cluster.clone().unwrap_or_default();
+    let mut records = vec![put(Entity::Cluster(ClusterRecord { reconciliation: None, ..cluster }))];
+    records.extend(directory.tenant_moves.values().map(|known| {
+        let is_at_source = directory.tenants.get(&known.tenant).is_some_and(|it| {
+            (it.shard, it.generation, it.purging) == (known.from, known.generation, false)
+        });
+        if !is_at_source || known.cancelled {
+            return tenant_moves::removal(known);
+        }
+        let phase = Phase::Waiting.into();
+        put(Entity::TenantMove(TenantMove { phase, attempt: 0, ..known.clone() }))
+    }));
+    records
 }

@@ -58,6 +58,7 @@ pub(super) fn begin(
         arrived: 0,
         placed_by: 0,
         moved_ms: 0,
+        unclaimed: false,
         enabled: false,
         restored,
         ..tenant

@@ -104,6 +104,7 @@ pub(super) fn advance(
         |phase: Phase, known: &TenantMove| TenantMove { phase: phase.into(), ..known.clone() };
     Ok(match (request.step(), current.map(|known| (known.phase(), known))) {
         (Step::Claim, Some((Phase::Waiting, known))) => {
+            super::recovery::check_reconciled(directory)?;
             store(TenantMove { attempt: directory.epoch + 1, ..in_phase(Phase::Copying, known) })
         }
         (Step::Claim, _) => return Err(Refusal::exists("the move is not waiting")),
@@ -121,35 +122,8 @@ pub(super) fn advance(
         (Step::End, Some((Phase::RollingBack | Phase::Switched, known))) => {
             Plan { records: vec![removal(known)], answer: None }
         }
-        (Step::Revert, Some((Phase::Switched, known))) => {
-            let tenant = directory.tenants.get(&known.tenant).map(|tenant| TenantRecord {
-                shard: known.from,
-                arrived: directory.epoch + 1,
-                ..tenant.clone()
-            });
-            let error = request.error;
-            let mut plan = store(TenantMove { error, ..in_phase(Phase::RollingBack, known) });
-            plan.records.extend(tenant.map(Entity::Tenant).map(put));
-            plan
-        }
-        (Step::Relocate, _) if has_lost_switch(directory, &request) => {
-            let AdvanceTenantMove { tenant, attempt, from, to, .. } = request;
-            let generation = directory.tenants.get(&tenant).map_or(0, |known| known.generation);
-            let reason = known.map_or(MoveReason::Manual, TenantMove::reason).into();
-            let lost =
-                TenantMove { tenant, generation, from, to, reason, attempt, ..<_>::default() };
-            switch(directory, in_phase(Phase::Switched, &lost), stamp_ms)
-        }
         _ => known.cloned().map(Entity::TenantMove).map(Plan::unchanged).unwrap_or_default(),
     })
-}
-
-/// Whether the directory has lost a switch: it still places the tenant on a shard from which a
-/// later attempt has moved it.
-fn has_lost_switch(directory: &Directory, request: &AdvanceTenantMove) -> bool {
-    let tenant = directory.tenants.get(&request.tenant);
-    tenant.is_some_and(|tenant| tenant.shard == request.from && tenant.tenure() < request.attempt)
-        && directory.shards.contains_key(&GroupId(request.to))
 }
 
 fn switch(directory: &Directory, switched: TenantMove, stamp_ms: u64) -> Plan {
@@ -175,6 +149,6 @@ fn store(record: TenantMove) -> Plan {
     Plan::single(put(Entity::TenantMove(record)))
 }
 
-fn removal(known: &TenantMove) -> Record {
+pub(super) fn removal(known: &TenantMove) -> Record {
     Record { entity: Some(Entity::TenantMove(known.clone())), removed: true }
 }

@@ -36,6 +36,7 @@ pub(super) fn add(
         arrived: 0,
         placed_by: 0,
         moved_ms: 0,
+        unclaimed: false,
         ..tenant
     };
     let keys = new_keys(directory, &tenant.id, request.keys, stamp_ms)?;
@@ -76,6 +77,7 @@ pub(super) fn set(
         arrived: known.arrived,
         placed_by: known.placed_by,
         moved_ms: known.moved_ms,
+        unclaimed: known.unclaimed && !tenant.enabled,
         ..tenant
     };
     check_restored(&tenant)?;
@@ -95,6 +97,7 @@ pub(super) fn patch(directory: &Directory, patch: &PatchTenant) -> Result<Plan, 
     if !patch.apply(&mut tenant) {
         return Err(Refusal::invalid("a change of a field this version does not know"));
     }
+    tenant.unclaimed &= !tenant.enabled;
     check_tenant(&tenant)?;
     check_restored(&tenant)?;
     if tenant == before {
@@ -126,18 +129,22 @@ pub(super) fn purged(directory: &Directory, purged: &TenantPurged) -> Result<Pla
     if directory.tenant_moves.contains_key(&known.id) {
         return Err(Refusal::exists(format!("the move of tenant {} has not ended", known.id)));
     }
-    let mut keys: Vec<&KeyRecord> = directory.all_keys_of(&known.id).collect();
+    let mut records = key_removals(directory, &known.id);
+    let answer = Record { entity: Some(Entity::Tenant(known.clone())), removed: true };
+    records.push(answer.clone());
+    Ok(Plan { records, answer: Some(answer) })
+}
+
+/// The records that remove the keys of a tenant, except the revoked ones.
+pub(super) fn key_removals(directory: &Directory, id: &str) -> Vec<Record> {
+    let mut keys: Vec<&KeyRecord> = directory.all_keys_of(id).collect();
     if directory.allows(Feature::Revocations) {
         keys.retain(|key| !key.revoked);
     }
     // Maps have no order, but all replicas must make the same records.
     keys.sort_unstable_by(|a, b| a.hash.cmp(&b.hash));
-    let removed = |entity| Record { entity: Some(entity), removed: true };
-    let mut records: Vec<Record> =
-        keys.into_iter().cloned().map(Entity::Key).map(removed).collect();
-    let answer = removed(Entity::Tenant(known.clone()));
-    records.push(answer.clone());
-    Ok(Plan { records, answer: Some(answer) })
+    let removal = |key: &KeyRecord| Record { entity: Some(Entity::Key(key.clone())), removed: true };
+    keys.into_iter().map(removal).collect()
 }
 
 fn with_keys(tenant: TenantRecord, keys: Vec<Record>) -> Plan {
