@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,7 +19,7 @@ const DRIFT_PERIOD_MS: u64 = 1_000;
 
 /// The boot clock of this machine, and the known readings of other machines' clocks.
 pub struct BootClocks {
-    boot: u64,
+    boot: AtomicU64,
     read_ms: Box<dyn Fn() -> u64 + Send + Sync>,
     others: Mutex<HashMap<u64, Observation>>,
 }
@@ -42,7 +43,7 @@ impl BootClocks {
     /// same time.
     #[must_use]
     pub fn new(boot: u64, read_ms: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        Self { boot, read_ms: Box::new(read_ms), others: Mutex::default() }
+        Self { boot: boot.into(), read_ms: Box::new(read_ms), others: Mutex::default() }
     }
 
     /// The kernel's boot clock. If that is unavailable, a clock that is valid only for this
@@ -54,8 +55,7 @@ impl BootClocks {
         }
         Self::of_kernel().unwrap_or_else(|| {
             let start = std::time::Instant::now();
-            let boot = xxh3_64(&crate::RequestId::random().0);
-            Self::new(boot, move || start.elapsed().as_millis() as u64)
+            Self::new(random_boot(), move || start.elapsed().as_millis() as u64)
         })
     }
 
@@ -79,18 +79,19 @@ impl BootClocks {
 
     #[must_use]
     pub fn now(&self) -> BootTime {
-        BootTime { boot: self.boot, ms: (self.read_ms)() }
+        BootTime { boot: self.boot.load(SeqCst), ms: (self.read_ms)() }
     }
 
-    /// Records a reading that another node has sent. A delayed reading never lowers the known
-    /// bound.
+    /// Records a reading that another node has sent. It replaces the previous one even if it gives
+    /// a lower bound: the other clock may have stopped for a while, as in a paused virtual machine.
     pub fn observe(&self, reading: BootTime) {
-        let mut others = self.others.lock();
-        let new = Observation { theirs_ms: reading.ms, ours_ms: (self.read_ms)() };
-        let known = others.entry(reading.boot).or_insert(new);
-        if known.lower_bound(new.ours_ms) < new.theirs_ms {
-            *known = new;
+        let now = self.now();
+        if reading.boot == now.boot && reading.ms > now.ms {
+            // Clones of a virtual machine share the id of their boot, but not their clocks.
+            self.boot.store(random_boot(), SeqCst);
         }
+        let observation = Observation { theirs_ms: reading.ms, ours_ms: now.ms };
+        self.others.lock().insert(reading.boot, observation);
     }
 
     /// A lower bound of the clock `boot` at the moment when this machine's clock showed `now`.
@@ -105,6 +106,10 @@ impl BootClocks {
     }
 }
 
+fn random_boot() -> u64 {
+    xxh3_64(&crate::RequestId::random().0)
+}
+
 impl fmt::Debug for BootClocks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BootClocks").field("boot", &self.boot).finish_non_exhaustive()
@@ -114,7 +119,7 @@ impl fmt::Debug for BootClocks {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+    use std::sync::atomic::Ordering::Relaxed;
 
     use super::*;
 
@@ -129,9 +134,17 @@ mod tests {
         time.store(10_500, Relaxed);
         assert_eq!(bound(), Some(79_990), "the other clock may be slower");
         clocks.observe(BootTime { boot: 2, ms: 71_000 });
-        assert_eq!(bound(), Some(79_990), "a delayed message");
-        clocks.observe(BootTime { boot: 2, ms: 79_995 });
-        assert_eq!(bound(), Some(79_995));
+        assert_eq!(bound(), Some(71_000), "the other machine was paused for nine seconds");
+    }
+
+    #[test]
+    fn a_clone_whose_clock_is_behind_takes_another_boot_id() {
+        let (behind, ahead) = (BootClocks::new(1, || 500), BootClocks::new(1, || 90_000));
+        ahead.observe(behind.now());
+        ahead.observe(ahead.now());
+        behind.observe(ahead.now());
+        assert!(ahead.now().boot == 1 && behind.now().boot != 1);
+        assert_eq!(behind.lower_bound(1, behind.now()), Some(ahead.now()));
     }
 
     #[test]
