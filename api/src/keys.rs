@@ -36,7 +36,7 @@ pub enum Revoked {
 }
 
 /// What a rule of a scope allows.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RuleRole {
     Rw,
@@ -56,9 +56,9 @@ pub struct ScopeRule {
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub pattern: Option<String>,
-    /// Defaults to the role of the key.
+    /// `rw` or `ro`. Defaults to the role of the key.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[schema(value_type = Option<String>, nullable = false, pattern = "^(rw|ro)$")]
     pub role: Option<RuleRole>,
 }
 
