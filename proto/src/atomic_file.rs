@@ -4,6 +4,7 @@
 //! temporary name is short, so that the final name can have the maximum length. It is also hidden,
 //! so that an import ignores a temporary file that a killed process has left behind.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -24,8 +25,18 @@ pub struct AtomicFile {
 impl AtomicFile {
     /// Creates the temporary file for `path`. Windows ignores `mode`.
     pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
-        let mut builder = tempfile::Builder::new();
-        builder.prefix(".ranch-").suffix(".part");
+        Self::build(tempfile::Builder::new().prefix(".ranch-").suffix(".part"), path, mode)
+    }
+
+    /// As [`AtomicFile::create`], with a fixed name for the temporary file. Killed processes then
+    /// leave at most one behind, but only one process may write at a time.
+    pub fn create_named(path: &Path, temporary: &OsStr, mode: u32) -> io::Result<Self> {
+        // If a leftover cannot be removed, the creation reports the error.
+        let _ = std::fs::remove_file(parent(path).join(temporary));
+        Self::build(tempfile::Builder::new().prefix(temporary).rand_bytes(0), path, mode)
+    }
+
+    fn build(builder: &mut tempfile::Builder<'_, '_>, path: &Path, mode: u32) -> io::Result<Self> {
         #[cfg(unix)]
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(mode));
         #[cfg(not(unix))]
@@ -44,8 +55,21 @@ impl AtomicFile {
     }
 
     /// Replaces the file. After a power failure, it has either the old or the new contents.
-    pub fn commit(self) -> io::Result<()> {
-        synced(self.temporary)?.persist(&self.path)?;
+    pub fn commit(mut self) -> io::Result<()> {
+        self.sync()?;
+        self.rename()
+    }
+
+    /// Writes the contents to the disk: the first half of [`AtomicFile::commit`].
+    pub fn sync(&mut self) -> io::Result<()> {
+        self.temporary.flush()?;
+        self.file().sync_all()
+    }
+
+    /// Replaces the file. Without [`AtomicFile::sync`], a power failure can leave it incomplete.
+    pub fn rename(mut self) -> io::Result<()> {
+        self.temporary.flush()?;
+        self.temporary.into_parts().0.persist(&self.path)?;
         Ok(())
     }
 }
@@ -62,7 +86,8 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
 pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut file = AtomicFile::create(path, mode)?;
     file.write_all(bytes)?;
-    synced(file.temporary)?.persist_noclobber(path)?;
+    file.sync()?;
+    file.temporary.into_parts().0.persist_noclobber(path)?;
     sync_dir(parent(path))
 }
 
@@ -74,12 +99,6 @@ pub fn parent(path: &Path) -> &Path {
 /// Makes new, renamed and removed entries of a directory durable. Windows cannot do that.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     if cfg!(windows) { Ok(()) } else { File::open(dir)?.sync_all() }
-}
-
-fn synced(file: BufWriter<NamedTempFile>) -> io::Result<NamedTempFile> {
-    let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
-    file.as_file().sync_all()?;
-    Ok(file)
 }
 
 #[cfg(test)]

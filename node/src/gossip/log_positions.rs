@@ -14,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use ranch_proto::atomic_file::{AtomicFile, SHARED};
 use ranch_proto::schema::Gossip;
 use ranch_proto::{NodeId, hex};
 
@@ -75,9 +76,9 @@ impl LogPositions {
             }
             render(&state.ends, cluster_id)
         };
-        let temporary = self.path.with_extension("new");
-        fs::write(&temporary, text)?;
-        fs::rename(&temporary, &self.path)
+        let mut file = AtomicFile::create_named(&self.path, "peers.new".as_ref(), SHARED)?;
+        file.write_all(text.as_bytes())?;
+        file.rename()
     }
 }
 

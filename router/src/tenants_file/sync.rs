@@ -2,13 +2,14 @@
 //! changes made through the API go into the file. A file that cannot be written overrides nothing.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_api::tenants_file::{shapes, syntax};
+use ranch_proto::atomic_file::{self, AtomicFile};
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, TenantRecord};
 use ranch_proto::{Directory, Shards, hex};
@@ -355,38 +356,25 @@ fn create(path: &Path) -> io::Result<Vec<u8>> {
 fn replace(path: &Path, old: &[u8], new: &[u8]) -> io::Result<bool> {
     // Replace the target of a link, not the link.
     let path = fs::canonicalize(path)?;
+    let metadata = fs::metadata(&path)?;
+    // A fixed name, so that killed routers leave no further copies of the keys behind.
     let temporary = hidden_sibling(&path, ".ranch-new");
-    let replaced = replace_by(&path, &temporary, old, new);
-    if !matches!(replaced, Ok(true)) {
-        // The temporary file contains keys, and may fill the disk.
-        let _ = fs::remove_file(&temporary);
-    }
-    replaced
-}
-
-fn replace_by(path: &Path, temporary: &Path, old: &[u8], new: &[u8]) -> io::Result<bool> {
-    let metadata = fs::metadata(path)?;
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(temporary)?;
+    let name = temporary.file_name().unwrap_or_default();
+    let mut file = AtomicFile::create_named(&path, name, atomic_file::PRIVATE)?;
     file.write_all(new)?;
-    file.set_permissions(metadata.permissions())?;
+    file.file().set_permissions(metadata.permissions())?;
     #[cfg(unix)]
     {
         use std::os::unix::fs::MetadataExt;
         // Only a privileged process can change the owner. Any other process normally owns the file
         // already.
-        let _ = std::os::unix::fs::fchown(&file, Some(metadata.uid()), Some(metadata.gid()));
+        let _ = std::os::unix::fs::fchown(file.file(), Some(metadata.uid()), Some(metadata.gid()));
     }
-    file.sync_all()?;
-    if fs::read(path)? != old {
+    file.sync()?;
+    if fs::read(&path)? != old {
         return Ok(false);
     }
-    fs::rename(temporary, path)?;
-    if let Some(directory) = path.parent() {
-        File::open(directory)?.sync_all()?;
-    }
+    file.rename()?;
+    atomic_file::sync_dir(atomic_file::parent(&path))?;
     Ok(true)
 }
