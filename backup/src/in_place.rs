@@ -78,12 +78,12 @@ async fn restore(
     let count = |kind| plan.writes.iter().filter(|write| write.kind == kind).count();
     let created = count(WriteKind::Create);
     let needs_space = created + count(WriteKind::Grow) > 0;
-    if let Some(quota) = record.quota_bytes.filter(|quota| *quota < stored.storage_bytes)
+    if let Some(quota) = record.quota_bytes.filter(|quota| *quota < stored.exported.storage_bytes)
         && needs_space
     {
         return Err(BackupError::Quota {
             tenant: name.clone(),
-            bytes: stored.storage_bytes,
+            bytes: stored.exported.storage_bytes,
             quota,
         });
     }
@@ -191,7 +191,7 @@ impl Writer<'_> {
             for writes in writes.chunk_by(|one, next| one.chunk == next.chunk) {
                 let scrolls = read_scrolls(repository, &stored.chunks[writes[0].chunk]).await?;
                 for write in writes {
-                    let clock_ms = stored.expiry_clock_ms.unwrap_or(0);
+                    let clock_ms = stored.exported.expiry_clock_ms.unwrap_or(0);
                     self.push(op_of(&scrolls[write.position], clock_ms)?).await?;
                     bar.inc(write.bytes);
                 }

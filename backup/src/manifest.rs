@@ -6,8 +6,6 @@
 //! {"begun":…,"cluster_id":…,"records":…,"shards":[…],"tenants":[…]}
 //! ```
 
-use std::num::NonZeroU64;
-
 use ranch_api::admin::ExportedTenant;
 use ranch_proto::backup::{DIGEST_BYTES, Digest, digest};
 use ranch_proto::hex;
@@ -73,64 +71,28 @@ pub struct StoredShard {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredTenant {
-    pub tenant_id: String,
-    /// Distinguishes tenants that have used the same id at different times.
-    #[serde(rename = "life")]
-    pub generation: u64,
-    pub scrolls: u64,
-    /// Bytes that count against its quota.
-    pub storage_bytes: u64,
-    pub phexts: u64,
-    /// Last revision that was assigned.
-    pub revision: u64,
-    /// Time of the last write in milliseconds.
-    pub last_write_ms: u64,
-    /// Value of the clock that expires the tenant's scrolls.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expiry_clock_ms: Option<u64>,
-    /// Grows whenever the expiry of a scroll is set, also without a new revision.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expiry_changes: Option<NonZeroU64>,
+    #[serde(flatten)]
+    pub exported: ExportedTenant,
     /// Chunks with its scrolls, in the order of their keys.
     #[serde(default)]
     pub chunks: Vec<ChunkRef>,
 }
 
 impl StoredTenant {
-    /// A tenant that was exported in these chunks.
-    pub fn new(exported: ExportedTenant, chunks: Vec<ChunkRef>) -> Self {
-        Self {
-            tenant_id: exported.tenant_id,
-            generation: exported.generation,
-            scrolls: exported.scrolls,
-            storage_bytes: exported.storage_bytes,
-            phexts: exported.phexts,
-            revision: exported.revision,
-            last_write_ms: exported.last_write_ms,
-            expiry_clock_ms: exported.expiry_clock_ms,
-            expiry_changes: NonZeroU64::new(exported.expiry_changes),
-            chunks,
-        }
+    /// A tenant without scrolls.
+    pub fn empty(tenant_id: String, generation: u64) -> Self {
+        let exported = ExportedTenant { tenant_id, generation, ..ExportedTenant::default() };
+        Self { exported, chunks: Vec::new() }
+    }
+
+    pub fn id(&self) -> &str {
+        &self.exported.tenant_id
     }
 
     /// Whether an exported tenant of the same cluster has not changed since this backup.
     pub fn has_same_scrolls(&self, exported: &ExportedTenant) -> bool {
-        // Without `..`, so that a new field cannot be forgotten here.
-        let ExportedTenant {
-            tenant_id: _,
-            expiry_clock_ms: _,
-            generation,
-            revision,
-            last_write_ms,
-            expiry_changes,
-            scrolls,
-            storage_bytes,
-            phexts,
-        } = *exported;
-        (generation, revision, last_write_ms)
-            == (self.generation, self.revision, self.last_write_ms)
-            && NonZeroU64::new(expiry_changes) == self.expiry_changes
-            && (scrolls, storage_bytes, phexts) == (self.scrolls, self.storage_bytes, self.phexts)
+        let expiry_clock_ms = self.exported.expiry_clock_ms;
+        self.exported == ExportedTenant { expiry_clock_ms, ..exported.clone() }
     }
 }
 
@@ -155,14 +117,14 @@ impl Manifest {
     }
 
     pub fn tenant(&self, id: &str) -> Option<&StoredTenant> {
-        let at = self.tenants.binary_search_by(|tenant| tenant.tenant_id.as_str().cmp(id));
+        let at = self.tenants.binary_search_by(|tenant| tenant.id().cmp(id));
         at.ok().map(|at| &self.tenants[at])
     }
 
     /// Number of scrolls of all tenants, and the bytes that count against their quotas.
     pub fn totals(&self) -> (u64, u64) {
         let add = |sum: (u64, u64), tenant: &StoredTenant| {
-            (sum.0 + tenant.scrolls, sum.1 + tenant.storage_bytes)
+            (sum.0 + tenant.exported.scrolls, sum.1 + tenant.exported.storage_bytes)
         };
         self.tenants.iter().fold((0, 0), add)
     }
@@ -214,11 +176,8 @@ mod tests {
             records: chunk.clone(),
             shards: vec![StoredShard { shard: 1, node: 2, applied: 3 }],
             tenants: vec![StoredTenant {
-                tenant_id: "will".into(),
-                scrolls: 4,
-                storage_bytes: 5,
+                exported: ExportedTenant { tenant_id: "will".into(), scrolls: 4, storage_bytes: 5, ..ExportedTenant::default() },
                 chunks: vec![chunk],
-                ..StoredTenant::default()
             }],
             missing: Vec::new(),
         }
@@ -230,13 +189,16 @@ mod tests {
             "tenant_id": "will", "life": 1, "scrolls": 1, "storage_bytes": 1, "phexts": 1,
             "revision": 1, "last_write_ms": 1, "expiry_clock_ms": 1, "expiry_changes": 1,
         });
-        let stored = StoredTenant::new(serde_json::from_value(json.clone()).unwrap(), Vec::new());
+        let stored = serde_json::from_value::<StoredTenant>(json.clone()).unwrap();
         for field in json.as_object().unwrap().keys().filter(|field| *field != "tenant_id") {
             let mut changed = json.clone();
             changed[field] = 2.into();
             let is_same = stored.has_same_scrolls(&serde_json::from_value(changed).unwrap());
             assert_eq!(is_same, field == "expiry_clock_ms", "{field}");
         }
+        let mut of_later_version = json;
+        of_later_version["unknown"] = 1.into();
+        assert!(serde_json::from_value::<StoredTenant>(of_later_version).is_err());
     }
 
     #[test]

@@ -117,7 +117,7 @@ impl Restore<'_> {
             let tenants = others[..others.len().min(NAMED)].join(", ") + more;
             return Err(BackupError::NotEmpty { tenants });
         }
-        let demo = there.untouched_demo && tenants.iter().any(|tenant| tenant.tenant_id == DEMO);
+        let demo = there.untouched_demo && tenants.iter().any(|tenant| tenant.id() == DEMO);
         // The backup has its own tenant `demo`, which replaces the ranch's unused one.
         if demo && !self.api.purge(DEMO).await? {
             return Err(BackupError::StillThere { tenant: DEMO.to_owned() });
@@ -125,7 +125,7 @@ impl Restore<'_> {
         let bytes = tenants.iter().flat_map(|tenant| &tenant.chunks).map(|chunk| chunk.bytes);
         let bar = self.api.console.progress(bytes.sum(), "restore");
         let jobs = tenants.iter().map(|tenant| {
-            self.tenant(TenantRestore { tenant, name: &tenant.tenant_id, is_single: false }, &bar)
+            self.tenant(TenantRestore { tenant, name: tenant.id(), is_single: false }, &bar)
         });
         let done: Vec<RestoreSummary> =
             stream::iter(jobs).buffer_unordered(TENANTS_AT_ONCE).try_collect().await?;
@@ -197,12 +197,12 @@ impl Restore<'_> {
         });
         chunks.buffer_unordered(self.limiter.concurrency(AT_ONCE)).try_collect::<Vec<()>>().await?;
         let expected = ExpectedTotals {
-            scrolls: tenant.scrolls,
-            storage_bytes: tenant.storage_bytes,
-            phexts: tenant.phexts,
-            revision: tenant.revision,
-            last_write_ms: tenant.last_write_ms,
-            expiry_clock_ms: tenant.expiry_clock_ms,
+            scrolls: tenant.exported.scrolls,
+            storage_bytes: tenant.exported.storage_bytes,
+            phexts: tenant.exported.phexts,
+            revision: tenant.exported.revision,
+            last_write_ms: tenant.exported.last_write_ms,
+            expiry_clock_ms: tenant.exported.expiry_clock_ms,
             new_key: is_single,
         };
         let finished = self.api.finish(name, &expected).await?;
@@ -211,7 +211,7 @@ impl Restore<'_> {
         }
         Ok(RestoreSummary {
             restored: 1,
-            scrolls: tenant.scrolls,
+            scrolls: tenant.exported.scrolls,
             api_key: finished.api_key,
             ..none
         })
@@ -222,9 +222,9 @@ impl Restore<'_> {
         &self,
         TenantRestore { tenant, name, is_single }: TenantRestore<'_>,
     ) -> Result<RestoreTenant, BackupError> {
-        let record = self.records.tenants.get(&tenant.tenant_id);
+        let record = self.records.tenants.get(tenant.id());
         let record = record.ok_or_else(|| BackupError::Tenant {
-            tenant: tenant.tenant_id.clone(),
+            tenant: tenant.id().to_owned(),
             fault: "has no record".to_owned(),
         })?;
         let restored = RestoredFrom {
@@ -232,7 +232,7 @@ impl Restore<'_> {
             enabled: record.enabled,
             complete: false,
         };
-        let keys = self.records.keys.get(&tenant.tenant_id).into_iter().flatten();
+        let keys = self.records.keys.get(tenant.id()).into_iter().flatten();
         let keys = keys.map(|key| KeyRecord { tenant: name.to_owned(), ..key.clone() });
         Ok(RestoreTenant {
             tenant: Some(TenantRecord {

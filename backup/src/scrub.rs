@@ -207,7 +207,7 @@ pub async fn losses(repository: &Repository, index: &Index) -> Result<Vec<Loss>,
         let stored = unless_damaged(repository.read(&entry.name).await)?;
         let Some(StoredBackup { name, manifest, .. }) = stored else { continue };
         let of_tenants = manifest.tenants.iter().flat_map(|tenant| {
-            tenant.chunks.iter().map(|chunk| (chunk, Some(tenant.tenant_id.clone())))
+            tenant.chunks.iter().map(|chunk| (chunk, Some(tenant.id().to_owned())))
         });
         for (chunk, tenant) in of_tenants.chain([(&manifest.records, None)]) {
             if damaged.contains(&chunk.digest) {

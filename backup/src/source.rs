@@ -60,7 +60,7 @@ impl Source {
     ) -> Result<Self, BackupError> {
         let index = Index::open(repository).await?;
         let mut backup = index.choose(repository, name).await?;
-        backup.manifest.tenants.retain(|tenant| tenant.tenant_id == id);
+        backup.manifest.tenants.retain(|tenant| tenant.id() == id);
         backup.manifest.missing.retain(|tenant| tenant.tenant_id == id);
         if name.is_none() {
             add_last_copies(repository, &index, &mut backup).await?;
@@ -99,7 +99,7 @@ impl Source {
         for tenant in std::mem::take(&mut backup.manifest.tenants) {
             match verifier.faults_of(&tenant, Some(&records)).await?.into_iter().next() {
                 None => backup.manifest.tenants.push(tenant),
-                Some(fault) => faults.push((tenant.tenant_id, fault)),
+                Some(fault) => faults.push((tenant.exported.tenant_id, fault)),
             }
         }
         bar.finish_and_clear();
@@ -137,12 +137,12 @@ async fn add_last_copies(
         let mut found = Vec::new();
         manifest.missing.retain(|missing| {
             let copy = older.manifest.tenant(&missing.tenant_id);
-            let copy = copy.filter(|copy| copy.generation == missing.generation);
+            let copy = copy.filter(|copy| copy.exported.generation == missing.generation);
             found.extend(copy.cloned());
             copy.is_none()
         });
         if !found.is_empty() {
-            let ids: Vec<_> = found.iter().map(|tenant| tenant.tenant_id.as_str()).collect();
+            let ids: Vec<_> = found.iter().map(StoredTenant::id).collect();
             repository.console.notice(&format!(
                 "backup {} is partial; using the scrolls in the older backup {} for: {}",
                 backup.name,
@@ -152,7 +152,7 @@ async fn add_last_copies(
         }
         manifest.tenants.extend(found);
     }
-    manifest.tenants.sort_by(|one, other| one.tenant_id.cmp(&other.tenant_id));
+    manifest.tenants.sort_by(|one, other| one.id().cmp(other.id()));
     Ok(())
 }
 

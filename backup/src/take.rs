@@ -93,7 +93,7 @@ impl Collected {
                 continue;
             }
             let (tenant_id, generation) = (record.id.clone(), record.generation);
-            let empty = || StoredTenant { tenant_id, generation, ..StoredTenant::default() };
+            let empty = || StoredTenant::empty(tenant_id, generation);
             let earlier = before.tenants.get(&record.id).filter(|old| old.generation == generation);
             let tenant = match earlier {
                 Some(earlier) if after.confirm(earlier) => {
@@ -101,7 +101,7 @@ impl Collected {
                         // A tenant that never wrote has no rows. Any rows under its id belong to an
                         // earlier tenant with the same id.
                         let exported = shard.tenants.remove(&record.id);
-                        exported.filter(|data| data.generation == generation).unwrap_or_else(empty)
+                        exported.filter(|data| data.exported.generation == generation).unwrap_or_else(empty)
                     })
                 }
                 // It was created after the backup began.
@@ -117,7 +117,7 @@ impl Collected {
         let (mut stored, mut missing) = (Vec::new(), Vec::new());
         for TenantRecord { id, generation, .. } in records.tenants.values() {
             match self.0.remove(id) {
-                Some((_, Some(tenant))) if tenant.generation == *generation => stored.push(tenant),
+                Some((_, Some(tenant))) if tenant.exported.generation == *generation => stored.push(tenant),
                 _ => missing.push(MissingTenant { tenant_id: id.clone(), generation: *generation }),
             }
         }
@@ -213,11 +213,13 @@ mod tests {
     }
 
     fn copied(id: &str, generation: u64, scrolls: u64) -> StoredTenant {
-        StoredTenant { tenant_id: id.into(), generation, scrolls, ..StoredTenant::default() }
+        let mut tenant = StoredTenant::empty(id.into(), generation);
+        tenant.exported.scrolls = scrolls;
+        tenant
     }
 
     fn export(shard: u32, tenants: &[StoredTenant]) -> (u32, ShardData) {
-        let tenants = tenants.iter().map(|tenant| (tenant.tenant_id.clone(), tenant.clone()));
+        let tenants = tenants.iter().map(|tenant| (tenant.id().to_owned(), tenant.clone()));
         let position = StoredShard { shard, node: 1, applied: 1 };
         (shard, ShardData { position, tenants: tenants.collect() })
     }

@@ -210,20 +210,21 @@ impl<'a> Verifier<'a> {
             }
         }
         let of_tenant = |source| BackupError::OfTenant {
-            tenant: tenant.tenant_id.clone(),
+            tenant: tenant.id().to_owned(),
             source: Box::new(source),
         };
         let mut faults: Vec<_> = damage.into_iter().map(of_tenant).collect();
         let phexts = found.phexts.len() as u64;
         let counts = (found.scrolls, found.storage_bytes, phexts);
-        let promised = (tenant.scrolls, tenant.storage_bytes, tenant.phexts);
-        let agrees = counts == promised && found.revision <= tenant.revision;
+        let exported = &tenant.exported;
+        let promised = (exported.scrolls, exported.storage_bytes, exported.phexts);
+        let agrees = counts == promised && found.revision <= exported.revision;
         if faults.is_empty() && !agrees {
             let found = format!("has {counts:?} scrolls, bytes and phexts instead of {promised:?}");
             faults.push(fault(tenant, found));
         }
-        let known = records.map(|records| records.tenants.get(&tenant.tenant_id));
-        if known.is_some_and(|known| known.map(|known| known.generation) != Some(tenant.generation))
+        let known = records.map(|records| records.tenants.get(tenant.id()));
+        if known.is_some_and(|known| known.map(|known| known.generation) != Some(tenant.exported.generation))
         {
             faults.insert(0, fault(tenant, "has no record".to_owned()));
         }
@@ -276,5 +277,5 @@ fn note_damage<T>(
 }
 
 fn fault(tenant: &StoredTenant, fault: String) -> BackupError {
-    BackupError::Tenant { tenant: tenant.tenant_id.clone(), fault }
+    BackupError::Tenant { tenant: tenant.id().to_owned(), fault }
 }

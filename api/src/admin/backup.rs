@@ -51,8 +51,8 @@ pub enum ExportPiece {
     End(bool),
 }
 
-/// A tenant in an export.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+/// A tenant in an export, and in the manifest of a backup.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ExportedTenant {
     /// Its id.
     pub tenant_id: String,

@@ -83,7 +83,7 @@ impl<'a> ShardReader<'a> {
         previous: Option<&'a Manifest>,
     ) -> Self {
         let tenants = previous.into_iter().flat_map(|previous| &previous.tenants);
-        let previous = tenants.map(|tenant| (tenant.tenant_id.as_str(), tenant)).collect();
+        let previous = tenants.map(|tenant| (tenant.id(), tenant)).collect();
         let bar = api.console.progress(0, "backup");
         Self { api, limiter, uploads, previous, unchanged_tenants: Cell::new(0), bar }
     }
@@ -190,7 +190,7 @@ impl<'a> ShardReader<'a> {
                 continue;
             }
             if let Some(stored) = self.unchanged(tenant) {
-                export.tenants.insert(stored.tenant_id.clone(), stored);
+                export.tenants.insert(stored.id().to_owned(), stored);
             } else {
                 selected.push(position);
                 bytes += tenant.storage_bytes;
@@ -215,7 +215,7 @@ impl<'a> ShardReader<'a> {
         let previous = self.previous.get(tenant.tenant_id.as_str())?;
         let is_reusable = previous.has_same_scrolls(tenant)
             && previous.chunks.iter().all(|chunk| self.uploads.is_intact(chunk));
-        is_reusable.then(|| StoredTenant::new(tenant.clone(), previous.chunks.clone()))
+        is_reusable.then(|| StoredTenant { exported: tenant.clone(), chunks: previous.chunks.clone() })
     }
 
     async fn read_piece(&self, export: &mut Export, number: u64) -> Result<(), BackupError> {
@@ -237,8 +237,8 @@ impl<'a> ShardReader<'a> {
                 export.chunks.push(chunk);
             }
             ExportPiece::Tenant(tenant) => {
-                let stored = StoredTenant::new(tenant, std::mem::take(&mut export.chunks));
-                export.tenants.insert(stored.tenant_id.clone(), stored);
+                let stored = StoredTenant { exported: tenant, chunks: std::mem::take(&mut export.chunks) };
+                export.tenants.insert(stored.id().to_owned(), stored);
             }
             ExportPiece::End(_) => {
                 self.api.close(&export.about).await;
