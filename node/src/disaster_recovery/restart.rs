@@ -7,9 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{
-    Command, RecoveryRequest, ShardEntry, SurveyRequest, TenantGeneration,
-};
+use ranch_proto::schema::{Command, RecoveryRequest, ShardEntry, SurveyRequest, TenantGeneration};
 use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, NodeId};
 use ranch_raft::{GroupCore, ShardGroup};
@@ -108,7 +106,10 @@ async fn restart(
 }
 
 /// The tenants that lost entries may have changed, each with its generation.
-fn generations(replicas: &Replicas, shard: &ShardGroup) -> Result<BTreeMap<String, u64>, ReadError> {
+fn generations(
+    replicas: &Replicas,
+    shard: &ShardGroup,
+) -> Result<BTreeMap<String, u64>, ReadError> {
     let group = shard.core().group();
     let stored = shard.reader().inventory("", usize::MAX)?.tenants.into_iter();
     let mut tenants: BTreeMap<_, _> =

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_proto::schema::{
-    Command, HashTenantRows, MoveProgress, MoveStep, TenantGeneration, TenantMove, move_step::Step, reply, tenant_move::Phase,
+    Command, HashTenantRows, MoveProgress, MoveStep, TenantGeneration, TenantMove, move_step::Step,
+    reply, tenant_move::Phase,
 };
 use ranch_proto::{GroupId, ShardError, ticker};
 use ranch_raft::ShardGroup;

@@ -100,7 +100,10 @@ pub(crate) fn admit(
         return Err(ShardError::unavailable("this node does not know the tenant yet"));
     };
     let reconciliation = directory.reconciliation();
-    if reconciliation.is_some_and(|pending| pending.restarted.contains(&wanted.group.0)) {
+    // A tenant whose record the recovery has corrected must skip revisions first.
+    if reconciliation
+        .is_some_and(|it| it.restarted.contains(&wanted.group.0) || record.arrived > it.epoch)
+    {
         return Err(ShardError::unavailable("the shard is completing a recovery"));
     }
     let arrived = wanted.arrived.unwrap_or(record.arrived);

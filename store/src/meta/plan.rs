@@ -79,7 +79,10 @@ pub(super) fn plan(
         let reason = "this ranch has not been bootstrapped yet".to_owned();
         return Err(Refusal { status: MetaStatus::MetaNotBootstrapped, reason });
     }
-    if matches!(command, Request::AddTenant(_) | Request::RestoreTenant(_) | Request::MoveTenant(_))
+    if let Request::AddTenant(_)
+    | Request::RestoreTenant(_)
+    | Request::MoveTenant(_)
+    | Request::AdvanceTenantMove(_) = command
     {
         recovery::check_reconciled(directory)?;
     }

@@ -71,7 +71,9 @@ impl Mover {
     pub(super) async fn run(mut self) -> String {
         while !is_recovering(&self.handler.replicas) {
             match self.run_phase().await {
-                Ok(Some(next)) if next.from == self.record.from && next.phase() != Phase::Waiting => {
+                Ok(Some(next))
+                    if next.from == self.record.from && next.phase() != Phase::Waiting =>
+                {
                     self.record = next;
                 }
                 Ok(_) => break,

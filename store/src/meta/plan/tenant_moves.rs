@@ -104,7 +104,6 @@ pub(super) fn advance(
         |phase: Phase, known: &TenantMove| TenantMove { phase: phase.into(), ..known.clone() };
     Ok(match (request.step(), current.map(|known| (known.phase(), known))) {
         (Step::Claim, Some((Phase::Waiting, known))) => {
-            super::recovery::check_reconciled(directory)?;
             store(TenantMove { attempt: directory.epoch + 1, ..in_phase(Phase::Copying, known) })
         }
         (Step::Claim, _) => return Err(Refusal::exists("the move is not waiting")),

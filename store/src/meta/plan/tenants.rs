@@ -143,7 +143,8 @@ pub(super) fn key_removals(directory: &Directory, id: &str) -> Vec<Record> {
     }
     // Maps have no order, but all replicas must make the same records.
     keys.sort_unstable_by(|a, b| a.hash.cmp(&b.hash));
-    let removal = |key: &KeyRecord| Record { entity: Some(Entity::Key(key.clone())), removed: true };
+    let removal =
+        |key: &KeyRecord| Record { entity: Some(Entity::Key(key.clone())), removed: true };
     keys.into_iter().map(removal).collect()
 }
 
