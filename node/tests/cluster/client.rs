@@ -6,13 +6,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ranch_node::LocalShards;
+use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{
-    Command, GetScroll, MetaCommand, MetaStatus, Op, OpStatus, PutTenant, ReadRequest, RecordCall,
-    Request, TenantRecord, Vote, meta_command, op, read_reply, read_request, record, reply,
-    request,
+    Command, GetScroll, MetaCommand, MetaResult, MetaStatus, MoveReason, MoveTenant, Op, OpStatus,
+    PutTenant, ReadRequest, RecordCall, Request, TenantRecord, Vote, meta_command, op, read_reply,
+    read_request, record, reply, request,
 };
 use ranch_proto::{Coordinate, GroupId, NodeId, ReplicaId, RequestId, ShardError, Shards as _};
 use tokio::runtime::Handle;
+
+use crate::ranch::SOON;
 
 /// Maximum time for one attempt.
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -135,16 +138,37 @@ impl Client {
         self.add(tenant, limit).await
     }
 
+    /// Proposes a command to the meta group, which must accept it.
+    pub async fn propose(&self, action: meta_command::Action, limit: Duration) -> MetaResult {
+        let request_id = request_id(RequestId::random());
+        let body = request::Body::Meta(MetaCommand { request_id, action: Some(action) });
+        let answer = self.call(GroupId::META, body, limit).await.expect("the meta group replies");
+        let reply::Body::Meta(result) = answer else { panic!("not a meta result: {answer:?}") };
+        assert_eq!(result.status(), MetaStatus::MetaOk, "{}", result.reason);
+        result
+    }
+
+    /// Adds a tenant whose id begins with `prefix`, on one of the three shards, and writes `text`.
+    pub async fn add_tenant_on(&self, prefix: &str, group: GroupId, text: &str) -> Tenant {
+        let ring = ShardRing::new((1..=3).map(GroupId));
+        let mut ids = (0..1_000).map(|number| format!("{prefix}-{number}"));
+        let id = ids.find(|id| ring.shard_for_new_tenant(id) == group).expect("some id fits");
+        let tenant = self.add_tenant(&id, SOON).await;
+        self.append(&tenant, RequestId::random(), text, SOON).await.expect("it can write");
+        tenant
+    }
+
+    /// Begins to move a tenant, and returns it with its future shard.
+    pub async fn begin_move(&self, tenant: &Tenant, to: GroupId) -> Tenant {
+        let reason = MoveReason::Manual.into();
+        let request = MoveTenant { tenant: tenant.id.clone(), to: to.0, reason };
+        self.propose(meta_command::Action::MoveTenant(request), SOON).await;
+        Tenant { id: tenant.id.clone(), group: to }
+    }
+
     async fn add(&self, tenant: TenantRecord, limit: Duration) -> Tenant {
         let put = PutTenant { tenant: Some(tenant), keys: Vec::new(), ..PutTenant::default() };
-        let command = MetaCommand {
-            request_id: request_id(RequestId::random()),
-            action: Some(meta_command::Action::AddTenant(put)),
-        };
-        let body = request::Body::Meta(command);
-        let answer = self.call(GroupId::META, body, limit).await.expect("the tenant is added");
-        let reply::Body::Meta(result) = answer else { panic!("not a meta result: {answer:?}") };
-        assert_eq!(result.status, i32::from(MetaStatus::MetaOk), "{}", result.reason);
+        let result = self.propose(meta_command::Action::AddTenant(put), limit).await;
         let Some(record::Entity::Tenant(tenant)) = result.record.and_then(|record| record.entity)
         else {
             panic!("not a tenant's record");

@@ -8,11 +8,12 @@ use ranch_proto::schema::{
     CallMethod, PendingCalls, ReadRequest, RecordCall, TenantCalls, TenantUsage, Usage, read_reply,
     read_request, reply, request,
 };
-use ranch_proto::{NodeId, ShardError};
+use ranch_proto::{GroupId, NodeId, ShardError};
 
 use crate::client::{Client, Tenant};
 use crate::history::wait_until;
 use crate::ranch::{Ranch, SOON, others_than};
+use crate::tenant_moves::move_tenant;
 
 /// Asks one node to record a call of the tenant.
 async fn record_call_at(client: &Client, node: NodeId, tenant: &Tenant) -> Result<(), ShardError> {
@@ -86,6 +87,28 @@ async fn daily_limits_hold_after_a_change_of_leaders() {
     assert_eq!(counted.calls_today, PER_DAY, "refusals are not counted");
     assert_eq!(counted.calls[0].method(), CallMethod::Load);
     ranch.start_node(leader).await;
+    ranch.stop().await;
+}
+
+/// Both the stored calls and those that the source has only counted reach the target.
+#[tokio::test]
+async fn daily_limits_hold_after_a_move() {
+    let ranch = Ranch::start("limits-move", |_| {}).await;
+    let nodes = ranch.running();
+    let tenant = ranch.client(nodes[0]).add_limited_tenant("busy", 30, SOON).await;
+    ranch.wait_until_converged().await;
+    let leader = ranch.wait_for_leader(&nodes, tenant.group).await;
+    let client = ranch.client(leader);
+    for calls in 1..=10 {
+        record_call_at(&client, leader, &tenant).await.expect("there are calls left");
+        if calls == 6 {
+            wait_until_stored(&ranch, others_than(leader)[0], &tenant, calls).await;
+        }
+    }
+    let moved = move_tenant(&ranch, leader, &tenant, GroupId(tenant.group.0 % 3 + 1)).await;
+    let has_all = async || usage(&client, &moved).await.calls_today == 10;
+    wait_until(SOON, has_all, || "the calls have not arrived".into()).await;
+    assert_eq!(exhaust(&ranch, &nodes, &moved).await, 20);
     ranch.stop().await;
 }
 

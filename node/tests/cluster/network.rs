@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use ranch_net::link::{Filter, Lane, Verdict};
-use ranch_proto::NodeId;
 use ranch_proto::schema::{Request, request};
+use ranch_proto::{GroupId, NodeId};
 
 /// The network of a ranch. Without faults at first.
 #[derive(Default)]
@@ -22,6 +22,8 @@ pub struct TestNetwork {
 struct State {
     /// Directions in which nothing arrives.
     lost: HashSet<(NodeId, NodeId)>,
+    /// Replicas that neither send nor receive Raft messages.
+    excluded: HashSet<(NodeId, GroupId)>,
     delay: Duration,
     lost_percent: u8,
     /// Appends with entries arrive this much later.
@@ -57,6 +59,11 @@ impl TestNetwork {
     /// Number of requests that ask whether a replica still follows a leader, from all nodes.
     pub fn vote_checks(&self) -> u64 {
         self.vote_checks.load(Relaxed)
+    }
+
+    /// Drops the Raft messages of one group from and to a node, so that only this replica lags.
+    pub fn exclude(&self, node: NodeId, group: GroupId) {
+        self.state.write().excluded.insert((node, group));
     }
 
     /// Delays every request.
@@ -99,6 +106,14 @@ impl Filter for NodeFilter {
         let vote_check = matches!(request.body, Some(request::Body::StillFollows(_)));
         if vote_check {
             self.network.vote_checks.fetch_add(1, Relaxed);
+        }
+        let is_raft = matches!(
+            request.body,
+            Some(request::Body::Append(_) | request::Body::Vote(_) | request::Body::Transfer(_))
+        );
+        let is_excluded = |node| state.excluded.contains(&(node, GroupId(request.group)));
+        if is_raft && (is_excluded(self.me) || is_excluded(to)) {
+            return Verdict::Drop;
         }
         let asks = state.allow_only_vote_checks == Some(self.me);
         let is_asked = state.allow_only_vote_checks == Some(to);

@@ -11,7 +11,7 @@ use ranch_node::{LocalShards, Node, NodeOptions};
 use ranch_proto::api_key::Secret;
 use ranch_proto::config::{Config, NodeConfig};
 use ranch_proto::schema::GroupStatus;
-use ranch_proto::{GroupId, NodeId, ReplicaId, Shards as _};
+use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, Shards as _};
 use tokio::runtime::Runtime;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -107,13 +107,7 @@ impl Ranch {
             .enable_all()
             .build()
             .expect("a runtime");
-        let options = NodeOptions {
-            security: ranch_net::tls::Security::Plain,
-            config: Arc::clone(&self.config),
-            node: self.config.node(&node.to_string()).expect("it is configured").clone(),
-            admin_key: Some(Secret::new("pmb-v1-0123456789abcdef0123456789abcdef")),
-            version: "cluster-test".to_owned(),
-        };
+        let options = self.options(node);
         let filter = self.network.filter_for(node);
         let started = runtime.spawn(async move {
             let node = Node::start(options).await?;
@@ -123,6 +117,42 @@ impl Ranch {
         let started = started.await.expect("starting does not panic").expect("the node starts");
         let (shards, running) = (started.shards(), Some(started));
         self.machines.insert(node, Machine { runtime: Some(runtime), node: running, shards });
+    }
+
+    pub fn options(&self, node: NodeId) -> NodeOptions {
+        NodeOptions {
+            security: ranch_net::tls::Security::Plain,
+            config: Arc::clone(&self.config),
+            node: self.config.node(&node.to_string()).expect("it is configured").clone(),
+            admin_key: Some(Secret::new("pmb-v1-0123456789abcdef0123456789abcdef")),
+            version: "cluster-test".to_owned(),
+        }
+    }
+
+    /// A copy of a node's directory.
+    pub fn directory(&self, node: NodeId) -> Directory {
+        self.machines[&node].shards.directory().read().clone()
+    }
+
+    /// Waits until a node's directory fulfils a condition, and returns it.
+    pub async fn wait_for_directory(
+        &self,
+        node: NodeId,
+        what: &str,
+        condition: impl Fn(&Directory) -> bool,
+    ) -> Directory {
+        let mut epochs = self.machines[&node].shards.epochs();
+        let fulfilled = async {
+            loop {
+                let directory = self.directory(node);
+                if condition(&directory) {
+                    return directory;
+                }
+                epochs.changed().await.expect("the node runs");
+            }
+        };
+        let waited = tokio::time::timeout(2 * CONVERGED, fulfilled).await;
+        waited.unwrap_or_else(|_| panic!("waiting for {what}: {:#?}", self.directory(node)))
     }
 
     /// Kills a node: all its tasks are dropped.

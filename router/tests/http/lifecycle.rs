@@ -1,4 +1,6 @@
-//! Draining nodes, removing them, and transferring leadership.
+//! Draining nodes, removing them, transferring leadership, and moving tenants.
+
+use ranch_proto::schema::DiskStatus;
 
 use crate::support::{ADMIN, Router, WILL};
 
@@ -73,4 +75,16 @@ async fn the_status_shows_a_change_as_soon_as_it_is_answered() {
         admin.post(&format!("/api/v2/admin/cluster/nodes/2/{action}"), "").await;
         assert_eq!(admin.get("/api/v2/admin/cluster").await.json()["nodes"][1]["duty"], duty);
     }
+}
+
+#[tokio::test]
+async fn a_tenant_does_not_move_to_nodes_without_space_for_it() {
+    let router = Router::start().await;
+    let written = router.client(WILL).post("/api/v2/write/notes/a", "x".repeat(2_000)).await;
+    assert!(written.status.is_success(), "{}", written.text());
+    let disk = DiskStatus { free_bytes: 5_000, reserve_bytes: 4_000, full: false };
+    *router.shards.disk.lock() = Some(disk);
+    let refused = router.client(ADMIN).post("/api/v2/admin/tenants/will/move?shard=2", "").await;
+    assert_eq!(refused.status.as_u16(), 409, "{}", refused.text());
+    assert!(refused.text().contains("node1 has too little disk space"), "{}", refused.text());
 }

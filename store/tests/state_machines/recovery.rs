@@ -5,7 +5,8 @@ use ranch_proto::ids::{GroupId, NodeId};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{
-    Command, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant, Recover, TenantGeneration,
+    Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant, Reconcile,
+    Recover, TenantGeneration,
 };
 use ranch_store::HISTORY_MS;
 
@@ -116,6 +117,30 @@ fn the_directory_forgets_lost_nodes_and_skips_their_epochs() {
     group.refused(meta::join(meta::node(2, 9)));
     group.reopen();
     assert_eq!(group.directory().epoch, directory.epoch);
+}
+
+#[test]
+fn a_found_tenant_replaces_its_predecessor_and_gets_none_of_its_keys() {
+    let mut group = Meta::bootstrapped();
+    group.run(meta::add(TENANT, vec![meta::key(1, TENANT, "k-1")]));
+    let epoch = group.directory().epoch;
+    group.run(Action::Recover(Recover { epoch, term: 9, ..Recover::default() }));
+    assert!(group.refused(meta::add("new", Vec::new())).1.contains("recovery"));
+    let planned_for = group.directory().reconciliation().cloned();
+    let reconcile =
+        |tenants| Action::Reconcile(Reconcile { planned_for: planned_for.clone(), tenants });
+    let found = FoundTenant { id: TENANT.into(), generation: epoch + 5, shard: 2 };
+    group.run(reconcile(vec![found.clone()]));
+    group.run(reconcile(Vec::new()));
+    group.refused(reconcile(vec![found]));
+    let directory = group.directory();
+    let record = &directory.tenants[TENANT];
+    assert!(record.unclaimed && !record.enabled && record.generation == epoch + 5, "{record:?}");
+    assert_eq!(directory.keys_of(TENANT).count(), 0);
+    let enabled = PutTenant { tenant: Some(meta::tenant(TENANT)), ..PutTenant::default() };
+    group.run(Action::SetTenant(enabled));
+    assert!(!group.directory().tenants[TENANT].unclaimed);
+    assert_eq!(group.run(meta::add("new", Vec::new())).status(), MetaStatus::MetaOk);
 }
 
 #[test]

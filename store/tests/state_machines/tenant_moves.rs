@@ -3,8 +3,9 @@
 use ranch_proto::keys::Kind;
 use ranch_proto::schema::{
     AdvanceTenantMove, Command, CommandResult, Idempotency, MetaStatus, MoveReason, MoveStep,
-    MoveTenant, Op, OpStatus, ShardEntry, TenantGeneration, advance_tenant_move::Step as Advance,
-    get_version::At, meta_command::Action, move_step::Step, tenant_move::Phase,
+    MoveTenant, Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantGeneration,
+    TenantRecord, advance_tenant_move::Step as Advance, get_version::At, meta_command::Action,
+    move_step::Step, tenant_move::Phase,
 };
 use ranch_proto::stage::CommandParts;
 use ranch_store::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
@@ -266,4 +267,12 @@ fn impossible_moves_are_refused() {
     let (mut meta, attempt) = copying();
     assert!(meta.refused(move_to(5)).1.contains("no shard 5"));
     assert!(meta.refused(move_to(attempt.to % 4 + 1)).1.contains("--cancel"));
+
+    let mut meta = Meta::bootstrapped();
+    let restored = Some(RestoredFrom { backup: vec![1; 32].into(), ..RestoredFrom::default() });
+    let tenant = Some(TenantRecord { restored, ..meta_support::tenant(TENANT) });
+    meta.run(Action::RestoreTenant(RestoreTenant { tenant, ..RestoreTenant::default() }));
+    let to = meta.directory().tenants[TENANT].shard % 4 + 1;
+    assert!(meta.refused(move_to(to)).1.contains("being restored"));
+    assert!(meta.directory().tenant_moves.is_empty());
 }

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{
-    Command, CommandResult, GroupStatus, NodeStatusReply, OpResult, OpStatus, ReadReply,
-    ReadRequest, RecordCall, ReplicaHash, ReplicaProgress, Reply, Request, TransferLeadershipReply,
-    VerifyResult, VerifyRowsReply, meta_command, read_reply, read_request, reply, request,
-    verify_result::Verdict,
+    Command, CommandResult, DiskStatus, GroupStatus, NodeStatusReply, OpResult, OpStatus,
+    ReadReply, ReadRequest, RecordCall, ReplicaHash, ReplicaProgress, Reply, Request,
+    TransferLeadershipReply, VerifyResult, VerifyRowsReply, meta_command, read_reply, read_request,
+    reply, request, verify_result::Verdict,
 };
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::tenant_load::TenantLoad;
@@ -79,6 +79,8 @@ pub struct MemoryShards {
     pub tenant_load: TenantLoad,
     /// Unapplied entries of shard 1 on node 2.
     pub backlog: Mutex<u64>,
+    /// The disk that every node reports.
+    pub disk: Mutex<Option<DiskStatus>>,
 }
 
 /// Faults of uploads and of large texts.
@@ -110,6 +112,7 @@ impl MemoryShards {
             directory_lags: Mutex::default(),
             uploads: Mutex::default(),
             tenant_load: TenantLoad::default(),
+            disk: Mutex::default(),
             backlog: Mutex::default(),
         })
     }
@@ -427,6 +430,7 @@ impl Shards for MemoryShards {
             pid: 100 + node.0,
             version: "0.1.0".to_owned(),
             groups: groups.collect(),
+            disk: *self.disk.lock(),
             ..NodeStatusReply::default()
         })
     }
