@@ -13,6 +13,7 @@ mod full_restore;
 mod in_place;
 mod incremental;
 mod kills;
+mod missing_programs;
 mod partial;
 mod s3;
 mod s3_server;

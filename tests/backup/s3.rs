@@ -55,8 +55,33 @@ async fn backups_in_real_servers_survive_kills_pauses_and_concurrent_runs() {
     tokio::join!(Box::pin(check(Kind::Garage)), Box::pin(check(Kind::Minio)));
 }
 
+#[tokio::test]
+async fn backups_over_https_need_a_trusted_certificate() {
+    let Some(server) = S3Server::launch(Kind::MinioWithTls).await else { return };
+    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
+    let (ranch, key) = launch(&layout, "will").await;
+    fill(&ranch, &key, 0..10, 100).await;
+    let url = format!("s3://{BUCKET}/secure");
+    let untrusted = server.ranch(&ranch, &["backup", &url]).output().await;
+    let message = refusal(&untrusted.unwrap());
+    assert!(message.contains("not trusted") && message.contains("AWS_CA_BUNDLE"), "{message}");
+    for command in ["backup", "verify"] {
+        let mut command = server.ranch(&ranch, &[command, &url]);
+        stdout(&command.env("AWS_CA_BUNDLE", server.certificate()).output().await.unwrap());
+    }
+    assert!(!server.keys("secure/backups").await.is_empty());
+}
+
+/// The reason why locks do not use conditional writes.
+async fn check_conditional_writes(server: &S3Server, kind: Kind) {
+    let put = ["-X", "PUT", "--data", "x", "--header", "If-None-Match: *"];
+    server.curl(&put, "/conditional").await.unwrap();
+    assert_eq!(server.curl(&put, "/conditional").await.is_some(), kind == Kind::Garage, "{kind:?}");
+}
+
 async fn check(kind: Kind) {
     let Some(server) = S3Server::launch(kind).await else { return };
+    check_conditional_writes(&server, kind).await;
     let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
     let (ranch, key) = launch(&layout, "will").await;
     fill(&ranch, &key, 0..1_000, 4_000).await;

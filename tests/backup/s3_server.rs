@@ -19,12 +19,16 @@ pub const BUCKET: &str = "barn";
 const KEY_ID: &str = "GK0123456789abcdef01234567";
 const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 const REGION: &str = "pasture";
+/// Where `MinIO` looks for its certificate, below its home directory.
+const CERTS: &str = ".minio/certs";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Ignores conditional writes.
     Garage,
     Minio,
+    /// With a self-signed certificate.
+    MinioWithTls,
 }
 
 pub struct S3Server {
@@ -47,6 +51,13 @@ impl S3Server {
              [s3_api]\ns3_region = '{REGION}'\napi_bind_addr = '{addr}'\n"
         );
         fs::write(dir.path().join("garage.toml"), config).unwrap();
+        if kind == Kind::MinioWithTls {
+            let certified = rcgen::generate_simple_self_signed([addr.ip().to_string()]).unwrap();
+            let certs = dir.path().join(CERTS);
+            fs::create_dir_all(&certs).unwrap();
+            fs::write(certs.join("public.crt"), certified.cert.pem()).unwrap();
+            fs::write(certs.join("private.key"), certified.signing_key.serialize_pem()).unwrap();
+        }
         let mut server = Self { child: None, kind, program, addr, dir };
         server.spawn();
         if kind == Kind::Garage {
@@ -59,6 +70,15 @@ impl S3Server {
         Some(server)
     }
 
+    pub fn certificate(&self) -> PathBuf {
+        self.dir.path().join(CERTS).join("public.crt")
+    }
+
+    fn url(&self) -> String {
+        let scheme = if self.kind == Kind::MinioWithTls { "https" } else { "http" };
+        format!("{scheme}://{}", self.addr)
+    }
+
     fn program(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.current_dir(self.dir.path()).env_clear().env("HOME", self.dir.path());
@@ -69,7 +89,7 @@ impl S3Server {
     fn spawn(&mut self) {
         let mut command = self.program();
         command.arg("server");
-        if self.kind == Kind::Minio {
+        if self.kind != Kind::Garage {
             command.args(["data", "--quiet", "--address", &self.addr.to_string()]).envs([
                 ("MINIO_ROOT_USER", KEY_ID),
                 ("MINIO_ROOT_PASSWORD", SECRET),
@@ -117,11 +137,12 @@ impl S3Server {
     /// Sends a request with another client than that of Ranch. `None` if it fails.
     pub async fn curl(&self, args: &[&str], below_bucket: &str) -> Option<String> {
         let output = Command::new("curl")
+            .env("CURL_CA_BUNDLE", self.certificate())
             .args(["--disable", "--silent", "--fail", "--noproxy", "*", "--aws-sigv4"])
             .args([format!("aws:amz:{REGION}:s3"), "--user".into(), format!("{KEY_ID}:{SECRET}")])
             .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
             .args(args)
-            .arg(format!("http://{}/{BUCKET}{below_bucket}", self.addr))
+            .arg(format!("{}/{BUCKET}{below_bucket}", self.url()))
             .output();
         let output = output.await.unwrap();
         output.status.success().then(|| text(&output.stdout))
@@ -141,7 +162,7 @@ impl S3Server {
         command.args(args).env_clear().kill_on_drop(true).envs([
             ("RANCH_URL", ranch.url().as_str()),
             ("RANCH_ADMIN_KEY", ADMIN_KEY),
-            ("AWS_ENDPOINT_URL", format!("http://{}", self.addr).as_str()),
+            ("AWS_ENDPOINT_URL", self.url().as_str()),
             ("AWS_ACCESS_KEY_ID", KEY_ID),
             ("AWS_SECRET_ACCESS_KEY", SECRET),
             ("AWS_REGION", REGION),

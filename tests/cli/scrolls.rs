@@ -32,6 +32,17 @@ async fn scrolls_from_the_shell() {
     for question in ["Where is the hay?", &"hay ".repeat(1_000)] {
         assert_eq!(stdout(&run(&["search", "--any", question]).await), "farm notes/todo: hay\n");
     }
+    stdout(&run(&["write", "n1", "Häuser", "--phext", "farm"]).await);
+    let finds = async |options: &[&str]| {
+        let found = run(&[&["search", "--any", "Hauses"], options].concat()).await;
+        String::from_utf8_lossy(&found.stdout).contains("Häuser")
+    };
+    assert!(!finds(&[]).await && finds(&["--language", "de"]).await);
+    stdout(&run(&["tenant", "set", "will", "--language", "german"]).await);
+    assert!(finds(&[]).await && !finds(&["--language", "english"]).await);
+    let unknown = refusal(&run(&["search", "--any", "hay", "--language", "klingon"]).await);
+    assert!(unknown.contains("language"), "{unknown}");
+    stdout(&run(&["delete", "n1", "--phext", "farm"]).await);
     let found = stdout(&run(&["search", "--regex", "r.n", "--json", "--order", "newest"]).await);
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!(found["results"][0]["coordinate"], at);
