@@ -176,7 +176,12 @@ mod tests {
             records: chunk.clone(),
             shards: vec![StoredShard { shard: 1, node: 2, applied: 3 }],
             tenants: vec![StoredTenant {
-                exported: ExportedTenant { tenant_id: "will".into(), scrolls: 4, storage_bytes: 5, ..ExportedTenant::default() },
+                exported: ExportedTenant {
+                    tenant_id: "will".into(),
+                    scrolls: 4,
+                    storage_bytes: 5,
+                    ..ExportedTenant::default()
+                },
                 chunks: vec![chunk],
             }],
             missing: Vec::new(),

@@ -101,7 +101,9 @@ impl Collected {
                         // A tenant that never wrote has no rows. Any rows under its id belong to an
                         // earlier tenant with the same id.
                         let exported = shard.tenants.remove(&record.id);
-                        exported.filter(|data| data.exported.generation == generation).unwrap_or_else(empty)
+                        exported
+                            .filter(|data| data.exported.generation == generation)
+                            .unwrap_or_else(empty)
                     })
                 }
                 // It was created after the backup began.
@@ -117,7 +119,9 @@ impl Collected {
         let (mut stored, mut missing) = (Vec::new(), Vec::new());
         for TenantRecord { id, generation, .. } in records.tenants.values() {
             match self.0.remove(id) {
-                Some((_, Some(tenant))) if tenant.exported.generation == *generation => stored.push(tenant),
+                Some((_, Some(tenant))) if tenant.exported.generation == *generation => {
+                    stored.push(tenant)
+                }
                 _ => missing.push(MissingTenant { tenant_id: id.clone(), generation: *generation }),
             }
         }

@@ -224,8 +224,9 @@ impl<'a> Verifier<'a> {
             faults.push(fault(tenant, found));
         }
         let known = records.map(|records| records.tenants.get(tenant.id()));
-        if known.is_some_and(|known| known.map(|known| known.generation) != Some(tenant.exported.generation))
-        {
+        if known.is_some_and(|known| {
+            known.map(|known| known.generation) != Some(tenant.exported.generation)
+        }) {
             faults.insert(0, fault(tenant, "has no record".to_owned()));
         }
         Ok(faults)

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use crate::api_key::KeyHash;
 use crate::ids::{GroupId, NodeId, ReplicaId};
 use crate::schema::{
-    BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, Loads, NodeRecord, Reconciliation, Record,
-    RemovedNode, Revocation, ShardRecord, TenantMove, TenantRecord, record::Entity,
+    BackupRecord, ClusterRecord, FileEntry, JoinToken, KeyRecord, Loads, NodeRecord,
+    Reconciliation, Record, RemovedNode, Revocation, ShardRecord, TenantMove, TenantRecord,
+    record::Entity,
 };
 use crate::versions::{FORMATS, Feature};
 

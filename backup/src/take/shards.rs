@@ -215,7 +215,8 @@ impl<'a> ShardReader<'a> {
         let previous = self.previous.get(tenant.tenant_id.as_str())?;
         let is_reusable = previous.has_same_scrolls(tenant)
             && previous.chunks.iter().all(|chunk| self.uploads.is_intact(chunk));
-        is_reusable.then(|| StoredTenant { exported: tenant.clone(), chunks: previous.chunks.clone() })
+        is_reusable
+            .then(|| StoredTenant { exported: tenant.clone(), chunks: previous.chunks.clone() })
     }
 
     async fn read_piece(&self, export: &mut Export, number: u64) -> Result<(), BackupError> {
@@ -237,7 +238,8 @@ impl<'a> ShardReader<'a> {
                 export.chunks.push(chunk);
             }
             ExportPiece::Tenant(tenant) => {
-                let stored = StoredTenant { exported: tenant, chunks: std::mem::take(&mut export.chunks) };
+                let stored =
+                    StoredTenant { exported: tenant, chunks: std::mem::take(&mut export.chunks) };
                 export.tenants.insert(stored.id().to_owned(), stored);
             }
             ExportPiece::End(_) => {
