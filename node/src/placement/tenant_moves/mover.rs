@@ -11,7 +11,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{GroupId, ShardError};
 use ranch_raft::ShardGroup;
-use ranch_store::{ReadError, StateError};
+use ranch_store::StateError;
 
 use super::step_command;
 use crate::calls::flush::flush_shard;
@@ -38,8 +38,6 @@ pub(super) enum MoveError {
     Refused { group: GroupId },
     #[error(transparent)]
     State(#[from] StateError),
-    #[error(transparent)]
-    Read(#[from] ReadError),
     #[error("the copied rows differ from those of the source")]
     RowsDiffer,
     #[error("the last rows did not reach the target in time")]
