@@ -1,5 +1,5 @@
-//! The last step of a recovery: the leader of the meta group collects the inventories of all shards,
-//! and carries out the [`repairs`] until none is left.
+//! The last step of a recovery: the leader of the meta group collects the inventories of all
+//! shards, and carries out the [`repairs`] until none is left.
 //!
 //! Meanwhile no tenant is created, no move proceeds, and restarted shards serve no tenant. So the
 //! inventories stay valid although they are not read at the same time.

@@ -19,11 +19,16 @@ fn shards(ranch: &Ranch) -> [GroupId; 3] {
     [0, 1, 2].map(|at| GroupId(shards[at].id))
 }
 
+async fn transfer(ranch: &Ranch, group: GroupId, to: NodeId) {
+    let body = request::Body::TransferLeadership(TransferLeadership { to: to.0 });
+    ranch.client(LOST[0]).call(group, body, SOON).await.unwrap();
+    ranch.wait_for_leader(&[to], group).await;
+}
+
 /// Makes the survivor miss all further entries of a group.
 async fn exclude_survivor(ranch: &Ranch, group: GroupId) {
-    let transfer = request::Body::TransferLeadership(TransferLeadership { to: LOST[0].0 });
     if ranch.leader_seen_by(SURVIVOR, group).await == Some(SURVIVOR) {
-        ranch.client(SURVIVOR).call(group, transfer, SOON).await.unwrap();
+        transfer(ranch, group, LOST[0]).await;
     }
     ranch.wait_until_converged().await;
     ranch.network.exclude(SURVIVOR, group);
@@ -74,6 +79,9 @@ async fn tenants_that_the_directory_has_lost_are_found_despite_kills() {
     let moved = move_tenant(&ranch, LOST[0], &moving, second).await;
     client.append(&moved, RequestId::random(), " and after", SOON).await.unwrap();
     assert!(!ranch.directory(SURVIVOR).tenants.contains_key(&late.id));
+    transfer(&ranch, first, SURVIVOR).await;
+    let by_first_owner = ranch.client(SURVIVOR).read_at(SURVIVOR, &reused, false, SOON).await;
+    assert!(by_first_owner.is_err(), "{by_first_owner:?}");
     lose_majority(&mut ranch, &[first, second]).await;
 
     // Kills before the meta group restarts, before the shards do, and before the reconciliation.

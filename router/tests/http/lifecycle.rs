@@ -1,5 +1,6 @@
 //! Draining nodes, removing them, transferring leadership, and moving tenants.
 
+use ranch_proto::Shards as _;
 use ranch_proto::schema::DiskStatus;
 
 use crate::support::{ADMIN, Router, WILL};
@@ -87,4 +88,13 @@ async fn a_tenant_does_not_move_to_nodes_without_space_for_it() {
     let refused = router.client(ADMIN).post("/api/v2/admin/tenants/will/move?shard=2", "").await;
     assert_eq!(refused.status.as_u16(), 409, "{}", refused.text());
     assert!(refused.text().contains("node1 has too little disk space"), "{}", refused.text());
+}
+
+#[tokio::test]
+async fn the_status_names_tenants_that_a_recovery_has_found() {
+    let router = Router::start().await;
+    router.shards.directory().write().tenants.get_mut("gone").unwrap().unclaimed = true;
+    let problems =
+        router.client(ADMIN).get("/api/v2/admin/cluster").await.json()["problems"].clone();
+    assert!(problems.to_string().contains("`ranch tenant purge gone`"), "{problems}");
 }
