@@ -13,6 +13,7 @@
 //! results from the remaining texts.
 
 pub(crate) mod formula;
+mod matcher;
 mod page;
 mod proximity;
 pub(crate) mod question;

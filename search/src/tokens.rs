@@ -4,6 +4,7 @@
 //! get the same counts. Words of scripts without spaces match anywhere; their tokens are single
 //! letters and pairs.
 
+use std::cell::Cell;
 use std::ops::Range;
 
 use crate::chars::is_spaceless;
@@ -29,23 +30,51 @@ pub(crate) enum Kind {
     Cut,
 }
 
-/// Calls `visit` for each token that begins in a window that ignores case. The range is one of
-/// [`Window::words`].
-pub(crate) fn for_each(window: &Window<'_>, mut visit: impl FnMut(&[u8], Kind, Range<usize>)) {
+pub(crate) struct Token<'a> {
+    /// In lowercase.
+    pub(crate) bytes: &'a [u8],
+    pub(crate) kind: Kind,
+    /// The number of words and [letters](Kind::Letter) in the window, up to this token.
+    pub(crate) position: u32,
+    /// A range of [`Window::words`].
+    pub(crate) range: Range<usize>,
+}
+
+/// Calls `visit` for each token that begins in a window that ignores case.
+pub(crate) fn for_each(window: &Window<'_>, visit: impl FnMut(Token<'_>)) {
+    for_each_wanted(window, |_, _| true, visit);
+}
+
+/// As [`for_each`], but may skip a word if `is_wanted` rejects its first and its last two bytes.
+/// The compounds that begin with the word are skipped with it.
+pub(crate) fn for_each_wanted(
+    window: &Window<'_>,
+    is_wanted: impl Fn(&[u8], &[u8]) -> bool,
+    mut visit: impl FnMut(Token<'_>),
+) {
     let (text, core) = window.words();
     let mut buffer = [0; TOKEN_BYTES_MAX];
+    let position = Cell::new(0);
     let mut emit = |kind: Kind, range: Range<usize>| {
         let token = if kind == Kind::Cut { CUT_WORD } else { &text[range.clone()] };
         let lowercase = &mut buffer[..token.len().min(TOKEN_BYTES_MAX)];
         for (target, byte) in lowercase.iter_mut().zip(token) {
             *target = byte.to_ascii_lowercase();
         }
-        visit(lowercase, kind, range);
+        position.update(|count| count + u32::from(matches!(kind, Kind::Word | Kind::Letter)));
+        visit(Token { bytes: lowercase, kind, position: position.get(), range });
     };
     let mut start = core.start;
     while start < core.end {
         let end = word_end(text, start);
         let word = &text[start..end];
+        if let Some([head, tail]) = ends_of_simple_word(text, start..end)
+            && !is_wanted(&head, &tail)
+        {
+            position.update(|count| count + 1);
+            start = end + 1;
+            continue;
+        }
         if end > start && (start == 0 || !is_word_byte(text[start - 1])) {
             let is_listed = spaceless_letter(word).is_none();
             if is_listed {
@@ -81,6 +110,16 @@ pub(crate) fn for_each(window: &Window<'_>, mut visit: impl FnMut(&[u8], Kind, R
 /// Whether a token has neither punctuation nor any other mark.
 pub(crate) fn is_plain(token: &[u8]) -> bool {
     token.iter().all(|&byte| is_word_byte(byte))
+}
+
+/// The first and the last two bytes of a word in lowercase, if it is a whole ASCII word and all its
+/// tokens begin with it.
+#[inline]
+fn ends_of_simple_word(text: &[u8], range: Range<usize>) -> Option<[[u8; 2]; 2]> {
+    let follows_space = text.get(range.start.wrapping_sub(1)).is_some_and(u8::is_ascii_whitespace);
+    let is_whole = follows_space && range.end < text.len() && range.len() <= TOKEN_BYTES_MAX;
+    let word = Some(&text[range]).filter(|word| is_whole && word.is_ascii())?;
+    Some([word.first_chunk()?, word.last_chunk()?].map(|end| end.map(|b| b.to_ascii_lowercase())))
 }
 
 fn word_end(text: &[u8], start: usize) -> usize {
@@ -130,4 +169,27 @@ pub(crate) fn spaceless_pair(word: &[u8]) -> Option<&[u8]> {
 
 fn first_char(text: &[u8]) -> Option<&[u8]> {
     text.get(..text.first()?.leading_ones().max(1) as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipped_words_change_no_other_token_or_position() {
+        let text = "One two.three --Force a.b c++ #to xy_to 東京 to\tTotal (two) x zoé onto last";
+        let window = Window::unfolded(text.as_bytes());
+        let tokens = |skips: bool| {
+            let mut tokens = Vec::new();
+            let is_wanted = |head: &[u8], tail: &[u8]| !skips || head == b"to" || tail == b"to";
+            for_each_wanted(&window, is_wanted, |token| {
+                tokens.push((String::from_utf8_lossy(token.bytes).into_owned(), token.position));
+            });
+            tokens
+        };
+        let (mut all, wanted) = (tokens(false), tokens(true));
+        let skipped = [("two", 2), ("two.three", 2), ("xy", 9), ("xy_to", 9)];
+        all.retain(|(token, position)| !skipped.contains(&(token.as_str(), *position)));
+        assert_eq!(wanted, all);
+    }
 }

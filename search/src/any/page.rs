@@ -3,8 +3,9 @@
 use std::ops::{ControlFlow, Range};
 
 use super::formula::{Formula, Slots};
+use super::matcher::Matcher;
 use super::proximity::{self, Occurrence};
-use super::question::{Matcher, Role};
+use super::question::Role;
 use super::shortlist::{Candidate, REWARDED_MAX, Shortlist};
 use super::{AnySearch, Cursor};
 use crate::chars::Case;
@@ -45,7 +46,7 @@ impl Shortlist<'_> {
         let mut reader = Reader {
             search,
             formula: &formula,
-            matcher: Matcher::new(&search.question),
+            matcher: Matcher::new(&search.question, Some(&formula.statistics)),
             windows: Windows::new(Some(Case::Ignore), true),
             read,
             budget: Budget { bytes: PAGE_BYTES, may_continue },

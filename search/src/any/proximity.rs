@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::formula::Formula;
-use super::question::{Matcher, Question, Role};
-use crate::tokens::{self, Kind};
+use super::matcher::{self, Matcher};
+use super::question::{Question, Role};
 use crate::window::Window;
 
 /// The reward for two words that follow each other as in the question, relative to their weights.
@@ -30,13 +30,9 @@ pub(super) fn occurrences(
     formula: &Formula,
     window: &Window<'_>,
 ) -> Vec<Occurrence> {
-    let (mut found, mut position) = (Vec::new(), 0);
-    tokens::for_each(window, |token, kind, range| {
-        position += u32::from(matches!(kind, Kind::Word | Kind::Letter));
-        matcher.for_each_term(token, |term, _| {
-            let occurrence = |slot| Occurrence { slot, position, range: range.clone() };
-            found.extend(formula.slot(term).map(occurrence));
-        });
+    let mut found = Vec::new();
+    matcher.for_each(window, |matcher::Occurrence { term, position, range, .. }| {
+        found.extend(formula.slot(term).map(|slot| Occurrence { slot, position, range }));
     });
     found
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use crate::chars::{Case, is_hangul};
 use crate::fold::{Cuts, FoldedText};
 use crate::language::Language;
-use crate::tokens::{self, Kind};
+use crate::tokens::{self, Kind, Token};
 use crate::window::Window;
 
 /// Maximum terms that rank texts. A longer question keeps its rarest words.
@@ -81,25 +81,28 @@ impl Question {
         let mut folded = FoldedText::new(Case::Ignore, false);
         folded.fold(text.as_bytes(), &Cuts { start: 0, core: 0..text.len(), end: text.len() });
         let (bytes, mut previous) = (folded.bytes(), None);
-        tokens::for_each(&Window::unfolded(bytes), |token, kind, range| {
-            let is_incomplete = is_prefix && range.end == bytes.len();
-            let is_letter_at = |at| bytes.get(at).is_some_and(|byte: &u8| !byte.is_ascii());
-            let is_alone =
-                || !is_letter_at(range.start.wrapping_sub(1)) && !is_letter_at(range.end);
-            let word = match kind {
-                Kind::Word => question.add_word(token, is_incomplete),
-                Kind::Pair => question.add_token(token, Role::Word),
-                Kind::Letter if is_alone() => question.add_token(token, Role::Word),
-                // A Chinese character is often a word by itself.
-                Kind::Letter if token < "\u{3400}".as_bytes() => return,
-                Kind::Letter | Kind::Compound => {
-                    question.add_token(token, Role::Detail);
-                    return;
-                }
-                Kind::Cut => return,
-            };
-            question.neighbours.extend(previous.replace(word).map(|previous| (previous, word)));
-        });
+        tokens::for_each(
+            &Window::unfolded(bytes),
+            |Token { bytes: token, kind, range, .. }| {
+                let is_incomplete = is_prefix && range.end == bytes.len();
+                let is_letter_at = |at| bytes.get(at).is_some_and(|byte: &u8| !byte.is_ascii());
+                let is_alone =
+                    || !is_letter_at(range.start.wrapping_sub(1)) && !is_letter_at(range.end);
+                let word = match kind {
+                    Kind::Word => question.add_word(token, is_incomplete),
+                    Kind::Pair => question.add_token(token, Role::Word),
+                    Kind::Letter if is_alone() => question.add_token(token, Role::Word),
+                    // A Chinese character is often a word by itself.
+                    Kind::Letter if token < "\u{3400}".as_bytes() => return,
+                    Kind::Letter | Kind::Compound => {
+                        question.add_token(token, Role::Detail);
+                        return;
+                    }
+                    Kind::Cut => return,
+                };
+                question.neighbours.extend(previous.replace(word).map(|previous| (previous, word)));
+            },
+        );
         question.finish();
         question
     }
@@ -138,17 +141,33 @@ impl Question {
     /// A quick test that excludes most of the tokens that match no term.
     #[inline]
     pub(crate) fn may_match(&self, token: &[u8]) -> bool {
-        self.heads.contains(token) || self.tails.contains(&token[token.len().saturating_sub(2)..])
+        self.may_begin_with(token) || self.may_end_with(&token[token.len().saturating_sub(2)..])
+    }
+
+    /// Whether a matching token can have the same first two bytes as `head`.
+    #[inline]
+    pub(crate) fn may_begin_with(&self, head: &[u8]) -> bool {
+        self.heads.contains(head)
+    }
+
+    /// Whether a correction that begins differently from its word can end with these two bytes.
+    #[inline]
+    pub(crate) fn may_end_with(&self, tail: &[u8]) -> bool {
+        self.tails.contains(tail)
+    }
+
+    /// Whether a token is in one of the [`Question::ranges`].
+    pub(crate) fn may_be_form(&self, token: &[u8]) -> bool {
+        self.may_begin_with(token) && {
+            let next = self.ranges.partition_point(|range| *range.end <= *token);
+            self.ranges.get(next).is_some_and(|range| *range.start <= *token)
+        }
     }
 
     /// The words of which a token is a form, each with the amount that the token adds to its
     /// frequency.
     pub(crate) fn forms(&self, token: &[u8]) -> Vec<(TermId, u32)> {
-        if !self.heads.contains(token) {
-            return Vec::new();
-        }
-        let next = self.ranges.partition_point(|range| *range.end <= *token);
-        if self.ranges.get(next).is_none_or(|range| *token < *range.start) {
+        if !self.may_be_form(token) {
             return Vec::new();
         }
         let exact = self.exact.get(token).map(|word| (2 * word, EXACT_FORM));
@@ -306,44 +325,5 @@ impl BytePairs {
     fn contains(&self, bytes: &[u8]) -> bool {
         let (row, word, bit) = Self::locate(bytes);
         self.0[row][word] & bit != 0
-    }
-}
-
-/// Finds the terms of tokens, and remembers them, because stemming is slow.
-#[derive(Debug)]
-pub(crate) struct Matcher<'a> {
-    question: &'a Question,
-    known: HashMap<Vec<u8>, Vec<(TermId, u32)>>,
-}
-
-impl<'a> Matcher<'a> {
-    /// Maximum tokens that are remembered. They take about 2 MB.
-    const KNOWN_MAX: usize = 1 << 14;
-
-    pub(crate) fn new(question: &'a Question) -> Self {
-        Self { question, known: HashMap::new() }
-    }
-
-    /// Calls `visit` with each term of a token, and with the amount that the token adds to its
-    /// frequency.
-    #[inline]
-    pub(crate) fn for_each_term(&mut self, token: &[u8], mut visit: impl FnMut(TermId, u32)) {
-        if !self.question.may_match(token) {
-            return;
-        }
-        let mut visit_all = |terms: &[(TermId, u32)]| {
-            for &(term, amount) in terms {
-                visit(term, amount);
-            }
-        };
-        if let Some(terms) = self.known.get(token) {
-            return visit_all(terms);
-        }
-        let terms = [self.question.forms(token), self.question.corrections(token)].concat();
-        visit_all(&terms);
-        if self.known.len() == Self::KNOWN_MAX {
-            self.known.clear();
-        }
-        self.known.insert(token.to_vec(), terms);
     }
 }

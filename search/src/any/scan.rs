@@ -10,13 +10,13 @@ use std::ops::{ControlFlow, Range};
 
 use super::AnySearch;
 use super::formula::{Formula, Frequencies, Frequency, Statistics};
-use super::question::{Matcher, TermId};
+use super::matcher::Matcher;
+use super::question::TermId;
 use super::shortlist::Shortlist;
 use crate::chars::Case;
 use crate::collector::Order;
 use crate::cursor::Position;
 use crate::scan::{Scanner, TEXT_COST};
-use crate::tokens;
 use crate::window::{WINDOW_BYTES, Windows, cut};
 
 /// Maximum memory for the matches of a scan, in bytes.
@@ -63,7 +63,7 @@ impl<'a> AnyScan<'a> {
             search,
             may_continue,
             windows: Windows::new(Some(Case::Ignore), false),
-            matcher: Matcher::new(question),
+            matcher: Matcher::new(question, statistics.as_ref()),
             frequencies: Frequencies::new(question.terms()),
             texts: 0,
             words: 0,
@@ -99,9 +99,8 @@ impl<'a> AnyScan<'a> {
 
     fn add_text(&mut self, key: &[u8], revision: u64, words: u64) {
         let name = (self.search.names)(key);
-        tokens::for_each(&self.windows.open(name.as_bytes(), 0), |token, _, _| {
-            let add = |term, amount| self.frequencies.add(term, amount, 1, true);
-            self.matcher.for_each_term(token, add);
+        self.matcher.for_each(&self.windows.open(name.as_bytes(), 0), |found| {
+            self.frequencies.add(found.term, found.amount, 1, true);
         });
         self.texts += 1;
         self.words += words;
@@ -156,9 +155,8 @@ impl Scanner for AnyScan<'_> {
         }
         let mut words = 0;
         let flow = self.windows.walk(read, |window, _| {
-            tokens::for_each(window, |token, _, _| {
-                let add = |term, amount| self.frequencies.add(term, amount, 1, false);
-                self.matcher.for_each_term(token, add);
+            self.matcher.for_each(window, |found| {
+                self.frequencies.add(found.term, found.amount, 1, false);
             });
             words += window.count_words();
             self.unasked += window.core.len();

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::segment::{self, Block, Segment, Storage, TextInfo};
 use crate::chars::Case;
-use crate::tokens;
+use crate::tokens::{self, Token};
 use crate::window::{Piece, Windows};
 
 /// The ways in which queries fold texts. The number of words differs between them.
@@ -81,9 +81,12 @@ impl SegmentBuilder {
         mut read: impl FnMut(Range<u64>) -> Result<T, E>,
     ) -> Result<(), E> {
         let number = self.texts.len() as u32;
-        tokens::for_each(&self.windows[0].open(name.as_bytes(), 0), |token, _, _| {
-            self.dictionary.add(&[token, &[NAME_MARK]].concat(), number);
-        });
+        tokens::for_each(
+            &self.windows[0].open(name.as_bytes(), 0),
+            |Token { bytes: token, .. }| {
+                self.dictionary.add(&[token, &[NAME_MARK]].concat(), number);
+            },
+        );
         let start = self.keys.len() as u32;
         self.keys.extend_from_slice(key);
         let key = start..self.keys.len() as u32;
@@ -105,7 +108,7 @@ impl SegmentBuilder {
         while let Some(position) = piece.window_at(info.bytes.into()) {
             let window = ignoring_case.open(piece.text, position);
             if self.dictionary.memory_bytes < 2 * self.full_bytes {
-                tokens::for_each(&window, |token, _, _| self.dictionary.add(token, number as u32));
+                tokens::for_each(&window, |token| self.dictionary.add(token.bytes, number as u32));
             } else if self.incomplete.last() != Some(&number) {
                 self.incomplete.push(number);
             }
