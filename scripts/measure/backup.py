@@ -29,7 +29,8 @@ KEEP = "--keep 60 --keep-hourly 24 --keep-daily 30 --keep-monthly 12"
 def start(ranch: Ranch, words: str, *paths: Path, binary: str = BINARY) -> subprocess.Popen[bytes]:
     """Start a command that prints JSON."""
     command = [binary, *words.split(), *map(str, paths), "--json"]
-    return subprocess.Popen(command, stdout=subprocess.PIPE, env=ranch.environment())
+    # In the checkout, an older binary would reject the newer ranch.toml.
+    return subprocess.Popen(command, stdout=subprocess.PIPE, env=ranch.environment(), cwd="/")
 
 
 def result(process: subprocess.Popen[bytes]) -> Any:
