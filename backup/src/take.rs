@@ -120,7 +120,7 @@ impl Collected {
         for TenantRecord { id, generation, .. } in records.tenants.values() {
             match self.0.remove(id) {
                 Some((_, Some(tenant))) if tenant.exported.generation == *generation => {
-                    stored.push(tenant)
+                    stored.push(tenant);
                 }
                 _ => missing.push(MissingTenant { tenant_id: id.clone(), generation: *generation }),
             }

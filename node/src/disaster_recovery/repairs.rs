@@ -133,6 +133,9 @@ mod tests {
     const RELEASE: Step = Step::Release(0);
     const REOPEN: Step = Step::Reopen(true);
 
+    /// Generations with their shards, and shards with their steps.
+    type Planned = (Vec<(u64, u32)>, Vec<(u32, Step)>);
+
     fn rows(generation: u64, state: State, floor: u64, attempt: u64) -> InventoryItem {
         let fence = Some(TenantFence { state: state.into(), floor, attempt, ..<_>::default() });
         InventoryItem { id: "will".into(), generation, is_written: true, has_calls: false, fence }
@@ -147,10 +150,7 @@ mod tests {
     }
 
     /// The corrections and steps for a record with this generation, shard and arrival.
-    fn planned(
-        record: Option<(u64, u32, u64)>,
-        items: &[(u32, InventoryItem)],
-    ) -> (Vec<(u64, u32)>, Vec<(u32, Step)>) {
+    fn planned(record: Option<(u64, u32, u64)>, items: &[(u32, InventoryItem)]) -> Planned {
         let mut directory = Directory::default();
         if let Some((generation, shard, arrived)) = record {
             let id = "will".to_owned();

@@ -21,7 +21,7 @@ fn shards(ranch: &Ranch) -> [GroupId; 3] {
 
 async fn transfer(ranch: &Ranch, group: GroupId, to: NodeId) {
     let body = request::Body::TransferLeadership(TransferLeadership { to: to.0 });
-    ranch.client(LOST[0]).call(group, body, SOON).await.unwrap();
+    ranch.client(LOST[0]).call(group, body, SOON).await.expect("the leader transfers");
     ranch.wait_for_leader(&[to], group).await;
 }
 
@@ -44,16 +44,16 @@ async fn purge(ranch: &Ranch, via: NodeId, tenant: &Tenant) {
 /// survivor to continue alone.
 async fn lose_majority(ranch: &mut Ranch, complete: &[GroupId]) {
     for &group in complete {
-        let last = ranch.statuses(group).await.iter().map(|it| it.last_index).max().unwrap();
-        let has_all = async || ranch.status(SURVIVOR, group).await.unwrap().applied >= last;
+        let last = ranch.statuses(group).await.iter().map(|it| it.last_index).max();
+        let has_all = async || ranch.status(SURVIVOR, group).await.map(|it| it.applied) >= last;
         wait_until(SOON, has_all, || format!("the survivor lags in group {group}")).await;
     }
     for node in ranch.running() {
         ranch.kill(node).await;
     }
     ranch.network.heal();
-    let recovery = OfflineRecovery::plan(&ranch.options(SURVIVOR), &[]).await.unwrap();
-    recovery.carry_out().unwrap();
+    let recovery = OfflineRecovery::plan(&ranch.options(SURVIVOR), &[]).await;
+    recovery.expect("there is a plan").carry_out().expect("the plan is stored");
 }
 
 fn is_recovered(directory: &Directory) -> bool {
@@ -61,7 +61,7 @@ fn is_recovered(directory: &Directory) -> bool {
 }
 
 async fn text(ranch: &Ranch, tenant: &Tenant) -> String {
-    ranch.client(SURVIVOR).read(tenant, SOON).await.unwrap()
+    ranch.client(SURVIVOR).read(tenant, SOON).await.expect("the tenant is served")
 }
 
 #[tokio::test]
