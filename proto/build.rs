@@ -11,10 +11,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(descriptors, bare.encode_to_vec())?;
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
-    config.boxed(".ranch.v1.Command.move_step");
     // These fields are large and rarely set. Unboxed, they would enlarge the messages of every
     // write.
-    config.boxed(".ranch.v1.Command.range").boxed(".ranch.v1.CommandResult.range");
+    for field in ["move_step", "range", "stage", "commit", "trial"] {
+        config.boxed(format!(".ranch.v1.Command.{field}"));
+    }
+    config.boxed(".ranch.v1.CommandResult.range").boxed(".ranch.v1.Request.body.meta");
     // These fields are rarely set. Unboxed, they would enlarge every operation and change.
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     // A join request contains a secret, so `join_token.rs` implements a `Debug` that omits it.

@@ -6,3 +6,15 @@ include!(concat!(env!("OUT_DIR"), "/ranch.v1.rs"));
 
 /// The encoded `FileDescriptorSet` of all messages, for tools that print any of them.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each read and write moves these values dozens of times. Box large fields in `build.rs`.
+    #[test]
+    fn frequent_messages_are_small() {
+        let sizes = [size_of::<Command>(), size_of::<Request>(), size_of::<Reply>()];
+        assert!(sizes[0] <= 400 && sizes[1] <= 480 && sizes[2] <= 320, "{sizes:?}");
+    }
+}

@@ -111,7 +111,7 @@ impl CommandParts {
             request_id: Bytes::copy_from_slice(&RequestId::random().0),
             tenant: self.tenant.clone(),
             generation: self.generation,
-            stage: Some(stage),
+            stage: Some(Box::new(stage)),
             ..Command::default()
         }
     }
@@ -145,7 +145,7 @@ impl CommandParts {
             request_id: self.request_id.clone(),
             tenant: self.tenant.clone(),
             generation: self.generation,
-            commit: Some(commit),
+            commit: Some(Box::new(commit)),
             idempotency: self.write.as_ref().and_then(|(_, key)| key.clone()),
             ..Command::default()
         }

@@ -211,7 +211,7 @@ impl<S: Shards> Forward<S> {
     /// Executes a command of the meta group.
     pub async fn meta(&self, command: MetaCommand) -> Result<MetaResult, ForwardError> {
         crate::access::note_write();
-        let body = request::Body::Meta(command);
+        let body = request::Body::Meta(Box::new(command));
         let meta = TenantLocation::of_group(GroupId::META);
         match self.send(meta, body, RequestKind::Write, self.deadline).await? {
             reply::Body::Meta(result) => Ok(result),

@@ -362,7 +362,7 @@ async fn propose_at(
     command: MetaCommand,
 ) -> Result<MetaResult, ShardError> {
     let link = links.get(node, Lane::Data).ok_or_else(|| ShardError::unavailable("no link"))?;
-    let body = Some(request::Body::Meta(command));
+    let body = Some(request::Body::Meta(Box::new(command)));
     let request = Request { group: GroupId::META.0, body, ..Request::default() };
     let reply = link.call(request, Instant::now() + PROPOSE_TIMEOUT).await?;
     match reply.body {

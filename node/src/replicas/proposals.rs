@@ -55,7 +55,7 @@ impl Replicas {
             let meta = self.meta().ok_or(ShardError::NoReplica)?;
             return meta.propose(command).await;
         }
-        let body = Some(request::Body::Meta(command));
+        let body = Some(request::Body::Meta(Box::new(command)));
         let request = Request { group: GroupId::META.0, body, ..Request::default() };
         let link = self.context.links.get(node, Lane::Data);
         let link = link.ok_or_else(|| ShardError::unavailable("no link"))?;

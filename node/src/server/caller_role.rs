@@ -218,7 +218,7 @@ mod tests {
         let node = Some(NodeRecord { id, ..NodeRecord::default() });
         let join = JoinNode { node, token: token.into() };
         let action = Some(meta_command::Action::Join(join));
-        request(0, request::Body::Meta(MetaCommand { action, ..MetaCommand::default() }))
+        request(0, request::Body::Meta(Box::new(MetaCommand { action, ..MetaCommand::default() })))
     }
 
     #[test]
@@ -279,8 +279,9 @@ mod tests {
         use meta_command::Action;
         use request::Body;
 
-        let meta =
-            |action| Body::Meta(MetaCommand { action: Some(action), ..MetaCommand::default() });
+        let meta = |action| {
+            Body::Meta(Box::new(MetaCommand { action: Some(action), ..MetaCommand::default() }))
+        };
         let of_routers = vec![
             // Requests of clients, and their calls.
             Body::Ping(true),

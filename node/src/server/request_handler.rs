@@ -224,7 +224,7 @@ impl RequestHandler {
                 Box::pin(tenant_moves::hash_rows(replicas, group, range)).await
             }
             request::Body::PendingCalls(pending) => self.pending_calls(group, &pending, call),
-            request::Body::Meta(command) => Box::pin(self.meta_command(command, expires)).await,
+            request::Body::Meta(command) => Box::pin(self.meta_command(*command, expires)).await,
             request::Body::Members(_) => Box::pin(self.members(group)).await,
             request::Body::TransferLeadership(request) => {
                 let reply = Box::pin(transfer_leadership::handle(replicas, group, request)).await;

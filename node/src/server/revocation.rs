@@ -76,7 +76,7 @@ pub(crate) fn check_member(
 mod tests {
     use ranch_proto::NodeId;
     use ranch_proto::directory::SharedDirectory;
-    use ranch_proto::schema::{Command, ExportRequest, MetaCommand, ReadRequest, RemovedNode};
+    use ranch_proto::schema::{Command, ExportRequest, ReadRequest, RemovedNode};
 
     use super::*;
 
@@ -93,7 +93,7 @@ mod tests {
             Body::Read(ReadRequest::default()),
             Body::Command(Command::default()),
             Body::Export(ExportRequest::default()),
-            Body::Meta(MetaCommand::default()),
+            Body::Meta(Box::default()),
         ] {
             assert!(is_allowed(3, &body) && !is_allowed(4, &body), "{body:?}");
         }

@@ -141,7 +141,7 @@ impl Client {
     /// Proposes a command to the meta group, which must accept it.
     pub async fn propose(&self, action: meta_command::Action, limit: Duration) -> MetaResult {
         let request_id = request_id(RequestId::random());
-        let body = request::Body::Meta(MetaCommand { request_id, action: Some(action) });
+        let body = request::Body::Meta(Box::new(MetaCommand { request_id, action: Some(action) }));
         let answer = self.call(GroupId::META, body, limit).await.expect("the meta group replies");
         let reply::Body::Meta(result) = answer else { panic!("not a meta result: {answer:?}") };
         assert_eq!(result.status(), MetaStatus::MetaOk, "{}", result.reason);

@@ -47,7 +47,10 @@ async fn purged_texts_are_erased_on_idle_and_restarted_nodes() {
     ranch.kill(NODES[2]).await;
     let request_id = RequestId::random().0.to_vec().into();
     let purge = MetaCommand { request_id, action: Some(Action::PurgeTenant(purged.id.clone())) };
-    client.call(GroupId::META, request::Body::Meta(purge), SOON).await.expect("it is accepted");
+    client
+        .call(GroupId::META, request::Body::Meta(Box::new(purge)), SOON)
+        .await
+        .expect("it is accepted");
     let is_erased = async || !has_secret(&dirs[0].join("log"));
     wait_until(CONVERGED, is_erased, || "the first node's log has a purged text".into()).await;
     ranch.kill(NODES[1]).await;

@@ -158,7 +158,7 @@ fn trial_of(command: &Command) -> Option<Command> {
         generation: command.generation,
         independent: command.independent,
         idempotency: command.idempotency.clone(),
-        trial: Some(Trial { ops: ops.collect(), text_bytes: text_bytes.collect() }),
+        trial: Some(Box::new(Trial { ops: ops.collect(), text_bytes: text_bytes.collect() })),
         ..Command::default()
     };
     (trial.encoded_len() <= STAGE_PART_BYTES).then_some(trial)

@@ -2,7 +2,7 @@
 
 use ranch_proto::schema::{
     Command, CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry,
-    StageCommit, StagePart, TenantGeneration, Trial, Usage,
+    StagePart, TenantGeneration, Trial, Usage,
 };
 use ranch_proto::stage::STAGED_BYTES_MAX;
 use ranch_proto::value::SCROLL_COST;
@@ -139,7 +139,7 @@ fn quotas_and_idempotency_keys_apply_to_staged_commands() {
 fn trial_of(command: &Command) -> Command {
     let ops = command.ops.iter().map(|op| Op { text: bytes::Bytes::new(), ..op.clone() }).collect();
     let text_bytes = command.ops.iter().map(|op| op.text.len() as u32).collect();
-    Command { ops: Vec::new(), trial: Some(Trial { ops, text_bytes }), ..command.clone() }
+    Command { ops: Vec::new(), trial: Some(Box::new(Trial { ops, text_bytes })), ..command.clone() }
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn reserving(id: u8) -> Command {
     let parts = ranch_proto::stage::STAGE_PARTS_MAX;
     let upload = vec![id; 16].into();
     let stage = StagePart { upload, part: 0, parts, length, bytes: "p".into(), is_text: false };
-    Command { stage: Some(stage), ..command(Vec::new()) }
+    Command { stage: Some(Box::new(stage)), ..command(Vec::new()) }
 }
 
 #[test]
@@ -312,10 +312,10 @@ fn malformed_parts_and_commits_are_refused() {
         assert_eq!(status(&replica.run(1, bad.clone())), OpStatus::OpInvalid, "{bad:?}");
     }
     assert_eq!(replica.rows().pairs, BARE);
-    let commit = Command { commit: Some(StageCommit::default()), ..command(Vec::new()) };
+    let commit = Command { commit: Some(Box::default()), ..command(Vec::new()) };
     assert_eq!(status(&replica.run(1, commit)), OpStatus::OpNotStaged);
     // The assembled command must be valid, and not a part or commit itself.
-    for inside in [part(|_| ()), Command { commit: Some(StageCommit::default()), ..large() }] {
+    for inside in [part(|_| ()), Command { commit: Some(Box::default()), ..large() }] {
         let answers = in_parts(&inside).into_iter().map(|command| replica.run(2, command));
         assert_eq!(status(&answers.last().unwrap()), OpStatus::OpInvalid);
     }

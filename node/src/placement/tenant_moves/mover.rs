@@ -167,7 +167,7 @@ impl Mover {
         let TenantMove { tenant, attempt, from, to, .. } = self.record.clone();
         let request = AdvanceTenantMove { step: step.into(), tenant, attempt, from, to, error };
         let command = crate::replicas::proposals::meta_command(Action::AdvanceTenantMove(request));
-        match self.call(GroupId::META, request::Body::Meta(command)).await? {
+        match self.call(GroupId::META, request::Body::Meta(Box::new(command))).await? {
             reply::Body::Meta(result) if result.status() == MetaStatus::MetaOk => {
                 self.epoch = result.epoch;
                 Ok(match result.record.and_then(|record| record.entity) {

@@ -265,7 +265,7 @@ impl MemoryShards {
             request::Body::Read(read) => reply::Body::Read(self.state.lock().read(&read)?),
             request::Body::Meta(command) if *self.directory_lags.lock() => {
                 let mut changed = self.directory.read().clone();
-                let result = meta::apply_command(&mut changed, command);
+                let result = meta::apply_command(&mut changed, *command);
                 let (directory, epoch) = (Arc::clone(&self.directory), self.epoch.clone());
                 tokio::spawn(async move {
                     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -281,7 +281,7 @@ impl MemoryShards {
                 {
                     self.state.lock().purge(id, tenant.generation);
                 }
-                let result = meta::apply_command(&mut directory, command);
+                let result = meta::apply_command(&mut directory, *command);
                 self.epoch.send_replace(directory.epoch);
                 reply::Body::Meta(result)
             }
