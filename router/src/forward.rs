@@ -309,13 +309,13 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    async fn send(
+    fn send(
         &self,
         TenantLocation { shard: group, generation, .. }: TenantLocation,
         body: request::Body,
         kind: RequestKind,
         limit: Duration,
-    ) -> Result<reply::Body, ForwardError> {
+    ) -> impl Future<Output = Result<reply::Body, ForwardError>> {
         let at_a_leader = group != GroupId::META && kind != RequestKind::StaleRead;
         let call = if at_a_leader { call_token::take() } else { None };
         self.send_with_retries(
@@ -323,7 +323,6 @@ impl<S: Shards> Forward<S> {
             kind,
             limit,
         )
-        .await
     }
 
     async fn send_with_retries(

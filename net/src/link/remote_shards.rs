@@ -55,13 +55,13 @@ impl Drop for RemoteShards {
 }
 
 impl Shards for RemoteShards {
-    async fn call(
+    fn call(
         &self,
         node: NodeId,
         request: Request,
         deadline: Instant,
-    ) -> Result<Reply, ShardError> {
-        self.links.call(node, request, deadline).await
+    ) -> impl Future<Output = Result<Reply, ShardError>> + Send {
+        self.links.call(node, request, deadline)
     }
 
     async fn node_status(

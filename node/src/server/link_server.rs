@@ -67,8 +67,8 @@ async fn receive(
         match body {
             Some(frame::Body::Request(request)) => match requests.admit(id, &request) {
                 Ok(admitted) => {
-                    requests
-                        .start(admitted, Box::pin(answer(Arc::clone(handler), caller, request)));
+                    let answer = answer(Arc::clone(handler), caller, Box::new(request));
+                    requests.start(admitted, Box::pin(answer));
                 }
                 Err(error) => requests.reply_at_once(id, handler.refuse(error)),
             },
@@ -93,7 +93,7 @@ async fn grace_of_removed_node(replicas: &Replicas, caller: CallerRole) {
     }
 }
 
-async fn answer(handler: Arc<RequestHandler>, caller: CallerRole, request: Request) -> Reply {
+async fn answer(handler: Arc<RequestHandler>, caller: CallerRole, request: Box<Request>) -> Reply {
     let is_member = check_member(&handler.replicas.context.feed, caller, &request);
     match caller.authorize(&request).and(is_member) {
         Ok(()) => handler.handle(request).await,

@@ -68,7 +68,9 @@ impl RequestHandler {
     }
 
     /// Handles a request. A refusal is a reply, too.
-    pub(crate) async fn handle(&self, request: Request) -> Reply {
+    ///
+    /// The request is boxed, because each of the nested futures would hold two copies of it.
+    pub(crate) async fn handle(&self, request: Box<Request>) -> Reply {
         let answer = if request.relay {
             Box::pin(self.answer_or_forward(request)).await
         } else {
@@ -92,7 +94,7 @@ impl RequestHandler {
         deadline: Instant,
     ) -> Result<reply::Body, ShardError> {
         let reply = if node == self.replicas.context.node {
-            let handling = tokio::time::timeout_at(deadline.into(), self.handle(request));
+            let handling = tokio::time::timeout_at(deadline.into(), self.handle(Box::new(request)));
             let timed_out =
                 |_| ShardError::Unknown { detail: "no answer before the deadline".to_owned() };
             handling.await.map_err(timed_out)?
@@ -154,7 +156,7 @@ impl RequestHandler {
 
     /// Answers a request, or forwards it if another node leads. Fails at once if this node has no
     /// connection to the leader either.
-    async fn answer_or_forward(&self, request: Request) -> HandlerResult {
+    async fn answer_or_forward(&self, request: Box<Request>) -> HandlerResult {
         let (leader, term) = match self.answer(request.clone()).await {
             Err(ShardError::NotLeader { leader: Some(leader), term }) => (leader, term),
             answer => return answer,
@@ -167,12 +169,12 @@ impl RequestHandler {
             0 => FORWARD_TIMEOUT,
             ms => FORWARD_TIMEOUT.min(Duration::from_millis(ms.into())),
         };
-        let request = Request { relay: false, ..request };
+        let request = Request { relay: false, ..*request };
         let reply = context.links.call(leader, request, Instant::now() + wait).await?;
         reply.body.ok_or_else(|| ShardError::Unknown { detail: "an empty reply".to_owned() })
     }
 
-    async fn answer(&self, request: Request) -> HandlerResult {
+    async fn answer(&self, request: Box<Request>) -> HandlerResult {
         let replicas = &*self.replicas;
         let (group, target) = (GroupId(request.group), ReplicaId(request.target));
         let call = request.record_call;

@@ -79,13 +79,13 @@ impl<S: Shards> DynShards for Arc<S> {
 }
 
 impl Shards for AnyShards {
-    async fn call(
+    fn call(
         &self,
         node: NodeId,
         request: Request,
         deadline: Instant,
-    ) -> Result<Reply, ShardError> {
-        self.0.call(node, request, deadline).await
+    ) -> impl Future<Output = Result<Reply, ShardError>> + Send {
+        self.0.call(node, request, deadline)
     }
 
     async fn node_status(

@@ -75,7 +75,9 @@ impl EntryCodec for ShardCodec {
 
 /// A running replica of a shard. Cheap to clone.
 #[derive(Clone)]
-pub struct ShardGroup {
+pub struct ShardGroup(Arc<Inner>);
+
+struct Inner {
     core: GroupCore,
     proposer: Proposer<ShardCodec>,
     reader: ShardReader,
@@ -102,13 +104,13 @@ impl ShardGroup {
         let proposer = Proposer::start(options, &core, ShardCodec(reader.expiry()));
         let (admission, load) = (Arc::clone(&options.admission), options.tenant_load.clone());
         let reads = Reads::new(reader.clone(), admission, load);
-        Ok(Self { core, proposer, reader, reads })
+        Ok(Self(Arc::new(Inner { core, proposer, reader, reads })))
     }
 
     /// The part that all groups share.
     #[must_use]
     pub fn core(&self) -> &GroupCore {
-        &self.core
+        &self.0.core
     }
 
     /// Proposes a command of a tenant with this `weight`, and waits until it is applied. The client
@@ -128,7 +130,7 @@ impl ShardGroup {
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
         loop {
-            let result = self.proposer.propose(command.clone(), weight, deadline).await?;
+            let result = self.0.proposer.propose(command.clone(), weight, deadline).await?;
             if !is_postponed(&result) {
                 return moving_error(&result).map_or(Ok(result), Err);
             }
@@ -141,7 +143,7 @@ impl ShardGroup {
     /// # Errors
     /// When `to` cannot lead or did not take over. A retry may succeed.
     pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<(), TransferError> {
-        transfer_leadership(&self.core, self.proposer.pause(), to).await
+        transfer_leadership(&self.0.core, self.0.proposer.pause(), to).await
     }
 
     /// Reads scrolls of a tenant with this `weight`. Waits for the read barrier first, unless the
@@ -152,15 +154,15 @@ impl ShardGroup {
     /// [`ShardError::Overloaded`] if the tenant has too many reads waiting.
     pub async fn read(&self, request: ReadRequest, weight: u32) -> Result<ReadReply, ShardError> {
         if !request.stale {
-            self.core.tenant_read_barrier(&request.tenant).await?;
+            self.0.core.tenant_read_barrier(&request.tenant).await?;
         }
         if let Some(Kind::Changes(list)) = &request.kind
             && list.wait_ms > 0
         {
             let wait = Duration::from_millis(list.wait_ms.into());
-            return self.read_changes(request, weight, wait).await;
+            return Box::pin(self.read_changes(request, weight, wait)).await;
         }
-        self.reads.read(&request, weight).await
+        self.0.reads.read(&request, weight).await
     }
 
     /// Answers as [`ShardGroup::read`] does. While there is no change, waits for one for up to the
@@ -175,16 +177,16 @@ impl ShardGroup {
         const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
         let deadline = Instant::now() + wait;
-        let waiter = self.reader.waiter(&request.tenant);
+        let waiter = self.0.reader.waiter(&request.tenant);
         let fence = |tenant: &str| {
-            let stored = self.reader.has_fences().then(|| self.reader.fence(tenant));
+            let stored = self.0.reader.has_fences().then(|| self.0.reader.fence(tenant));
             stored.and_then(Result::ok).unwrap_or_default()
         };
         let first_fence = fence(&request.tenant);
         loop {
             let mut notified = std::pin::pin!(waiter.notified());
             notified.as_mut().enable();
-            let reply = self.reads.read(&request, weight).await?;
+            let reply = self.0.reads.read(&request, weight).await?;
             let Some(read_reply::Kind::Changes(changes)) = &reply.kind else { return Ok(reply) };
             let is_complete = changes.complete_to >= changes.revision;
             if !changes.changes.is_empty() || changes.too_old || !is_complete {
@@ -209,8 +211,8 @@ impl ShardGroup {
                 {
                     break;
                 }
-                if !request.stale && !self.core.is_leader() {
-                    let (term, leader) = self.core.leader();
+                if !request.stale && !self.0.core.is_leader() {
+                    let (term, leader) = self.0.core.leader();
                     return Err(ShardError::NotLeader { leader, term });
                 }
             }
@@ -224,7 +226,7 @@ impl ShardGroup {
     /// # Errors
     /// As [`ShardGroup::propose`].
     pub async fn prepare_changes(&self) -> Result<bool, ShardError> {
-        if self.reader.is_prepared().map_err(|error| self.reads.read_error(&error))? {
+        if self.0.reader.is_prepared().map_err(|error| self.0.reads.read_error(&error))? {
             return Ok(false);
         }
         let command = Command { prepare_changes: true, ..Command::default() };
@@ -234,26 +236,26 @@ impl ShardGroup {
     /// Reads the applied state without a barrier.
     #[must_use]
     pub fn reader(&self) -> &ShardReader {
-        &self.reader
+        &self.0.reader
     }
 
     /// Whether this replica has data of this generation of a tenant, or no data of the tenant at
     /// all.
     #[must_use]
     pub fn has_generation(&self, tenant: &str, generation: u64) -> bool {
-        self.reader.generation(tenant).is_ok_and(|found| found == 0 || found == generation)
+        self.0.reader.generation(tenant).is_ok_and(|found| found == 0 || found == generation)
     }
 
     /// Status of the replica.
     #[must_use]
     pub fn status(&self) -> GroupStatus {
         GroupStatus {
-            durable_applied: self.reader.durable_applied(),
-            scrolls: self.reader.scrolls(),
-            bytes: self.reader.bytes(),
-            history_bytes: self.reader.history_bytes(),
-            last_write_ms: self.reader.last_write_ms(),
-            ..self.core.status()
+            durable_applied: self.0.reader.durable_applied(),
+            scrolls: self.0.reader.scrolls(),
+            bytes: self.0.reader.bytes(),
+            history_bytes: self.0.reader.history_bytes(),
+            last_write_ms: self.0.reader.last_write_ms(),
+            ..self.0.core.status()
         }
     }
 }
