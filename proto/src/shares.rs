@@ -10,11 +10,12 @@
 //! remainder would fit. So growing shares never deadlock, although only their current size is
 //! reserved.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -56,8 +57,8 @@ pub struct Share {
 struct State {
     rule: Rule,
     used: u64,
-    held: HashMap<Owner, u64>,
-    waiting: HashMap<Owner, VecDeque<Waiter>>,
+    held: FxHashMap<Owner, u64>,
+    waiting: FxHashMap<Owner, VecDeque<Waiter>>,
     next_ticket: u64,
 }
 
@@ -92,8 +93,8 @@ impl Shares {
         Self(Arc::new(Mutex::new(State {
             rule: Rule { capacity, reserve, factor },
             used: 0,
-            held: HashMap::new(),
-            waiting: HashMap::new(),
+            held: FxHashMap::default(),
+            waiting: FxHashMap::default(),
             next_ticket: 0,
         })))
     }

@@ -1,8 +1,7 @@
 //! Flows: the streams of requests that share a link, and their shares of its limits.
 
-use std::collections::HashMap;
-
 use ranch_proto::schema::{Command, Request, read_request, request};
+use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Maximum operations and bytes of text of a small command.
@@ -82,14 +81,14 @@ pub struct FlowShares {
     divisor: usize,
     total: usize,
     /// Contains only flows that hold bytes.
-    held: HashMap<Flow, usize>,
+    held: FxHashMap<Flow, usize>,
 }
 
 impl FlowShares {
     /// A flow that is alone gets `limit / (divisor + 1)` bytes.
     #[must_use]
     pub fn new(limit: usize, divisor: usize) -> Self {
-        Self { limit, divisor, total: 0, held: HashMap::new() }
+        Self { limit, divisor, total: 0, held: FxHashMap::default() }
     }
 
     /// Whether a flow may add another item, of any size.

@@ -4,7 +4,7 @@
 //! frames of one flow keep their order. Waiting frames are packed into one message, so a busy link
 //! sends few large messages instead of many small ones.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use prost::Message as _;
 use ranch_proto::schema::{Frame, frame};
+use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 use super::MESSAGE_BYTES_MAX;
@@ -107,9 +108,9 @@ type Turn = (u64, u64);
 struct State {
     frames: BTreeMap<Turn, Outgoing>,
     /// For each flow with queued frames: the turn of its last frame, and the number of its frames.
-    flows: HashMap<Flow, (Turn, usize)>,
+    flows: FxHashMap<Flow, (Turn, usize)>,
     /// The turns of the tenants' frames, by frame id.
-    turns: HashMap<u64, Turn>,
+    turns: FxHashMap<u64, Turn>,
     /// The virtual time: the finish time of the last frame sent. A flow without queued frames
     /// starts from this value.
     sent: u64,
@@ -123,8 +124,8 @@ impl Default for State {
     fn default() -> Self {
         Self {
             frames: BTreeMap::new(),
-            flows: HashMap::new(),
-            turns: HashMap::new(),
+            flows: FxHashMap::default(),
+            turns: FxHashMap::default(),
             sent: 0,
             added: 0,
             tenants: FlowShares::new(TENANT_BYTES_MAX, TENANT_SHARE_DIVISOR),

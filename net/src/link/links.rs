@@ -1,6 +1,5 @@
 //! The links of one process, by peer and lane.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -8,6 +7,7 @@ use parking_lot::RwLock;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
 use ranch_proto::schema::{NodeStatusReply, NodeStatusRequest, Reply, Request};
+use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 use tonic::transport::Channel;
 
@@ -31,7 +31,7 @@ pub enum Lane {
 pub struct Links {
     options: LinkOptions,
     dialer: Dialer,
-    peers: RwLock<HashMap<NodeId, PeerLinks>>,
+    peers: RwLock<FxHashMap<NodeId, PeerLinks>>,
     filter: FilterSlot,
     refused: Arc<Notify>,
 }

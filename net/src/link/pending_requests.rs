@@ -1,10 +1,9 @@
 //! The requests of a connection that wait for a reply, by id.
 
-use std::collections::HashMap;
-
 use parking_lot::Mutex;
 use ranch_proto::refusal::ShardError;
 use ranch_proto::schema::{Reply, reply};
+use rustc_hash::FxHashMap;
 use tokio::sync::oneshot;
 
 type Waiter = oneshot::Sender<Result<Reply, ShardError>>;
@@ -19,7 +18,7 @@ pub(super) struct PendingRequests {
 struct State {
     last_id: u64,
     closed: bool,
-    waiters: HashMap<u64, Waiter>,
+    waiters: FxHashMap<u64, Waiter>,
 }
 
 impl PendingRequests {

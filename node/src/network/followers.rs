@@ -1,7 +1,7 @@
 //! What a leader knows about its followers, and the confirmation that it requests from them before
 //! a read.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -14,6 +14,7 @@ use ranch_proto::versions::STILL_FOLLOWS_SINCE;
 use ranch_raft::convert::vote_to_wire;
 use ranch_raft::group::{Backlogs, Followers, Heartbeats, Members};
 use ranch_raft::types::{LogId, Vote};
+use rustc_hash::FxHashMap;
 
 use super::Network;
 
@@ -27,7 +28,7 @@ pub(super) struct FollowerState {
     announced_commit: AtomicU64,
     /// Allows one request at a time to each follower. Otherwise thousands might queue up at a slow
     /// one, in front of heartbeats.
-    requests: Mutex<HashMap<ReplicaId, RequestSlot>>,
+    requests: Mutex<FxHashMap<ReplicaId, RequestSlot>>,
     /// The followers that apply entries late.
     apply_lagging: Mutex<BTreeSet<ReplicaId>>,
     pub(super) backlogs: Backlogs,

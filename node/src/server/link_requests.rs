@@ -10,7 +10,6 @@
 //! replies of its flow fill their share of the outgoing queue. It is dropped when its caller
 //! cancels it, or no longer waits for it.
 
-use std::collections::HashMap;
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::{Duration, Instant};
@@ -22,6 +21,7 @@ use prost::Message as _;
 use ranch_net::link::{Flow, FlowShares, FrameSender, Outgoing, PROGRESS_INTERVAL};
 use ranch_proto::ShardError;
 use ranch_proto::schema::{Reply, Request, frame, op, reply, request};
+use rustc_hash::FxHashMap;
 
 /// Maximum pending requests that are not those of tenants. Beyond that the link is not read, and
 /// the peer's queue fills up.
@@ -48,7 +48,7 @@ pub(super) struct LinkRequests {
     out: FrameSender,
     /// A request that was dropped has no reply.
     pending: FuturesUnordered<BoxFuture<'static, (Admitted, Option<Reply>)>>,
-    cancellable: HashMap<u64, AbortHandle>,
+    cancellable: FxHashMap<u64, AbortHandle>,
     internal: usize,
     work: FlowShares,
     watches: FlowShares,
@@ -61,7 +61,7 @@ impl LinkRequests {
         Self {
             out,
             pending: FuturesUnordered::new(),
-            cancellable: HashMap::new(),
+            cancellable: FxHashMap::default(),
             internal: 0,
             work: FlowShares::new(PENDING_BYTES_MAX, 1),
             watches: FlowShares::new(PENDING_BYTES_MAX, 1),

@@ -6,9 +6,10 @@
 //! last item that was taken, so it waits for at most one item of each other flow, and it cannot
 //! accumulate credit while idle.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A flow may occupy this many times the space that is still free. A single flow gets four fifths
@@ -59,7 +60,7 @@ struct Lane<T> {
 pub(crate) struct FairQueue<T> {
     /// An empty lane is kept until the virtual time reaches its start, so that a flow with one item
     /// at a time is also charged for its items.
-    lanes: HashMap<u64, Lane<T>>,
+    lanes: FxHashMap<u64, Lane<T>>,
     /// The start and the id of each lane.
     order: BTreeSet<(u128, u64)>,
     now: u128,
@@ -70,7 +71,7 @@ pub(crate) struct FairQueue<T> {
 impl<T> FairQueue<T> {
     /// A queue with this much space, in any unit.
     pub(crate) fn new(size_max: u64) -> Self {
-        Self { lanes: HashMap::new(), order: BTreeSet::new(), now: 0, size: 0, size_max }
+        Self { lanes: FxHashMap::default(), order: BTreeSet::new(), now: 0, size: 0, size_max }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -11,12 +11,13 @@
 //! quarter of that entry's work. While a majority makes progress without such a follower, the
 //! follower gets no further entries until it has applied some of those that it has.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_proto::ReplicaId;
 use ranch_proto::schema::ApplyProgress;
+use rustc_hash::FxHashMap;
 
 /// Backlog from which bulk commands wait: 4 MiB, or 6,400 operations.
 pub(super) const BULK_BACKLOG_MAX: Duration = Duration::from_millis(64);
@@ -41,7 +42,7 @@ pub struct Backlogs(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     entries: Entries,
-    followers: HashMap<ReplicaId, Follower>,
+    followers: FxHashMap<ReplicaId, Follower>,
     /// The voters other than the leader; empty during a membership change.
     voters: Vec<ReplicaId>,
 }

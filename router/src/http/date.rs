@@ -1,5 +1,7 @@
 //! Times in the formats of HTTP and RFC 3339, from milliseconds since the Unix epoch.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use chrono::{DateTime, SecondsFormat, Utc};
 use ranch_proto::host;
 
@@ -21,7 +23,9 @@ pub fn parse_rfc3339(text: &str) -> Option<u64> {
 
 /// `Sun, 01 Mar 2026 12:00:00 GMT`.
 pub fn http(ms: u64) -> String {
-    utc(ms).format("%a, %d %b %Y %H:%M:%S GMT").to_string()
+    /// The end of the year 9999. The library panics after it.
+    const MS_MAX: u64 = 253_402_300_799_000;
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(ms.min(MS_MAX)))
 }
 
 fn utc(ms: u64) -> DateTime<Utc> {
@@ -44,6 +48,7 @@ mod tests {
             assert_eq!(http(seconds * 1000), http_text);
             assert_eq!(rfc3339(seconds * 1000), rfc_text);
         }
+        assert_eq!(http(u64::MAX), "Fri, 31 Dec 9999 23:59:59 GMT");
         assert_eq!(rfc3339(1_772_366_400_250), "2026-03-01T12:00:00.250Z");
     }
 }
