@@ -3,7 +3,8 @@
 //! Request logs are frequent and not critical: a separate thread writes them in batches. All other
 //! lines are written synchronously, so that the last ones are there if the process aborts.
 
-use std::io::{BufWriter, stderr};
+use std::io::{self, BufWriter, Write, stderr};
+use std::time::Duration;
 
 use ranch_proto::config::{LogConfig, LogFormat, LogLevel};
 use ranch_router::REQUEST_LOG;
@@ -16,13 +17,32 @@ use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 const LINES: usize = 4_096;
 /// Bytes of request logs that are written at a time.
 const WRITE_BYTES: usize = 64 << 10;
+/// Time for which request logs are collected after a write.
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Pauses after each flush. The thread that writes request logs flushes whenever its queue is
+/// empty. Without the pause, nearly every request would wake it, and pay for a write.
+struct Paced<W>(W);
+
+impl<W: Write> Write for Paced<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the writer has a thread of its own")]
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()?;
+        std::thread::sleep(WRITE_INTERVAL);
+        Ok(())
+    }
+}
 
 /// Starts logging for the rest of the process. Request logs are written until the returned guard is
 /// dropped. A second call changes nothing.
 pub fn start(config: &LogConfig) -> WorkerGuard {
     let filter = EnvFilter::new(directives(config.level));
     let queue = NonBlockingBuilder::default().lossy(false).buffered_lines_limit(LINES);
-    let (requests, guard) = queue.finish(BufWriter::with_capacity(WRITE_BYTES, stderr()));
+    let (requests, guard) = queue.finish(Paced(BufWriter::with_capacity(WRITE_BYTES, stderr())));
     let requests = requests.with_filter(|line| line.target() == REQUEST_LOG);
     let writer = requests.or_else(stderr);
     let builder = fmt().with_env_filter(filter).with_writer(writer).with_ansi(false);
