@@ -68,10 +68,13 @@ fix: ## Format the code and apply the automatic fixes of clippy.
 bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).
 	$(CARGO_TARGET_DIR)/release/ranch bench $(ARGS)
 
+# `release` takes minutes to build, and is for long campaigns.
+SIM_PROFILE ?= dev
+
 # `--test` enables the same features as in `make test`, so no library is built twice.
 sim: deps ## Simulate clusters under load and faults: make sim ARGS="--seed 1 --seeds 1000".
-	cargo build --workspace --locked --quiet --bin ranch-sim --test simulation
-	$(CARGO_TARGET_DIR)/debug/ranch-sim $(ARGS)
+	cargo build --workspace --locked --quiet --profile $(SIM_PROFILE) --bin ranch-sim --test simulation
+	$(CARGO_TARGET_DIR)/$(SIM_PROFILE:dev=debug)/ranch-sim $(ARGS)
 
 # Scenarios of `make chaos`, about a minute each.
 SCENARIOS = kill-leader pause-leader partition-leader bridge majority-gone unknown-outcomes \

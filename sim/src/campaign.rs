@@ -23,6 +23,8 @@ const COVERAGE_SEEDS_MIN: u64 = 100;
 const PROGRESS_SEEDS: u64 = 250;
 /// A file system in memory, where an fsync takes no time.
 const MEMORY_DIR: &str = "/dev/shm";
+/// The command that builds and runs this binary.
+const MAKE: &str = if cfg!(debug_assertions) { "make sim" } else { "make sim SIM_PROFILE=release" };
 
 /// The options of a campaign; see `ranch-sim --help`.
 #[derive(Debug)]
@@ -127,7 +129,7 @@ impl Totals {
         if let Some(failure) = report.outcome.failure {
             self.failed.push(seed);
             println!("seed {seed} failed: {}", failure.trim_end().replace('\n', "\n    "));
-            println!("  replay: make sim ARGS=\"--seed {seed} --seeds 1 --trace trace.txt\"");
+            println!("  replay: {MAKE} ARGS=\"--seed {seed} --seeds 1 --trace trace.txt\"");
         }
         if self.seeds.is_multiple_of(PROGRESS_SEEDS) {
             println!("{} seeds so far, {} failed", self.seeds, self.failed.len());
