@@ -25,7 +25,7 @@ use check::{LockHistory, Sighting, Tenure};
 
 const PHEXT: &str = "locks";
 const LOCKS: usize = 2;
-const TTL: Duration = Duration::from_secs(2);
+pub const TTL: Duration = Duration::from_secs(2);
 /// The usual pause between two requests of a client.
 pub const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time to read the logs at the end, including retries.

@@ -86,6 +86,15 @@ pub fn base_config() -> Config {
     config
 }
 
+/// How often nodes have lost what they had in memory.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Restarts {
+    /// Number of power cuts.
+    pub machines: u32,
+    /// Number of starts of a node.
+    pub processes: u32,
+}
+
 /// Controls the simulation. Only tasks of the clients may use it.
 #[derive(Clone)]
 pub struct Cluster {
@@ -103,6 +112,7 @@ impl Cluster {
             return;
         }
         self.trace(format_args!("start {host}"));
+        self.world.restarts.lock().processes += u32::from(matches!(host, Host::Node(_)));
         match self.world.start(host) {
             Ok(process) => process.spawn_task(async move {
                 let result = match host {
@@ -132,6 +142,7 @@ impl Cluster {
     /// Ends a process, and silences its machine until the next start.
     pub fn power_off(&self, host: Host) {
         self.trace(format_args!("power off {host}"));
+        self.world.restarts.lock().machines += 1;
         self.world.end(host, Ending::PowerOff);
     }
 
@@ -168,6 +179,11 @@ impl Cluster {
     /// Whether the machine has a process, even a suspended one.
     pub fn is_running(&self, host: Host) -> bool {
         self.world.process(host).is_some()
+    }
+
+    /// The restarts since the run began.
+    pub fn restarts(&self) -> Restarts {
+        *self.world.restarts.lock()
     }
 
     /// The processes that have failed since the last call, and their errors.

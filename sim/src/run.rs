@@ -14,9 +14,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fastrand::Rng;
+use ranch_chaos::locks;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Restarts};
 use failure::Failure;
 use load::Load;
 use machines::Machines;
@@ -64,11 +65,12 @@ async fn run_episodes(
     let load = Load::start(plan, rng).await?;
     let mut outages = Vec::new();
     for episode in &plan.episodes {
-        let began = load.elapsed();
+        let (began, before) = (load.elapsed(), machines.cluster.restarts());
         Nemesis::new(plan, machines, counts).run(episode, rng).await?;
         machines.cluster.trace("all faults have ended");
         recovery::wait_until_healthy(machines, Some(&load)).await?;
-        outages.push(began..load.elapsed());
+        let delay = expiry_delay(before, machines.cluster.restarts(), plan.config.nodes.len());
+        outages.push(began..load.elapsed() + delay);
         tokio::time::sleep(CALM).await;
     }
     if plan.is_upgraded {
@@ -77,4 +79,11 @@ async fn run_episodes(
     }
     load.finish(&machines.cluster, &outages, counts).await?;
     recovery::wait_until_healthy(machines, None).await
+}
+
+/// The time by which a lock may outlast an episode. The outage does not count towards its deadline
+/// if the machine of a leader has rebooted, and the next leader has started since (R17).
+fn expiry_delay(before: Restarts, after: Restarts, nodes: usize) -> Duration {
+    let may_hit_both = nodes == 1 || after.processes - before.processes > 1;
+    if after.machines > before.machines && may_hit_both { locks::TTL } else { Duration::ZERO }
 }

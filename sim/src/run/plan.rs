@@ -98,7 +98,11 @@ impl Plan {
             let (after, duration) = (Duration::ZERO, milliseconds(rng, 1_000..=4_000));
             episodes.push(vec![PlannedFault { fault: Fault::LonePartition, after, duration }]);
         }
-        let (config, load) = (config(rng), LoadPlan::choose(rng, is_long));
+        let (config, mut load) = (config(rng), LoadPlan::choose(rng, is_long));
+        if is_upgraded {
+            // The previous cluster version has no operations on folders.
+            load.folder_clients = 0;
+        }
         Self { config, routers: pick(rng, &[1, 1, 2]), limits, is_upgraded, load, episodes }
     }
 
