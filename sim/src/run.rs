@@ -26,8 +26,8 @@ use plan::Plan;
 use rare_paths::Counts;
 pub use rare_paths::never_reached;
 
-/// Time without faults after each episode, in which the promises about time apply.
-const CALM: Duration = Duration::from_secs(1);
+/// Time without faults after each episode, in which locks must expire in time.
+const CALM: Duration = Duration::from_secs(2);
 
 /// The result of a run.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -71,7 +71,9 @@ async fn run_episodes(
         recovery::wait_until_healthy(machines, Some(&load)).await?;
         let delay = expiry_delay(before, machines.cluster.restarts(), plan.config.nodes.len());
         outages.push(began..load.elapsed() + delay);
-        tokio::time::sleep(CALM).await;
+        if plan.load.lockers > 0 {
+            tokio::time::sleep(CALM).await;
+        }
     }
     if plan.is_upgraded {
         recovery::wait_for_newest_version().await?;

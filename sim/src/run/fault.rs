@@ -21,10 +21,10 @@ faults! {
     PowerCut = 3,
     PowerCutOfAll = 2,
     /// All nodes but one lose power, until routers must report that they are not ready.
-    LostMajority = 1,
-    Restart = 1,
+    LostMajority = 2,
+    Restart = 2,
     Pause = 2,
-    KillRouter = 1,
+    KillRouter = 2,
     LostDisk = 3,
     /// A node is cut off from the other nodes. Routers reach both sides.
     Partition = 4,
@@ -48,7 +48,7 @@ faults! {
     ClockJump = 2,
     LeadershipTransfers = 2,
     TenantMoves = 6,
-    AddShard = 1,
+    AddShard = 2,
     Join = 2,
     /// A running node is removed, after another has joined if there are too few.
     Leave = 2,

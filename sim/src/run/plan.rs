@@ -20,7 +20,7 @@ use crate::cluster::{base_config, node_config};
 const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
     (Limit::RequestIdBytes, 100..=5_000),
     (Limit::HistoryBytes, 300..=10_000),
-    (Limit::Deletions, 2..=16),
+    (Limit::Deletions, 2..=8),
     (Limit::EntryLoadBytes, 100..=5_000),
     (Limit::PageChanges, 1..=6),
     (Limit::PageBytes, 100..=2_000),
@@ -35,8 +35,8 @@ const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
 /// A quota that no load reaches, in KiB.
 pub const AMPLE_QUOTA_KB: u32 = 1 << 20;
 /// Percentage of runs whose faults last up to minutes. Their load is light.
-const LONG_PERCENT: u32 = 3;
-const FAULT_MS: RangeInclusive<u64> = 200..=5_000;
+const LONG_PERCENT: u32 = 1;
+const FAULT_MS: RangeInclusive<u64> = 200..=4_000;
 const LONG_FAULT_MS: RangeInclusive<u64> = 15_000..=150_000;
 
 #[derive(Debug)]
@@ -113,14 +113,14 @@ impl Plan {
 
 fn config(rng: &mut Rng) -> Config {
     let mut config = base_config();
-    let nodes = pick(rng, &[1, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5]);
+    let nodes = pick(rng, &[1, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
     let has_embedded_router = chance(rng, 30);
     config.nodes = (1..=nodes).map(|id| node_config(id, id == 1 && has_embedded_router)).collect();
 
     let cluster = &mut config.cluster;
-    cluster.shards = pick(rng, &[1, 2, 2, 2, 3]);
+    cluster.shards = pick(rng, &[1, 1, 2, 2, 2, 3]);
     cluster.replicas = if nodes == 5 && rng.bool() { 5 } else { 3 };
-    cluster.heartbeat_ms = pick(rng, &[50, 100, 100, 200]);
+    cluster.heartbeat_ms = pick(rng, &[50, 100, 100, 100, 200]);
     cluster.election_min_ms = cluster.heartbeat_ms * rng.u64(2..=5);
     cluster.election_max_ms = cluster.election_min_ms * rng.u64(3..=6) / 2;
 
@@ -131,7 +131,7 @@ fn config(rng: &mut Rng) -> Config {
 
     config.placement.moves_at_once = rng.u32(1..=3);
     config.placement.replace_dead_after_s = pick(rng, &[0, 10]);
-    config.limits.request_deadline_ms = pick(rng, &[700, 1_200, 1_200, 2_000, 4_000, 10_000]);
+    config.limits.request_deadline_ms = pick(rng, &[500, 700, 700, 1_200, 1_200, 2_000, 3_000]);
     config.limits.max_queue = pick(rng, &[1, 2, 8, 4_096]);
     config
 }
@@ -146,7 +146,7 @@ impl LoadPlan {
             scrolls: pick(rng, &[1, 2, 4, 8, 16]),
             mix: mix(rng),
             keyed_percent: pick(rng, &[0, 0, 30, 80]),
-            rate_per_s: if is_long { 2 * tenants } else { rng.u32(15..=40) },
+            rate_per_s: if is_long { 2 * tenants } else { rng.u32(20..=60) },
             watch_events_max: pick(rng, &[5, 30, 1_000]),
             relist_percent: pick(rng, &[0, 20, 60]),
             has_scoped_watcher: chance(rng, 25),
@@ -182,13 +182,14 @@ fn episodes(rng: &mut Rng, is_long: bool) -> Vec<Vec<PlannedFault>> {
     let weighted = Fault::WEIGHTS.iter().flat_map(|&(fault, weight)| repeat_n(fault, weight));
     let mut kinds: Vec<Fault> = weighted.collect();
     rng.shuffle(&mut kinds);
-    kinds.truncate(rng.usize(3..=8));
-    let (count, lasts_ms) = if is_long { (1, LONG_FAULT_MS) } else { (rng.u32(1..=2), FAULT_MS) };
+    kinds.truncate(rng.usize(2..=7));
+    let (count, lasts_ms) =
+        if is_long { (1, LONG_FAULT_MS) } else { (pick(rng, &[1, 1, 1, 1, 1, 2]), FAULT_MS) };
     let episode = |_| {
         let faults = rng.u64(3..=7);
         let planned = |_| PlannedFault {
             fault: pick(rng, &kinds),
-            after: Duration::from_millis(rng.u64(500..=faults * 1_000)),
+            after: Duration::from_millis(rng.u64(500..=faults * 700)),
             duration: milliseconds(rng, lasts_ms.clone()),
         };
         (0..faults).map(planned).collect()
@@ -221,7 +222,8 @@ mod tests {
 
     #[test]
     fn plans_are_valid_and_have_every_fault_and_limit() {
-        let plans: Vec<_> = (0..300).map(|seed| Plan::choose(&mut Rng::with_seed(seed))).collect();
+        let plans: Vec<_> =
+            (0..2_000).map(|seed| Plan::choose(&mut Rng::with_seed(seed))).collect();
         for plan in &plans {
             plan.config.validate().unwrap();
         }

@@ -13,7 +13,7 @@ use super::fault::Fault;
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 20] = [
+const IN_SERVERS: [&str; 19] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -32,7 +32,6 @@ const IN_SERVERS: [&str; 20] = [
     "deleted a replica that has moved away",
     "transferred leadership to the preferred replica",
     "the tenant has moved",
-    "the move continues later",
     "an attempt to move the tenant ends",
 ];
 

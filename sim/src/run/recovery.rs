@@ -13,7 +13,7 @@ use super::load::Load;
 use super::machines::Machines;
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(400);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Waits until the cluster has exactly its members, all replicas vote and have the same rows, and
 /// each tenant of the load has written.

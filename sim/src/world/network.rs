@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -19,6 +19,9 @@ const LATENCY_MS: RangeInclusive<u64> = 1..=3;
 const RECORDED_BYTES_MAX: usize = 256 << 10;
 /// Time for which a duplicated connection stays open, in milliseconds.
 const DUPLICATE_OPEN_MS: u64 = 1_000;
+/// After a stall, packets arrive this many times faster than they were sent. If all arrived at once,
+/// a node would cancel every late request because its connection has closed.
+const CATCH_UP_FACTOR: u64 = 4;
 /// The first bytes of HTTP/2, whose flow control would reject a duplicate.
 const HTTP2_PREFACE: &[u8] = b"PRI";
 
@@ -53,6 +56,8 @@ pub(super) struct End {
     pub(super) unread_bytes: usize,
     /// No further packet of this end arrives earlier.
     last_arrival_ms: u64,
+    /// The time in which its packets are held back.
+    stall_ms: Range<u64>,
     /// The first bytes that this end has sent.
     recorded: Vec<u8>,
     pub(super) reader: Option<Waker>,
@@ -101,6 +106,7 @@ impl End {
             has_sent_all: false,
             unread_bytes: 0,
             last_arrival_ms: 0,
+            stall_ms: 0..0,
             recorded: Vec::new(),
             reader: None,
             writer: None,
@@ -186,7 +192,11 @@ impl Network {
         {
             end.recorded.extend_from_slice(bytes);
         }
-        end.last_arrival_ms = end.last_arrival_ms.max(self.now_ms + latency_ms);
+        let mut leaves_ms = self.now_ms;
+        if end.stall_ms.contains(&leaves_ms) {
+            leaves_ms = end.stall_ms.end + (leaves_ms - end.stall_ms.start) / CATCH_UP_FACTOR;
+        }
+        end.last_arrival_ms = end.last_arrival_ms.max(leaves_ms + latency_ms);
         self.sent += 1;
         self.in_flight.insert((end.last_arrival_ms, self.sent), Packet { to: from ^ 1, kind });
     }
@@ -248,8 +258,7 @@ impl Network {
 
     pub(crate) fn stall(&mut self, from: Host, to: Host, ms: u64) {
         for id in self.open_ends(from, to) {
-            let end = &mut self.ends[id];
-            end.last_arrival_ms = end.last_arrival_ms.max(self.now_ms + ms);
+            self.ends[id].stall_ms = self.now_ms..self.now_ms + ms;
         }
     }
 
