@@ -32,10 +32,10 @@ async fn scrolls_from_the_shell() {
     for question in ["Where is the hay?", &"hay ".repeat(1_000)] {
         assert_eq!(stdout(&run(&["search", "--any", question]).await), "farm notes/todo: hay\n");
     }
-    stdout(&run(&["write", "n1", "Häuser", "--phext", "farm"]).await);
+    stdout(&run(&["write", "n1", "Häusern", "--phext", "farm"]).await);
     let finds = async |options: &[&str]| {
-        let found = run(&[&["search", "--any", "Hauses"], options].concat()).await;
-        String::from_utf8_lossy(&found.stdout).contains("Häuser")
+        let found = run(&[&["search", "--any", "Haus"], options].concat()).await;
+        String::from_utf8_lossy(&found.stdout).contains("Häusern")
     };
     assert!(!finds(&[]).await && finds(&["--language", "de"]).await);
     stdout(&run(&["tenant", "set", "will", "--language", "german"]).await);
