@@ -2,7 +2,7 @@
 //! below `released/`, which `released/add` creates.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use http::Method;
 use ranch_chaos::client::endpoint;
+use ranch_chaos::layout::free_ports;
 use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::reaper::Reaper;
@@ -391,7 +392,7 @@ async fn the_first_release_is_upgraded_on_its_own_data() {
 
 /// Starts a second stand-alone router, which runs a release. Returns it and its address.
 async fn start_router(ranch: &Ranch, release: &Release) -> (Process, SocketAddr) {
-    let addr = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let addr = free_ports(1).unwrap()[0];
     let args = ["router", "--listen", &addr.to_string(), "--config", path(ranch.config())];
     let recipe = Recipe {
         name: "old-router".to_owned(),

@@ -42,8 +42,12 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("ranch-tidy", &[]),
 ];
 /// Further dependencies of tests.
-const TEST_DEPENDENCIES: &[(&str, &str)] =
-    &[("ranch", "ranch-chaos"), ("ranch", "ranch-store"), ("ranch-router", "ranch-store")];
+const TEST_DEPENDENCIES: &[(&str, &str)] = &[
+    ("ranch", "ranch-chaos"),
+    ("ranch", "ranch-store"),
+    ("ranch-node", "ranch-chaos"),
+    ("ranch-router", "ranch-store"),
+];
 /// Libraries that only some crates may use.
 const RESTRICTED: [(&str, &[&str]); 2] =
     [("rocksdb", &["ranch-store", "ranch-raft"]), ("openraft", &["ranch-raft", "ranch-node"])];

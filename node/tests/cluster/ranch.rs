@@ -1,12 +1,12 @@
 //! A ranch of three nodes and three shards. Each node has its own runtime.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use ranch_chaos::layout::free_ports;
 use ranch_node::{LocalShards, Node, NodeOptions};
 use ranch_proto::api_key::Secret;
 use ranch_proto::config::{Config, NodeConfig};
@@ -76,17 +76,15 @@ impl Ranch {
         config.storage.block_cache_mb = 8;
         config.storage.write_buffer_mb = 8;
         config.storage.flush_interval_ms = 500;
-        let listeners = NODES.map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         config.nodes = NODES
             .into_iter()
-            .zip(&listeners)
-            .map(|(node, listener)| NodeConfig {
-                addr: listener.local_addr().expect("a bound socket has an address").to_string(),
+            .zip(free_ports(NODES.len()).expect("free ports"))
+            .map(|(node, addr)| NodeConfig {
+                addr: addr.to_string(),
                 data_dir: root.join(format!("node{node}")),
                 ..NodeConfig::local(node.0)
             })
             .collect();
-        drop(listeners);
         tune(&mut config);
         config.validate().expect("the configuration is valid");
         let (network, config) = (Arc::default(), Arc::new(config));
