@@ -35,6 +35,17 @@ pub(crate) fn is_recovering(replicas: &Replicas) -> bool {
         || replicas.context.feed.directory().read().reconciliation().is_some()
 }
 
+/// Refuses changes of the directory between a restart of the meta group and the record of the
+/// recovery. Such a change would reuse the epoch of a lost one. A tenant that was created at this
+/// epoch would then count as purged, and lose its rows.
+pub(crate) fn check_epoch_may_rise(replicas: &Replicas) -> Result<(), ShardError> {
+    let directory = replicas.context.feed.directory();
+    if replicas.fence.is_pending() && directory.read().reconciliation().is_none() {
+        return Err(ShardError::unavailable("the cluster is completing a recovery"));
+    }
+    Ok(())
+}
+
 /// Runs until it is dropped.
 pub(crate) async fn run(handler: Arc<RequestHandler>) {
     let replicas = &handler.replicas;

@@ -13,6 +13,7 @@ use ranch_proto::schema::{
 use ranch_proto::{GroupId, RequestId, ShardError};
 use ranch_raft::MetaGroup;
 
+use crate::disaster_recovery::reconcile::check_epoch_may_rise;
 use crate::replicas::proposals::meta_command;
 use crate::server::request_handler::RequestHandler;
 
@@ -64,6 +65,7 @@ async fn purge(
     else {
         return Err(ShardError::Unknown { detail: "an unexpected reply".to_owned() });
     };
+    check_epoch_may_rise(&handler.replicas)?;
     // The id may be reused only after a majority of the shard has the purge in its log.
     let purged = TenantPurged { id: tenant.id.clone(), generation: tenant.generation };
     meta.propose(meta_command(Action::TenantPurged(purged))).await.map(drop)

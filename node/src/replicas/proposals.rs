@@ -7,6 +7,7 @@ use ranch_proto::schema::{MetaCommand, MetaResult, Request, meta_command::Action
 use ranch_proto::{GroupId, NodeId, RequestId, ShardError};
 
 use super::Replicas;
+use crate::disaster_recovery::reconcile::check_epoch_may_rise;
 
 /// Maximum wait for one node.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +54,7 @@ impl Replicas {
     ) -> Result<MetaResult, ShardError> {
         if node == self.context.node {
             let meta = self.meta().ok_or(ShardError::NoReplica)?;
+            check_epoch_may_rise(self)?;
             return meta.propose(command).await;
         }
         let body = Some(request::Body::Meta(Box::new(command)));

@@ -468,6 +468,7 @@ impl RequestHandler {
         if places_tenant(&command) && reconcile::is_recovering(replicas) {
             return Err(ShardError::unavailable("the cluster is completing a recovery"));
         }
+        reconcile::check_epoch_may_rise(replicas)?;
         dead_shards::add_to(&mut command, replicas);
         let is_admitted = || is_admitted_when_full(command.action.as_ref());
         replicas.admission.admit(GroupId::META, is_admitted)?;

@@ -1,8 +1,11 @@
 //! `ranch recover` on a survivor whose groups have lost different entries.
 
 use ranch_node::OfflineRecovery;
-use ranch_proto::schema::{TransferLeadership, meta_command::Action, request, tenant_move::Phase};
+use ranch_proto::schema::{
+    MetaCommand, TransferLeadership, meta_command::Action, request, tenant_move::Phase,
+};
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, RequestId};
+use ranch_raft::GroupCore;
 
 use crate::client::Tenant;
 use crate::history::wait_until;
@@ -41,8 +44,8 @@ async fn purge(ranch: &Ranch, via: NodeId, tenant: &Tenant) {
 }
 
 /// Waits until the survivor has all entries of these groups, kills all nodes, and prepares the
-/// survivor to continue alone.
-async fn lose_majority(ranch: &mut Ranch, complete: &[GroupId]) {
+/// survivor to continue alone. Returns the term in which the meta group restarts.
+async fn lose_majority(ranch: &mut Ranch, complete: &[GroupId]) -> u64 {
     for &group in complete {
         let last = ranch.statuses(group).await.iter().map(|it| it.last_index).max();
         let has_all = async || ranch.status(SURVIVOR, group).await.map(|it| it.applied) >= last;
@@ -53,7 +56,9 @@ async fn lose_majority(ranch: &mut Ranch, complete: &[GroupId]) {
     }
     ranch.network.heal();
     let recovery = OfflineRecovery::plan(&ranch.options(SURVIVOR), &[]).await;
-    recovery.expect("there is a plan").carry_out().expect("the plan is stored");
+    let recovery = recovery.expect("there is a plan");
+    recovery.carry_out().expect("the plan is stored");
+    recovery.plan.recover.as_ref().expect("the majority is lost").term
 }
 
 fn is_recovered(directory: &Directory) -> bool {
@@ -109,6 +114,35 @@ async fn tenants_that_the_directory_has_lost_are_found_despite_kills() {
     purge(&ranch, SURVIVOR, &late).await;
     let successor = ranch.client(SURVIVOR).add_tenant_on("late", second, "new").await;
     assert_eq!(text(&ranch, &successor).await, "new");
+    ranch.stop().await;
+}
+
+#[tokio::test]
+async fn no_change_reuses_the_epoch_of_a_lost_creation() {
+    let mut ranch = Ranch::start("recovery-epoch", |_| {}).await;
+    let ([first, second, _], client) = (shards(&ranch), ranch.client(LOST[0]));
+    let early = client.add_tenant_on("early", first, "known").await;
+    exclude_survivor(&ranch, GroupId::META).await;
+    let late = client.add_tenant_on("late", second, "acknowledged").await;
+    let term = lose_majority(&mut ranch, &[first, second]).await;
+
+    // The node writes this file before it records the recovery, so a folder delays the record.
+    let name = format!("before-recovery-{}.json", GroupCore::next_era(term));
+    let obstacle = ranch.data_dir(SURVIVOR).join(name);
+    std::fs::create_dir(&obstacle).unwrap();
+    ranch.start_node(SURVIVOR).await;
+    ranch.wait_for_leader(&[SURVIVOR], GroupId::META).await;
+    let request_id = RequestId::random().0.to_vec().into();
+    let change = MetaCommand { request_id, action: Some(Action::PurgeTenant(early.id)) };
+    let body = request::Body::Meta(Box::new(change));
+    let reply = ranch.client(SURVIVOR).ask(SURVIVOR, GroupId::META, body, SOON).await;
+    let error = reply.expect_err("the directory must not change yet").to_string();
+    assert!(error.contains("completing a recovery"), "{error}");
+
+    std::fs::remove_dir(&obstacle).unwrap();
+    let directory = ranch.wait_for_directory(SURVIVOR, "the recovery", is_recovered).await;
+    assert!(directory.tenants[&late.id].unclaimed);
+    assert_eq!(text(&ranch, &late).await, "acknowledged");
     ranch.stop().await;
 }
 
