@@ -19,8 +19,8 @@ const LATENCY_MS: RangeInclusive<u64> = 1..=3;
 const RECORDED_BYTES_MAX: usize = 256 << 10;
 /// Time for which a duplicated connection stays open, in milliseconds.
 const DUPLICATE_OPEN_MS: u64 = 1_000;
-/// After a stall, packets arrive this many times faster than they were sent. If all arrived at once,
-/// a node would cancel every late request because its connection has closed.
+/// After a stall, packets arrive this many times faster than they were sent. If all arrived at
+/// once, a node would cancel every late request because its connection has closed.
 const CATCH_UP_FACTOR: u64 = 4;
 /// The first bytes of HTTP/2, whose flow control would reject a duplicate.
 const HTTP2_PREFACE: &[u8] = b"PRI";
