@@ -21,8 +21,9 @@ pub const DEFAULT_LOG: &str = "ranch=info";
 
 /// Maximum simulated time of a run, in milliseconds.
 const SIMULATED_MS_MAX: u64 = 4 * 3_600_000;
-/// Maximum real time in which the simulated time stands still.
-const STUCK_TIMEOUT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
+/// Maximum real time in which the simulated time stands still, in seconds.
+const STUCK_SECONDS_MAX: u32 = 60;
+const SECOND: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// What the process of a seed prints.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -84,7 +85,10 @@ pub(crate) fn real_time(clock: ClockId) -> Duration {
 fn watch(world: &World) {
     loop {
         let before = world.now_ms();
-        let _ = rustix::thread::nanosleep(&STUCK_TIMEOUT);
+        // With many short sleeps, the time for which the process is suspended does not count.
+        for _ in 0..STUCK_SECONDS_MAX {
+            let _ = rustix::thread::nanosleep(&SECOND);
+        }
         if world.now_ms() == before {
             abort(world, "a deadlock or an endless loop");
         }
