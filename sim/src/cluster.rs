@@ -10,7 +10,7 @@ use std::time::Duration;
 use ranch_proto::config::{Config, NodeConfig};
 use ranch_proto::limit::Limit;
 
-use crate::servers::{self, Membership};
+use crate::servers;
 use crate::world::World;
 use crate::world::process::Ending;
 
@@ -123,14 +123,6 @@ impl Cluster {
             }),
             Err(error) => self.world.exits.lock().push((host, error.to_string())),
         }
-    }
-
-    /// Starts a new node, which joins through the node `via`. If it ends before it has joined, its
-    /// next start tries again.
-    pub fn join(&self, id: u32, config: Arc<Config>, token: &str, via: u32, with_router: bool) {
-        let (node, at) = (node_config(id, with_router), node_config(via, false).addr);
-        self.world.machine(Host::Node(id)).membership = Membership::joining(node, token, at);
-        self.start(Host::Node(id), config);
     }
 
     /// Ends a process at once. Its peers see their connections close.
@@ -253,12 +245,6 @@ impl Cluster {
         }
     }
 
-    /// Sets the free disk space that a node measures, in bytes; `None` for plenty.
-    pub fn set_free_disk(&self, host: Host, bytes: Option<u64>) {
-        self.trace(format_args!("free disk space of {host} is {bytes:?}"));
-        self.world.machine(host).free_bytes = bytes;
-    }
-
     /// Sets the time that a node takes to apply a batch of entries.
     pub fn set_apply_delay(&self, host: Host, time: Duration) {
         self.trace(format_args!("apply on {host} takes {time:?}"));
@@ -274,12 +260,6 @@ impl Cluster {
     /// Writes a line to the trace.
     pub fn trace(&self, text: impl Display) {
         self.world.note(&text);
-    }
-
-    /// Simulated time since the run began.
-    pub fn elapsed(&self) -> Duration {
-        let clients = self.world.process(Host::Clients);
-        Duration::from_millis(clients.map_or(0, crate::world::process::Process::now_ms))
     }
 
     /// How often the servers have logged each message, and reached each rare path.

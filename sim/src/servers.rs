@@ -2,14 +2,13 @@
 //! `ranch router`, without files of the configuration, signals and TLS.
 
 use std::error::Error;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use ranch_net::link::{self, LinkOptions, RemoteShards};
 use ranch_net::tls::Security;
-use ranch_node::{Joiner, Node, NodeOptions};
+use ranch_node::{Node, NodeOptions};
 use ranch_proto::api_key::Secret;
-use ranch_proto::config::{Config, NodeConfig};
+use ranch_proto::config::Config;
 use ranch_proto::{NodeId, memory};
 use ranch_router::Options;
 use tokio::sync::oneshot;
@@ -21,37 +20,14 @@ const VERSION: &str = "simulated";
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// How a node gets its own `[[node]]`.
-#[derive(Clone)]
-pub(crate) enum Membership {
-    /// The configuration has it.
-    Configured,
-    /// It must still ask the cluster for an id.
-    Joining(Box<Joiner>),
-    Joined(NodeConfig),
-}
-
-impl Membership {
-    pub(crate) fn joining(node: NodeConfig, token: &str, at: String) -> Self {
-        Self::Joining(Box::new(Joiner {
-            at,
-            token: Secret::new(token),
-            node: NodeConfig { id: 0, ..node },
-            security: Security::Plain,
-            tls_dir: None,
-            version: VERSION.to_owned(),
-        }))
-    }
-}
-
 /// Runs a node until it is asked to stop or fails.
 pub(crate) async fn node(process: &Process, id: u32, config: &Config) -> Result<(), Failure> {
     let data_dir = process.world.machine(process.host).next_data_dir()?;
-    let own = own_config(process, id, config, data_dir).await?;
     let mut config = config.clone();
-    config.nodes.retain(|node| node.name != own.name);
-    config.nodes.push(own.clone());
-    config.nodes.sort_by_key(|node| node.id);
+    let own = config.nodes.iter_mut().find(|node| node.id == id);
+    let own = own.ok_or("the configuration lacks this node")?;
+    own.data_dir = data_dir;
+    let own = own.clone();
     let (listen, router_options) = (own.listen.clone(), router_options(&config, true));
     let options = NodeOptions {
         config: Arc::new(config),
@@ -85,31 +61,6 @@ pub(crate) async fn node(process: &Process, id: u32, config: &Config) -> Result<
     }
     node.stop().await;
     Ok(())
-}
-
-/// The node's own `[[node]]`. Joins the cluster if that is still necessary.
-async fn own_config(
-    process: &Process,
-    id: u32,
-    config: &Config,
-    data_dir: PathBuf,
-) -> Result<NodeConfig, Failure> {
-    let membership = process.world.machine(process.host).membership.clone();
-    let node = match membership {
-        Membership::Configured => {
-            config.node(&id.to_string()).ok_or("the configuration lacks this node")?.clone()
-        }
-        Membership::Joined(node) => node,
-        Membership::Joining(mut joiner) => {
-            joiner.node.data_dir.clone_from(&data_dir);
-            std::fs::create_dir_all(&data_dir)?;
-            let id = ranch_node::join(&joiner).await?.id;
-            let node = NodeConfig { id, ..joiner.node };
-            process.world.machine(process.host).membership = Membership::Joined(node.clone());
-            node
-        }
-    };
-    Ok(NodeConfig { data_dir, ..node })
 }
 
 /// Runs a stand-alone router until it is asked to stop.

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cluster::Host;
-use crate::servers::Membership;
 
 /// Size of every disk, in bytes.
 pub(crate) const DISK_BYTES: u64 = 1 << 40;
@@ -29,8 +28,6 @@ pub(crate) struct Machine {
     /// No fsync returns before this time.
     pub(crate) stalled_until_ms: u64,
     pub(crate) apply_delay: Duration,
-    pub(crate) free_bytes: Option<u64>,
-    pub(crate) membership: Membership,
 }
 
 impl Machine {
@@ -44,8 +41,6 @@ impl Machine {
             fsync_time: Duration::ZERO..=Duration::from_millis(2),
             stalled_until_ms: 0,
             apply_delay: Duration::ZERO,
-            free_bytes: None,
-            membership: Membership::Configured,
         }
     }
 

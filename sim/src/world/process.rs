@@ -236,7 +236,7 @@ impl Simulator for Process {
     }
 
     fn disk_bytes(&self) -> (u64, u64) {
-        (DISK_BYTES, self.world.machine(self.host).free_bytes.unwrap_or(DISK_BYTES))
+        (DISK_BYTES, DISK_BYTES)
     }
 
     /// The whole time passes before the write, because the engine holds locks during its fsync.
