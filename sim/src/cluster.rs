@@ -17,6 +17,9 @@ use crate::world::process::Ending;
 /// The admin key of every simulated cluster.
 pub const ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
+/// The name of power cuts in [`Cluster::log_counts`].
+pub const POWER_OFF: &str = "a machine loses power";
+
 const NODE_PORT: u16 = 7_100;
 const HTTP_PORT: u16 = 1_337;
 
@@ -86,15 +89,6 @@ pub fn base_config() -> Config {
     config
 }
 
-/// How often nodes have lost what they had in memory.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Restarts {
-    /// Number of power cuts.
-    pub machines: u32,
-    /// Number of starts of a node.
-    pub processes: u32,
-}
-
 /// Controls the simulation. Only tasks of the clients may use it.
 #[derive(Clone)]
 pub struct Cluster {
@@ -112,7 +106,6 @@ impl Cluster {
             return;
         }
         self.trace(format_args!("start {host}"));
-        self.world.restarts.lock().processes += u32::from(matches!(host, Host::Node(_)));
         match self.world.start(host) {
             Ok(process) => process.spawn_task(async move {
                 let result = match host {
@@ -134,7 +127,7 @@ impl Cluster {
     /// Ends a process, and silences its machine until the next start.
     pub fn power_off(&self, host: Host) {
         self.trace(format_args!("power off {host}"));
-        self.world.restarts.lock().machines += 1;
+        self.world.trace.count(POWER_OFF);
         self.world.end(host, Ending::PowerOff);
     }
 
@@ -171,11 +164,6 @@ impl Cluster {
     /// Whether the machine has a process, even a suspended one.
     pub fn is_running(&self, host: Host) -> bool {
         self.world.process(host).is_some()
-    }
-
-    /// The restarts since the run began.
-    pub fn restarts(&self) -> Restarts {
-        *self.world.restarts.lock()
     }
 
     /// The processes that have failed since the last call, and their errors.

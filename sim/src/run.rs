@@ -17,7 +17,7 @@ use fastrand::Rng;
 use ranch_chaos::locks;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Cluster, Restarts};
+use crate::cluster::{Cluster, POWER_OFF};
 use failure::Failure;
 use load::Load;
 use machines::Machines;
@@ -65,11 +65,11 @@ async fn run_episodes(
     let load = Load::start(plan, rng).await?;
     let mut outages = Vec::new();
     for episode in &plan.episodes {
-        let (began, before) = (load.elapsed(), machines.cluster.restarts());
+        let (began, before) = (load.elapsed(), machines.cluster.log_counts());
         Nemesis::new(plan, machines, counts).run(episode, rng).await?;
         machines.cluster.trace("all faults have ended");
         recovery::wait_until_healthy(machines, Some(&load)).await?;
-        let delay = expiry_delay(before, machines.cluster.restarts(), plan.config.nodes.len());
+        let delay = expiry_delay(&before, &machines.cluster.log_counts());
         outages.push(began..load.elapsed() + delay);
         if plan.load.lockers > 0 {
             tokio::time::sleep(CALM).await;
@@ -83,9 +83,10 @@ async fn run_episodes(
     recovery::wait_until_healthy(machines, None).await
 }
 
-/// The time by which a lock may outlast an episode. The outage does not count towards its deadline
-/// if the machine of a leader has rebooted, and the next leader has started since (R17).
-fn expiry_delay(before: Restarts, after: Restarts, nodes: usize) -> Duration {
-    let may_hit_both = nodes == 1 || after.processes - before.processes > 1;
-    if after.machines > before.machines && may_hit_both { locks::TTL } else { Duration::ZERO }
+/// The time by which a lock may outlast an episode. An outage does not count towards its deadline
+/// if the leader's machine has failed, and the next leader has no reading of its clock (R17).
+fn expiry_delay(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> Duration {
+    let has_happened = |name: &str| after.get(name) > before.get(name);
+    let is_delayed = has_happened(POWER_OFF) && has_happened(rare_paths::CLOCK_UNKNOWN);
+    if is_delayed { locks::TTL } else { Duration::ZERO }
 }

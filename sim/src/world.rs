@@ -24,7 +24,7 @@ use self::machine::Machine;
 use self::network::Network;
 use self::process::{Ending, Process};
 use self::threads::Pool;
-use crate::cluster::{Host, Restarts};
+use crate::cluster::Host;
 use crate::trace::Trace;
 
 /// Maximum time by which a process lags behind the world, in milliseconds.
@@ -41,7 +41,6 @@ pub(crate) struct World {
     pub(crate) limits: Mutex<BTreeMap<Limit, u64>>,
     /// Processes that have ended by themselves, and their errors.
     pub(crate) exits: Mutex<Vec<(Host, String)>>,
-    pub(crate) restarts: Mutex<Restarts>,
     pool: Pool,
 }
 
@@ -56,7 +55,6 @@ impl World {
             processes: Mutex::default(),
             limits: Mutex::default(),
             exits: Mutex::default(),
-            restarts: Mutex::default(),
             pool: Pool::new(),
         }))
     }

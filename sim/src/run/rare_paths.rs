@@ -13,7 +13,7 @@ use super::fault::Fault;
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 19] = [
+const IN_SERVERS: [&str; 20] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
@@ -23,6 +23,7 @@ const IN_SERVERS: [&str; 19] = [
     "a request is relayed to the leader",
     "a command is sent in parts",
     "a command expires in the queue",
+    CLOCK_UNKNOWN,
     "a log is truncated",
     "log batch lost in a crash",
     "log batch torn in a crash",
@@ -35,6 +36,7 @@ const IN_SERVERS: [&str; 19] = [
     "an attempt to move the tenant ends",
 ];
 
+pub const CLOCK_UNKNOWN: &str = "a leader has no reading of the previous clock";
 pub const VERSION_RAISED: &str = "the cluster version rises";
 const UNKNOWN_APPLIED: &str = "a write of unknown outcome is applied";
 const UNKNOWN_UNSEEN: &str = "a write of unknown outcome is never seen";

@@ -34,6 +34,13 @@ impl ShardTimer {
         EntryClock { now: Some(now), previous }
     }
 
+    /// Whether the time before an entry is lost, because its leader has no reading of the last
+    /// clock.
+    pub(crate) fn has_gap_before(self, clock: EntryClock) -> bool {
+        let mut readings = clock.now.into_iter().chain(clock.previous);
+        self.last.boot != 0 && readings.all(|it| it.boot != self.last.boot)
+    }
+
     /// What the timer would show after an entry that this machine proposes now.
     pub(crate) fn now_ms(self, clocks: &BootClocks) -> u64 {
         self.advanced(self.entry_clock(clocks)).elapsed_ms

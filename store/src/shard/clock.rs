@@ -13,6 +13,7 @@
 //!       | 0x03 … as 0x02, then boot u64 boot_ms u64 elapsed_ms u64     with a [`ShardTimer`]
 //! ```
 
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::schema::{BootTime, EntryClock};
@@ -101,7 +102,11 @@ impl Clock {
     pub(super) fn advance_timer(&mut self, clock: Option<EntryClock>) -> bool {
         let last = self.last.as_mut().filter(|last| last.history.is_some());
         let Some((last, clock)) = last.zip(clock) else { return false };
-        last.timer = Some(last.timer.unwrap_or_default().advanced(clock));
+        let timer = last.timer.unwrap_or_default();
+        if timer.has_gap_before(clock) {
+            host::reached("a leader has no reading of the previous clock");
+        }
+        last.timer = Some(timer.advanced(clock));
         self.changed = true;
         true
     }
