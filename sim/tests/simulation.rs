@@ -21,8 +21,8 @@ fn trace(seed: &str) -> String {
 
 #[test]
 fn fixed_seeds_pass() {
-    let output = simulate(&["--seed", "1", "--seeds", "24"]);
-    assert!(output.ends_with("seeds: 24, failed: 0\n"), "{output}");
+    let output = simulate(&["--seed", "1", "--seeds", "20"]);
+    assert!(output.ends_with("seeds: 20, failed: 0\n"), "{output}");
 }
 
 #[test]

@@ -33,7 +33,9 @@ faults! {
     /// Each direction of each link is cut by chance.
     RandomCuts = 2,
     /// A node's replies do not reach the routers, which then retry what it has applied.
-    LostReplies = 4,
+    LostReplies = 3,
+    /// Routers lose replies together with their connections, and retry at once.
+    BrokenReplies = 3,
     SlowLinks = 3,
     /// A router's requests arrive after it has reported their outcome as unknown.
     LateRequests = 4,
@@ -59,6 +61,9 @@ faults! {
     Upgrade = 0,
     /// A partition in an episode of its own, which must not disturb the leaders on other nodes.
     LonePartition = 0,
+    /// The first watcher's router reads pages more slowly than the history drops changes. Only runs
+    /// that concentrate on listings have it.
+    SlowWatcher = 0,
 }
 
 impl Fault {

@@ -17,7 +17,7 @@ use super::admin;
 use super::failure::Failure;
 use super::plan::{AMPLE_QUOTA_KB, Plan, pick};
 use super::rare_paths::Counts;
-use crate::cluster::{ADMIN_KEY, Cluster, Host};
+use crate::cluster::{ADMIN_KEY, Cluster};
 
 /// Number of clients that share scrolls. The search for an order takes at most five.
 const CIRCLE: u32 = 4;
@@ -40,11 +40,7 @@ pub struct Load {
 impl Load {
     /// Adds the tenants, and starts their clients.
     pub async fn start(plan: &Plan, rng: &mut Rng) -> Result<Self, Failure> {
-        let embedded = plan.config.nodes.iter().filter(|node| node.listen.is_some());
-        let embedded = embedded.map(|node| Host::Node(node.id));
-        let routers = (1..=plan.routers).map(Host::Router).chain(embedded);
-        let mut routers: Vec<_> = routers.map(Host::http_addr).collect();
-        rng.shuffle(&mut routers);
+        let routers: Vec<_> = plan.load.routers.iter().map(|host| host.http_addr()).collect();
         let (load, seed) = (&plan.load, rng.u64(..));
         let mut tenants = Vec::new();
         for id in (1..=load.tenants).map(|number| format!("tenant-{number}")) {

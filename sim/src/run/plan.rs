@@ -14,7 +14,7 @@ use ranch_proto::limit::Limit;
 use ranch_proto::versions::FORMATS;
 
 use super::fault::Fault;
-use crate::cluster::{base_config, node_config};
+use crate::cluster::{Host, base_config, node_config};
 
 /// The limits that a run may lower, each with its range.
 const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
@@ -36,6 +36,8 @@ const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
 pub const AMPLE_QUOTA_KB: u32 = 1 << 20;
 /// Percentage of runs whose faults last up to minutes. Their load is light.
 const LONG_PERCENT: u32 = 1;
+/// Percentage of the other runs that concentrate on listings.
+const LISTINGS_PERCENT: u32 = 10;
 const FAULT_MS: RangeInclusive<u64> = 200..=4_000;
 const LONG_FAULT_MS: RangeInclusive<u64> = 15_000..=150_000;
 
@@ -56,6 +58,8 @@ pub struct Plan {
 /// See [`ranch_chaos::Workload`].
 #[derive(Debug)]
 pub struct LoadPlan {
+    /// The first one serves the watchers of the first tenant.
+    pub routers: Vec<Host>,
     pub tenants: u32,
     pub quota_kb: u32,
     pub clients: u32,
@@ -98,12 +102,48 @@ impl Plan {
             let (after, duration) = (Duration::ZERO, milliseconds(rng, 1_000..=4_000));
             episodes.push(vec![PlannedFault { fault: Fault::LonePartition, after, duration }]);
         }
-        let (config, mut load) = (config(rng), LoadPlan::choose(rng, is_long));
+        let (config, routers) = (config(rng), pick(rng, &[1, 1, 2]));
+        let embedded = config.nodes.iter().filter(|node| node.listen.is_some());
+        let embedded = embedded.map(|node| Host::Node(node.id));
+        let mut hosts: Vec<_> = (1..=routers).map(Host::Router).chain(embedded).collect();
+        rng.shuffle(&mut hosts);
+        let load = LoadPlan::choose(rng, hosts, is_long);
+        let mut plan = Self { config, routers, limits, is_upgraded, load, episodes };
         if is_upgraded {
             // The previous cluster version has no operations on folders.
-            load.folder_clients = 0;
+            plan.load.folder_clients = 0;
+        } else if !is_long && chance(rng, LISTINGS_PERCENT) {
+            plan.concentrate_on_listings(rng);
         }
-        Self { config, routers: pick(rng, &[1, 1, 2]), limits, is_upgraded, load, episodes }
+        plan
+    }
+
+    /// Makes a watcher list its scrolls again and again, in small pages, while clients of another
+    /// router write and delete them. Independent choices would rarely combine all of this.
+    fn concentrate_on_listings(&mut self, rng: &mut Rng) {
+        let replaced = [Limit::PageChanges, Limit::HistoryBytes, Limit::RequestIdBytes];
+        self.limits.retain(|(limit, _)| !replaced.contains(limit));
+        self.limits.push((Limit::PageChanges, rng.u64(2..=4)));
+        self.limits.push((Limit::HistoryBytes, rng.u64(600..=1_500)));
+        self.routers = 2;
+        self.load = LoadPlan {
+            routers: vec![Host::Router(1), Host::Router(2)],
+            tenants: 1,
+            quota_kb: AMPLE_QUOTA_KB,
+            clients: 8,
+            scrolls: rng.u32(3..=6),
+            mix: Mix { read: 5, append: 5, write: 40, delete: 50, ..Mix::PLAIN },
+            rate_per_s: 150,
+            watch_events_max: 16,
+            relist_percent: 80,
+            lockers: 0,
+            folder_clients: 0,
+            ..self.load
+        };
+        let (after, duration) = (Duration::ZERO, Duration::from_millis(*FAULT_MS.end()));
+        self.episodes.truncate(1);
+        self.episodes[0].truncate(1);
+        self.episodes[0].push(PlannedFault { fault: Fault::SlowWatcher, after, duration });
     }
 
     pub fn request_deadline(&self) -> Duration {
@@ -137,9 +177,10 @@ fn config(rng: &mut Rng) -> Config {
 }
 
 impl LoadPlan {
-    fn choose(rng: &mut Rng, is_long: bool) -> Self {
+    fn choose(rng: &mut Rng, routers: Vec<Host>, is_long: bool) -> Self {
         let tenants = pick(rng, &[1, 1, 2, 3]);
         Self {
+            routers,
             tenants,
             quota_kb: if chance(rng, 10) { rng.u32(2..=8) } else { AMPLE_QUOTA_KB },
             clients: tenants * rng.u32(2..=4),

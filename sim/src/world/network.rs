@@ -265,7 +265,9 @@ impl Network {
     pub(crate) fn reset(&mut self, one: Host, other: Host) {
         for id in self.open_ends(one, other) {
             self.send(id, Kind::Reset);
-            self.send(id ^ 1, Kind::Reset);
+            let end = &mut self.ends[id];
+            end.state = State::Reset;
+            end.reader.take().into_iter().chain(end.writer.take()).for_each(Waker::wake);
         }
     }
 

@@ -1,9 +1,11 @@
 //! Faults of the network between the servers.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use fastrand::Rng;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -17,6 +19,8 @@ use crate::run::plan::{chance, milliseconds, pick};
 const DISTURBANCES: u32 = 4;
 /// Time by which a cut outlasts the deadline of the requests that it holds.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(600);
+/// Time for which replies are lost. It ends before a router would give the link up.
+const BROKEN_REPLIES_MS: RangeInclusive<u64> = 150..=450;
 
 /// One direction between two hosts.
 type Link = (Host, Host);
@@ -69,10 +73,12 @@ impl Nemesis<'_> {
     }
 
     /// The cluster must have no other fault.
-    pub(super) async fn cut_off_alone(&self, injection: Injection) -> Result<bool, Failure> {
+    pub(super) async fn cut_off_alone(&self, mut injection: Injection) -> Result<bool, Failure> {
         if self.initial_ids.len() < REDUNDANT_NODES {
             return Ok(false);
         }
+        // The usual target is a leader, but followers matter here.
+        injection.target = pick(&mut injection.rng, &self.machines.nodes());
         let (target, before) = (injection.target, admin::status().await?);
         self.cut_off(injection, &self.machines.nodes()).await;
         let after = admin::status().await?;
@@ -97,6 +103,26 @@ impl Nemesis<'_> {
     pub(super) async fn lose_replies(&self, mut injection: Injection) {
         let links = from_to(&self.target_or_all(&mut injection), &self.machines.routers());
         self.links.cut(links, injection.duration).await;
+    }
+
+    pub(super) async fn break_replies(&self, mut injection: Injection) {
+        for _ in 0..DISTURBANCES {
+            self.break_replies_once(&mut injection.rng).await;
+            sleep(injection.duration / DISTURBANCES).await;
+        }
+    }
+
+    pub(super) async fn break_replies_once(&self, rng: &mut Rng) {
+        let links = from_to(&self.machines.nodes(), &self.machines.routers());
+        self.links.cut(links.clone(), milliseconds(rng, BROKEN_REPLIES_MS)).await;
+        for (node, router) in links {
+            self.cluster.reset_connections(router, node);
+        }
+    }
+
+    pub(super) async fn slow_watcher(&self, Injection { duration, mut rng, .. }: Injection) {
+        let links = between(&self.plan.load.routers[..1], &self.machines.nodes());
+        self.links.hold((links, Some(milliseconds(&mut rng, 10..=40))), duration).await;
     }
 
     /// Slows the links of a node, or those of a router. Its watchers then read slowly, while other

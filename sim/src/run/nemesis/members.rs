@@ -51,6 +51,30 @@ impl Nemesis<'_> {
         self.remove(id).await.map(|()| true)
     }
 
+    /// Moves tenants to other shards. Some moves are cancelled, and during some the routers lose
+    /// replies, so that their retries arrive after the move.
+    pub(super) async fn move_tenants(&self, mut injection: Injection) -> bool {
+        let (rng, mut is_accepted) = (&mut injection.rng, false);
+        for _ in 0..REQUESTS {
+            let Ok(status) = admin::status().await else { break };
+            let Some(tenant) = rng.choice(&status.tenants) else { break };
+            let shards = status.shards.iter().map(|shard| shard.id);
+            let others: Vec<_> = shards.filter(|shard| *shard != tenant.shard).collect();
+            let Some(shard) = rng.choice(others) else { break };
+            let path = format!("tenants/{}/move", tenant.id);
+            let to_shard = format!("{path}?shard={shard}");
+            is_accepted |= admin::attempt(Method::POST, &to_shard, &json!({})).await;
+            if chance(rng, 20) {
+                sleep(Duration::from_millis(pick(rng, &[0, 50, 100, 150]))).await;
+                admin::attempt(Method::DELETE, &path, &json!({})).await;
+            } else if rng.bool() {
+                self.break_replies_once(rng).await;
+            }
+            sleep(injection.duration / REQUESTS).await;
+        }
+        is_accepted
+    }
+
     /// One node is removed in an episode. It was a member before, and no client uses its router.
     fn claim_for_removal(&self, host: Host) -> Option<(u32, Claim<'_>)> {
         let Host::Node(id) = host else { return None };
@@ -91,25 +115,6 @@ pub(super) async fn transfer_leaderships(Injection { duration, mut rng, .. }: In
         let path = format!("cluster/shards/{}/transfer", shard.id);
         let to = json!({ "to": rng.choice(&shard.replicas) });
         is_accepted |= admin::attempt(Method::POST, &path, &to).await;
-        sleep(duration / REQUESTS).await;
-    }
-    is_accepted
-}
-
-/// Moves tenants to random shards, and cancels some of the moves.
-pub(super) async fn move_tenants(Injection { duration, mut rng, .. }: Injection) -> bool {
-    let Ok(status) = admin::status().await else { return false };
-    let mut is_accepted = false;
-    for _ in 0..REQUESTS {
-        let tenant_and_shard = rng.choice(&status.tenants).zip(rng.choice(&status.shards));
-        let Some((tenant, shard)) = tenant_and_shard else { break };
-        let path = format!("tenants/{}/move", tenant.id);
-        let to_shard = format!("{path}?shard={}", shard.id);
-        is_accepted |= admin::attempt(Method::POST, &to_shard, &json!({})).await;
-        if chance(&mut rng, 15) {
-            sleep(Duration::from_millis(pick(&mut rng, &[0, 50, 100, 150]))).await;
-            admin::attempt(Method::DELETE, &path, &json!({})).await;
-        }
         sleep(duration / REQUESTS).await;
     }
     is_accepted

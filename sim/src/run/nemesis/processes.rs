@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use fastrand::Rng;
 use futures_util::future::join_all;
 use ranch_chaos::nemesis::READY_MAX;
 use ranch_proto::limit::Limit;
@@ -17,13 +18,26 @@ use crate::run::plan::pick;
 
 /// Interval at which an upgrade checks whether another fault has released a process.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
+/// Time in which a node usually begins to write a batch of its log.
+const FSYNC_WAIT: Duration = Duration::from_millis(150);
 
 impl Nemesis<'_> {
-    pub(super) async fn crash(&self, injection: Injection, end: fn(&Cluster, Host)) -> bool {
+    pub(super) async fn crash(&self, mut injection: Injection, end: fn(&Cluster, Host)) -> bool {
         let Some(claim) = self.machines.claim(injection.target) else { return false };
+        self.aim_at_fsync(&[claim.host], &mut injection.rng).await;
         end(self.cluster, claim.host);
         claim.start_after(injection.duration).await;
         true
+    }
+
+    /// Before half of the crashes, waits until the log writers are likely to be within an fsync.
+    async fn aim_at_fsync(&self, hosts: &[Host], rng: &mut Rng) {
+        if rng.bool() {
+            for host in hosts {
+                self.cluster.stall_fsync(*host, 2 * FSYNC_WAIT);
+            }
+            sleep(FSYNC_WAIT).await;
+        }
     }
 
     pub(super) async fn kill_router(&self, mut injection: Injection) -> bool {
@@ -33,6 +47,7 @@ impl Nemesis<'_> {
 
     /// The nodes return at different times.
     pub(super) async fn cut_power_of_all(&self, mut injection: Injection) -> bool {
+        self.aim_at_fsync(&self.machines.nodes(), &mut injection.rng).await;
         let mut starts = Vec::new();
         for claim in self.machines.nodes().into_iter().filter_map(|node| self.machines.claim(node))
         {
