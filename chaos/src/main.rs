@@ -156,10 +156,8 @@ fn list() -> Result<bool, HarnessError> {
 fn catch_bugs(args: BugsArgs) -> Result<bool, HarnessError> {
     let bank = bugs::bank(&args.checkout)?;
     let asked = |bug: &&Bug| args.bugs.is_empty() || args.bugs.iter().any(|name| bug.is(name));
-    let mut chosen: Vec<_> = bank.iter().filter(asked).cloned().collect();
-    if args.simulation {
-        chosen = chosen.iter().filter_map(Bug::in_simulation).collect();
-    }
+    let is_possible = |bug: &&Bug| !args.simulation || bug.manifest.simulation.is_some();
+    let chosen: Vec<_> = bank.iter().filter(asked).filter(is_possible).collect();
     if args.list {
         for Bug { name, manifest, .. } in &chosen {
             println!("{name:<32} {:<4} {}", manifest.promise, manifest.what);
@@ -169,9 +167,15 @@ fn catch_bugs(args: BugsArgs) -> Result<bool, HarnessError> {
     let scratch = args.scratch.unwrap_or_else(|| std::env::temp_dir().join("ranch-bugs"));
     let mut missed = 0;
     for bug in &chosen {
-        let caught = bug.catch(&args.checkout, &scratch)?;
-        println!("{:<32} {caught}", bug.name);
-        missed += u32::from(!matches!(caught, CatchOutcome::Caught(_) | CatchOutcome::Unsupported));
+        let tested = (!args.simulation).then(|| (Bug::clone(bug), ""));
+        let simulated = bug.in_simulation().map(|bug| (bug, "simulation: "));
+        let mut is_missed = false;
+        for (bug, label) in tested.into_iter().chain(simulated) {
+            let caught = bug.catch(&args.checkout, &scratch)?;
+            println!("{:<32} {label}{caught}", bug.name);
+            is_missed |= !matches!(caught, CatchOutcome::Caught(_) | CatchOutcome::Unsupported);
+        }
+        missed += u32::from(is_missed);
     }
     println!("{} bugs, {missed} not caught", chosen.len());
     Ok(!chosen.is_empty() && missed == 0)
