@@ -88,7 +88,9 @@ impl Plan {
         let (is_long, is_upgraded) = (chance(rng, LONG_PERCENT), chance(rng, 12));
         let mut limits = Vec::new();
         for (limit, range) in TINY_LIMITS {
-            if chance(rng, 65) {
+            // A tiny window of request ids rejects most retries and late writes, and so hides what
+            // else would happen to them.
+            if chance(rng, if limit == Limit::RequestIdBytes { 35 } else { 65 }) {
                 limits.push((limit, log_uniform(rng, range)));
             }
         }
