@@ -30,6 +30,8 @@ faults! {
     Partition = 4,
     /// A node is cut off from all nodes and routers.
     Isolation = 2,
+    /// A node and a router are cut off from all other servers, but reach each other.
+    SplitBrain = 3,
     /// Each direction of each link is cut by chance.
     RandomCuts = 2,
     /// A node's replies do not reach the routers, which then retry what it has applied.

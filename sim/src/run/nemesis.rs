@@ -113,6 +113,7 @@ impl<'a> Nemesis<'a> {
             Fault::Partition => self.cut_off(injection, &self.machines.nodes()).await,
             Fault::LonePartition => return self.cut_off_alone(injection).await,
             Fault::Isolation => self.cut_off(injection, &self.machines.servers()).await,
+            Fault::SplitBrain => self.split_brain(injection).await,
             Fault::RandomCuts => self.cut_at_random(injection).await,
             Fault::LostReplies => self.lose_replies(injection).await,
             Fault::BrokenReplies => self.break_replies(injection).await,

@@ -36,8 +36,9 @@ const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
 pub const AMPLE_QUOTA_KB: u32 = 1 << 20;
 /// Percentage of runs whose faults last up to minutes. Their load is light.
 const LONG_PERCENT: u32 = 1;
-/// Percentage of the other runs that concentrate on listings.
-const LISTINGS_PERCENT: u32 = 10;
+/// Percentage of the other runs that concentrate on a situation that independent choices of the
+/// load, the limits and the faults would rarely produce.
+const CONCENTRATED_PERCENT: u32 = 25;
 const FAULT_MS: RangeInclusive<u64> = 200..=4_000;
 const LONG_FAULT_MS: RangeInclusive<u64> = 15_000..=150_000;
 
@@ -114,34 +115,60 @@ impl Plan {
         if is_upgraded {
             // The previous cluster version has no operations on folders.
             plan.load.folder_clients = 0;
-        } else if !is_long && chance(rng, LISTINGS_PERCENT) {
-            plan.concentrate_on_listings(rng);
+        } else if !is_long && chance(rng, CONCENTRATED_PERCENT) {
+            plan.share_one_tenant();
+            if chance(rng, 35) {
+                plan.concentrate_on_listings(rng);
+            } else {
+                plan.concentrate_on_outcomes(rng);
+            }
         }
         plan
     }
 
+    /// Lets the clients of two routers work on the same scrolls.
+    fn share_one_tenant(&mut self) {
+        self.limits.retain(|(limit, _)| *limit != Limit::RequestIdBytes);
+        self.routers = 2;
+        let load = &mut self.load;
+        load.routers = vec![Host::Router(1), Host::Router(2)];
+        (load.tenants, load.clients, load.quota_kb) = (1, 8, AMPLE_QUOTA_KB);
+        (load.lockers, load.folder_clients) = (0, 0);
+    }
+
+    /// Interrupts appends, one fault after the other. The next reads show whether an append was
+    /// applied twice, too late or not at all.
+    fn concentrate_on_outcomes(&mut self, rng: &mut Rng) {
+        use Fault::{BrokenReplies, LateRequests, SplitBrain, StalledFsync};
+
+        let mut faults = vec![LateRequests, SplitBrain, StalledFsync];
+        if chance(rng, 40) {
+            self.limits.push((Limit::RequestIdBytes, rng.u64(100..=500)));
+            faults[0] = BrokenReplies;
+        }
+        rng.shuffle(&mut faults);
+        self.config.limits.request_deadline_ms = pick(rng, &[500, 700, 1_200]);
+        let load = &mut self.load;
+        (load.scrolls, load.keyed_percent, load.rate_per_s) = (rng.u32(1..=2), 0, 60);
+        load.mix = Mix { read: 45, append: 50, write: 3, ..Mix::PLAIN };
+        let planned = |(number, fault): (u64, Fault)| PlannedFault {
+            fault,
+            after: Duration::from_millis(500 + number * 2_500),
+            duration: milliseconds(rng, 800..=2_000),
+        };
+        self.episodes = vec![(0..).zip(faults).map(planned).collect()];
+    }
+
     /// Makes a watcher list its scrolls again and again, in small pages, while clients of another
-    /// router write and delete them. Independent choices would rarely combine all of this.
+    /// router write and delete them.
     fn concentrate_on_listings(&mut self, rng: &mut Rng) {
-        let replaced = [Limit::PageChanges, Limit::HistoryBytes, Limit::RequestIdBytes];
-        self.limits.retain(|(limit, _)| !replaced.contains(limit));
+        self.limits.retain(|(limit, _)| !matches!(limit, Limit::PageChanges | Limit::HistoryBytes));
         self.limits.push((Limit::PageChanges, rng.u64(2..=4)));
         self.limits.push((Limit::HistoryBytes, rng.u64(600..=1_500)));
-        self.routers = 2;
-        self.load = LoadPlan {
-            routers: vec![Host::Router(1), Host::Router(2)],
-            tenants: 1,
-            quota_kb: AMPLE_QUOTA_KB,
-            clients: 8,
-            scrolls: rng.u32(3..=6),
-            mix: Mix { read: 5, append: 5, write: 40, delete: 50, ..Mix::PLAIN },
-            rate_per_s: 150,
-            watch_events_max: 16,
-            relist_percent: 80,
-            lockers: 0,
-            folder_clients: 0,
-            ..self.load
-        };
+        let load = &mut self.load;
+        (load.scrolls, load.rate_per_s) = (rng.u32(3..=6), 150);
+        (load.watch_events_max, load.relist_percent) = (16, 80);
+        load.mix = Mix { read: 5, append: 5, write: 40, delete: 50, ..Mix::PLAIN };
         let (after, duration) = (Duration::ZERO, Duration::from_millis(*FAULT_MS.end()));
         self.episodes.truncate(1);
         self.episodes[0].truncate(1);

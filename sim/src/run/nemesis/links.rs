@@ -93,6 +93,13 @@ impl Nemesis<'_> {
         Ok(true)
     }
 
+    pub(super) async fn split_brain(&self, mut injection: Injection) {
+        let minority = [injection.target, pick(&mut injection.rng, &self.machines.routers())];
+        let mut others = self.machines.servers();
+        others.retain(|host| !minority.contains(host));
+        self.links.cut(between(&minority, &others), injection.duration).await;
+    }
+
     pub(super) async fn cut_at_random(&self, mut injection: Injection) {
         let servers = self.machines.servers();
         let mut links = from_to(&servers, &servers);
