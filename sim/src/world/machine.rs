@@ -80,7 +80,9 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 
 /// Zeroes about half of the sectors in a range, as if they had not been written.
 pub(super) fn tear(file: &Path, bytes: Range<u64>) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).open(file)?;
-    let mut lost = bytes.step_by(SECTOR_BYTES).filter(|_| fastrand::bool());
-    lost.try_for_each(|offset| file.write_all_at(&[0; SECTOR_BYTES], offset))
+    // The file may have been renamed or deleted since the write.
+    ignore_missing(OpenOptions::new().write(true).open(file).and_then(|file| {
+        let mut lost = bytes.step_by(SECTOR_BYTES).filter(|_| fastrand::bool());
+        lost.try_for_each(|offset| file.write_all_at(&[0; SECTOR_BYTES], offset))
+    }))
 }

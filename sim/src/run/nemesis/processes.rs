@@ -14,7 +14,7 @@ use super::{Injection, Nemesis, REDUNDANT_NODES};
 use crate::cluster::{Cluster, Host};
 use crate::run::admin;
 use crate::run::failure::Failure;
-use crate::run::plan::pick;
+use crate::run::plan::{chance, pick};
 
 /// Interval at which an upgrade checks whether another fault has released a process.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
@@ -30,9 +30,9 @@ impl Nemesis<'_> {
         true
     }
 
-    /// Before half of the crashes, waits until the log writers are likely to be within an fsync.
+    /// Before most crashes, waits until the log writers are likely to be within an fsync.
     async fn aim_at_fsync(&self, hosts: &[Host], rng: &mut Rng) {
-        if rng.bool() {
+        if chance(rng, 75) {
             for host in hosts {
                 self.cluster.stall_fsync(*host, 2 * FSYNC_WAIT);
             }
