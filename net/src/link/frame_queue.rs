@@ -272,12 +272,14 @@ impl FrameReceiver {
     }
 
     fn poll_frames(&self, cx: &Context<'_>) -> Poll<bool> {
-        self.queue.receiver.register(cx.waker());
         let state = self.queue.state.lock();
-        match (state.frames.is_empty(), state.is_closed) {
-            (true, false) => Poll::Pending,
-            (is_empty, _) => Poll::Ready(!is_empty),
+        if state.frames.is_empty() && !state.is_closed {
+            // Only a waiting receiver is registered. Otherwise the next frame would wake a writer
+            // that yields to collect further frames.
+            self.queue.receiver.register(cx.waker());
+            return Poll::Pending;
         }
+        Poll::Ready(!state.frames.is_empty())
     }
 
     /// Removes the frames of the next message, and appends them to `buffer`.
@@ -319,6 +321,8 @@ impl Drop for FrameReceiver {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Wake, Waker};
+
     use futures_util::{FutureExt as _, StreamExt as _};
 
     use super::*;
@@ -344,6 +348,25 @@ mod tests {
         drop(queue);
         let sizes: Vec<usize> = receiver.map(|message| message.frames().count()).collect().await;
         assert_eq!(sizes, [256, 46, 2]);
+    }
+
+    #[test]
+    fn only_a_waiting_receiver_is_woken() {
+        #[derive(Default)]
+        struct Wakeups(Mutex<u32>);
+        impl Wake for Wakeups {
+            fn wake(self: Arc<Self>) {
+                *self.0.lock() += 1;
+            }
+        }
+        let ((queue, receiver), wakeups) = (frame_queue(), Arc::new(Wakeups::default()));
+        let waker = Waker::from(Arc::clone(&wakeups));
+        let poll = || receiver.poll_frames(&Context::from_waker(&waker));
+        assert_eq!(poll(), Poll::Pending);
+        for id in 0..3 {
+            queue.push(frame_of(BULK, id, 1).unwrap());
+            assert_eq!((poll(), *wakeups.0.lock()), (Poll::Ready(true), 1));
+        }
     }
 
     #[tokio::test]
