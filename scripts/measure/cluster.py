@@ -69,11 +69,12 @@ class Client:
         while line := self._input.readline().strip().lower():
             if line.startswith(b"content-length:"):
                 length = int(line.split(b":")[1])
-        body = self._input.read(length or 0)
+        parts = [self._input.read(length or 0)]
         while length is None:
             size = int(self._input.readline(), 16)
-            body += self._input.read(size + 2)[:size]
-            length = None if size else len(body)
+            parts.append(self._input.read(size + 2)[:size])
+            length = None if size else 0
+        body = b"".join(parts)
         if not status.startswith(b"HTTP/1.1 2"):
             raise RuntimeError(status + body)
         return body

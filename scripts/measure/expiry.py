@@ -14,7 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from cluster import Client, Ranch, request, row, start_ranch
 
 BATCH = 5000
-WRITES_PER_S = 200
+# One connection sends them, so a higher rate would mostly measure its own backlog.
+WRITES_PER_S = 50
 REST_S = 5
 TEXT = "x" * 100
 
@@ -54,8 +55,6 @@ def measure_neighbour(name: str, ranch: Ranch, key: str, is_over: Callable[[], b
         client.socket.sendall(request(key, f"write/notes/{number % 100}.md", TEXT))
         client.receive()
         latencies.append((time.monotonic() - planned) * 1000)
-        if number % 4:
-            continue
         claim = {"op": "write", "c": "lock", "text": "held", "if_rev": 0, "ttl_s": 1}
         sent, read = time.monotonic(), {"ops": [{"op": "read", "c": "lock"}]}
         if not client.call(key, "batch", read)["results"][0]["revision"]:

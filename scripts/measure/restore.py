@@ -57,7 +57,8 @@ def measure(ranch: Ranch, tenant: str, folder: str, count: int) -> dict[str, flo
 def main() -> None:
     """Print a row for each command."""
     count = int(sys.argv[1]) if sys.argv[1:] else 100_000
-    with TemporaryDirectory() as folder, start_ranch() as ranch:
+    # In memory, because some disks take minutes to delete so many files.
+    with TemporaryDirectory(dir="/dev/shm") as folder, start_ranch() as ranch:
         write_notes(Path(folder), count)
         runs = [measure(ranch, f"run{number}", folder, count) for number in range(RUNS)]
     medians = {name: statistics.median(run[name] for run in runs) for name in runs[0]}

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measure the pause of a tenant that moves while it writes, and the latency of other tenants.
 
-usage: scripts/measure/tenant_move.py [MIB [SECONDS]]
+usage: scripts/measure/tenant_move.py [MIB [SECONDS [COMPACTION_RATE_MB_S SNAPSHOT_RATE_MB_S]]]
 
 The tenant has MIB of scrolls of 16 KiB (1024) and writes 200 times a second. Four other tenants,
 two on the source and two on the target, write 100 times a second together. Latencies count from
@@ -67,9 +67,12 @@ def latencies_ms(samples: list[Sample], start: float, end: float) -> tuple[int, 
     return len(times), times[len(times) * 99 // 100], times[-1]
 
 
-def main(mib: int = 1024, rest_s: int = 15) -> None:
+def main(mib: int = 1024, rest_s: int = 15, *rates: int) -> None:
     """Print the table."""
-    with start_ranch() as ranch, ThreadPoolExecutor(CONNECTIONS + len(OTHERS)) as pool:
+    settings = zip(["compaction_rate_mb_s", "snapshot_rate_mb_s"], rates, strict=False)
+    sections = "[storage]\n" + "".join(f"{name} = {rate}\n" for name, rate in settings)
+    threads = CONNECTIONS + len(OTHERS)
+    with start_ranch(sections=sections) as ranch, ThreadPoolExecutor(threads) as pool:
         keys = {tenant: ranch.add_tenant(tenant) for tenant in ["moving", *OTHERS]}
         for tenant, shard in {"moving": 1, **OTHERS}.items():
             move(ranch, tenant, shard)
