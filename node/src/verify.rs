@@ -49,7 +49,7 @@ pub(crate) struct Verifier {
     requested: Notify,
     /// Notified when a replica here is quarantined.
     quarantined: Notify,
-    /// Changes when a comparison has finished.
+    /// Changes when a comparison has a result.
     finished: watch::Sender<u64>,
     /// The last node that was allowed to discard its data. Only used by the meta group's leader.
     last_discard: tokio::sync::Mutex<Option<(NodeId, Instant)>>,
@@ -187,7 +187,8 @@ impl Verifier {
         requests.running = std::mem::take(&mut requests.waiting);
     }
 
-    /// Finishes a comparison. Without a result, the requests must be made again.
+    /// Finishes a comparison. Without a result, the requests time out and must be made again. If
+    /// they were repeated at once, they would fail in a busy loop during a leadership transfer.
     fn finish(&self, group: GroupId, result: Option<&VerifyResult>) {
         {
             let mut requests = self.requests.lock();
@@ -205,8 +206,8 @@ impl Verifier {
             if result.verdict() != Verdict::Unknown || !results.contains_key(&group) {
                 results.insert(group, result.clone());
             }
+            self.finished.send_modify(|count| *count += 1);
         }
-        self.finished.send_modify(|count| *count += 1);
     }
 
     /// Drops the requests for groups that are now led elsewhere.
@@ -231,5 +232,25 @@ impl Verifier {
         let mismatches = MetricFamily::counter("ranch_state_mismatches_total", help);
         let mismatches = mismatches.with(&[], self.mismatches.load(Relaxed) as f64);
         vec![index, time, mismatches]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_comparison_is_not_requested_again_at_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let (verifier, group) = (Verifier::new(1, dir.path()), GroupId(1));
+        let mut waiting = std::pin::pin!(verifier.wait_for_result(group, 7));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        assert_eq!(verifier.requested_groups(), [group]);
+        verifier.start(group);
+        verifier.finish(group, None);
+        drop(waiting.now_or_never());
+        assert!(verifier.requested_groups().is_empty());
     }
 }
