@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Compare the time to import a folder of notes with the times to delete, restore and move it.
 
-Usage: restore.py [NOTES], by default 100,000. Each note is a file of 200 to 2,000 bytes, and every
-hundredth has 20,000. The times are medians of three runs of the command line, each with a new
-tenant. For docs/folders.md.
+Usage: restore.py [NOTES [RUNS]], by default 100,000 and 3. Each note is a file of 200 to 2,000
+bytes, and every hundredth has 20,000. The times are medians of runs of the command line, each with
+a new tenant. For docs/folders.md.
 """
 
 import hashlib
@@ -16,8 +16,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from cluster import BINARY, Client, Ranch, request, row, start_ranch
-
-RUNS = 3
 
 
 def write_notes(folder: Path, count: int) -> None:
@@ -54,13 +52,12 @@ def measure(ranch: Ranch, tenant: str, folder: str, count: int) -> dict[str, flo
     return seconds
 
 
-def main() -> None:
+def main(count: int = 100_000, run_count: int = 3) -> None:
     """Print a row for each command."""
-    count = int(sys.argv[1]) if sys.argv[1:] else 100_000
     # In memory, because some disks take minutes to delete so many files.
     with TemporaryDirectory(dir="/dev/shm") as folder, start_ranch() as ranch:
         write_notes(Path(folder), count)
-        runs = [measure(ranch, f"run{number}", folder, count) for number in range(RUNS)]
+        runs = [measure(ranch, f"run{number}", folder, count) for number in range(run_count)]
     medians = {name: statistics.median(run[name] for run in runs) for name in runs[0]}
     row(f"{count} notes", "seconds", "ratio to the import")
     for name, seconds in medians.items():
@@ -68,4 +65,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(*map(int, sys.argv[1:]))
