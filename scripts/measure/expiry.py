@@ -15,7 +15,7 @@ from cluster import Client, Ranch, request, row, start_ranch
 
 BATCH = 5000
 # One connection sends them, so a higher rate would mostly measure its own backlog.
-WRITES_PER_S = 50
+WRITES_PER_S = 20
 REST_S = 5
 TEXT = "x" * 100
 
