@@ -195,7 +195,8 @@ impl Cluster {
         self.world.network.lock().stall(from, to, time.as_millis() as u64);
     }
 
-    /// Resets the open connections between two machines. The packets on their way to `one` are lost.
+    /// Resets the open connections between two machines. The packets on their way to `one` are
+    /// lost.
     pub fn reset_connections(&self, one: Host, other: Host) {
         self.trace(format_args!("reset connections between {one} and {other}"));
         self.world.network.lock().reset(one, other);
