@@ -27,12 +27,12 @@ fn fixed_seeds_pass() {
 
 #[test]
 fn a_seed_gives_the_same_trace_and_another_seed_does_not() {
-    let (first, second) = (trace("1"), trace("1"));
+    let (first, second) = (trace("5"), trace("5"));
     let difference = first.lines().zip(second.lines()).find(|(first, second)| first != second);
     assert_eq!(difference, None);
     assert!(first == second, "one trace is longer");
     let events = |run: &str| run.lines().skip(1).take(1_000).collect::<String>();
-    let (one, two) = first.split_once(" clients seed 2\n").unwrap();
+    let (one, two) = first.split_once(" clients seed 6\n").unwrap();
     assert!(one.lines().count() > 1_000 && one.contains("node1 < node2"));
     assert_ne!(events(one), events(two));
 }
