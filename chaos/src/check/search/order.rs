@@ -51,6 +51,7 @@ impl Frontier {
 }
 
 struct ConcurrentOperations<'a> {
+    entries: &'a Entries,
     places: [Option<&'a Entry>; PLACES],
     /// The concurrent operations that may never take effect, as a bit set.
     optional: u64,
@@ -59,11 +60,12 @@ struct ConcurrentOperations<'a> {
 
 /// Searches for an order.
 pub fn search(entries: &Entries, budget: u64) -> SearchOutcome {
-    let due = entries.0.iter().enumerate().filter_map(|(nth, entry)| Some((entry.due_us?, nth)));
+    let due = entries.all.iter().enumerate().filter_map(|(nth, entry)| Some((entry.due_us?, nth)));
     let mut due: Vec<(u64, usize)> = due.collect();
     due.sort_unstable();
-    let mut asked = entries.0.iter().peekable();
-    let mut concurrent = ConcurrentOperations { places: [None; PLACES], optional: 0, left: budget };
+    let mut asked = entries.all.iter().peekable();
+    let mut concurrent =
+        ConcurrentOperations { entries, places: [None; PLACES], optional: 0, left: budget };
     let mut frontier = Frontier::default();
     frontier.add((0, State::default()), 0);
     for (due_us, nth) in due {
@@ -73,7 +75,7 @@ pub fn search(entries: &Entries, budget: u64) -> SearchOutcome {
                 return SearchOutcome::GaveUp;
             }
         }
-        let at = entries.0[nth].at;
+        let at = entries.all[nth].at;
         let Some(next) = concurrent.answer(at, &frontier) else { return SearchOutcome::GaveUp };
         if next.0.is_empty() {
             return SearchOutcome::Stuck { at };
@@ -112,7 +114,7 @@ impl<'a> ConcurrentOperations<'a> {
             for (other, entry) in self.places.iter().enumerate() {
                 let Some(entry) = entry.filter(|_| done & (1 << other) == 0) else { continue };
                 let Some(state) = entry.apply(state) else { continue };
-                let after = (done | 1 << other, state);
+                let after = (done | 1 << other, self.entries.merged(state));
                 if visited.add(after, self.optional) {
                     open.push(after);
                 }

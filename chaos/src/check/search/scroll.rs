@@ -1,7 +1,7 @@
 //! A scroll as the search sees it: its state, the effect of each operation, and the states that an
 //! answer allows.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::check::swaps::CONDITION_FAILED;
 use crate::history::{Action, Operation, Outcome};
@@ -46,9 +46,14 @@ enum Effect {
     Remove,
 }
 
-/// The operations on a scroll, in the order in which they were sent.
+/// The operations on a scroll.
 #[derive(Clone, Debug, Default)]
-pub struct Entries(pub Vec<Entry>);
+pub struct Entries {
+    /// In the order in which they were sent.
+    pub all: Vec<Entry>,
+    /// The texts that answers show, and all their prefixes.
+    prefixes: HashSet<u128>,
+}
 
 impl Entries {
     /// Selects the operations that constrain the states of the scroll.
@@ -64,17 +69,24 @@ impl Entries {
         };
         let mut entries: Vec<_> = operations.iter().enumerate().filter_map(entry).collect();
         entries.sort_by_key(|entry| entry.invoked_us);
-        Self(entries)
+        Self { all: entries, prefixes: prefixes(operations) }
+    }
+
+    /// Gives all texts that no append can turn into a shown one the same hash. Otherwise each order
+    /// of overlapping appends would be a state of its own until the next read.
+    pub fn merged(&self, state: State) -> State {
+        if self.prefixes.contains(&state.text) { state } else { State { text: UNSHOWN, ..state } }
     }
 
     /// Whether there are writes that no answer shows.
     pub fn has_unseen(&self) -> bool {
-        self.0.iter().any(|entry| entry.unseen)
+        self.all.iter().any(|entry| entry.unseen)
     }
 
     /// The operations without the writes that no answer shows.
     pub fn without_unseen(&self) -> Self {
-        Self(self.0.iter().filter(|entry| !entry.unseen).cloned().collect())
+        let all = self.all.iter().filter(|entry| !entry.unseen).cloned().collect();
+        Self { all, prefixes: self.prefixes.clone() }
     }
 }
 
@@ -120,6 +132,19 @@ fn writers(operations: &[&Operation]) -> HashMap<u64, u32> {
         }
     }
     writers
+}
+
+fn prefixes(operations: &[&Operation]) -> HashSet<u128> {
+    let mut prefixes = HashSet::from([0]);
+    for operation in operations {
+        let Outcome::Seen { tokens, .. } = &operation.outcome else { continue };
+        let mut text = 0;
+        for token in tokens {
+            text = extended(text, hash(token));
+            prefixes.insert(text);
+        }
+    }
+    prefixes
 }
 
 /// The earliest moment at which an answer showed each token.
@@ -174,5 +199,7 @@ fn extended(text: u128, token: u128) -> u128 {
     (text.rotate_left(29) ^ token).wrapping_mul(FNV_PRIME) | 1
 }
 
+/// No text has this hash, because it is even.
+const UNSHOWN: u128 = 2;
 const FNV_PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
 const FNV_OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;

@@ -64,6 +64,18 @@ fn overlapping_appends_go_either_way_but_not_both() {
 }
 
 #[test]
+fn the_orders_of_appends_that_nobody_reads_do_not_multiply() {
+    let overlapping = |number: u64| {
+        let (client, at) = (u32::from(number.is_multiple_of(2)), number / 2 * 10);
+        operation(client, (at, at + 5), append(&number.to_string()), acked(number + 1))
+    };
+    let mut history: Vec<_> = (0..80).map(overlapping).collect();
+    history.push(operation(1, (500, 505), Action::Write("last".to_owned()), acked(81)));
+    history.push(operation(1, (510, 515), Action::Read, seen(&["last"])));
+    assert!(search(&history, Sampling { budget: 1_000, ..Sampling::default() }).is_ok());
+}
+
+#[test]
 fn a_write_stays_visible_once_shown() {
     let read = |times, tokens: &[&str]| operation(3, times, Action::Read, seen(tokens));
     let open = operation(1, (0, 100), append("a"), acked(1));
@@ -122,7 +134,7 @@ fn a_search_that_grows_too_large_says_so() {
         history.push(operation(2, (20 + 2 * at, 21 + 2 * at), append(&token), acked(at)));
     }
     history.push(operation(3, (90, 95), Action::Read, seen(&["3", "5"])));
-    let small = Sampling { budget: 500, ..Sampling::default() };
+    let small = Sampling { budget: 20, ..Sampling::default() };
     let found = search(&history, small).unwrap_err();
     assert!(matches!(found[..], [Violation::Undecided { .. }]), "{found:?}");
     assert!(!is_explained(&history));
