@@ -7,7 +7,7 @@ use crate::error::HarnessError;
 
 /// First pause between two checks of a condition.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// Longest pause. The pauses grow, because a check may start a process or ask every node.
+/// Maximum pause. The pauses grow, because a check may start a process or query every node.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// Calls `probe` until it returns a value, and returns that value.

@@ -48,7 +48,7 @@ const ZEROS: [u32; 16] = [
     0x660, 0x6f0, 0x966, 0x9e6, 0xa66, 0xae6, 0xb66, 0xbe6, 0xc66, 0xce6, 0xd66, 0xe50, 0xed0,
     0xf20, 0x1040, 0x17e0,
 ];
-/// Longest folded form in bytes. Characters with a longer folded form stay as they are.
+/// Maximum length of a folded character, in bytes. Characters that exceed it are not folded.
 const FOLD_BYTES_MAX: usize = 14;
 
 /// The folded form of a character, which is used for comparisons.

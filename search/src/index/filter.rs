@@ -6,8 +6,8 @@ use crate::chars::Case;
 use crate::term::{Term, Word};
 use crate::tokens::{CUT_WORD, TOKEN_BYTES_MAX, spaceless_pair};
 
-/// Minimum length of a string that is looked up within words, in bytes. Shorter strings occur in
-/// most texts.
+/// Minimum length of a substring that is looked up in the index, in bytes. A shorter one would
+/// match nearly every text.
 const INFIX_BYTES_MIN: usize = 3;
 
 /// A condition that all texts with a match fulfil.
