@@ -152,11 +152,27 @@ impl<'a> Losses<'a> {
     }
 
     fn check_logs(&self, violations: &mut Vec<Violation>) {
-        for token in self.recoveries.iter().flat_map(|recovery| &recovery.logged) {
-            let Some(write) = self.writes.get(token.as_str()) else { continue };
-            if self.is_lost(write) && !matches!(write.outcome, Outcome::Refused { .. }) {
-                violations.push(Violation::NotRecovered { token: token.clone() });
+        for recovery in self.recoveries {
+            for token in &recovery.logged {
+                let Some(write) = self.writes.get(token.as_str()) else { continue };
+                if self.is_lost(write) && !self.may_be_rejected(write, recovery) {
+                    violations.push(Violation::NotRecovered { token: token.clone() });
+                }
             }
+        }
+    }
+
+    /// Whether the state machine may have rejected a write that is in the logs at `recovery`.
+    ///
+    /// If a router retries a write across an earlier recovery, the shard logs it, but may reject it
+    /// because it refers to a lost log index. The outcome then stays unknown.
+    fn may_be_rejected(&self, write: &Operation, recovery: &Recovery) -> bool {
+        match write.outcome {
+            Outcome::Refused { .. } => true,
+            Outcome::Unknown { .. } => self
+                .recovery_after(write)
+                .is_some_and(|first| first.restarted_us < recovery.restarted_us),
+            _ => false,
         }
     }
 
@@ -262,6 +278,23 @@ mod tests {
         }
         let later = [append(110, "d", 2 * GAP), read(120, "a", 1)];
         assert_finds!(recovery(), later, Violation::LostWithoutNotice { .. });
+    }
+
+    #[test]
+    fn a_write_that_was_retried_across_an_earlier_recovery_may_be_logged_and_rejected() {
+        let found = |invoked_us, outcome| {
+            let write = operation(invoked_us, Action::Append("b".to_owned()), outcome);
+            let history = [append(10, "a", 1), write, read(220, "a", 1)];
+            let logged = ["a".to_owned(), "b".to_owned()].into();
+            let second = Recovery { cut_off_us: 150, restarted_us: 200, logged, ..recovery() };
+            let mut found = Vec::new();
+            surviving(&history, &[recovery(), second], &mut found);
+            found
+        };
+        let lost = [Violation::NotRecovered { token: "b".to_owned() }];
+        assert_eq!(found(50, Outcome::Unknown { status: Some(503) }), []);
+        assert_eq!(found(120, Outcome::Unknown { status: Some(503) }), lost);
+        assert_eq!(found(50, Outcome::Acked { revision: 2 * GAP }), lost);
     }
 
     #[test]
