@@ -30,13 +30,14 @@ use ranch_proto::api_key::Secret;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ShardRecord, meta_command::Action};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
+use ranch_raft::GroupCore;
 
 use self::leader_balance::LeaderBalance;
 use self::raise_version::VersionRaiser;
 use self::shard_moves::{Absences, ClusterView, MoveLimits};
 use crate::disaster_recovery::restart::restart_shard;
 use crate::error::NodeError;
-use crate::membership::removed_node::CLEARING_MAX;
+use crate::membership::removed_node::{CLEARING_MAX, may_exit};
 use crate::replicas::Replicas;
 use crate::replication::transfer_leadership::{Successors, transfer_all};
 use crate::server::request_handler::RequestHandler;
@@ -129,14 +130,14 @@ impl Placement {
         read(&self.replicas().context.feed.directory().read())
     }
 
-    /// Ends a node that was removed, once it has deleted its replicas.
+    /// Ends a node that was removed, once no group needs it.
     fn stop_if_removed(&mut self) {
         let id = self.own_replica.node();
         if !self.directory(|directory| directory.removed_nodes.contains_key(&id)) {
             return;
         }
         let since = *self.removed_since.get_or_insert_with(Instant::now);
-        if self.replicas().is_cleared() || since.elapsed() >= CLEARING_MAX {
+        if may_exit(self.replicas()) || since.elapsed() >= CLEARING_MAX {
             // If the queue is full, another fault is already stopping the node.
             let _ = self.replicas().context.faults.try_send(NodeError::Removed { id });
         }
@@ -209,11 +210,11 @@ impl Placement {
 
     /// Plans and starts moves of shards, if this node leads the meta group.
     async fn move_shards(&mut self) {
-        let is_leader = self.replicas().meta().is_some_and(|meta| meta.core().is_leader());
-        if !is_leader {
+        let Some(meta) = self.replicas().core(GroupId::META).filter(GroupCore::is_leader) else {
             self.absences = Absences::default();
             return;
-        }
+        };
+        let meta_voters = membership_plan::committed_voters(&meta.metrics());
         let connected = self.connected_nodes();
         let commands = {
             let directory = self.handler.replicas.context.feed.directory().read();
@@ -221,8 +222,8 @@ impl Placement {
             let replicas = if replicas == 0 { self.limits.replicas } else { replicas as usize };
             let view = ClusterView {
                 limits: MoveLimits { replicas, ..self.limits },
-                own_node: self.own_replica.node(),
                 connected: &connected,
+                meta_voters: meta_voters.as_ref(),
             };
             let changes = self.absences.update(&directory, &view);
             if changes.is_empty() { shard_moves::next_commands(&directory, &view) } else { changes }
@@ -235,8 +236,11 @@ impl Placement {
     /// The connected nodes, including this one.
     fn connected_nodes(&self) -> HashSet<NodeId> {
         let nodes: Vec<NodeId> = self.directory(|d| d.nodes.keys().copied().collect());
-        let own_node = self.own_replica.node();
-        let is_up = |node: &NodeId| *node == own_node || self.replicas().is_connected(*node);
-        nodes.into_iter().filter(is_up).collect()
+        nodes.into_iter().filter(|node| self.is_reachable(*node)).collect()
+    }
+
+    /// Whether a node is this one or is connected to it.
+    fn is_reachable(&self, node: NodeId) -> bool {
+        node == self.own_replica.node() || self.replicas().is_connected(node)
     }
 }

@@ -22,10 +22,10 @@ use crate::storage::identity::replace_file;
 
 /// Time between two rounds of probes.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum time for which a removed node continues in order to delete its replicas. No node needs
-/// the data that remains after that.
+/// Maximum time for which a removed node continues in order to delete its replicas and to leave
+/// the meta group. No node needs the data that remains after that.
 pub(crate) const CLEARING_MAX: Duration = Duration::from_secs(10);
-/// Time between two checks whether replicas are left.
+/// Time between two checks whether a removed node may exit.
 const CLEARING_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum wait for the answer to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
@@ -88,17 +88,23 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
         let replies: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
         if let Some(reason) = reason_to_stop(&replicas, &replies, has_leader) {
             if matches!(reason, NodeError::Removed { .. }) {
-                wait_until_cleared(&replicas).await;
+                wait_until_unneeded(&replicas).await;
             }
             return reason;
         }
     }
 }
 
-/// Waits for the placement loop to delete the replicas that this node still has.
-async fn wait_until_cleared(replicas: &Replicas) {
+/// Whether a removed node has deleted its replicas and is no voter of the meta group. A leader of
+/// version 0.2.0 removes a node that still votes, and may need its vote to change the voters.
+pub(crate) fn may_exit(replicas: &Replicas) -> bool {
+    let meta = replicas.meta().map(|meta| meta.core().status());
+    replicas.is_cleared() && !meta.is_some_and(|meta| meta.voters.contains(&meta.replica))
+}
+
+async fn wait_until_unneeded(replicas: &Replicas) {
     let give_up = Instant::now() + CLEARING_MAX;
-    while !replicas.is_cleared() && Instant::now() < give_up {
+    while !may_exit(replicas) && Instant::now() < give_up {
         tokio::time::sleep(CLEARING_INTERVAL).await;
     }
 }

@@ -11,7 +11,10 @@ use ranch_raft::GroupCore;
 use ranch_raft::group::GroupError;
 
 use super::Placement;
-use super::membership_plan::{Member, MembershipChange, TargetMembership, next_change};
+use super::membership_plan::{
+    Member, MembershipChange, TargetMembership, committed_voters, next_change,
+};
+use super::shard_moves::empty_nodes;
 use crate::replication::transfer_leadership::transfer_to_first;
 
 /// Maximum time for one change. The next iteration continues one that takes longer.
@@ -30,14 +33,15 @@ impl Placement {
         let group = core.group();
         let record = self.directory(|directory| directory.shards.get(&group).cloned());
         let Some(target) = self.target_membership(&core, record.as_ref()) else { return };
-        let Some(change) = next_change(&core.metrics(), &target) else {
+        let is_connected = |replica| self.is_reachable(ReplicaId(replica).node());
+        let Some(change) = next_change(&core.metrics(), &target, is_connected) else {
             if let Some(record) = record.filter(|record| record.move_ms != 0) {
                 self.end_move(&core, &target, &record).await;
             }
             return;
         };
         tracing::info!(%group, "changing members: {change}");
-        match tokio::time::timeout(CHANGE_TIMEOUT, self.apply(&core, change)).await {
+        match tokio::time::timeout(CHANGE_TIMEOUT, self.apply(&core, change, &target)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::info!("{error}"),
             Err(_) => tracing::info!(%group, "the change of members continues in the next turn"),
@@ -56,24 +60,36 @@ impl Placement {
         }
         let all: Vec<Member> = self.directory(|directory| {
             let nodes = directory.nodes.values();
+            let empty: BTreeSet<u32> = empty_nodes(directory).collect();
             let member = |node: &ranch_proto::schema::NodeRecord| Member {
                 replica: ReplicaId::new(NodeId(node.id), node.incarnation).0,
                 zone: node.zone.clone(),
                 leaving: node.leaving,
+                departing: empty.contains(&node.id),
+                connected: self.is_reachable(NodeId(node.id)),
             };
             nodes.map(member).collect()
         });
         (!all.is_empty()).then(|| TargetMembership::of_meta(&all, &core.metrics(), META_VOTERS_MAX))
     }
 
-    async fn apply(&self, core: &GroupCore, change: MembershipChange) -> Result<(), GroupError> {
+    async fn apply(
+        &self,
+        core: &GroupCore,
+        change: MembershipChange,
+        target: &TargetMembership,
+    ) -> Result<(), GroupError> {
         match change {
             MembershipChange::AddLearner(replica) => core.add_learner(ReplicaId(replica)).await,
             MembershipChange::RemoveLearners(learners) => core.remove_learners(learners).await,
             MembershipChange::SetVoters(voters) if !voters.contains(&core.replica().0) => {
                 self.remove_leader(core, voters).await
             }
-            MembershipChange::SetVoters(voters) => core.set_voters(voters).await,
+            MembershipChange::SetVoters(voters) => {
+                // A voter that becomes a learner must keep receiving the directory.
+                let retain = core.status().voters.iter().any(|id| target.learners.contains(id));
+                core.set_voters(voters, retain).await
+            }
         }
     }
 
@@ -87,14 +103,14 @@ impl Placement {
         let is_joint = core.metrics().membership_config.membership().get_joint_config().len() > 1;
         if is_joint {
             // An unfinished change must be completed first, by any leader.
-            return core.set_voters(voters).await;
+            return core.set_voters(voters, false).await;
         }
         let current = core.status().voters;
         let remaining: Vec<_> = current.into_iter().filter(|id| voters.contains(id)).collect();
         if remaining.is_empty() {
             let mut both = voters;
             both.insert(core.replica().0);
-            return core.set_voters(both).await;
+            return core.set_voters(both, false).await;
         }
         let candidates = remaining.into_iter().map(ReplicaId).collect();
         let transferred = transfer_to_first(self.replicas(), core.group(), candidates).await;
@@ -107,13 +123,8 @@ impl Placement {
     /// Records the end of a move once the group has its target membership.
     async fn end_move(&self, core: &GroupCore, target: &TargetMembership, record: &ShardRecord) {
         let metrics = core.metrics();
-        let membership = metrics.membership_config.membership();
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let is_joint = membership.get_joint_config().len() > 1;
-        let has_learners = membership.learner_ids().next().is_some();
-        let is_applied =
-            metrics.membership_config.log_id().as_ref() <= metrics.last_applied.as_ref();
-        if is_joint || has_learners || !is_applied || voters != target.voters {
+        let has_learners = metrics.membership_config.membership().learner_ids().next().is_some();
+        if has_learners || committed_voters(&metrics).as_ref() != Some(&target.voters) {
             return;
         }
         let (shard, adding, removing) = (record.id, record.adding, record.removing);

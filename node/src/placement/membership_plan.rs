@@ -41,20 +41,30 @@ impl TargetMembership {
     fn choose(all: &[Member], voting: &BTreeSet<u64>, voters_max: usize) -> Self {
         // An even number of voters tolerates no more failures than one less. It is allowed because
         // two machines should both hold the data.
-        let mut remaining: Vec<&Member> = all.iter().collect();
+        let votes = |member: &Member| voting.contains(&member.replica);
+        // A learner that is down cannot catch up, so it would block the removal of a voter.
+        let is_voter_departing = all.iter().any(|member| member.departing && votes(member));
+        let may_vote = |member: &&Member| {
+            !member.departing && (votes(member) || member.connected || !is_voter_departing)
+        };
+        let mut remaining: Vec<&Member> = all.iter().filter(may_vote).collect();
+        if remaining.is_empty() {
+            remaining.extend(all.iter().filter(|member| votes(member)));
+        }
         let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
         let mut voters = BTreeSet::new();
         while voters.len() < voters_max && !remaining.is_empty() {
             let rank = |member: &&&Member| {
                 let zone_voters = zones.get(member.zone.as_str()).copied().unwrap_or(0);
-                (member.leaving, zone_voters, !voting.contains(&member.replica), member.replica)
+                (member.leaving, zone_voters, !votes(member), member.replica)
             };
             let Some(next) = remaining.iter().min_by_key(rank).copied() else { break };
             remaining.retain(|member| member.replica != next.replica);
             *zones.entry(&next.zone).or_default() += 1;
             voters.insert(next.replica);
         }
-        let learners = remaining.into_iter().map(|member| member.replica).collect();
+        let all = all.iter().map(|member| member.replica);
+        let learners = all.filter(|replica| !voters.contains(replica)).collect();
         Self { voters, learners }
     }
 }
@@ -66,6 +76,9 @@ pub(super) struct Member {
     pub(super) zone: String,
     /// The node is being removed. It votes only if there are too few others.
     pub(super) leaving: bool,
+    /// The node is being removed and has no replicas left. It must stop voting before it exits.
+    pub(super) departing: bool,
+    pub(super) connected: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,12 +109,24 @@ struct CurrentMembership {
     voter_sets: Vec<BTreeSet<u64>>,
     learners: BTreeSet<u64>,
     caught_up: BTreeSet<u64>,
+    /// The voters of the target to which the leader has no connection.
+    disconnected: BTreeSet<u64>,
 }
 
-/// The next change towards `target`. `None` if there is none, or if a learner must catch up first.
+/// The voters of a group. `None` during a joint configuration, or until the members are applied.
+pub(super) fn committed_voters(metrics: &RaftMetrics<TypeConfig>) -> Option<BTreeSet<u64>> {
+    let membership = metrics.membership_config.membership();
+    let is_joint = membership.get_joint_config().len() > 1;
+    let is_applied = metrics.membership_config.log_id().as_ref() <= metrics.last_applied.as_ref();
+    (is_applied && !is_joint).then(|| membership.voter_ids().collect())
+}
+
+/// The next change towards `target`. `None` if there is none, or if the new voters must connect or
+/// catch up first.
 pub(super) fn next_change(
     metrics: &RaftMetrics<TypeConfig>,
     target: &TargetMembership,
+    is_connected: impl Fn(u64) -> bool,
 ) -> Option<MembershipChange> {
     let membership = metrics.membership_config.membership();
     let enough = metrics.last_log_index.unwrap_or(0).saturating_sub(LAG_MAX);
@@ -112,6 +137,7 @@ pub(super) fn next_change(
         voter_sets: membership.get_joint_config().clone(),
         learners: membership.learner_ids().collect(),
         caught_up: caught_up.map(|(replica, _)| *replica).collect(),
+        disconnected: target.voters.iter().copied().filter(|id| !is_connected(*id)).collect(),
     };
     change_from(&current, target)
 }
@@ -127,7 +153,9 @@ fn change_from(current: &CurrentMembership, target: &TargetMembership) -> Option
     if let Some(replica) = wanted.clone().find(is_missing) {
         return Some(MembershipChange::AddLearner(*replica));
     }
-    if voters != target.voters && can_promote_learners(current, &voters, target) {
+    // A joint configuration commits nothing without a majority of the new voters.
+    let has_majority = current.disconnected.len() * 2 < target.voters.len();
+    if voters != target.voters && has_majority && can_promote_learners(current, &voters, target) {
         return Some(MembershipChange::SetVoters(target.voters.clone()));
     }
     let surplus = current.learners.iter().filter(|id| !wanted.clone().any(|w| w == *id));
@@ -157,6 +185,7 @@ mod tests {
             voter_sets: voter_sets.iter().map(|ids| set(ids)).collect(),
             learners: set(learners),
             caught_up: set(caught_up),
+            disconnected: BTreeSet::new(),
         }
     }
 
@@ -191,7 +220,7 @@ mod tests {
     fn members(zones: &[&str]) -> Vec<Member> {
         let member = |(replica, zone): (u64, &&str)| {
             let zone = (*zone).to_owned();
-            Member { replica, zone, leaving: false }
+            Member { replica, zone, leaving: false, departing: false, connected: true }
         };
         (1..).zip(zones).map(member).collect()
     }
@@ -218,6 +247,24 @@ mod tests {
             TargetMembership::choose(&four, &set(&[1, 2, 3]), 5),
             target(&[1, 2, 3, 4], &[])
         );
+    }
+
+    #[test]
+    fn a_departing_node_stops_voting_even_if_a_learner_is_down() {
+        let (mut nodes, voting) = (members(&[""; 5]), set(&[1, 2, 3]));
+        (nodes[0].leaving, nodes[0].departing) = (true, true);
+        assert_eq!(TargetMembership::choose(&nodes, &voting, 5), target(&[2, 3, 4, 5], &[1]));
+        nodes[3].connected = false;
+        assert_eq!(TargetMembership::choose(&nodes, &voting, 3), target(&[2, 3, 5], &[1, 4]));
+        assert_eq!(TargetMembership::choose(&nodes[..1], &set(&[1]), 3), target(&[1], &[]));
+    }
+
+    #[test]
+    fn the_voters_stay_until_a_majority_of_the_new_ones_is_connected() {
+        let (mut found, target) = (current(&[&[1, 2, 3]], &[], &[1, 2, 3]), target(&[1, 2], &[3]));
+        assert_eq!(change_from(&found, &target), Some(MembershipChange::SetVoters(set(&[1, 2]))));
+        found.disconnected = set(&[2]);
+        assert_eq!(change_from(&found, &target), None);
     }
 
     #[test]

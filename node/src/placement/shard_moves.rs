@@ -1,10 +1,10 @@
 //! Decides how shards move between nodes: stores their goals (target nodes), starts the next moves
-//! within the limits, and removes nodes from the directory that have no replicas left.
+//! within the limits, and removes nodes from the directory that no group needs any more.
 //!
 //! Each iteration derives all of this from the directory, and the decisions take effect through the
 //! meta group. So the next leader continues wherever the last one stopped.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use ranch_proto::directory::Directory;
@@ -37,9 +37,10 @@ pub(super) struct Absences {
 /// State that the leader of the meta group has in addition to the directory.
 pub(super) struct ClusterView<'a> {
     pub(super) limits: MoveLimits,
-    pub(super) own_node: NodeId,
     /// The connected nodes, including this one.
     pub(super) connected: &'a HashSet<NodeId>,
+    /// The voters of the meta group. `None` while its members change.
+    pub(super) meta_voters: Option<&'a BTreeSet<u64>>,
 }
 
 impl Absences {
@@ -80,8 +81,12 @@ pub(super) fn next_commands(directory: &Directory, view: &ClusterView<'_>) -> Ve
     if commands.is_empty() {
         commands = next_moves(directory, view);
     }
-    // If this node is leaving itself, the next leader removes it.
-    let empty = empty_nodes(directory).filter(|id| *id != view.own_node.0);
+    // A removed node exits, so the meta group must not need its vote. If this node is leaving
+    // itself, the next leader removes it.
+    let may_vote = |id: &u32| {
+        view.meta_voters.is_none_or(|voters| voters.iter().any(|it| ReplicaId(*it).node().0 == *id))
+    };
+    let empty = empty_nodes(directory).filter(|id| !may_vote(id));
     commands.extend(empty.map(Action::ForgetNode));
     commands
 }
@@ -182,7 +187,7 @@ fn next_move(id: GroupId, shard: &ShardRecord, view: &ClusterView<'_>) -> Option
 }
 
 /// The leaving nodes that have no replicas left.
-fn empty_nodes(directory: &Directory) -> impl Iterator<Item = u32> + '_ {
+pub(super) fn empty_nodes(directory: &Directory) -> impl Iterator<Item = u32> + '_ {
     let leaving = directory.nodes.values().filter(|node| node.leaving).map(|node| node.id);
     leaving.filter(|id| {
         let node = NodeId(*id);

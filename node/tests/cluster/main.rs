@@ -15,6 +15,7 @@ mod erasure;
 mod history;
 mod limits;
 mod log_capture;
+mod members;
 mod network;
 mod partitions;
 mod ranch;

@@ -169,6 +169,15 @@ impl Ranch {
         runtime.spawn(running.abandon()).await.expect("it does not panic");
     }
 
+    /// Waits until a node wants to exit, kills it, and returns its reason.
+    pub async fn wait_for_exit(&mut self, node: NodeId) -> ranch_node::NodeError {
+        let machine = self.machines.get_mut(&node).expect("it runs");
+        let fault = machine.node.as_mut().expect("it was not abandoned").fault();
+        let reason = tokio::time::timeout(SOON, fault).await.expect("the node exits");
+        self.kill(node).await;
+        reason
+    }
+
     /// The data directory of a node.
     pub fn data_dir(&self, node: NodeId) -> PathBuf {
         self.root.join(format!("node{node}"))

@@ -296,13 +296,14 @@ impl GroupCore {
         }
     }
 
-    /// Makes exactly `voters` the voters. Previous voters are removed, not kept as learners.
+    /// Makes exactly `voters` the voters. Previous voters become learners if `retain` is set, and
+    /// are removed otherwise.
     ///
     /// # Errors
     /// When another membership change is in progress, or this replica does not lead.
-    pub async fn set_voters(&self, voters: BTreeSet<u64>) -> Result<(), GroupError> {
+    pub async fn set_voters(&self, voters: BTreeSet<u64>, retain: bool) -> Result<(), GroupError> {
         self.wake().await;
-        let changed = self.raft.change_membership(voters, false).await;
+        let changed = self.raft.change_membership(voters, retain).await;
         changed.map(drop).map_err(|error| self.members_error(&error))
     }
 
