@@ -14,6 +14,7 @@ mod leader_balance;
 pub(crate) mod load_balance;
 mod membership_changes;
 mod membership_plan;
+mod new_shards;
 pub(crate) mod prepare_changes;
 mod purge_tenants;
 mod raise_version;
@@ -25,17 +26,16 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
 use ranch_proto::api_key::Secret;
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{ShardRecord, meta_command::Action};
+use ranch_proto::schema::meta_command::Action;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
 use ranch_raft::GroupCore;
 
 use self::leader_balance::LeaderBalance;
+use self::new_shards::UnstartedReplicas;
 use self::raise_version::VersionRaiser;
 use self::shard_moves::{Absences, ClusterView, MoveLimits};
-use crate::disaster_recovery::restart::restart_shard;
 use crate::error::NodeError;
 use crate::membership::removed_node::{CLEARING_MAX, may_exit};
 use crate::replicas::Replicas;
@@ -56,6 +56,7 @@ pub(crate) struct Placement {
     admin_key: Option<Secret>,
     balance: LeaderBalance,
     absences: Absences,
+    unstarted: UnstartedReplicas,
     version_raiser: VersionRaiser,
     limits: MoveLimits,
     /// When this node learned that it was removed.
@@ -75,6 +76,7 @@ impl Placement {
             admin_key,
             balance: LeaderBalance::default(),
             absences: Absences::default(),
+            unstarted: UnstartedReplicas::default(),
             version_raiser: VersionRaiser::default(),
             limits,
             removed_since: None,
@@ -101,7 +103,7 @@ impl Placement {
         replica_gc::delete_unassigned(&self.handler).await;
         self.stop_if_removed();
         self.open_assigned().await;
-        self.initialize_groups().await;
+        self.start_new_shards().await;
         self.change_memberships().await;
         self.move_shards().await;
         if let Some(raise) =
@@ -165,39 +167,6 @@ impl Placement {
                 Ok(None) => {}
                 Err(error) => tracing::error!(%group, "cannot open the replica: {error}"),
             }
-        }
-    }
-
-    /// Initializes the Raft groups of new shards whose first replica is on this node.
-    async fn initialize_groups(&self) {
-        let node = self.own_replica.node();
-        let new: Vec<(GroupId, Vec<ReplicaId>)> = self.directory(|directory| {
-            let new = directory.shards.iter().filter(|(_, shard)| !shard.initialized);
-            let first =
-                |shard: &ShardRecord| shard.replicas.first().map(|id| ReplicaId(*id).node());
-            let own = new.filter(|(_, shard)| first(shard) == Some(node));
-            own.map(|(id, shard)| (*id, shard.replicas.iter().copied().map(ReplicaId).collect()))
-                .collect()
-        });
-        join_all(new.iter().map(|(group, members)| self.initialize(*group, members))).await;
-    }
-
-    async fn initialize(&self, group: GroupId, members: &[ReplicaId]) {
-        let Some(core) = self.replicas().core(group) else { return };
-        if self.directory(|directory| directory.shards.get(&group)?.restart).is_some() {
-            if restart_shard(self.replicas(), group).await {
-                self.propose(Action::ShardInitialized(group.0)).await;
-            }
-            return;
-        }
-        if let Err(error) = core.initialize(members).await {
-            tracing::error!(%group, "cannot initialize the group: {error}");
-            return;
-        }
-        // Once this is recorded, no node initializes the group again. So the group must be working
-        // first.
-        if core.leader().1.is_some() {
-            self.propose(Action::ShardInitialized(group.0)).await;
         }
     }
 

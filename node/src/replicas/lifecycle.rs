@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ranch_proto::host;
 use ranch_proto::{GroupId, ReplicaId};
 use ranch_raft::GroupCore;
+use ranch_raft::group::GroupError;
 use ranch_store::StateError;
 
 use super::{Replicas, joined};
@@ -37,6 +38,21 @@ impl Replicas {
             None => manifest.add(group, LocalReplica { replica, epoch })?,
         }
         self.open_shard(group, replica).await.map(Some)
+    }
+
+    /// Makes `members` the first entry of a replica's log, if that log is empty. The replica is
+    /// closed meanwhile, because openraft does not initialize a replica that has voted.
+    pub(crate) async fn write_first_members(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+        members: &[ReplicaId],
+    ) -> Result<(), NodeError> {
+        self.close_shard(group).await;
+        let written = self.context.log.group(group)?.append_first_members(replica, members).await;
+        written.map_err(|error| GroupError::Fatal { group, detail: error.to_string() })?;
+        self.open_shard(group, replica).await?.run();
+        Ok(())
     }
 
     /// Stops the replica of a shard.

@@ -9,8 +9,8 @@ use ranch_node::LocalShards;
 use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{
     Command, GetScroll, MetaCommand, MetaResult, MetaStatus, MoveReason, MoveTenant, Op, OpStatus,
-    PutTenant, ReadRequest, RecordCall, Request, TenantRecord, Vote, meta_command, op, read_reply,
-    read_request, record, reply, request,
+    PutTenant, ReadRequest, RecordCall, Request, TenantRecord, Vote, VoteRequest, meta_command, op,
+    read_reply, read_request, record, reply, request,
 };
 use ranch_proto::{Coordinate, GroupId, NodeId, ReplicaId, RequestId, ShardError, Shards as _};
 use tokio::runtime::Handle;
@@ -228,6 +228,16 @@ impl Client {
             reply::Body::StillFollows(follows) => Ok(follows),
             other => panic!("unexpected reply: {other:?}"),
         }
+    }
+
+    /// Asks a replica once for its vote in the first term. Returns whether it grants it.
+    pub async fn request_vote(&self, at: ReplicaId, group: GroupId, candidate: ReplicaId) -> bool {
+        let vote = Some(Vote { term: 1, replica: candidate.0, committed: false });
+        let body = Some(request::Body::Vote(VoteRequest { vote, ..VoteRequest::default() }));
+        let from = candidate.0;
+        let request = Request { group: group.0, from, target: at.0, body, ..Request::default() };
+        let reply = self.send(at.node(), request, ATTEMPT).await;
+        matches!(reply, Ok(reply::Body::Vote(reply)) if reply.granted)
     }
 
     /// Reads the tenant's scroll at the origin, linearizably.

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{BufMut, BytesMut};
-use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage, RaftLogStorageExt as _};
+use openraft::vote::RaftLeaderId as _;
 use openraft::{EntryPayload, OptionalSend};
-use ranch_proto::host;
-use ranch_proto::keys;
+use ranch_proto::{ReplicaId, host, keys};
 use tokio::sync::oneshot;
 
 use super::crash_point::crash_point;
@@ -25,14 +25,14 @@ use super::reader::GroupLogReader;
 use super::record::{self, RecordHash};
 use super::store::LogStore;
 use super::tail::{CachedEntry, Tail};
-use crate::types::{Entry, LogId, Proposal, TypeConfig, Vote};
+use crate::types::{Entry, LeaderId, LogId, Membership, Proposal, TypeConfig, Vote};
 
 /// Initial capacity of the buffer for encoded records, which several appends share.
 const RECORDS_CAPACITY: usize = 16 << 10;
 /// Size of the length that precedes each record.
 const LENGTH_BYTES: usize = 4;
 
-/// The log of one group. Only openraft's core writes to it.
+/// The log of one group. While its replica runs, only openraft's core writes to it.
 pub struct GroupLog {
     store: LogStore,
     state: Arc<GroupState>,
@@ -52,6 +52,25 @@ impl GroupLog {
     #[must_use]
     pub fn latest_vote(&self) -> LatestVote {
         LatestVote::new(&self.state)
+    }
+
+    /// Durably appends the entry with which openraft would initialize the group at `replica`. Does
+    /// nothing unless the log is empty. The replica must not be running.
+    ///
+    /// # Errors
+    /// When the store has been closed.
+    pub async fn append_first_members(
+        &mut self,
+        replica: ReplicaId,
+        members: &[ReplicaId],
+    ) -> io::Result<()> {
+        if self.get_log_state().await?.last_log_id.is_some() {
+            return Ok(());
+        }
+        let voters = members.iter().map(|member| member.0).collect();
+        let payload = EntryPayload::Membership(Membership::new_with_defaults(vec![voters], []));
+        let log_id = LogId { leader_id: LeaderId::new(0, replica.0), index: 0 };
+        self.blocking_append([Entry { log_id, payload }]).await.map_err(io::Error::other)
     }
 
     fn closed(&self) -> LogError {

@@ -78,8 +78,7 @@ pub(super) fn is_starting(
     if now_ms.saturating_sub(growth.started_ms) > START_TIMEOUT_MS {
         let nodes: Vec<String> = record.nodes().iter().map(ToString::to_string).collect();
         cluster.problems.push(format!(
-            "the added shard {shard} has not started: it needs a majority of the nodes {}, \
-             including the first",
+            "the added shard {shard} has not started: it needs a majority of the nodes {}",
             nodes.join(", ")
         ));
     }
