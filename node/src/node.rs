@@ -10,7 +10,7 @@ use ranch_net::link::{
 };
 use ranch_net::service::ranch_server::RanchServer;
 use ranch_proto::config::Config;
-use ranch_proto::directory::SharedDirectory;
+use ranch_proto::directory::{Freshness, SharedDirectory};
 use ranch_proto::host;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
@@ -24,6 +24,7 @@ use crate::calls::flush;
 use crate::disaster_recovery::fence::Fence;
 use crate::disaster_recovery::{reconcile, restart};
 use crate::error::NodeError;
+use crate::freshness;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
 use crate::gossip::log_positions::LogPositions;
@@ -241,6 +242,8 @@ fn request_handler(
     let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
     let snapshots =
         SnapshotSender::new(Arc::clone(&links), Arc::clone(&data.store), snapshot_bytes_per_s);
+    let feed = MetaFeed::new(SharedDirectory::default());
+    feed.set_freshness(Freshness::Behind);
     let context = NodeContext {
         node,
         version: options.version.clone(),
@@ -252,7 +255,7 @@ fn request_handler(
         links,
         node_config: options.node.clone(),
         snapshots: Arc::new(snapshots),
-        feed: MetaFeed::new(SharedDirectory::default()),
+        feed,
         leaders: LeaderTracker::new(),
         raft_config,
         tenant_load: TenantLoad::default(),
@@ -294,6 +297,9 @@ impl BackgroundTasks {
         let mode = bootstrapper.join_or_bootstrap(&mut identity).await?;
         self.save_identity(&identity)?;
         let own_replica = ReplicaId::new(NodeId(identity.node), identity.incarnation);
+        // An embedded router need not wait until the shards of this node are open.
+        let mut confirmation = JoinSet::new();
+        confirmation.spawn(freshness::confirm(Arc::clone(&self.handler), own_replica));
         self.open_replicas(own_replica).await?;
         let mut tasks = self.spawn_tasks();
         if mode == StartMode::Bootstrap {

@@ -17,8 +17,22 @@ use crate::versions::{FORMATS, Feature};
 /// A directory that one task updates and many read. Do not hold the lock across an await.
 pub type SharedDirectory = Arc<parking_lot::RwLock<Directory>>;
 
+/// What a process knows about the age of its copy of the directory. It only rises.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Freshness {
+    /// The node has started, and has not caught up with the meta group yet.
+    Behind,
+    /// The copy may lack changes, but the meta group has no leader to ask.
+    Unconfirmed,
+    /// The copy has every change that was acknowledged before this process started.
+    #[default]
+    Current,
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Directory {
+    /// A property of this copy, which no record contains.
+    pub freshness: Freshness,
     /// Number of changes applied so far.
     pub epoch: u64,
     /// `None` until the ranch is bootstrapped.
@@ -48,6 +62,12 @@ pub struct Directory {
 }
 
 impl Directory {
+    /// Whether a router may act on this copy.
+    #[must_use]
+    pub fn is_usable(&self) -> bool {
+        self.cluster.is_some() && self.freshness != Freshness::Behind
+    }
+
     /// Adds or replaces a record, or deletes it if it is marked as removed.
     pub fn apply(&mut self, record: Record) {
         let removed = record.removed;

@@ -4,6 +4,7 @@
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, HeaderName};
 use ranch_proto::Directory;
+use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
 use ranch_proto::shares::Owner;
 
@@ -52,10 +53,9 @@ pub enum Identity {
 ///
 /// # Errors
 /// [`ApiError::Unauthorized`] without a valid key, [`ApiError::TenantDisabled`] for a valid key of
-/// a disabled tenant. Until this router has received the directory, it cannot check keys, and the
-/// error is [`ForwardError::Unavailable`].
+/// a disabled tenant. [`ForwardError::Unavailable`] if the directory is too old to decide.
 pub fn identify(directory: &Directory, headers: &HeaderMap) -> Result<Identity, ApiError> {
-    if directory.cluster.is_none() {
+    if !can_identify(directory, headers) {
         return Err(ForwardError::Unavailable.into());
     }
     let record = find_key(directory, headers).filter(|record| !is_expired(record));
@@ -75,6 +75,16 @@ pub fn identify(directory: &Directory, headers: &HeaderMap) -> Result<Identity, 
         return Ok(Identity::Metrics);
     }
     Ok(Identity::Tenant(Caller { counted: true, ..own }))
+}
+
+/// Whether the directory is recent enough to accept or reject the keys of a request. An unconfirmed
+/// directory may lack a valid key.
+pub fn can_identify(directory: &Directory, headers: &HeaderMap) -> bool {
+    let is_known = |key| directory.hash_key(key).is_some_and(|hash| directory.has_key(&hash));
+    directory.is_usable()
+        && (directory.freshness == Freshness::Current
+            || !has_key(headers)
+            || presented_keys(headers).any(is_known))
 }
 
 /// The identity of a request without a key: the open tenant.

@@ -177,15 +177,15 @@ async fn identify_caller<S: Shards>(
     app: &App<S>,
     headers: &HeaderMap,
 ) -> Result<Identity, ApiError> {
-    let ranch_is_known = |directory: &Directory| directory.cluster.is_some();
+    let can_identify = |directory: &Directory| auth::can_identify(directory, headers);
     {
         let directory = app.shards.directory().read();
-        if ranch_is_known(&directory) {
+        if can_identify(&directory) {
             return auth::identify(&directory, headers);
         }
     }
     let longest = DIRECTORY_TIMEOUT.min(app.options.request_deadline);
-    wait_for_directory(&*app.shards, longest, ranch_is_known).await;
+    wait_for_directory(&*app.shards, longest, can_identify).await;
     auth::identify(&app.shards.directory().read(), headers)
 }
 

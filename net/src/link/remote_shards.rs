@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_proto::directory::{Directory, SharedDirectory};
+use ranch_proto::directory::{Directory, Freshness, SharedDirectory};
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
 use ranch_proto::schema::{NodeStatusReply, Reply, Request, WatchEvent, record};
@@ -134,12 +134,16 @@ impl Follower {
     fn apply(&self, event: WatchEvent) {
         event.leaders.iter().for_each(|leader| self.leaders.learn_from(leader));
         let mut directory = self.directory.write();
-        if event.epoch < directory.epoch || (!event.full && event.records.is_empty()) {
+        let was_current = directory.is_usable() && directory.freshness == Freshness::Current;
+        let is_current = was_current || !event.unconfirmed;
+        let has_records = event.full || !event.records.is_empty();
+        if event.epoch < directory.epoch || (!has_records && is_current == was_current) {
             return;
         }
         if event.full {
             *directory = Directory::default();
         }
+        directory.freshness = if is_current { Freshness::Current } else { Freshness::Unconfirmed };
         for record in event.records {
             self.update_peers(&record);
             directory.apply(record);

@@ -12,6 +12,7 @@ use ranch_net::link::{
 };
 use ranch_net::service::ranch_server::Ranch;
 use ranch_net::tls::LogThrottle;
+use ranch_proto::directory::Freshness;
 use ranch_proto::host;
 use ranch_proto::schema::{
     Hello, JoinReply, JoinRequest, NodeStatusReply, NodeStatusRequest, ProbeReply, ProbeRequest,
@@ -236,11 +237,14 @@ impl Ranch for Service {
         self.admit(&caller)?;
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
-        let (events, stream) = mpsc::channel(16);
-        let replicas = Arc::clone(&self.handler.replicas);
-        tokio::spawn(send_watch_events(replicas, request.epoch, events));
+        let epoch = request.epoch;
         let registration = self.register_router(&caller, request);
         let feed = Arc::clone(&self.replicas().context.feed);
+        if registration.is_some() && feed.directory().read().freshness == Freshness::Behind {
+            return Err(Status::unavailable("the directory of this node is not current yet"));
+        }
+        let (events, stream) = mpsc::channel(16);
+        tokio::spawn(send_watch_events(Arc::clone(&self.handler.replicas), epoch, events));
         let end = async move {
             revocation::revoked(feed, caller.certificate).await;
             drop(registration);
@@ -342,8 +346,12 @@ async fn send_watch_events(
         epochs.mark_unchanged();
         leaders.mark_unchanged();
         let first = WatchEvent { epoch, leaders: context.leaders.all(), ..WatchEvent::default() };
-        for event in std::iter::once(first).chain(context.feed.since(epoch)) {
+        let freshness = context.feed.directory().read().freshness;
+        let is_confirmed = freshness == Freshness::Current && is_directory_current(&replicas);
+        let mut round = std::iter::once(first).chain(context.feed.since(epoch)).peekable();
+        while let Some(mut event) = round.next() {
             epoch = event.epoch;
+            event.unconfirmed = !is_confirmed || round.peek().is_some();
             if events.send(event).await.is_err() {
                 return;
             }

@@ -12,6 +12,7 @@ mod catch_up;
 mod changes;
 mod client;
 mod erasure;
+mod freshness;
 mod history;
 mod limits;
 mod log_capture;

@@ -75,7 +75,8 @@ pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
         return response::json(StatusCode::OK, &State { status: "ok" });
     }
     let cluster = app.recent_cluster().await;
-    let is_starting = app.options.startup_file.as_ref().is_some_and(|file| file.exists());
+    let is_starting = !app.shards.directory().read().is_usable()
+        || app.options.startup_file.as_ref().is_some_and(|file| file.exists());
     if endpoint == Endpoint::Serving {
         if is_starting || !serves_a_tenant(app, &cluster) {
             let state = State { status: "not serving" };

@@ -23,7 +23,7 @@ use super::{Summary, TenantsFileError};
 use crate::forward::Forward;
 use crate::wait_for_directory::wait_for_directory;
 
-/// Maximum wait for the cluster to be bootstrapped.
+/// Maximum wait for the cluster to be bootstrapped, and for its directory.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum time for one change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -110,11 +110,7 @@ impl<S: Shards> Synchronizer<S> {
         &mut self,
         trigger: Trigger,
     ) -> Result<Summary, TenantsFileError> {
-        if !wait_for_directory(&*self.shards, BOOTSTRAP_TIMEOUT, |directory| {
-            directory.cluster.is_some()
-        })
-        .await
-        {
+        if !wait_for_directory(&*self.shards, BOOTSTRAP_TIMEOUT, Directory::is_usable).await {
             return Err(TenantsFileError::NotBootstrapped);
         }
         let cluster = cluster(&self.shards.directory().read());

@@ -4,6 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use http::Method;
 use http_body_util::BodyExt;
+use ranch_proto::Shards as _;
+use ranch_proto::directory::Freshness;
+use ranch_router::Options;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -174,4 +177,24 @@ async fn a_write_in_flight_gets_no_response() {
     };
     let (written, ()) = tokio::join!(client.begin(Method::POST, "/api/v2/update", "y"), revoke);
     assert!(written.is_err(), "{written:?}");
+}
+
+#[tokio::test]
+async fn an_outdated_directory_does_not_decide_about_keys() {
+    let request_deadline = Duration::from_millis(500);
+    let router = Router::with(Options { request_deadline, ..Router::options() }).await;
+    revoke_key_of_will(&router).await;
+    let status = async |key, path| router.client(key).get(path).await.status.as_u16();
+    for (freshness, for_keys, for_health) in [
+        (Freshness::Behind, [503, 503, 503, 503], 503),
+        (Freshness::Unconfirmed, [200, 401, 503, 401], 200),
+        (Freshness::Current, [200, 401, 401, 401], 200),
+    ] {
+        router.shards.directory().write().freshness = freshness;
+        let keys = [ANN, WILL, "unknown", ""].map(|key| status(key, "/api/v2/status"));
+        assert_eq!(futures_util::future::join_all(keys).await, for_keys, "{freshness:?}");
+        for path in ["/health/ready", "/health/serving"] {
+            assert_eq!(status("", path).await, for_health, "{freshness:?} {path}");
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use ranch_proto::directory::{Directory, SharedDirectory};
+use ranch_proto::directory::{Directory, Freshness, SharedDirectory};
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Record, WatchEvent};
 use ranch_proto::versions::ClusterVersion;
@@ -62,14 +62,22 @@ impl MetaFeed {
             return recent.iter().filter(|event| event.epoch > epoch).cloned().collect();
         }
         let records = directory.records().collect();
-        vec![WatchEvent { epoch: directory.epoch, full: true, records, leaders: Vec::new() }]
+        vec![WatchEvent { epoch: directory.epoch, full: true, records, ..WatchEvent::default() }]
+    }
+
+    /// Sets the freshness of the directory. Subscribers are notified if it has changed.
+    pub fn set_freshness(&self, freshness: Freshness) {
+        let before = std::mem::replace(&mut self.directory.write().freshness, freshness);
+        self.epoch.send_if_modified(|_| before != freshness);
     }
 
     /// Replaces the directory: at the start, and after a snapshot is installed.
-    pub(super) fn reset(&self, directory: Directory) {
+    pub(super) fn reset(&self, mut directory: Directory) {
         self.recent.lock().clear();
         self.version.learn(directory.version());
-        *self.directory.write() = directory;
+        let mut shared = self.directory.write();
+        directory.freshness = shared.freshness;
+        *shared = directory;
     }
 
     /// Raises the epoch beyond all epochs that lost entries may have used. Every follower then gets
@@ -89,7 +97,7 @@ impl MetaFeed {
         let epoch = directory.epoch;
         records.iter().cloned().for_each(|record| directory.apply(record));
         self.version.learn(directory.version());
-        recent.push_back(WatchEvent { epoch, full: false, records, leaders: Vec::new() });
+        recent.push_back(WatchEvent { epoch, records, ..WatchEvent::default() });
         if recent.len() > Limit::DirectoryChanges.of(RECENT_MAX) {
             recent.pop_front();
         }
