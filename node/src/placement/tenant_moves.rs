@@ -3,6 +3,7 @@
 
 mod copy;
 mod mover;
+mod throttle;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use ranch_raft::ShardGroup;
 use tokio::task::JoinSet;
 
 use self::mover::Mover;
+use self::throttle::Throttles;
 use crate::disaster_recovery::reconcile::is_recovering;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
@@ -37,6 +39,7 @@ pub(crate) struct MoveReports {
     progress: Mutex<BTreeMap<String, (MoveProgress, Instant)>>,
     /// The tenants that have a mover, and whether each is large.
     movers: Mutex<HashMap<String, bool>>,
+    pub(crate) throttles: Throttles,
 }
 
 impl MoveReports {

@@ -304,6 +304,11 @@ impl RequestHandler {
         if command.prepare_changes {
             return Err(ShardError::invalid("only the leader of a shard prepares its change feed"));
         }
+        let delay = self.tenant_moves.throttles.admit(&command.tenant);
+        let delay = delay.inspect_err(|_| context.tenant_load.reject(&command.tenant))?;
+        if !delay.is_zero() {
+            Box::pin(tokio::time::sleep(delay)).await;
+        }
         self.replicas.admission.admit(group, || frees_space(&command))?;
         command.drop_history = self.replicas.admission.must_free_space(&command);
         let generation = command.generation.get_or_insert_default();

@@ -28,6 +28,8 @@ struct State {
     lost_percent: u8,
     /// Appends with entries arrive this much later.
     entries_delay: Duration,
+    /// The steps of moves arrive this much later.
+    moves_delay: Duration,
     /// This node can only ask the others whether they follow it, and they can only ping it.
     allow_only_vote_checks: Option<NodeId>,
 }
@@ -74,6 +76,11 @@ impl TestNetwork {
     /// Delays entries but no heartbeats.
     pub fn delay_entries(&self, by: Duration) {
         self.state.write().entries_delay = by;
+    }
+
+    /// Delays the steps that the mover of a tenant sends to another node.
+    pub fn delay_moves(&self, by: Duration) {
+        self.state.write().moves_delay = by;
     }
 
     /// Loses this percentage of all requests except pings.
@@ -125,6 +132,10 @@ impl Filter for NodeFilter {
             && !state.entries_delay.is_zero()
         {
             return Verdict::Delay(state.entries_delay);
+        }
+        if matches!(request.body, Some(request::Body::MoveStep(_))) && !state.moves_delay.is_zero()
+        {
+            return Verdict::Delay(state.moves_delay);
         }
         if !ping && fastrand::u8(..100) < state.lost_percent {
             Verdict::Drop

@@ -1,11 +1,12 @@
-//! Moves that the cluster begins by itself: to added shards, and off overloaded ones.
+//! Moves of tenants: to added shards, off overloaded ones, and of a tenant that writes fast.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_proto::placement::ShardRing;
 use ranch_proto::schema::{ChangeCluster, MoveReason, NewShard, meta_command::Action};
-use ranch_proto::{Directory, GroupId, NodeId, RequestId};
+use ranch_proto::{Directory, GroupId, NodeId, RequestId, ticker};
 
 use crate::client::Tenant;
 use crate::ranch::{NODES, Ranch, SOON};
@@ -74,6 +75,31 @@ async fn balancing_separates_two_large_tenants() {
     ranch.wait_until_converged().await;
     for shard in [1, moved.shard] {
         assert_eq!(ranch.status(NODES[0], GroupId(shard)).await.unwrap().scrolls, 1);
+    }
+    ranch.stop().await;
+}
+
+/// The move sends one piece of 256 KiB in 300 ms, and the tenant writes twice as fast.
+#[tokio::test]
+async fn a_tenant_that_writes_faster_than_it_is_copied_moves() {
+    let ranch = Ranch::start("fast-writer", |_| {}).await;
+    let (client, from, to) = (ranch.client(NODES[0]), GroupId(1), GroupId(2));
+    let source_leader = ranch.wait_for_leader(&NODES, from).await;
+    assert_ne!(source_leader, ranch.wait_for_leader(&NODES, to).await);
+    let tenant = client.add_tenant_on("fast", from, &"x".repeat(300_000)).await;
+    ranch.network.delay_moves(Duration::from_millis(300));
+    let text = "x".repeat(80_000);
+    let write = async || {
+        let mut tick = ticker(Duration::from_millis(100));
+        // Fails after the switch, because the test's client stays with the old shard.
+        while client.append(&tenant, RequestId::random(), &text, SOON).await.is_ok() {
+            tick.tick().await;
+        }
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        _ = move_tenant(&ranch, NODES[0], &tenant, to) => {}
+        _ = join_all([write(), write()]) => {}
     }
     ranch.stop().await;
 }

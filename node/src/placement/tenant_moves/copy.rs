@@ -12,15 +12,14 @@ use ranch_raft::ShardGroup;
 use ranch_store::{MovePass, MovePiece, TenantSource};
 
 use super::mover::{MoveError, Mover};
+use super::throttle::{LONG_ROUND, Throttle};
 use crate::disaster_recovery::reconcile::is_recovering;
 
 /// Maximum time for which an attempt holds the tenant before the switch. Routers wait longer.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The tenant is held once a catch-up pass takes no longer than this. The final pass then takes
-/// about as long.
+/// about as long. The threshold grows by this time with each pass, up to [`LONG_ROUND`].
 const CAUGHT_UP: Duration = Duration::from_millis(25);
-/// Upper limit of that threshold, which grows by [`CAUGHT_UP`] with each pass.
-const CAUGHT_UP_MAX: Duration = Duration::from_millis(750);
 /// Approximate bytes of keys and headers that the rows of a scroll have beyond its counted size.
 const SCROLL_OVERHEAD_BYTES: u64 = 250;
 /// Maximum size of a small tenant, whose rows fit into about one command.
@@ -43,26 +42,27 @@ impl Mover {
             (progress.attempt, progress.total_bytes) = (self.record.attempt, bytes);
         });
         let mut rows = TenantSource::open(self.source.reader(), tenant);
+        let throttle = self.handler.tenant_moves.throttles.register(tenant);
         tokio::try_join!(self.step(from, Step::Prepare(true)), self.step(to, Step::Begin(true)))?;
-        self.send_pass(&mut rows, MovePass::Copy).await?;
+        self.send_pass(&mut rows, &throttle, MovePass::Copy).await?;
         self.report(|progress| {
             progress.total_bytes = progress.copied_bytes;
             progress.set_stage(Stage::Comparing);
         });
-        self.send_pass(&mut rows, MovePass::Compare).await?;
+        self.send_pass(&mut rows, &throttle, MovePass::Compare).await?;
         self.report(|progress| progress.set_stage(Stage::CatchingUp));
         let mut accepted = CAUGHT_UP;
         // The last changes of a small tenant fit into one command, which no further pass shortens.
         while estimated_bytes(&self.source, tenant) > SMALL_BYTES_MAX
-            && self.send_pass(&mut rows, MovePass::CatchUp).await? > accepted
+            && self.send_pass(&mut rows, &throttle, MovePass::CatchUp).await? > accepted
         {
-            accepted = CAUGHT_UP_MAX.min(accepted + CAUGHT_UP);
+            accepted = LONG_ROUND.min(accepted + CAUGHT_UP);
         }
         self.report(|progress| progress.set_stage(Stage::Switching));
         let held = Instant::now();
         let last = async {
             self.step(from, Step::Hold(true)).await?;
-            self.send_pass(&mut rows, MovePass::Last).await
+            self.send_pass(&mut rows, &throttle, MovePass::Last).await
         };
         tokio::time::timeout(HOLD_TIMEOUT, last).await.map_err(|_| MoveError::HoldTimeout)??;
         Ok(held)
@@ -72,16 +72,24 @@ impl Mover {
     async fn send_pass(
         &self,
         rows: &mut TenantSource,
+        throttle: &Throttle<'_>,
         pass: MovePass,
     ) -> Result<Duration, MoveError> {
         let (to, began) = (GroupId(self.record.to), Instant::now());
         rows.begin(pass)?;
+        let mut piece_began = began;
         while let Some(piece) = rows.next().await? {
             if self.is_cancelled() || is_recovering(&self.handler.replicas) {
                 return Err(MoveError::Superseded);
             }
+            if !matches!(piece, MovePiece::Changed(_)) {
+                throttle.end_round();
+            }
             match piece {
-                MovePiece::Changed(moved) => self.step(to, Step::Rows(moved)).await?,
+                MovePiece::Changed(moved) => {
+                    self.step(to, Step::Rows(moved)).await?;
+                    throttle.add_piece(piece_began.elapsed());
+                }
                 MovePiece::Copied(moved) => {
                     let bytes = moved.encoded_len() as u64;
                     self.handler.replicas.context.snapshots.throttle(bytes).await;
@@ -98,7 +106,9 @@ impl Mover {
                     }
                 }
             }
+            piece_began = Instant::now();
         }
+        throttle.end_round();
         Ok(began.elapsed())
     }
 
