@@ -58,6 +58,10 @@ impl Nemesis<'_> {
     }
 
     pub(super) async fn lose_majority(&self, injection: Injection) -> Result<bool, Failure> {
+        // A node that is being removed may still vote, and no fault controls it.
+        if self.machines.running_removed_node().is_some() {
+            return Ok(false);
+        }
         let others = self.machines.nodes().into_iter().filter(|node| *node != injection.target);
         let claims: Option<Vec<_>> = others.map(|node| self.machines.claim(node)).collect();
         let Some(claims) = claims.filter(|_| self.initial_ids.len() >= REDUNDANT_NODES) else {
