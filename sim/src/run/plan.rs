@@ -16,6 +16,8 @@ use ranch_proto::versions::FORMATS;
 use super::fault::Fault;
 use crate::cluster::{Host, base_config, node_config};
 
+/// Minimum size of a piece of a move or snapshot in runs with folders, in bytes.
+const FOLDER_TRANSFER_BYTES_MIN: u64 = 8_000;
 /// The limits that a run may lower, each with its range.
 const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
     (Limit::RequestIdBytes, 100..=5_000),
@@ -123,7 +125,18 @@ impl Plan {
                 plan.concentrate_on_outcomes(rng);
             }
         }
+        if plan.load.folder_clients > 0 {
+            plan.enlarge_transfers();
+        }
         plan
+    }
+
+    /// The tenant of the folders grows to megabytes. Each piece of a move takes a round trip, so
+    /// tiny pieces cannot copy it within the deadline for recovery.
+    fn enlarge_transfers(&mut self) {
+        for (_, bytes) in self.limits.iter_mut().filter(|(it, _)| *it == Limit::TransferBytes) {
+            *bytes = FOLDER_TRANSFER_BYTES_MIN.max(*bytes);
+        }
     }
 
     /// Lets the clients of two routers work on the same scrolls.
