@@ -8,7 +8,6 @@ mod backup_reader;
 mod calls;
 mod disaster_recovery;
 mod error;
-mod freshness;
 mod gossip;
 mod local_shards;
 mod membership;

@@ -24,7 +24,6 @@ use crate::calls::flush;
 use crate::disaster_recovery::fence::Fence;
 use crate::disaster_recovery::{reconcile, restart};
 use crate::error::NodeError;
-use crate::freshness;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
 use crate::gossip::log_positions::LogPositions;
@@ -42,9 +41,9 @@ use crate::placement::{
     tenant_moves,
 };
 use crate::replicas::{NodeContext, Replicas};
-use crate::replication::failure_detector;
 use crate::replication::snapshot::SnapshotSender;
 use crate::replication::transfer_leadership::{Successors, transfer_all};
+use crate::replication::{failure_detector, freshness};
 use crate::server::incoming;
 use crate::server::request_handler::RequestHandler;
 use crate::server::service::Service;
