@@ -41,22 +41,22 @@ impl TargetMembership {
     fn choose(all: &[Member], voting: &BTreeSet<u64>, voters_max: usize) -> Self {
         // An even number of voters tolerates no more failures than one less. It is allowed because
         // two machines should both hold the data.
-        let votes = |member: &Member| voting.contains(&member.replica);
+        let is_voter = |member: &Member| voting.contains(&member.replica);
         // A learner that is down cannot catch up, so it would block the removal of a voter.
-        let is_voter_departing = all.iter().any(|member| member.departing && votes(member));
+        let is_voter_departing = all.iter().any(|member| member.departing && is_voter(member));
         let may_vote = |member: &&Member| {
-            !member.departing && (votes(member) || member.connected || !is_voter_departing)
+            !member.departing && (is_voter(member) || member.connected || !is_voter_departing)
         };
         let mut remaining: Vec<&Member> = all.iter().filter(may_vote).collect();
         if remaining.is_empty() {
-            remaining.extend(all.iter().filter(|member| votes(member)));
+            remaining.extend(all.iter().filter(|member| is_voter(member)));
         }
         let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
         let mut voters = BTreeSet::new();
         while voters.len() < voters_max && !remaining.is_empty() {
             let rank = |member: &&&Member| {
                 let zone_voters = zones.get(member.zone.as_str()).copied().unwrap_or(0);
-                (member.leaving, zone_voters, !votes(member), member.replica)
+                (member.leaving, zone_voters, !is_voter(member), member.replica)
             };
             let Some(next) = remaining.iter().min_by_key(rank).copied() else { break };
             remaining.retain(|member| member.replica != next.replica);
