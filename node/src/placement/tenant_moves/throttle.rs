@@ -22,8 +22,6 @@ const INTERVAL_MAX: Duration = Duration::from_secs(2);
 pub(super) const LONG_ROUND: Duration = Duration::from_millis(750);
 /// Minimum pieces of a long round. With fewer, the target is slow, and throttling would not help.
 const LONG_ROUND_PIECES: u32 = 4;
-/// Number of consecutive long rounds that start the throttling. An election causes a single one.
-const LONG_ROUNDS: u32 = 2;
 
 /// The tenants that this node is copying.
 #[derive(Default)]
@@ -71,7 +69,11 @@ impl Throttle<'_> {
 
     /// Ends the current round, if there is one.
     pub(super) fn end_round(&self) {
-        self.pace.lock().end_round();
+        let round = self.pace.lock().end_round();
+        if let Some(Round { commands, pieces, took, .. }) = round.filter(Round::is_long) {
+            let (tenant, took_ms) = (self.tenant, took.as_millis() as u64);
+            tracing::info!(tenant, commands, pieces, took_ms, "throttling a tenant that moves");
+        }
     }
 }
 
@@ -85,22 +87,34 @@ impl Drop for Throttle<'_> {
 
 #[derive(Default)]
 struct Pace {
-    /// Minimum time between two commands.
+    /// Minimum time between two commands. Zero until a round is long.
     interval: Duration,
     /// The time from which the next command may start.
     next: Option<Instant>,
     /// Number of commands since the latest round began.
     commands: u32,
     round: Option<Round>,
-    /// Number of consecutive long rounds. It stays at [`LONG_ROUNDS`] once it gets there.
-    long_rounds: u32,
 }
 
+#[derive(Default)]
 struct Round {
     /// Number of commands whose rows the round sends.
     commands: u32,
     pieces: u32,
     took: Duration,
+    slowest_piece: Duration,
+}
+
+impl Round {
+    /// The slowest piece does not count, because it may have waited for an election.
+    fn is_long(&self) -> bool {
+        self.pieces >= LONG_ROUND_PIECES && self.took > LONG_ROUND + self.slowest_piece
+    }
+
+    /// The interval at which commands cause half as many rows as this round has sent in that time.
+    fn interval(&self) -> Duration {
+        INTERVAL_MAX.min(self.took * 2 / self.commands.max(1))
+    }
 }
 
 impl Pace {
@@ -116,22 +130,23 @@ impl Pace {
     fn add_piece(&mut self, took: Duration) {
         let round = self.round.get_or_insert_with(|| Round {
             commands: std::mem::take(&mut self.commands),
-            pieces: 0,
-            took: Duration::ZERO,
+            ..Round::default()
         });
         round.pieces += 1;
         round.took += took;
+        round.slowest_piece = round.slowest_piece.max(took);
+        // Waiting for the end of the round would let the next one grow by the same factor again.
+        if round.is_long() {
+            self.interval = self.interval.max(round.interval());
+        }
     }
 
-    fn end_round(&mut self) {
-        let Some(Round { commands, pieces, took }) = self.round.take() else { return };
-        if self.long_rounds < LONG_ROUNDS {
-            let is_long = took > LONG_ROUND && pieces >= LONG_ROUND_PIECES;
-            self.long_rounds = if is_long { self.long_rounds + 1 } else { 0 };
+    fn end_round(&mut self) -> Option<Round> {
+        let round = self.round.take()?;
+        if !self.interval.is_zero() {
+            self.interval = round.interval();
         }
-        if self.long_rounds == LONG_ROUNDS && commands > 0 {
-            (self.interval, self.next) = (INTERVAL_MAX.min(took * 2 / commands), None);
-        }
+        Some(round)
     }
 }
 
@@ -150,13 +165,20 @@ mod tests {
     }
 
     #[test]
-    fn only_consecutive_long_rounds_of_many_pieces_start_the_throttling() {
+    fn a_stalled_or_slow_target_starts_no_throttling() {
         let mut pace = Pace::default();
-        for (pieces, each_ms) in [(10, 100), (10, 5), (1, 2_000), (1, 2_000), (10, 100)] {
-            assert_eq!(round(&mut pace, pieces, each_ms * MS), Duration::ZERO);
-        }
-        assert_eq!(round(&mut pace, 10, 100 * MS), 20 * MS);
-        assert_eq!(round(&mut pace, 10, 5 * MS), MS, "it follows the speed of the mover");
+        assert_eq!(round(&mut pace, 3, 2_000 * MS), Duration::ZERO);
+        pace.add_piece(5_000 * MS);
+        assert_eq!(round(&mut pace, 10, 5 * MS), Duration::ZERO);
+    }
+
+    #[test]
+    fn throttling_starts_within_a_long_round_and_follows_the_speed_of_the_mover() {
+        let mut pace = Pace { commands: 100, ..Pace::default() };
+        (0..10).for_each(|_| pace.add_piece(100 * MS));
+        assert_eq!(pace.interval, 20 * MS);
+        pace.end_round();
+        assert_eq!(round(&mut pace, 10, 5 * MS), MS);
     }
 
     #[test]
