@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ShardRecord, meta_command::Action};
-use ranch_proto::{GroupId, ReplicaId};
+use ranch_proto::{GroupId, NodeId, ReplicaId};
 
 use super::Placement;
 use crate::disaster_recovery::restart::restart_shard;
 use crate::error::NodeError;
 
-/// Time for which a replica waits before it starts its group without the first replica.
+/// Time for which an empty replica waits for entries before it starts its group.
 const FIRST_REPLICA_WAIT: Duration = Duration::from_secs(3);
 
-/// Since when the replicas of new shards have had an empty log that no first replica can fill.
+/// Since when the replicas of new shards have been ready to start their groups.
 #[derive(Default)]
 pub(super) struct UnstartedReplicas {
     since: HashMap<GroupId, Instant>,
@@ -42,16 +42,13 @@ impl Placement {
         }
     }
 
-    /// Whether this node's replica has an empty log, and the first replica cannot send it entries.
-    /// That includes the first replica itself: it may have become the first after it had voted.
+    /// Whether this node's replica has an empty log, and should not wait for entries.
     fn is_unstarted(&self, shard: &ShardRecord) -> bool {
         let (replicas, group) = (self.replicas(), GroupId(shard.id));
-        let Some(first) = shard.replicas.first().map(|id| ReplicaId(*id).node()) else {
-            return false;
-        };
+        let has_lost_replica = self.directory(|directory| has_lost_replica(directory, shard));
         replicas.shard(group).is_some()
             && replicas.context.log.last_log_id(group).is_none()
-            && (first == replicas.context.node || !replicas.is_connected(first))
+            && may_start(shard, replicas.context.node, has_lost_replica, |it| self.is_reachable(it))
     }
 
     async fn start_shard(&self, shard: &ShardRecord) -> Result<(), NodeError> {
@@ -68,7 +65,7 @@ impl Placement {
             return Ok(());
         }
         let is_first = members.first() == Some(&core.replica());
-        if is_first {
+        if is_first && !self.directory(|directory| has_lost_replica(directory, shard)) {
             core.initialize(&members).await?;
         }
         // Once this is recorded, no node initializes the group again. So a majority must have the
@@ -77,59 +74,79 @@ impl Placement {
             self.propose(Action::ShardInitialized(group.0)).await;
         }
         let since = self.unstarted.since.get(&group);
-        if since.is_some_and(|since| since.elapsed() >= FIRST_REPLICA_WAIT)
-            && !self.directory(|directory| may_have_lost_writes(directory, shard))
-        {
-            tracing::info!(%group, "starting the group without its first replica");
+        if since.is_some_and(|since| since.elapsed() >= FIRST_REPLICA_WAIT) {
+            tracing::info!(%group, "starting the group, because no replica has sent entries");
             replicas.write_first_members(group, core.replica(), &members).await?;
         }
         Ok(())
     }
 }
 
-/// Whether a replica that has lost its data may have acknowledged writes of a new shard. Its empty
-/// successor could then form a majority with other empty replicas, which would drop these writes.
-fn may_have_lost_writes(directory: &Directory, shard: &ShardRecord) -> bool {
+/// Whether the empty replica on `own_node` may write the members into its log if no entries arrive.
+/// That includes the first replica: it may have become the first after it had voted.
+///
+/// The successor of a lost replica has forgotten its votes and entries. With other empty replicas,
+/// it could form a majority that begins a second history. So every replica must then be connected,
+/// and have the time to send its entries.
+fn may_start(
+    shard: &ShardRecord,
+    own_node: NodeId,
+    has_lost_replica: bool,
+    is_reachable: impl Fn(NodeId) -> bool,
+) -> bool {
+    let mut nodes = shard.replicas.iter().map(|id| ReplicaId(*id).node());
+    let Some(first) = nodes.next() else { return false };
+    if has_lost_replica {
+        first == own_node && nodes.all(is_reachable)
+    } else {
+        first == own_node || !is_reachable(first)
+    }
+}
+
+/// Whether a node of a new shard has lost its data since the shard was added.
+fn has_lost_replica(directory: &Directory, shard: &ShardRecord) -> bool {
     let growth = directory.cluster.as_ref().and_then(|cluster| cluster.growth);
     let growth = growth.filter(|growth| shard.id > growth.from_shards);
     let added_ms = growth.map_or(0, |growth| growth.started_ms);
     let mut nodes = shard.nodes().into_iter().filter_map(|node| directory.nodes.get(&node));
     nodes.any(|node| node.incarnation > 1 && node.returned_ms >= added_ms)
-        && directory.tenants.values().any(|tenant| tenant.shard == shard.id)
 }
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::NodeId;
-    use ranch_proto::schema::{
-        ClusterRecord, Growth, NodeRecord, Record, TenantRecord, record::Entity,
-    };
+    use ranch_proto::schema::{ClusterRecord, Growth, NodeRecord, Record, record::Entity};
 
     use super::*;
 
     #[test]
-    fn writes_may_be_lost_only_if_a_shard_has_a_tenant_and_has_lost_a_replica() {
+    fn a_shard_that_has_lost_a_replica_starts_only_with_all_its_nodes() {
+        let replicas = [1, 2, 3].map(|node| ReplicaId::new(NodeId(node), 1).0).to_vec();
+        let shard = ShardRecord { replicas, ..ShardRecord::default() };
+        let starters = |has_lost_replica, down| -> Vec<u32> {
+            let is_up = |node: NodeId| node.0 != down;
+            let starts = |node: &u32| may_start(&shard, NodeId(*node), has_lost_replica, is_up);
+            (1..=3).filter(|node| *node != down).filter(starts).collect()
+        };
+        assert_eq!([0, 1, 3].map(|down| starters(false, down)), [vec![1], vec![2, 3], vec![1]]);
+        assert_eq!([0, 1, 3].map(|down| starters(true, down)), [vec![1], vec![], vec![]]);
+    }
+
+    #[test]
+    fn only_a_loss_of_data_after_the_shard_was_added_counts() {
         let replicas = vec![ReplicaId::new(NodeId(1), 2).0];
         let shard = ShardRecord { id: 2, replicas, ..ShardRecord::default() };
-        let check = |returned_ms, tenant_on| {
+        let check = |returned_ms| {
             let growth = Some(Growth { from_shards: 1, started_ms: 100, moved: 0 });
+            let node = NodeRecord { id: 1, incarnation: 2, returned_ms, ..Default::default() };
             let mut directory = Directory::default();
             for entity in [
                 Entity::Cluster(ClusterRecord { growth, ..Default::default() }),
-                Entity::Node(NodeRecord {
-                    id: 1,
-                    incarnation: 2,
-                    returned_ms,
-                    ..Default::default()
-                }),
-                Entity::Tenant(TenantRecord { shard: tenant_on, ..Default::default() }),
+                Entity::Node(node),
             ] {
                 directory.apply(Record { entity: Some(entity), removed: false });
             }
-            may_have_lost_writes(&directory, &shard)
+            has_lost_replica(&directory, &shard)
         };
-        assert!(check(150, 2));
-        assert!(!check(50, 2), "the node lost its data before the shard existed");
-        assert!(!check(150, 1), "nobody can have written to the shard");
+        assert!(check(150) && !check(50));
     }
 }
