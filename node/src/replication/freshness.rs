@@ -10,35 +10,56 @@ use futures_util::future::select_all;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
+use tokio::time::timeout;
 
+use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
 
-/// Time without a leader of the meta group after which routers may use the stored directory, so
-/// that shards with a majority are served.
+/// Time after which routers may use the stored directory if this node cannot catch up, because it
+/// has no leader of the meta group or no disk space. Shards with a majority are then served.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two requests to one node.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raises the freshness of the directory, and returns when it is current.
 pub(crate) async fn confirm(handler: Arc<RequestHandler>, own_replica: ReplicaId) {
-    let feed = &handler.replicas.context.feed;
-    let epoch = loop {
-        if let Ok(epoch) = tokio::time::timeout(LEADER_TIMEOUT, current_epoch(&handler)).await {
-            break epoch;
-        }
+    let replicas = &*handler.replicas;
+    let feed = &replicas.context.feed;
+    let use_stored_directory = || {
         // A directory from before this node's admission is the middle of a replay.
         let is_admitted =
             feed.directory().read().replica_on(own_replica.node()) == Some(own_replica);
-        if is_admitted && handler.replicas.meta().is_some() {
+        if is_admitted && replicas.meta().is_some() {
             feed.set_freshness(Freshness::Unconfirmed);
         }
     };
-    if feed.epochs().wait_for(|applied| *applied >= epoch).await.is_ok() {
-        feed.set_freshness(Freshness::Current);
+    let epoch = loop {
+        match timeout(LEADER_TIMEOUT, current_epoch(&handler)).await {
+            Ok(epoch) => break epoch,
+            Err(_) => use_stored_directory(),
+        }
+    };
+    let mut epochs = feed.epochs();
+    while timeout(LEADER_TIMEOUT, epochs.wait_for(|applied| *applied >= epoch)).await.is_err() {
+        if !is_directory_current(replicas) || replicas.admission.admit_entries(false).is_err() {
+            use_stored_directory();
+        }
+    }
+    feed.set_freshness(Freshness::Current);
+}
+
+/// Whether changes of the directory reach this node.
+pub(crate) fn is_directory_current(replicas: &Replicas) -> bool {
+    let Some(meta) = replicas.meta() else { return false };
+    match meta.core().leader().1 {
+        Some(leader) if leader == replicas.context.node => !meta.core().status().lost_majority,
+        Some(leader) => replicas.is_connected(leader),
+        None => false,
     }
 }
 
-/// An epoch that includes every change acknowledged before. Asks all nodes until one leads.
+/// An epoch that includes every change acknowledged before. Asks all known nodes, which relay
+/// the request to the leader: it may have joined after this node's configuration was written.
 async fn current_epoch(handler: &RequestHandler) -> u64 {
     let context = &handler.replicas.context;
     let nodes = context.links.peers().into_iter().map(|(node, _)| node).chain([context.node]);
@@ -58,7 +79,7 @@ async fn current_epoch(handler: &RequestHandler) -> u64 {
 
 async fn leader_epoch(handler: &RequestHandler, node: NodeId) -> Result<u64, ShardError> {
     let body = Some(request::Body::Members(true));
-    let request = Request { group: GroupId::META.0, body, ..Request::default() };
+    let request = Request { group: GroupId::META.0, body, relay: true, ..Request::default() };
     match handler.call(node, request, Instant::now() + LEADER_TIMEOUT).await? {
         reply::Body::Members(members) => Ok(members.epoch),
         _ => Err(ShardError::invalid("not a list of members")),

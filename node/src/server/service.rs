@@ -28,6 +28,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::membership::join_server;
 use crate::membership::routers::Registration;
 use crate::replicas::Replicas;
+use crate::replication::freshness::is_directory_current;
 use crate::replication::snapshot::IncomingSnapshot;
 use crate::server::caller_role::CallerRole;
 use crate::server::request_handler::RequestHandler;
@@ -366,15 +367,5 @@ async fn send_watch_events(
         if !changed.unwrap_or_else(|_| is_directory_current(&replicas)) {
             return;
         }
-    }
-}
-
-/// Whether changes of the directory reach this node.
-fn is_directory_current(replicas: &Replicas) -> bool {
-    let Some(meta) = replicas.meta() else { return false };
-    match meta.core().leader().1 {
-        Some(leader) if leader == replicas.context.node => !meta.core().status().lost_majority,
-        Some(leader) => replicas.is_connected(leader),
-        None => false,
     }
 }
