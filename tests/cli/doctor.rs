@@ -48,7 +48,6 @@ async fn doctor_finds_no_problem_until_a_node_is_missing() {
         ("node", 1),
         ("address", 3),
         ("data", 3),
-        ("room", 3),
         ("links", 1),
         ("TMPDIR", 1),
         ("router", 1),
@@ -57,6 +56,9 @@ async fn doctor_finds_no_problem_until_a_node_is_missing() {
     ] {
         assert_eq!(levels(&findings, check), vec!["ok"; count], "{check}: {findings:#?}");
     }
+    // The disk of this machine decides between `ok` and a warning.
+    let room = levels(&findings, "room");
+    assert!(room.len() == 3 && !room.contains(&"problem"), "{findings:#?}");
     assert!(!levels(&findings, "fsync").is_empty());
     let text = cli(&ranch, "", ["doctor", "--config", ranch.config().to_str().unwrap()]).await;
     let text = String::from_utf8(text.stdout).unwrap();
