@@ -25,8 +25,8 @@ use crate::auth::Caller;
 use crate::error::ApiError;
 use crate::forward::ForwardError;
 
-/// Maximum number of scrolls in the first attempt. Most operations are within this limit, and so
-/// need only a short admission turn.
+/// Maximum number of scrolls that an operation first tries to handle in one command. Most
+/// operations fit, and a small command delays other writes only briefly.
 const FEW_SCROLLS: u32 = 256;
 /// Maximum scrolls in each step of a large operation. Other writes on the shard wait for one step
 /// at most.
