@@ -17,6 +17,8 @@ ARGS ?=
 export PREFIX ?= /usr/local
 export DESTDIR ?=
 export RANCH_BINARY ?=
+# cargo builds jemalloc with make, which would inherit DESTDIR and install the library there.
+unexport MAKEFLAGS
 
 .PHONY: help up build install check test test-helm test-tls verify fix bench sim chaos soak campaign bugs deny dist test-dist deps tools
 

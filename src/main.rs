@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
+#[cfg(feature = "server")]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Names the CPU instructions that `scripts/rocksdb` compiles `RocksDB` for, if this processor
 /// lacks them.

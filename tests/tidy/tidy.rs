@@ -367,3 +367,12 @@ fn documents_describe_only_the_present() {
     }
     assert_none(&faults);
 }
+
+/// A variable in `MAKEFLAGS` would override that of jemalloc's own Makefile.
+#[test]
+fn arguments_of_make_do_not_reach_the_builds_of_libraries() {
+    let probe = ["--silent", "--eval", r#"probe: ; @echo "$$DESTDIR,$$MAKEFLAGS""#, "probe"];
+    let mut make = Command::new("make");
+    make.current_dir(root()).env_remove("MAKEFLAGS").args(probe).arg("DESTDIR=/staging");
+    assert_eq!(String::from_utf8(make.output().unwrap().stdout).unwrap(), "/staging,\n");
+}
