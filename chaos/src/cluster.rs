@@ -13,6 +13,9 @@ pub struct Cluster {
     pub cluster_version: u32,
     /// Machines.
     pub nodes: Vec<Node>,
+    /// The meta group, once the cluster exists.
+    #[serde(default)]
+    pub meta: Option<Shard>,
     /// Shards, by id.
     pub shards: Vec<Shard>,
     /// Tenants and their shards.
@@ -74,6 +77,8 @@ pub struct Tenant {
 
 /// The endpoint that reports it.
 const TARGET: &str = "/api/v2/admin/cluster";
+/// Maximum voters of the meta group.
+const META_VOTERS_MAX: usize = 5;
 
 impl Cluster {
     /// Requests the state; `client` must send the admin key.
@@ -97,6 +102,15 @@ impl Cluster {
     pub fn is_healthy(&self) -> bool {
         self.nodes.iter().all(|node| node.state != "down")
             && self.shards.iter().all(|shard| shard.lag == Some(0))
+    }
+
+    /// Whether the meta group has all its voters in a cluster with this number of nodes. The group
+    /// begins with one voter, and does not survive its loss until then.
+    #[must_use]
+    pub fn has_meta_voters(&self, nodes: usize) -> bool {
+        let is_complete =
+            |meta: &Shard| meta.voters.len() == nodes.min(META_VOTERS_MAX) && meta.lag == Some(0);
+        self.meta.as_ref().is_some_and(is_complete)
     }
 
     /// Whether no tenant is moving, and none is waiting to move to an added shard.

@@ -107,7 +107,8 @@ impl Ranch {
         })
     }
 
-    /// Prepares and starts a whole ranch, and waits until every shard has a leader.
+    /// Prepares and starts a whole ranch, and waits until every shard has a leader and the meta
+    /// group has its voters.
     ///
     /// # Errors
     /// When it cannot be prepared or started, or is not ready within [`START_LIMIT`].
@@ -115,6 +116,9 @@ impl Ranch {
         let mut ranch = Self::prepare(binary, layout)?;
         ranch.start_all()?;
         ranch.wait_ready().await?;
+        let nodes = ranch.node_ids().len();
+        let is_formed = |cluster: &Cluster| cluster.has_meta_voters(nodes);
+        ranch.wait_cluster("the voters of the meta group", START_LIMIT, is_formed).await?;
         Ok(ranch)
     }
 
