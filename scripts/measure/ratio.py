@@ -4,7 +4,8 @@
 The speed of a shared machine changes within seconds. So both clusters keep their load generator
 for the whole measurement, and the generators take turns of a tenth of a second. The layout of
 tenants and files also varies, so each round has new clusters. The table has the median and range
-of the rate of RANCH divided by that of the baseline. Fails if a request fails.
+of the rate of RANCH divided by that of the baseline. Fails if a router responds with an
+error, or if a generator ends early.
 """
 
 import argparse
@@ -49,6 +50,8 @@ def paused_load(ranch: Ranch, mode: str, clients: int) -> Iterator[subprocess.Po
             load.send_signal(signal.SIGSTOP)
             time.sleep(PAUSE_S)
             yield load
+            if load.poll() is not None:
+                raise RuntimeError("ranch bench has ended early")
         finally:
             load.kill()
 
