@@ -12,7 +12,7 @@ import pytest
 from ranch_client import Ranch
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
 
 @pytest.fixture
@@ -40,14 +40,3 @@ def paths() -> dict[str, Any]:
     response = httpx.get(f"{os.environ['RANCH_URL']}/api/v2/openapi.json", headers=headers)
     paths: dict[str, Any] = response.json()["paths"]
     return {path.removeprefix("/api/v2/"): item for path, item in paths.items()}
-
-
-@pytest.fixture
-def needs(paths: dict[str, Any]) -> Callable[[str], None]:
-    """Return a function that skips the test if the server lacks an endpoint."""
-
-    def check(path: str) -> None:
-        if path not in paths:
-            pytest.skip(f"the server lacks {path}")
-
-    return check

@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import anyio
 import pytest
 
 from ranch_client import AsyncRanch, Ranch
 from ranch_client.langgraph import RanchStore
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
-
-def test_search(ranch: Ranch, phext: str, needs: Callable[[str], None]) -> None:
-    needs("search")
+def test_search(ranch: Ranch, phext: str) -> None:
     ranch.write("horses/ann", "Ann likes hay.\u2028And öats!")
     ranch.write("horses/bob", "Bob likes carrots.")
     (hit,) = ranch.search("oats ann")
@@ -27,8 +21,7 @@ def test_search(ranch: Ranch, phext: str, needs: Callable[[str], None]) -> None:
     assert list(ranch.search("ANN", case=True)) == []
 
 
-def test_langgraph_search(ranch: Ranch, needs: Callable[[str], None]) -> None:
-    needs("search")
+def test_langgraph_search(ranch: Ranch) -> None:
     store = RanchStore(ranch)
     store.put(("n",), "a", {"text": "first line\nhay"})
     store.put(("n",), "b", {"text": "oats"})
@@ -36,8 +29,7 @@ def test_langgraph_search(ranch: Ranch, needs: Callable[[str], None]) -> None:
     assert [(item.key, item.score is not None) for item in found] == [("a", True)]
 
 
-def test_watch(ranch: Ranch, phext: str, needs: Callable[[str], None]) -> None:
-    needs("watch")
+def test_watch(ranch: Ranch, phext: str) -> None:
     ready: list[int] = []
     first = ranch.write("horses/ann", "hay\u2028oats\n")
     watch = ranch.watch("horses/", since=0, texts=True, on_ready=ready.append)
@@ -53,8 +45,7 @@ def test_watch(ranch: Ranch, phext: str, needs: Callable[[str], None]) -> None:
 
 
 @pytest.mark.anyio
-async def test_asynchronous_watch(phext: str, needs: Callable[[str], None]) -> None:
-    needs("watch")
+async def test_asynchronous_watch(phext: str) -> None:
     async with AsyncRanch(phext=phext) as ranch:
         revision = await ranch.write("a", "1")
         with anyio.fail_after(10):
@@ -64,8 +55,7 @@ async def test_asynchronous_watch(phext: str, needs: Callable[[str], None]) -> N
                 await ranch.write("b", "2")
 
 
-def test_history(ranch: Ranch, needs: Callable[[str], None]) -> None:
-    needs("history/{c}")
+def test_history(ranch: Ranch) -> None:
     first = ranch.write("notes/todo", "hay")
     ranch.append("notes/todo", " and oats")
     ranch.delete("notes/todo")
@@ -81,8 +71,7 @@ def test_history(ranch: Ranch, needs: Callable[[str], None]) -> None:
     assert (now.text, now.revision) == ("hay", restored)
 
 
-def test_phexts(ranch: Ranch, phext: str, needs: Callable[[str], None]) -> None:
-    needs("phexts")
+def test_phexts(ranch: Ranch, phext: str) -> None:
     revision = ranch.write("a", "hay")
     (mine,) = (found for found in ranch.phexts() if found.name == phext)
     assert (mine.scrolls, mine.size, mine.revision) == (1, 3, revision)

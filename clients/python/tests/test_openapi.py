@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from ranch_client import Read, Write
 from ranch_client._operations import Operations
 from ranch_client._steps import Request
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 # Not a parameter in OpenAPI.
 COMMON_HEADERS = {"Accept"}
@@ -42,10 +39,7 @@ def requests() -> dict[str, Request]:
 
 
 @pytest.mark.parametrize("path", requests())
-def test_every_request_is_described(
-    path: str, paths: dict[str, Any], needs: Callable[[str], None]
-) -> None:
-    needs(path)
+def test_every_request_is_described(path: str, paths: dict[str, Any]) -> None:
     request = requests()[path]
     operation = paths[path][request.method.lower()]
     names = {parameter["name"] for parameter in operation["parameters"]}

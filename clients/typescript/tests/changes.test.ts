@@ -1,15 +1,8 @@
-// Searches, watches, histories and phexts, with a real cluster, if it supports them.
+// Searches, watches, histories and phexts, with a real cluster.
 
 import assert from 'node:assert/strict';
 import { beforeEach, test } from 'node:test';
 import { Ranch } from 'ranch-client';
-
-const { RANCH_URL, RANCH_KEY } = process.env;
-const response = await fetch(`${RANCH_URL}/api/v2/openapi.json`, {
-  headers: { Authorization: `Bearer ${RANCH_KEY}` },
-});
-const { paths } = (await response.json()) as { paths: Record<string, unknown> };
-const needs = (path: string) => ({ skip: !(`/api/v2/${path}` in paths) });
 
 let phext: string;
 let ranch: Ranch;
@@ -24,7 +17,7 @@ async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   return all;
 }
 
-test('search', needs('search'), async () => {
+test('search', async () => {
   await ranch.write('horses/ann', 'Ann likes hay. And öats!');
   await ranch.write('horses/bob', 'Bob likes carrots.');
   const [hit, ...others] = await collect(ranch.search('oats ann'));
@@ -34,7 +27,7 @@ test('search', needs('search'), async () => {
   assert.equal(pages.length, 1);
 });
 
-test('watch', needs('watch'), async () => {
+test('watch', async () => {
   const first = await ranch.write('horses/ann', 'hay');
   let ready = 0;
   const onReady = () => {
@@ -51,7 +44,7 @@ test('watch', needs('watch'), async () => {
   assert.deepEqual([seen, ready], [['hay', 'hay, oats', 'delete'], 1]);
 });
 
-test('history', needs('history/{c}'), async () => {
+test('history', async () => {
   const first = await ranch.write('notes/todo', 'hay');
   await ranch.delete('notes/todo');
   const versions = await collect(ranch.history('notes/todo'));
@@ -64,7 +57,7 @@ test('history', needs('history/{c}'), async () => {
   assert.equal((await ranch.read('notes/todo'))?.revision, revision);
 });
 
-test('phexts', needs('phexts'), async () => {
+test('phexts', async () => {
   const revision = await ranch.write('a', 'hay');
   const mine = (await collect(ranch.phexts())).find((found) => found.name === phext);
   assert.deepEqual([mine?.scrolls, mine?.size, mine?.revision], [1, 3, revision]);
