@@ -1,8 +1,7 @@
-"""The client with asynchronous calls."""
+"""The client with asynchronous calls. After a change, run clients/generate_sync.py."""
 
 from __future__ import annotations
 
-import inspect
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -33,7 +32,14 @@ T = TypeVar("T")
 
 
 class AsyncRanch:
-    """`Ranch` for asyncio and Trio, with the same arguments and methods."""
+    """A connection to a ranch with the key of a tenant. Tasks of asyncio or Trio may share it.
+
+    `url` and `key` are `$RANCH_URL` and `$RANCH_KEY` by default. Methods that are given no `phext`
+    use that of the client. Requests are repeated for up to `patience` seconds while the server
+    cannot be reached or asks to come back later; a write is still applied only once. `timeout` is
+    the maximum time without a byte from the server, in seconds. `verify` is a context that trusts a
+    private CA.
+    """
 
     def __init__(
         self,
@@ -71,7 +77,11 @@ class AsyncRanch:
         at: At | None = None,
         stale: bool = False,
     ) -> Scroll | None:
-        """See `Ranch.read`."""
+        """Read a scroll; `None` if there is none.
+
+        `at` reads it as it was at a revision or time. With `stale`, any replica may answer, which
+        may lack the latest writes.
+        """
         return await self._run(self._operations.read(path, phext, at, stale=stale))
 
     async def write(
@@ -83,63 +93,58 @@ class AsyncRanch:
         if_revision: int | None = None,
         ttl_s: int | None = None,
     ) -> int:
-        """See `Ranch.write`."""
+        """Replace a scroll and return its revision. An empty text deletes it.
+
+        With `if_revision`, raises `ChangedError` unless the scroll has this revision; 0 requires
+        that there is no scroll. With `ttl_s`, the scroll expires after so many seconds.
+        """
         return await self._run(self._operations.write(path, text, phext, if_revision, ttl_s))
 
     async def append(
         self, path: str, text: str, *, phext: str | None = None, ttl_s: int | None = None
     ) -> int:
-        """See `Ranch.append`."""
+        """Append to a scroll and return its revision. Creates the scroll if there is none.
+
+        Without `ttl_s`, the scroll keeps its expiry.
+        """
         return await self._run(self._operations.append(path, text, phext, ttl_s))
 
     async def touch(
         self, path: str, ttl_s: int, *, phext: str | None = None, if_revision: int | None = None
     ) -> bool:
-        """See `Ranch.touch`."""
+        """Let a scroll expire in `ttl_s` seconds, or never with 0. Return whether there is one."""
         return await self._run(self._operations.touch(path, ttl_s, phext, if_revision))
 
     @asynccontextmanager
     async def lock(
         self, path: str, *, ttl_s: int = 15, wait_s: float | None = None, phext: str | None = None
     ) -> AsyncIterator[Lock]:
-        """See `Ranch.lock`. A task renews the lock, so the block must not stall the event loop."""
+        """Hold a lock for a `with` block. It is the scroll at `path`, which a task renews.
+
+        If this process ends or cannot renew the lock, the lock is free after `ttl_s` seconds.
+        Raises `LockTimeoutError` if it is not free within `wait_s` seconds, and `LockLostError` at
+        the end of a block that has lost it.
+        The block must not stall the event loop.
+        """
         lease = Lease(self._operations, path, ttl_s, phext)
-        lock = await self._run(lease.acquire(wait_s))
-        failure: Exception | None = None
-
-        async def keep() -> None:
-            while pause := lease.pause():
-                await anyio.sleep(pause)
-                await self._run(lease.renew())
-
-        try:
-            async with anyio.create_task_group() as tasks:
-                tasks.start_soon(keep)
-                try:
-                    yield lock
-                except Exception as error:  # noqa: BLE001 (the task group would wrap it)
-                    failure = error
-                tasks.cancel_scope.cancel()
-        finally:
-            with anyio.CancelScope(shield=True):
-                lost = await self._run(lease.release())
-        if failure := failure or lost:
-            raise failure
+        async with lease.async_hold(wait_s, self._run) as lock:
+            yield lock
 
     async def edit(
-        self,
-        path: str,
-        change: Callable[[str], str | Awaitable[str]],
-        *,
-        phext: str | None = None,
+        self, path: str, change: Callable[[str], str | Awaitable[str]], *, phext: str | None = None
     ) -> int:
-        """See `Ranch.edit`. `change` may be asynchronous."""
+        """Change a scroll without losing the changes of others, and return its revision.
+
+        Calls `change` with the current text, `""` if there is none, and writes what it returns. If
+        the scroll was changed meanwhile, `change` is called again with the new text.
+        `change` may be asynchronous.
+        """
         return await self._run(self._operations.edit(path, change, phext))
 
     async def delete(
         self, path: str, *, phext: str | None = None, if_revision: int | None = None
     ) -> bool:
-        """See `Ranch.delete`."""
+        """Delete a scroll. Return whether there was one."""
         return await self._run(self._operations.delete(path, phext, if_revision))
 
     def list(
@@ -152,7 +157,12 @@ class AsyncRanch:
         at: At | None = None,
         deleted: bool = False,
     ) -> AsyncIterator[Entry]:
-        """See `Ranch.list`."""
+        """List scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates.
+
+        The list begins behind the path `after`, which need not have a scroll. `at` lists the
+        scrolls as they were. `deleted` lists deleted scrolls with their last revisions, since `at`
+        if given.
+        """
         return self._each(
             self._operations.list(pattern, phext, limit, after, at=at, deleted=deleted)
         )
@@ -160,7 +170,12 @@ class AsyncRanch:
     async def batch(
         self, ops: Iterable[Op], *, atomic: bool = True, at: At | None = None
     ) -> builtins.list[Result]:
-        """See `Ranch.batch`."""
+        """Carry out up to 10,000 operations in one request, with a result for each.
+
+        With `atomic`, either all writes are applied or none: the error has the index of the
+        operation that `failed`. Otherwise, each result says whether its operation succeeded. A
+        batch of reads can read the scrolls as they were `at` a revision or time.
+        """
         return await self._run(self._operations.batch(ops, atomic=atomic, at=at))
 
     def search(
@@ -178,7 +193,16 @@ class AsyncRanch:
         prefix: bool = False,
         field: str | None = None,
     ) -> AsyncIterator[Hit]:
-        """See `Ranch.search`."""
+        """Search the texts of one phext, or of all.
+
+        `query` consists of words, `"phrases"`, `-exclusions` and `beginnings*`, or is a regular
+        expression with `regex`. Case and accents only count with `case`.
+
+        With `match="any"`, `query` is plain text such as a question, and any form of any word
+        matches. `"auto"` returns the results of `"all"` first, then those of `"any"`. With
+        `prefix`, the last word may be incomplete. `field` names the only member of JSON objects
+        that is searched.
+        """
         pages = self._operations.search(
             query,
             regex=regex,
@@ -204,7 +228,13 @@ class AsyncRanch:
         every: bool = False,
         on_ready: Callable[[int], object] | None = None,
     ) -> AsyncIterator[Change]:
-        """See `Ranch.watch`."""
+        """Follow changes, from now on or since a revision or the cursor of a change.
+
+        0 begins with all scrolls that there are; when they are complete, `on_ready` is called with
+        the revision. The watch reconnects by itself. It delivers the latest change of each scroll,
+        and all changes with `every`. Raises `GoneError` if changes since the revision may be
+        missing: begin again with 0.
+        """
         params = self._operations.watch_params(pattern, phext, since, texts=texts, every=every)
         follower = Follower(params, self._operations.patience, on_ready)
         while True:
@@ -225,11 +255,11 @@ class AsyncRanch:
     def history(
         self, path: str, *, phext: str | None = None, limit: int | None = None
     ) -> AsyncIterator[Version]:
-        """See `Ranch.history`."""
+        """List the versions of a scroll, newest first, for `read` and `restore`."""
         return self._each(self._operations.history(path, phext, limit))
 
     async def restore(self, path: str, at: At, *, phext: str | None = None) -> int:
-        """See `Ranch.restore`."""
+        """Write the text that a scroll had at a revision or time again. Return the new revision."""
         return await self._run(self._operations.restore(path, at, phext))
 
     async def move(
@@ -243,7 +273,12 @@ class AsyncRanch:
         dry_run: bool = False,
         on_progress: OnProgress = None,
     ) -> Report:
-        """See `Ranch.move`."""
+        """Move a scroll and all below it, a folder (`notes/`), or a prefix of coordinates (`2.1`).
+
+        A `target` that ends with a slash is a folder to move into; `/` is a whole phext. Up to
+        10,000 scrolls move atomically. With more, `on_progress` is called about every second.
+        Without `overwrite`, an existing target is an error. A `dry_run` changes nothing.
+        """
         return await self._run(
             self._operations.transfer(
                 "move",
@@ -268,7 +303,7 @@ class AsyncRanch:
         dry_run: bool = False,
         on_progress: OnProgress = None,
     ) -> Report:
-        """See `Ranch.copy`."""
+        """Copy scrolls. The arguments are those of `move`."""
         return await self._run(
             self._operations.transfer(
                 "copy",
@@ -290,7 +325,7 @@ class AsyncRanch:
         dry_run: bool = False,
         on_progress: OnProgress = None,
     ) -> Report:
-        """See `Ranch.delete_all`."""
+        """Delete all scrolls that `list` shows for a pattern; `*` is the whole phext."""
         return await self._run(
             self._operations.delete_all(pattern, phext, on_progress, dry_run=dry_run)
         )
@@ -305,7 +340,11 @@ class AsyncRanch:
         skip_lost: bool = False,
         on_progress: OnProgress = None,
     ) -> Report:
-        """See `Ranch.restore_all`."""
+        """Put the scrolls of a pattern back as they were, and delete those created since then.
+
+        The phext `*` stands for all phexts. Raises `GoneError` if the history lacks some of them;
+        `skip_lost` leaves out those whose text was erased or too large to keep.
+        """
         return await self._run(
             self._operations.restore_all(
                 pattern, at, phext, on_progress, dry_run=dry_run, skip_lost=skip_lost
@@ -313,17 +352,17 @@ class AsyncRanch:
         )
 
     async def erase_history(self, path: str, *, phext: str | None = None) -> int:
-        """See `Ranch.erase_history`."""
+        """Erase the earlier versions of a scroll permanently. Return their number."""
         return await self._run(self._operations.erase_history(path, phext))
 
     def diff(
         self, pattern: str, at: At, until: At | None = None, *, phext: str | None = None
     ) -> AsyncIterator[Difference]:
-        """See `Ranch.diff`."""
+        """List the scrolls whose texts differ between `at` and `until`, which is now by default."""
         return self._each(self._operations.diff(pattern, at, until, phext))
 
     def phexts(self) -> AsyncIterator[Phext]:
-        """See `Ranch.phexts`."""
+        """List the phexts of the tenant."""
         return self._each(self._operations.phexts())
 
     async def add_key(
@@ -335,7 +374,10 @@ class AsyncRanch:
         label: str | None = None,
         expires_at: datetime | None = None,
     ) -> Key:
-        """See `Ranch.add_key`."""
+        """Create a key of a tenant. The client needs an admin key.
+
+        With `scope`, the key may only do what one of these rules allows.
+        """
         steps = _keys.add(
             tenant,
             role=role,
@@ -347,11 +389,11 @@ class AsyncRanch:
         return await self._run(steps)
 
     async def keys(self, tenant: str) -> builtins.list[Key]:
-        """See `Ranch.keys`."""
+        """List the keys of a tenant. The client needs an admin key."""
         return await self._run(_keys.list_all(tenant, self._operations.patience))
 
     async def revoke_key(self, tenant: str, key_id: str) -> bool:
-        """See `Ranch.revoke_key`."""
+        """Revoke a key, and return whether the tenant had it. The client needs an admin key."""
         return await self._run(_keys.revoke(tenant, key_id, self._operations.patience))
 
     def _stream(self, request: Request) -> Any:
@@ -388,9 +430,7 @@ class AsyncRanch:
             elif isinstance(step, Pause):
                 await anyio.sleep(step.seconds)
             else:
-                answer = step.function(step.text)
-                if inspect.isawaitable(answer):
-                    answer = await answer
+                answer = await step.async_run()
 
     async def _each(self, pages: Pages[T]) -> AsyncIterator[T]:
         while not pages.is_complete:

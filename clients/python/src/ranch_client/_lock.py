@@ -5,14 +5,20 @@ from __future__ import annotations
 import os
 import random
 import socket
+import threading
 import time
-from typing import TYPE_CHECKING
+from contextlib import asynccontextmanager, contextmanager
+from typing import TYPE_CHECKING, Any
+
+import anyio
 
 from ._errors import ChangedError, LockLostError, LockTimeoutError, RanchError, UnavailableError
 from ._operations import Operations
 from ._steps import Pause, Steps
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+
     from ._types import Scroll
 
 _POLL_S = 0.2
@@ -52,6 +58,54 @@ class Lease:
         self._operations = operations
         self._phext = phext
         self.lock = Lock(path, 0, ttl_s, float("-inf"))
+
+    @contextmanager
+    def hold(self, wait_s: float | None, run: Callable[[Steps[Any]], Any]) -> Iterator[Lock]:
+        """Hold the lock for a block, while a thread renews it. `run` carries out steps."""
+        lock = run(self.acquire(wait_s))
+        ended = threading.Event()
+
+        def keep() -> None:
+            while (pause := self.pause()) and not ended.wait(pause):
+                run(self.renew())
+
+        renewals = threading.Thread(target=keep, name=f"lock {lock.path}", daemon=True)
+        try:
+            renewals.start()
+            yield lock
+        finally:
+            ended.set()
+            lost = run(self.release())
+            renewals.join()
+        if lost:
+            raise lost
+
+    @asynccontextmanager
+    async def async_hold(
+        self, wait_s: float | None, run: Callable[[Steps[Any]], Awaitable[Any]]
+    ) -> AsyncIterator[Lock]:
+        """Hold the lock for a block, while a task renews it. `run` carries out steps."""
+        lock = await run(self.acquire(wait_s))
+        failure: Exception | None = None
+
+        async def keep() -> None:
+            while pause := self.pause():
+                await anyio.sleep(pause)
+                await run(self.renew())
+
+        try:
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(keep)
+                try:
+                    yield lock
+                except Exception as error:  # noqa: BLE001 (the task group would wrap it)
+                    failure = error
+                tasks.cancel_scope.cancel()
+        finally:
+            with anyio.CancelScope(shield=True):
+                lost = await run(self.release())
+        if failure := failure or lost:
+            raise failure
 
     def acquire(self, wait_s: float | None) -> Steps[Lock]:
         """Create the scroll as soon as there is none."""

@@ -7,6 +7,7 @@ that both behave alike.
 
 from __future__ import annotations
 
+import inspect
 import random
 import secrets
 import time
@@ -59,6 +60,15 @@ class Call:
 
     function: Callable[[str], Any]
     text: str
+
+    def run(self) -> Any:
+        """Return the result of the function."""
+        return self.function(self.text)
+
+    async def async_run(self) -> Any:
+        """Return the result of the function, and await it if necessary."""
+        result = self.run()
+        return await result if inspect.isawaitable(result) else result
 
 
 Reply = httpx.Response | httpx.TransportError

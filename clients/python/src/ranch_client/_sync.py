@@ -1,8 +1,7 @@
-"""The client with blocking calls."""
+"""The client with blocking calls. Made by clients/generate_sync.py."""
 
 from __future__ import annotations
 
-import threading
 import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -127,23 +126,8 @@ class Ranch:
         the end of a block that has lost it.
         """
         lease = Lease(self._operations, path, ttl_s, phext)
-        lock = self._run(lease.acquire(wait_s))
-        ended = threading.Event()
-
-        def keep() -> None:
-            while (pause := lease.pause()) and not ended.wait(pause):
-                self._run(lease.renew())
-
-        renewals = threading.Thread(target=keep, name=f"lock {path}", daemon=True)
-        try:
-            renewals.start()
+        with lease.hold(wait_s, self._run) as lock:
             yield lock
-        finally:
-            ended.set()
-            lost = self._run(lease.release())
-            renewals.join()
-        if lost:
-            raise lost
 
     def edit(self, path: str, change: Callable[[str], str], *, phext: str | None = None) -> int:
         """Change a scroll without losing the changes of others, and return its revision.
@@ -439,7 +423,7 @@ class Ranch:
             elif isinstance(step, Pause):
                 time.sleep(step.seconds)
             else:
-                answer = step.function(step.text)
+                answer = step.run()
 
     def _each(self, pages: Pages[T]) -> Iterator[T]:
         while not pages.is_complete:
