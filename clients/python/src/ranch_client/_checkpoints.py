@@ -1,22 +1,12 @@
-"""The checkpointer for LangGraph.
-
-Below `FOLDER/THREAD/` are these scrolls, all in JSON:
-
-- `checkpoints/NAMESPACE/ID`: a checkpoint without its values. `ID` is encoded so that lists begin
-  with the newest.
-- `values/NAMESPACE/CHANNEL/VERSION`: the value of a channel, which later checkpoints share until it
-  changes. A checkpoint is written after its values or together with them.
-- `writes/NAMESPACE/ID/TASK`: all results of one task. They are in one scroll because LangGraph
-  takes a task with any result for complete.
-"""
+"""The checkpointer for LangGraph. `_checkpoint_reader.py` describes its scrolls."""
 
 from __future__ import annotations
 
 import asyncio
-import base64
 import itertools
 import json
 import secrets
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from langgraph.checkpoint.base import (
@@ -27,29 +17,45 @@ from langgraph.checkpoint.base import (
     get_checkpoint_metadata,
 )
 
+from ._cache import Cache
+from ._checkpoint_reader import KINDS, Namespace, Node, Reader, descending
+from ._checkpoint_writer import Writer
 from ._errors import ChangedError
-from ._many import OPS_MAX, folder_prefix, read_many, write_many
+from ._many import OPS_MAX, folder_prefix, read_many
 from ._types import Delete
+from ._values import Log, Stored, Values, pack, unpack
 from ._words import to_word
 
 if TYPE_CHECKING:
     import builtins
-    from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+    from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 
     from langchain_core.runnables import RunnableConfig
-    from langgraph.checkpoint.base import ChannelVersions, Checkpoint, CheckpointMetadata
+    from langgraph.checkpoint.base import (
+        ChannelVersions,
+        Checkpoint,
+        CheckpointMetadata,
+        DeltaChannelHistory,
+    )
     from langgraph.checkpoint.serde.base import SerializerProtocol
+    from langgraph.checkpoint.serde.types import _Transcript, _TranscriptRef
 
     from ._sync import Ranch
 
 # Checkpoints that `list` reads in one request.
-_PAGE = 50
-# Sorts behind all hexadecimal digits.
-_END = "~"
+_PAGE = 100
+# Namespaces of a page whose tasks are read one by one. For more, `list` lists all tasks once.
+_NAMESPACES_MAX = 3
+# Attempts to store a checkpoint while other runs of the thread change the same scrolls.
+_ATTEMPTS_MAX = 3
 
 
 class RanchSaver(BaseCheckpointSaver[str]):
-    """Stores the checkpoints of graphs in a ranch. Threads, processes and machines may share it."""
+    """Stores the checkpoints of graphs in a ranch. Threads, processes and machines may share it.
+
+    The saver caches about `cache_bytes` of the threads that it has used, so that their next turns
+    transfer only what is new. The cache never hides the checkpoints of other savers.
+    """
 
     def __init__(
         self,
@@ -58,16 +64,28 @@ class RanchSaver(BaseCheckpointSaver[str]):
         folder: str = "checkpoints",
         phext: str | None = None,
         serde: SerializerProtocol | None = None,
+        cache_bytes: int = 64 << 20,
     ) -> None:
         super().__init__(serde=serde)
         self._ranch = ranch
         self._prefix = folder_prefix(folder)
         self._phext = phext
+        # The keys are paths:
+        # - a checkpoint: its `Node`
+        # - the folder of a log: its records
+        # - the folder of a channel: the value from which the next one takes its difference
+        # - the folder of a namespace's checkpoints: the step of the last replay of its deltas
+        # - a transcript and a checkpoint id: the transcript's scroll, which `list` has read ahead
+        self._cache = Cache(cache_bytes)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         """Return the checkpoint that `config` names, or else the newest of its thread."""
-        configurable = {"checkpoint_ns": "", **config["configurable"]}
-        return next(self.list({"configurable": configurable}, limit=1), None)
+        node = self._find(config)
+        if node is None:
+            return None
+        for channel, stored in node.values.items():
+            self._values().offer_base(node.namespace.channel(channel), stored)
+        return self._load(node, self._fetch_logs([node]))
 
     def list(
         self,
@@ -78,12 +96,50 @@ class RanchSaver(BaseCheckpointSaver[str]):
         limit: int | None = None,
     ) -> Iterator[CheckpointTuple]:
         """List checkpoints, newest first."""
-        paths = iter(self._checkpoint_paths(config, before, None if filter else limit))
-        pages = iter(lambda: [*itertools.islice(paths, _PAGE)], [])
-        texts = (text for page in pages for text in read_many(self._ranch, page, self._phext))
-        records = (json.loads(text) for text in texts if text is not None)
-        matches = (record for record in records if self._is_match(record, filter or {}))
-        return map(self._load, itertools.islice(matches, limit))
+        for nodes in self._pages(config, filter or {}, before, limit):
+            logs = self._fetch_logs(nodes)
+            self._read_transcripts_ahead(nodes)
+            yield from (self._load(node, logs) for node in nodes)
+
+    def get_delta_channel_history(
+        self, *, config: RunnableConfig, channels: Sequence[str]
+    ) -> Mapping[str, DeltaChannelHistory]:
+        """Return the nearest stored value of each channel, and the writes since then."""
+        histories: dict[str, DeltaChannelHistory] = {name: {"writes": []} for name in channels}
+        namespace, checkpoint_id = self._namespace(config), get_checkpoint_id(config)
+        node = self._cache.get(namespace.checkpoint(checkpoint_id)) if checkpoint_id else None
+        if not channels or not (node := node or self._find(config)):
+            return histories
+        remaining = set(channels)
+        seeds: dict[str, Stored] = {}
+        for ancestor in self._reader().ancestors(node, remaining, self._expected(node, channels)):
+            for task_id, write in reversed(ancestor.writes()):
+                if (channel := write["channel"]) in remaining:
+                    histories[channel]["writes"].append((task_id, channel, self._unpack(write)))
+            seeds |= {name: seed for name in remaining if (seed := ancestor.values.get(name))}
+            remaining -= seeds.keys()
+            if not remaining:
+                break
+        logs = self._values().fetch(
+            (namespace.folder("logs"), seed.content) for seed in seeds.values()
+        )
+        for channel, history in histories.items():
+            history["writes"].reverse()
+            if seed := seeds.get(channel):
+                history["seed"] = self._value(namespace, seed, logs)
+                self._values().offer_base(namespace.channel(channel), seed)
+        return histories
+
+    def get_transcript(self, *, config: RunnableConfig, ref: _TranscriptRef) -> _Transcript:
+        """Read the messages of a `TranscriptChannel`."""
+        from . import _transcripts  # noqa: PLC0415 (needs langgraph-checkpoint 4.4)
+
+        namespace = self._namespace(config)
+        path = namespace.transcript(ref.transcript_id)
+        stored = self._cache.pop(f"{path}/{get_checkpoint_id(config)}")
+        stored = stored or self._reader().read_stored([path]).get(path)
+        data = self._values().read(namespace.folder("logs"), stored)
+        return _transcripts.decode(ref, data, self._values().serde.loads_typed)
 
     def put(
         self,
@@ -92,25 +148,30 @@ class RanchSaver(BaseCheckpointSaver[str]):
         metadata: CheckpointMetadata,
         new_versions: ChannelVersions,
     ) -> RunnableConfig:
-        """Store a checkpoint, with the values of the channels that have changed."""
-        thread, namespace = _thread(config)
-        values = checkpoint["channel_values"]
-        texts = {
-            self._value_path(thread, namespace, channel, version): self._pack(values[channel])
-            for channel, version in new_versions.items()
-            if channel in values
-        }
+        """Store a checkpoint, with the differences of the channels that have changed."""
+        namespace, values = self._namespace(config), checkpoint["channel_values"]
         record = {
-            "thread_id": thread,
-            "checkpoint_ns": namespace,
+            "thread_id": namespace.thread,
+            "checkpoint_ns": namespace.name,
             "parent_id": get_checkpoint_id(config),
             "checkpoint": self._pack({**checkpoint, "channel_values": {}}),
             "metadata": self._pack(get_checkpoint_metadata(config, metadata)),
+            # Readers need not look for the values of these channels.
+            "empty": [channel for channel in new_versions if channel not in values],
         }
-        path = self._folder(thread, "checkpoints", namespace) + _descending(checkpoint["id"])
-        scrolls = [*texts.items(), (path, record)]
-        write_many(self._ranch, [(path, json.dumps(data)) for path, data in scrolls], self._phext)
-        return _config(thread, namespace, checkpoint["id"])
+        for attempt in range(1, _ATTEMPTS_MAX + 1):
+            # After a conflict, the values begin new logs.
+            writer = Writer(
+                namespace, self._reader(), self._values(), self._phext, extend=attempt == 1
+            )
+            try:
+                writer.store(self._ranch, checkpoint, record, new_versions)
+                break
+            except ChangedError:
+                if attempt == _ATTEMPTS_MAX:
+                    raise
+        self._cache.pop(namespace.checkpoint(checkpoint["id"]))
+        return _config(namespace, checkpoint["id"])
 
     def put_writes(
         self,
@@ -131,19 +192,21 @@ class RanchSaver(BaseCheckpointSaver[str]):
             kept = {index: write for index, write in task["writes"].items() if int(index) >= 0}
             return json.dumps({**task, "writes": task["writes"] | new | kept})
 
-        folder = self._writes_folder(*_thread(config), config["configurable"]["checkpoint_id"])
-        path = folder + to_word(task_id)
+        namespace, checkpoint_id = self._namespace(config), config["configurable"]["checkpoint_id"]
+        path = namespace.writes(checkpoint_id) + to_word(task_id)
         try:
             self._ranch.write(path, merge(""), phext=self._phext, if_revision=0)
         except ChangedError:
             self._ranch.edit(path, merge, phext=self._phext)
+        self._cache.pop(namespace.checkpoint(checkpoint_id))
 
     def delete_thread(self, thread_id: str) -> None:
         """Delete the checkpoints of a thread, and then their values and writes."""
-        for kind in ("checkpoints", "values", "writes"):
+        for kind in KINDS:
             paths = self._paths(self._folder(str(thread_id), kind))
             while page := [*itertools.islice(paths, OPS_MAX)]:
                 self._ranch.batch(Delete(path, self._phext) for path in page)
+        self._cache.forget(self._folder(str(thread_id)))
 
     def get_next_version(self, current: str | None, channel: None) -> str:  # noqa: ARG002
         """Return a higher version. Forks of a thread get different ones, so they share no value."""
@@ -163,11 +226,21 @@ class RanchSaver(BaseCheckpointSaver[str]):
         limit: int | None = None,
     ) -> AsyncIterator[CheckpointTuple]:
         """Call `list` in a thread."""
-        found = await asyncio.to_thread(
-            self.list, config, filter=filter, before=before, limit=limit
-        )
+        found = self.list(config, filter=filter, before=before, limit=limit)
         while checkpoint := await asyncio.to_thread(next, found, None):
             yield checkpoint
+
+    async def aget_delta_channel_history(
+        self, *, config: RunnableConfig, channels: Sequence[str]
+    ) -> Mapping[str, DeltaChannelHistory]:
+        """Call `get_delta_channel_history` in a thread."""
+        return await asyncio.to_thread(
+            self.get_delta_channel_history, config=config, channels=channels
+        )
+
+    async def aget_transcript(self, *, config: RunnableConfig, ref: _TranscriptRef) -> _Transcript:
+        """Call `get_transcript` in a thread."""
+        return await asyncio.to_thread(self.get_transcript, config=config, ref=ref)
 
     async def aput(
         self,
@@ -193,14 +266,20 @@ class RanchSaver(BaseCheckpointSaver[str]):
         """Call `delete_thread` in a thread."""
         await asyncio.to_thread(self.delete_thread, thread_id)
 
+    # LangGraph copies a saver and replaces its `serde`, so these two are not attributes.
+
+    def _reader(self) -> Reader:
+        return Reader(self._ranch, self._phext, self._prefix, self.serde, self._cache)
+
+    def _values(self) -> Values:
+        return Values(self._ranch, self._phext, self.serde, self._cache)
+
+    def _namespace(self, config: RunnableConfig) -> Namespace:
+        names = config["configurable"]
+        return Namespace(self._prefix, str(names["thread_id"]), names.get("checkpoint_ns", ""))
+
     def _folder(self, *words: str) -> str:
         return self._prefix + "".join(f"{to_word(word)}/" for word in words)
-
-    def _value_path(self, thread: str, namespace: str, channel: str, version: object) -> str:
-        return self._folder(thread, "values", namespace, channel) + to_word(str(version))
-
-    def _writes_folder(self, thread: str, namespace: str, checkpoint_id: str) -> str:
-        return self._folder(thread, "writes", namespace, checkpoint_id)
 
     def _paths(
         self, pattern: str, limit: int | None = None, after: str | None = None
@@ -215,9 +294,9 @@ class RanchSaver(BaseCheckpointSaver[str]):
         """Return the paths of the checkpoints that may match, newest first."""
         wanted = config["configurable"] if config else {}
         thread, namespace = wanted.get("thread_id"), wanted.get("checkpoint_ns")
-        only = wanted.get("checkpoint_id") and _descending(wanted["checkpoint_id"])
+        only = wanted.get("checkpoint_id") and descending(wanted["checkpoint_id"])
         before_id = get_checkpoint_id(before) if before else None
-        start = _descending(before_id) if before_id else ""
+        start = descending(before_id) if before_id else ""
         if thread is not None and namespace is not None:
             folder = self._folder(str(thread), "checkpoints", namespace)
             if only:
@@ -229,59 +308,112 @@ class RanchSaver(BaseCheckpointSaver[str]):
         found = sorted((path.rpartition("/")[2], path) for path in paths)
         return [path for word, path in found if word > start and (not only or word == only)]
 
-    def _is_match(self, record: dict[str, Any], wanted: dict[str, Any]) -> bool:
-        metadata = self._unpack(record["metadata"]) if wanted else {}
+    def _find(self, config: RunnableConfig) -> Node | None:
+        configurable = {"checkpoint_ns": "", **config["configurable"]}
+        pages = self._pages({"configurable": configurable}, {}, None, 1)
+        return next(itertools.chain.from_iterable(pages), None)
+
+    def _pages(
+        self,
+        config: RunnableConfig | None,
+        wanted: dict[str, Any],
+        before: RunnableConfig | None,
+        limit: int | None,
+    ) -> Iterator[builtins.list[Node]]:
+        """Read the checkpoints that match, with their tasks and values."""
+        reader, listed_tasks = self._reader(), cache(partial(self._list_tasks, config))
+        paths = iter(self._checkpoint_paths(config, before, None if wanted else limit))
+        while (limit is None or limit > 0) and (
+            page := [*itertools.islice(paths, _PAGE if wanted else min(limit or _PAGE, _PAGE))]
+        ):
+            texts = read_many(self._ranch, page, self._phext)
+            nodes = [reader.parse(text) for text in texts if text is not None]
+            nodes = [node for node in nodes if self._is_match(node, wanted)][:limit]
+            if len({node.namespace for node in nodes}) <= _NAMESPACES_MAX:
+                reader.read_tasks(nodes)
+            else:
+                reader.read_listed_tasks(nodes, listed_tasks())
+            reader.read_values(nodes)
+            yield nodes
+            limit = limit and limit - len(nodes)
+
+    def _list_tasks(self, config: RunnableConfig | None) -> dict[str, builtins.list[str]]:
+        """Return the paths of the tasks of one thread or of all, by their folders."""
+        thread = config["configurable"].get("thread_id") if config else None
+        threads = f"{self._prefix}*/" if thread is None else self._folder(str(thread))
+        listed: dict[str, builtins.list[str]] = {}
+        for path in self._paths(f"{threads}writes/"):
+            listed.setdefault(f"{path.rpartition('/')[0]}/", []).append(path)
+        return listed
+
+    def _is_match(self, node: Node, wanted: dict[str, Any]) -> bool:
+        metadata = self._unpack(node.record["metadata"]) if wanted else {}
         return all(metadata.get(name) == value for name, value in wanted.items())
 
-    def _load(self, record: dict[str, Any]) -> CheckpointTuple:
-        """Read the values and writes of a checkpoint."""
-        thread, namespace = record["thread_id"], record["checkpoint_ns"]
-        checkpoint = self._unpack(record["checkpoint"])
-        versions = checkpoint["channel_versions"]
-        paths = [self._value_path(thread, namespace, *version) for version in versions.items()]
-        paths += self._paths(self._writes_folder(thread, namespace, checkpoint["id"]))
-        texts = read_many(self._ranch, paths, self._phext)
-        checkpoint["channel_values"] = {
-            channel: self._unpack(json.loads(text))
-            for channel, text in zip(versions, texts, strict=False)
-            if text is not None
-        }
-        parent_id = record["parent_id"]
-        return CheckpointTuple(
-            config=_config(thread, namespace, checkpoint["id"]),
-            checkpoint=checkpoint,
-            metadata=self._unpack(record["metadata"]),
-            parent_config=_config(thread, namespace, parent_id) if parent_id else None,
-            pending_writes=self._pending_writes(texts[len(versions) :]),
+    def _expected(self, node: Node, channels: Sequence[str]) -> int:
+        """Estimate how many ancestors a replay has to read; 0 if this is unknown."""
+        metadata = self._unpack(node.record["metadata"])
+        counters = metadata.get("counters_since_delta_snapshot") or {}
+        steps: int = max((counters[name][1] for name in channels if name in counters), default=0)
+        key, step = node.namespace.folder("checkpoints"), metadata.get("step")
+        if isinstance(step, int):
+            last = self._cache.get(key)
+            self._cache.put(key, step)
+            if last is not None and 0 < step - last < steps:
+                return int(step - last)
+        return steps
+
+    def _fetch_logs(self, nodes: Sequence[Node]) -> dict[str, Log]:
+        return self._values().fetch(
+            (node.namespace.folder("logs"), stored.content)
+            for node in nodes
+            for stored in node.values.values()
+            if stored
         )
 
-    def _pending_writes(self, texts: Iterable[str | None]) -> builtins.list[tuple[str, str, Any]]:
-        """Return the writes of tasks in the order in which LangGraph applies them."""
-        tasks = [json.loads(text) for text in texts if text is not None]
-        return [
-            (task["id"], write["channel"], self._unpack(write))
-            for task in sorted(tasks, key=lambda task: (task["path"], task["id"]))
-            for _, write in sorted(task["writes"].items(), key=lambda item: int(item[0]))
+    def _load(self, node: Node, logs: dict[str, Log]) -> CheckpointTuple:
+        checkpoint = self._unpack(node.record["checkpoint"])
+        checkpoint["channel_values"] = {
+            channel: self._value(node.namespace, stored, logs)
+            for channel, stored in node.values.items()
+            if stored
+        }
+        parent_id = node.record["parent_id"]
+        return CheckpointTuple(
+            config=_config(node.namespace, node.id),
+            checkpoint=checkpoint,
+            metadata=self._unpack(node.record["metadata"]),
+            parent_config=_config(node.namespace, parent_id) if parent_id else None,
+            pending_writes=[
+                (task_id, write["channel"], self._unpack(write)) for task_id, write in node.writes()
+            ],
+        )
+
+    def _value(self, namespace: Namespace, stored: Stored, logs: dict[str, Log]) -> Any:
+        values = self._values()
+        typed = values.decode(namespace.folder("logs"), stored.content, logs)
+        return values.serde.loads_typed(typed)
+
+    def _read_transcripts_ahead(self, nodes: Sequence[Node]) -> None:
+        """Read the transcripts of a page at once. LangGraph asks for them one by one."""
+        wanted = [
+            (node, node.namespace.transcript(name))
+            for node in nodes
+            for name, _ in node.record.get("transcripts", {}).values()
         ]
+        read = self._reader().read_stored(path for _, path in wanted)
+        found = [(node, read[path]) for node, path in wanted if path in read]
+        self._values().fetch((node.namespace.folder("logs"), one.content) for node, one in found)
+        for node, stored in found:
+            self._cache.put(f"{stored.path}/{node.id}", stored, len(stored.content["base64"]))
 
     def _pack(self, value: object) -> dict[str, Any]:
-        kind, data = self.serde.dumps_typed(value)
-        return {"type": kind, "base64": base64.b64encode(data).decode()}
+        return pack(self.serde.dumps_typed(value))
 
     def _unpack(self, packed: dict[str, Any]) -> Any:
-        return self.serde.loads_typed((packed["type"], base64.b64decode(packed["base64"])))
+        return self.serde.loads_typed(unpack(packed))
 
 
-def _thread(config: RunnableConfig) -> tuple[str, str]:
-    configurable = config["configurable"]
-    return str(configurable["thread_id"]), configurable.get("checkpoint_ns", "")
-
-
-def _config(thread: str, namespace: str, checkpoint_id: str) -> RunnableConfig:
-    names = {"thread_id": thread, "checkpoint_ns": namespace, "checkpoint_id": checkpoint_id}
-    return {"configurable": names}
-
-
-def _descending(checkpoint_id: str) -> str:
-    """Return a word for an id. The words have the opposite order of their ids."""
-    return bytes(255 - byte for byte in checkpoint_id.encode()).hex() + _END
+def _config(namespace: Namespace, checkpoint_id: str) -> RunnableConfig:
+    names = {"thread_id": namespace.thread, "checkpoint_ns": namespace.name}
+    return {"configurable": {**names, "checkpoint_id": checkpoint_id}}

@@ -1,23 +1,28 @@
 """Folders and many scrolls, for the adapters."""
 
+# ruff: noqa: SLF001 (the adapters are part of the client)
+
 from __future__ import annotations
 
 import unicodedata
 from typing import TYPE_CHECKING
 
 from ._errors import RanchError
-from ._types import Read, Scroll, Write
+from ._types import Op, Read, Result, Scroll, Write
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from ._sync import Ranch
 
-# Operations in one batch; the server accepts 10,000.
+# Reads, renewals or deletions in one batch. Larger ones would delay other requests.
 OPS_MAX = 1000
-# Bytes of texts in one batch; the server accepts 16 MiB with all escapes.
-_BATCH_BYTES_MAX = 4 << 20
+# The server's limits for a batch: operations, and bytes without those around the operations.
+_BATCH_OPS_MAX = 10_000
+_BATCH_BYTES_MAX = (16 << 20) - 100
 _TOO_LARGE = 413
+# The greatest character. As a word, it sorts behind the other words of a folder.
+LAST_WORD = "\U0010ffff"
 
 
 def folder_prefix(folder: str) -> str:
@@ -39,16 +44,48 @@ def read_scrolls(ranch: Ranch, paths: Sequence[str], phext: str | None) -> list[
     return scrolls
 
 
-def write_many(ranch: Ranch, scrolls: Sequence[tuple[str, str]], phext: str | None) -> None:
-    """Write paths with their ASCII texts in order, in as few requests as possible."""
-    if len(scrolls) == 1:
-        ranch.write(*scrolls[0], phext=phext)
-    elif len(scrolls) <= OPS_MAX and sum(len(text) for _, text in scrolls) <= _BATCH_BYTES_MAX:
-        ranch.batch(Write(path, text, phext) for path, text in scrolls)
-    else:
-        half = len(scrolls) // 2
-        write_many(ranch, scrolls[:half], phext)
-        write_many(ranch, scrolls[half:], phext)
+def read_range(
+    ranch: Ranch, first: str, last: str, phext: str | None, limit: int
+) -> dict[str, str]:
+    """Read the texts from one path to another, both included, in one request and in order.
+
+    The server may scan `limit` scrolls even if the range has fewer, so it should be close.
+    """
+    return ranch._run(ranch._operations.read_range(first, last, phext, limit))
+
+
+def word_order(word: str) -> tuple[int, int, str]:
+    """Return a key that sorts words of paths as the server does: numbers first."""
+    is_number = word.isascii() and word.isdigit() and 0 < int(word) < 1 << 32
+    return (int(word), len(word), "") if is_number else (1 << 32, 0, word)
+
+
+def write_many(ranch: Ranch, ops: Sequence[Op]) -> list[Result]:
+    """Carry out operations in order: atomically if they fit into one batch, else in several."""
+    results: list[Result] = []
+    for batch in _batches(ranch, ops):
+        op = batch[0]
+        if len(batch) == 1 and isinstance(op, Write):
+            # A scroll may be larger than a batch.
+            revision = ranch.write(
+                op.path, op.text, phext=op.phext, if_revision=op.if_revision, ttl_s=op.ttl_s
+            )
+            results.append(Result(200, revision))
+        else:
+            results += ranch.batch(batch)
+    return results
+
+
+def _batches(ranch: Ranch, ops: Sequence[Op]) -> Iterator[Sequence[Op]]:
+    sizes = [ranch._operations.batch_bytes(op) for op in ops]
+    start = total = 0
+    for index, size in enumerate(sizes):
+        if index > start and (index - start == _BATCH_OPS_MAX or total + size > _BATCH_BYTES_MAX):
+            yield ops[start:index]
+            start, total = index, 0
+        total += size
+    if ops:
+        yield ops[start:]
 
 
 def _read(ranch: Ranch, paths: Sequence[str], phext: str | None) -> list[Scroll | None]:

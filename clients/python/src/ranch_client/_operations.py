@@ -245,6 +245,20 @@ class Operations:
             for item in answer["results"]
         ]
 
+    def batch_bytes(self, op: Op) -> int:
+        """Return how many bytes an operation adds to the body of a batch."""
+        return len(json.dumps([self._op(op)], ensure_ascii=False).encode())
+
+    def read_range(
+        self, first: str, last: str, phext: str | None, limit: int
+    ) -> Steps[dict[str, str]]:
+        """Read the texts from one path to another."""
+        # The server trims these parameters. The slash protects a blank at the beginning.
+        ends = {"from": f"/{first}", "to": f"/{last}"}
+        params = self.params(phext, limit=str(limit), **ends)
+        response = yield from success(Request("GET", "query", params), self.patience)
+        return {item["coordinate"]: item["scroll"] for item in response.json()}
+
     def _op(self, op: Op) -> dict[str, Any]:
         given = {
             "op": _NAMES[type(op)],
