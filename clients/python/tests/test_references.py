@@ -9,8 +9,11 @@ from importlib.metadata import requires
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from anthropic.lib.tools import ToolError
 from anthropic.lib.tools._beta_builtin_memory_tool import BetaLocalFilesystemMemoryTool
+from langgraph.store.base import GetOp, PutOp
+from langgraph.store.memory import InMemoryStore
 from langgraph.store.sqlite import SqliteStore
 from packaging.requirements import Requirement
 from packaging.version import Version
@@ -26,6 +29,7 @@ if TYPE_CHECKING:
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, 6, tzinfo=timezone.utc)
 DEEP = tuple(letter * 200 for letter in "abcd")
+MANY = tuple(f"n{number}" for number in range(40))
 ITEMS: list[tuple[tuple[str, ...], str, dict[str, Any]]] = [
     (("users", "ann"), "food", {"n": 1, "owner": {"name": "ann", "age": 7}, "tags": ["a", "b"]}),
     (("users", "ann"), "k" * 300, {"n": 2, "at": NOW, "local": NOW.replace(tzinfo=None)}),
@@ -33,6 +37,13 @@ ITEMS: list[tuple[tuple[str, ...], str, dict[str, Any]]] = [
     (("users", "ü" * 200), "food", {"n": 4, "owner": {"name": "bob", "age": 9}}),
     (DEEP, "k" * 250, {"n": 5, "time": NOW.time(), "pair": (1, 2), "none": None}),
     (("other",), "", {}),
+    ((*DEEP, "e" * 200), "k", {"n": 6}),
+    ((*DEEP, "e" * 200, "f"), "k", {"n": 7}),
+    ((*DEEP, "g" * 150), "k", {"n": 8}),
+    ((*DEEP, "g" * 150), "k" * 100, {"n": 9}),
+    (MANY[:30], "k", {"price": "10"}),
+    (MANY[:31], "k", {"price": 9.5}),
+    (MANY, "k", {"price": "8"}),
 ]
 FILTERS: list[dict[str, Any]] = [
     {},
@@ -43,6 +54,7 @@ FILTERS: list[dict[str, Any]] = [
     {"tags": ["a", "b"]},
     {"pair": (1, 2)},
     {"owner": None},
+    {"price": {"$gt": 9}},
 ]
 NAMESPACE_OPTIONS: list[dict[str, Any]] = [
     {},
@@ -50,6 +62,10 @@ NAMESPACE_OPTIONS: list[dict[str, Any]] = [
     {"prefix": ("users",), "limit": 2, "offset": 1},
     {"prefix": ("*", "ü" * 200)},
     {"prefix": ("users",), "suffix": ("notes",), "max_depth": 1},
+    {"prefix": MANY[:35]},
+    {"prefix": ("*",) * 5, "max_depth": 33},
+    {"prefix": (*DEEP, "e" * 200)},
+    {"limit": -1},
 ]
 COMMANDS: list[dict[str, Any]] = [
     {"command": "create", "path": "/memories/a/b.md", "file_text": "one\r\ntwo\nthree"},
@@ -74,7 +90,8 @@ def use_store(store: BaseStore) -> list[object]:
         store.put(namespace, key, value)
     items = (store.get(namespace, key) for namespace, key, _ in ITEMS)
     results: list[object] = [item and (item.namespace, item.key, item.value) for item in items]
-    found = (store.search((), filter=wanted) for wanted in FILTERS)
+    found = [store.search((), filter=wanted, limit=-1) for wanted in FILTERS]
+    found += [store.search(namespace, limit=99) for namespace, _, _ in ITEMS]
     results += [{(item.namespace, item.key) for item in matches} for matches in found]
     results += [store.list_namespaces(**options) for options in NAMESPACE_OPTIONS]
     for namespace, key, _ in ITEMS[1:]:
@@ -86,6 +103,37 @@ def test_the_store_behaves_like_sqlite(ranch: Ranch) -> None:
     with SqliteStore.from_conn_string(":memory:") as reference:
         reference.setup()
         assert use_store(RanchStore(ranch)) == use_store(reference)
+
+
+LONE = "half of \ud83d, \\\udc00 and \\ud800"
+NUMBER: Any = 7
+BATCHES = {
+    "many": lambda: [PutOp(("n",), str(key), {"n": key}) for key in range(10_001)],
+    "large": lambda: [PutOp(("n",), str(key), {"text": '"\n' * 700_000}) for key in range(9)],
+    "one large": lambda: [PutOp(("n",), "k", {"text": "x" * (17 << 20)}), PutOp(("n",), "l", {})],
+    "surrogates": lambda: [PutOp((LONE,), LONE * count, {LONE: [LONE]}) for count in (1, 99)],
+    "number as key": lambda: [PutOp(("n",), NUMBER, {"n": 7})],
+}
+
+
+@pytest.mark.parametrize("name", BATCHES)
+def test_the_store_accepts_what_the_one_in_memory_accepts(ranch: Ranch, name: str) -> None:
+    def use(store: BaseStore) -> list[object]:
+        puts = BATCHES[name]()
+        store.batch(puts)
+        items: Any = store.batch(GetOp(put.namespace, put.key) for put in puts)
+        results = [[(item.namespace, str(item.key), item.value) for item in items]]
+        namespaces = store.list_namespaces()
+        store.batch(put._replace(value=None) for put in puts)
+        return [results, namespaces, store.search(())]
+
+    is_same = use(RanchStore(ranch)) == use(InMemoryStore())
+    assert is_same
+
+
+def test_an_item_that_lives_longer_than_a_scroll_can_does_not_expire(ranch: Ranch) -> None:
+    RanchStore(ranch).put(("n",), "k", {}, ttl=100 * 365 * 24 * 60)
+    assert [entry.ttl_s for entry in ranch.list()] == [None]
 
 
 def use_tool(tool: BetaAbstractMemoryTool) -> list[object]:

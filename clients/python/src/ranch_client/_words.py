@@ -18,7 +18,7 @@ _KEPT_CHARACTERS = 32
 
 def hashed(text: str) -> str:
     """Return a word that stands for a text of any length."""
-    return HASH_MARK + hashlib.sha256(text.encode()).hexdigest()
+    return HASH_MARK + hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()
 
 
 def to_word(text: str) -> str:
@@ -33,9 +33,9 @@ def _escape(text: str) -> str:
     # The server stores paths in NFC.
     is_normal = unicodedata.is_normalized("NFC", text)
     return "".join(
-        quote(character, safe="")
+        quote(character, safe="", errors="surrogatepass")
         if character in _SPECIAL
-        or unicodedata.category(character) == "Cc"
+        or unicodedata.category(character) in ("Cc", "Cs")
         or (not is_normal and not character.isascii())
         else character
         for character in text
@@ -44,4 +44,12 @@ def _escape(text: str) -> str:
 
 def from_word(word: str) -> str:
     """Decode a word that was not shortened."""
-    return "" if word == "%00" else unquote(word)
+    return "" if word == "%00" else _unescape(word)
+
+
+def _unescape(word: str) -> str:
+    try:
+        return unquote(word, errors="surrogatepass")
+    except UnicodeDecodeError:
+        # Somebody else has named the scroll.
+        return unquote(word)

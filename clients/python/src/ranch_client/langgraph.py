@@ -3,7 +3,7 @@
 Each item of the memory is a scroll at the path `FOLDER/NAMESPACE…/KEY`, so people can read, search
 and edit what agents remember. It contains JSON in which line breaks and tabs within strings are not
 escaped: otherwise, a search would miss the words that follow them. A label or key that is too long
-for a path is shortened with its hash, and the JSON has it in full.
+for a path, or a namespace that is too deep, is shortened with its hash; the JSON has it in full.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ from langgraph.store.base import (
 
 from ._checkpoints import RanchSaver
 from ._errors import RanchError
-from ._many import OPS_MAX, folder_prefix, read_scrolls
-from ._paths import PATH_BYTES_MAX
+from ._many import LAST_WORD, OPS_MAX, folder_prefix, read_scrolls, write_many
+from ._paths import PATH_BYTES_MAX, WORD_BYTES_MAX
 from ._types import Delete, Touch, Write
 from ._words import HASH_MARK, from_word, hashed, to_word
 
@@ -53,8 +53,9 @@ __all__ = ["RanchSaver", "RanchStore"]
 
 Namespace = tuple[str, ...]
 
-# The greatest character. As a word, it sorts behind the other words of a folder.
-_LAST = "\U0010ffff"
+# The server's limits: the words of a path, and the seconds until a scroll expires.
+_WORDS_MAX = 32
+_TTL_MAX_S = 315_360_000
 _SEARCH_PAGE = 100
 _QUERY_BYTES_MAX = 64 << 10
 # How a server that only searches for all words rejects a question.
@@ -115,10 +116,11 @@ class RanchStore(BaseStore):
         self._phext = phext
 
     def batch(self, ops: Iterable[Op]) -> list[Result]:
-        """Carry out operations. Reads come first, then all writes in one step."""
-        ops = list(ops)
-        for op in ops:
-            validate_op_namespace(op)
+        """Carry out operations. Reads come first, then all writes.
+
+        Up to 10,000 writes with 16 MiB are atomic. More are written in several steps.
+        """
+        ops = [_checked(op) for op in ops]
         puts = {(op.namespace, op.key): op for op in ops if isinstance(op, PutOp)}
         addresses = {(op.namespace, op.key): None for op in ops if isinstance(op, GetOp)}
         # An item keeps the time of its creation when it is replaced.
@@ -137,10 +139,8 @@ class RanchStore(BaseStore):
                 results.append(None)
         self._renew(ops, results)
         if puts:
-            written = self._ranch.batch(
-                self._write(namespace, key, op, items.get((namespace, key)))
-                for (namespace, key), op in puts.items()
-            )
+            writes = [self._write(*address, op, items.get(address)) for address, op in puts.items()]
+            written = write_many(self._ranch, writes)
             self._swept = self._swept or written[0].revision
         return results
 
@@ -197,8 +197,22 @@ class RanchStore(BaseStore):
 
     def _path(self, namespace: Namespace, key: str) -> str:
         folder = self._folder(namespace)
-        path = folder + to_word(key)
-        return path if len(path.encode()) <= PATH_BYTES_MAX else folder + hashed(key)
+        for path in (folder + to_word(key), folder + hashed(key)):
+            if _fits(path):
+                return path
+        return f"{self._folder(self._kept(namespace))}{hashed('.'.join(namespace))}/{hashed(key)}"
+
+    def _kept(self, namespace: Namespace) -> Namespace:
+        """Return the first labels, which the paths of all items below a namespace have.
+
+        They leave room for the hashes of a namespace and a key.
+        """
+        folder, hashes = self._prefix, f"{hashed('')}/{hashed('')}"
+        for depth, label in enumerate(namespace):
+            folder += f"{to_word(label)}/"
+            if not _fits(folder + hashes):
+                return namespace[:depth]
+        return namespace
 
     def _address(self, path: str) -> tuple[Namespace, str]:
         *namespace, key = map(from_word, path.removeprefix(self._prefix).split("/"))
@@ -244,31 +258,41 @@ class RanchStore(BaseStore):
             "updated_at": now,
         }
         # LangGraph counts in minutes, and 5 / 60 * 60 is slightly more than 5.
-        ttl_s = None if op.ttl is None else max(1, math.ceil(round(op.ttl * 60, 3)))
+        seconds = math.inf if op.ttl is None else round(op.ttl * 60, 3)
+        ttl_s = math.ceil(max(1, seconds)) if seconds <= _TTL_MAX_S else None
         if ttl_s:
             content["ttl_s"] = ttl_s
         if HASH_MARK in path:
             content |= {"namespace": namespace, "key": key}
         text = json.dumps(content, ensure_ascii=False, indent=1, default=_to_json)
         readable = _ESCAPE.sub(lambda escape: _UNESCAPED.get(escape[0], escape[0]), text)
+        # UTF-8 has no lone surrogates, but JSON can escape them.
+        readable = readable.encode(errors="backslashreplace").decode()
         return Write(path, readable, self._phext, ttl_s=ttl_s)
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         matches: list[SearchItem] = []
         wanted = json.loads(json.dumps(op.filter or {}, default=_to_json))
+        window = _window(op)
         for item in self._candidates(op):
             if all(_matches(_field(item.value, name), value) for name, value in wanted.items()):
                 matches.append(item)
-            if len(matches) >= op.offset + op.limit:
+            if window.stop is not None and len(matches) >= window.stop:
                 break
-        return matches[op.offset : op.offset + op.limit]
+        return matches[window]
 
     def _candidates(self, op: SearchOp) -> Iterator[SearchItem]:
         """Return all items below a namespace, those that match best first."""
-        pattern = self._folder(op.namespace_prefix)
+        prefix = op.namespace_prefix
+        kept = self._kept(prefix)
+        if kept != prefix:
+            items = self._candidates(op._replace(namespace_prefix=kept, limit=-1))
+            yield from (item for item in items if item.namespace[: len(prefix)] == prefix)
+            return
+        pattern = self._folder(prefix)
         scores: dict[str, float | None] = {}
         # If the name of the store's folder is `*`, the pattern also matches other folders.
-        limit = None if op.filter or "*" in pattern else op.offset + op.limit
+        limit = None if op.filter or "*" in pattern else _window(op).stop
         if op.query:
             hits = self._hits(op.query, pattern, limit)
             found: Iterator[tuple[str, float | None]] = _falling_scores(hits)
@@ -317,7 +341,9 @@ class RanchStore(BaseStore):
         conditions = op.match_conditions or ()
         prefixes = [one.path for one in conditions if one.match_type == "prefix"]
         prefix = max(prefixes, key=len, default=())
-        words = ("*" if label == "*" else to_word(label) for label in prefix)
+        longest = tuple("x" * WORD_BYTES_MAX if label == "*" else label for label in prefix)
+        kept = prefix[: len(self._kept(longest))]
+        words = ("*" if label == "*" else to_word(label) for label in kept)
         pattern = self._prefix + "".join(f"{word}/" for word in words)
         # Labels below this depth affect neither the conditions nor the result.
         depth = None
@@ -336,7 +362,7 @@ class RanchStore(BaseStore):
             for namespace in found
             if all(_is_match(condition, namespace) for condition in conditions)
         }
-        return sorted(namespaces)[op.offset : op.offset + op.limit]
+        return sorted(namespaces)[_window(op)]
 
     def _sample(self, pattern: str, after: str | None, depth: int | None) -> Iterator[str]:
         """Return paths that include one of each namespace, down to `depth` labels.
@@ -353,14 +379,36 @@ class RanchStore(BaseStore):
             *labels, _ = after.removeprefix(self._prefix).split("/")
             folder = self._prefix + "".join(f"{label}/" for label in labels[:depth])
             # Paths in the folder are behind this one only if they begin with the same character.
-            end = folder + _LAST
+            end = folder + LAST_WORD
             if not after.startswith(folder) or after >= end or len(end.encode()) > PATH_BYTES_MAX:
                 continue
             if depth is not None and len(labels) >= depth:
                 after = end
-            elif paths[0].startswith(folder):
+            elif paths[0].startswith(folder) and _fits(f"{folder}*/*"):
                 yield from self._sample(f"{folder}*/*", after, depth)
                 after = end
+
+
+def _checked(op: object) -> Op:
+    """Validate an operation. A key becomes a string, as in the methods of `BaseStore`."""
+    if not isinstance(op, (GetOp, PutOp, SearchOp, ListNamespacesOp)):
+        raise ValueError(f"unknown operation {type(op).__name__}")  # noqa: TRY004 (as in LangGraph)
+    validate_op_namespace(op)
+    if isinstance(op, (GetOp, PutOp)):
+        return op._replace(namespace=tuple(op.namespace), key=str(op.key))
+    if isinstance(op, SearchOp):
+        return op._replace(namespace_prefix=tuple(op.namespace_prefix))
+    return op
+
+
+def _fits(path: str) -> bool:
+    return len(path.encode()) <= PATH_BYTES_MAX and path.count("/") < _WORDS_MAX
+
+
+def _window(op: SearchOp | ListNamespacesOp) -> slice:
+    """Return the part of the results that is asked for. As in SQLite, limit -1 means all."""
+    offset = max(op.offset, 0)
+    return slice(offset, None if op.limit < 0 else offset + op.limit)
 
 
 def _falling_scores(hits: Iterable[Hit]) -> Iterator[tuple[str, float]]:
@@ -398,6 +446,8 @@ def _field(value: dict[str, Any], name: str) -> Any:
 
 def _matches(actual: Any, wanted: Any) -> bool:
     """Whether a value passes a filter."""
+    if isinstance(wanted, list) and isinstance(actual, list):
+        return len(actual) == len(wanted) and all(map(_matches, actual, wanted))
     if not isinstance(wanted, dict):
         return bool(actual == wanted)
     if any(name.startswith("$") for name in wanted):
@@ -411,8 +461,11 @@ def _compare(name: str, actual: Any, wanted: Any) -> bool:
     if name not in _OPERATORS:
         raise ValueError(f"unknown operator {name!r} in a filter: use {', '.join(_OPERATORS)}")
     try:
+        if name not in ("$eq", "$ne") and isinstance(actual, str) != isinstance(wanted, str):
+            # LangGraph's stores compare a number with a string that is a number.
+            actual, wanted = float(actual), float(wanted)
         return _OPERATORS[name](actual, wanted)
-    except TypeError:
+    except (TypeError, ValueError):
         # Values without an order, such as a missing one and a number.
         return False
 
