@@ -6,98 +6,24 @@ import hashlib
 import json
 import os
 import random
-from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypedDict
+from typing import TYPE_CHECKING, Any
 
-import httpx
 import pytest
-from langchain_core.messages import AIMessage, HumanMessage, RemoveMessage
-from langgraph.channels import DeltaChannel
-from langgraph.channels.transcript import TranscriptChannel
+from chats import CHANNELS, THREAD, chat, cost_of, question, talk, text_of
+from langchain_core.messages import AIMessage, RemoveMessage
 from langgraph.checkpoint.base import TranscriptConflictError, empty_checkpoint
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.checkpoint.serde.encrypted import EncryptedSerializer
 from langgraph.checkpoint.serde.types import _TranscriptEntry, _TranscriptRef, _TranscriptWrite
-from langgraph.graph import START, StateGraph, add_messages
 
 from ranch_client import Ranch, RanchError, Rule, Write
 from ranch_client._splices import difference, replay
 from ranch_client.langgraph import RanchSaver
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from langchain_core.runnables import RunnableConfig
     from langgraph.checkpoint.base import BaseCheckpointSaver
-
-THREAD: RunnableConfig = {"configurable": {"thread_id": "chat", "checkpoint_ns": ""}}
-
-
-def add_all(messages: Any, writes: Any) -> Any:
-    for write in writes:
-        messages = add_messages(messages, write)
-    return messages
-
-
-CHANNELS: dict[str, Any] = {
-    "list": add_messages,
-    "delta": DeltaChannel(add_all, snapshot_frequency=10),
-    "transcript": TranscriptChannel(list),
-}
-
-
-def text_of(name: str) -> str:
-    """Return 300 characters that no other message has."""
-    return hashlib.shake_128(name.encode()).hexdigest(150)
-
-
-def chat(channel: str, saver: BaseCheckpointSaver[str]) -> Any:
-    def reply(state: Any) -> Any:
-        name = f"re {state['messages'][-1].id}"
-        return {"messages": [AIMessage(text_of(name), id=name)]}
-
-    make: Any = TypedDict
-    state = make("State", {"messages": Annotated[list, CHANNELS[channel]]})
-    builder = StateGraph(state).add_node("reply", reply, input_schema=state)
-    return builder.add_edge(START, "reply").compile(checkpointer=saver)
-
-
-def question(number: object) -> Any:
-    return {"messages": [HumanMessage(text_of(f"q{number}"), id=f"q{number}")]}
-
-
-def talk(graph: Any, turns: range) -> Any:
-    return [graph.invoke(question(turn), THREAD) for turn in turns][-1]
-
-
-@dataclass
-class Cost:
-    """Requests, and the bytes of their URLs and bodies."""
-
-    requests: int = 0
-    sent: int = 0
-    received: int = 0
-
-
-@pytest.fixture
-def cost_of(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[[], object]], Cost]:
-    """Return a function that measures a call."""
-    responses: list[httpx.Response] = []
-    send = httpx.Client.send
-
-    def record(*arguments: Any, **options: Any) -> httpx.Response:
-        responses.append(response := send(*arguments, **options))
-        return response
-
-    def measure(call: Callable[[], object]) -> Cost:
-        responses.clear()
-        call()
-        sent = sum(len(str(one.request.url)) + len(one.request.content) for one in responses)
-        return Cost(len(responses), sent, sum(len(one.content) for one in responses))
-
-    monkeypatch.setattr(httpx.Client, "send", record)
-    return measure
 
 
 class Cipher:
@@ -115,13 +41,11 @@ class Cipher:
 
 @pytest.mark.parametrize("channel", CHANNELS)
 @pytest.mark.parametrize("serde", [None, EncryptedSerializer(Cipher())], ids=["plain", "encrypted"])
-def test_a_late_turn_costs_as_much_as_an_early_one(
-    ranch: Ranch, cost_of: Any, channel: str, serde: Any
-) -> None:
+def test_a_late_turn_costs_as_much_as_an_early_one(ranch: Ranch, channel: str, serde: Any) -> None:
     graph = chat(channel, RanchSaver(ranch, serde=serde))
     # Each range has one snapshot of the delta channel.
     _, early, _, late = (
-        cost_of(lambda turns=turns: talk(graph, turns))
+        cost_of(partial(talk, graph, turns))
         for turns in (range(6), range(6, 11), range(11, 36), range(36, 41))
     )
     assert late.requests <= early.requests
@@ -139,9 +63,7 @@ def test_a_late_turn_costs_as_much_as_an_early_one(
 
 
 @pytest.mark.parametrize("channel", CHANNELS)
-def test_the_history_takes_a_few_requests_for_each_page(
-    ranch: Ranch, cost_of: Any, channel: str
-) -> None:
+def test_the_history_takes_a_few_requests_for_each_page(ranch: Ranch, channel: str) -> None:
     reference = chat(channel, InMemorySaver())
     for graph in (reference, chat(channel, RanchSaver(ranch))):
         talk(graph, range(40))
@@ -163,9 +85,7 @@ def put(saver: Any, config: Any, checkpoint_id: str, **values: Any) -> Any:
 
 
 @pytest.mark.parametrize("namespaces", [1, 30])
-def test_lists_have_the_tasks_and_values_of_any_ids(
-    ranch: Ranch, cost_of: Any, namespaces: int
-) -> None:
+def test_lists_have_the_tasks_and_values_of_any_ids(ranch: Ranch, namespaces: int) -> None:
     ids = ["0", "07", "a", "a b", "a/b", "é", "4294967296", *map(str, range(1, 24))]
     saver, tasks = RanchSaver(ranch), ["1", "10", "2", "a", "b"]
     for index, name in enumerate(ids):
@@ -251,7 +171,7 @@ def test_a_value_does_not_continue_a_deleted_log(ranch: Ranch) -> None:
         RanchSaver(ranch).get(THREAD)
 
 
-def test_a_sliding_window_is_read_without_its_past(ranch: Ranch, cost_of: Any) -> None:
+def test_a_sliding_window_is_read_without_its_past(ranch: Ranch) -> None:
     saver, config = RanchSaver(ranch), THREAD
     items = [text_of(str(number)) * 20 for number in range(100)]
     for start in range(96):

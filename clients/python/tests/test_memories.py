@@ -115,6 +115,18 @@ def test_langgraph_search_answers_any_message_from_values(ranch: Ranch) -> None:
     assert found("created_at updated langgraph") == found("-5") == found('"') == found(" ") == []
 
 
+def test_langgraph_store_in_the_default_phext_ignores_other_phexts(
+    ranch: Ranch, phext: str
+) -> None:
+    with Ranch() as default:
+        store = RanchStore(default, folder=phext)
+        store.put(("n",), "k", {"text": "oats"})
+        RanchStore(ranch, folder=phext).put(("n",), "k", {"text": "hay"})
+        assert (len(store.search((), query="oats")), store.search((), query="hay")) == (1, [])
+        assert store.sweep_ttl() == 0
+        store.delete(("n",), "k")
+
+
 @dataclass
 class Horse:
     """A value that JSON lacks."""

@@ -151,8 +151,10 @@ def test_the_memory_tool_behaves_like_that_of_the_sdk(ranch: Ranch, tmp_path: Pa
 
 
 def test_the_oldest_versions_that_are_allowed_are_tested() -> None:
-    oldest = (Path(__file__).parents[1] / "requirements-oldest.txt").read_text(encoding="utf-8")
-    pinned = dict(re.findall(r"^(\S+)==(\S+)", oldest, re.MULTILINE))
+    # deepagents needs newer packages than the second file has, so it is only in the first.
+    files = (Path(__file__).parents[1] / f"requirements{end}.txt" for end in ("", "-oldest"))
+    lines = "".join(file.read_text(encoding="utf-8") for file in files)
+    pinned = dict(re.findall(r"^(\S+)==(\S+)", lines, re.MULTILINE))
     declared = requires("ranch-client")
     assert declared
     for requirement in map(Requirement, declared):

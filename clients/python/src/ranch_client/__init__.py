@@ -1,7 +1,7 @@
 """Client of Ranch, a replicated storage cluster for texts.
 
-`Ranch` and `AsyncRanch` are the client. `ranch_client.langgraph`, `ranch_client.claude` and
-`ranch_client.sq_memory` give agents a memory in a ranch.
+`Ranch` and `AsyncRanch` are the client. `ranch_client.langgraph`, `ranch_client.deepagents`,
+`ranch_client.claude` and `ranch_client.sq_memory` give agents a memory in a ranch.
 """
 
 from ._async import AsyncRanch

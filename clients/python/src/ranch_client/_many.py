@@ -31,6 +31,25 @@ def folder_prefix(folder: str) -> str:
     return f"{name}/" if name else ""
 
 
+def one_phext(ranch: Ranch, phext: str | None) -> str:
+    """Return the phext that reads use. Without a name, searches and watches would use all."""
+    # An empty name stands for the default phext.
+    return ranch._operations.params(phext).get("p", "")
+
+
+def children(ranch: Ranch, folder: str, phext: str | None) -> dict[str, int]:
+    """Return the scrolls and folders in a folder, with their bytes. Folders end in a slash."""
+    if folder and "*" not in folder:
+        return dict(ranch._each(ranch._operations.groups(folder, phext)))
+    # The server would also group coordinates, or the scrolls of other folders.
+    sizes: dict[str, int] = {}
+    for entry in ranch.list(folder, phext=phext):
+        if entry.path.startswith(folder):
+            word, slash, _ = entry.path.removeprefix(folder).partition("/")
+            sizes[folder + word + slash] = sizes.get(folder + word + slash, 0) + entry.size
+    return sizes
+
+
 def read_many(ranch: Ranch, paths: Sequence[str], phext: str | None) -> list[str | None]:
     """Read texts in as few requests as possible; `None` for each path without a scroll."""
     return [scroll.text if scroll else None for scroll in read_scrolls(ranch, paths, phext)]

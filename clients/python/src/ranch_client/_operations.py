@@ -354,6 +354,11 @@ class Operations:
         request = Request("GET", path, params)
         return self._pages(request, entry, limit=limit)
 
+    def groups(self, folder: str, phext: str | None) -> Pages[tuple[str, int]]:
+        """List the scrolls and folders in a folder, with their bytes."""
+        request = Request("GET", f"list/{encode(folder)}", self.params(phext, group="3"))
+        return self._pages(request, lambda item: (item["group"], item["bytes"]), limit=None)
+
     def search(
         self,
         query: str,

@@ -38,7 +38,7 @@ from langgraph.store.base import (
 
 from ._checkpoints import RanchSaver
 from ._errors import RanchError
-from ._many import LAST_WORD, OPS_MAX, folder_prefix, read_scrolls, write_many
+from ._many import LAST_WORD, OPS_MAX, folder_prefix, one_phext, read_scrolls, write_many
 from ._paths import PATH_BYTES_MAX, WORD_BYTES_MAX
 from ._types import Delete, Touch, Write
 from ._words import HASH_MARK, from_word, hashed, to_word
@@ -155,7 +155,11 @@ class RanchStore(BaseStore):
             raise _CaughtUpError(revision)
 
         changes = self._ranch.watch(
-            self._prefix, phext=self._phext, since=self._swept, every=True, on_ready=stop
+            self._prefix,
+            phext=one_phext(self._ranch, self._phext),
+            since=self._swept,
+            every=True,
+            on_ready=stop,
         )
         expired = 0
         try:
@@ -310,7 +314,8 @@ class RanchStore(BaseStore):
     def _hits(self, query: str, pattern: str, limit: int | None) -> Iterator[Hit]:
         """Search the values of items for any text, such as the message of a user."""
         query = query.encode(errors="replace")[:_QUERY_BYTES_MAX].decode(errors="ignore")
-        search = partial(self._ranch.search, query, pattern=pattern, phext=self._phext, limit=limit)
+        phext = one_phext(self._ranch, self._phext)
+        search = partial(self._ranch.search, query, pattern=pattern, phext=phext, limit=limit)
         try:
             yield from search(match="auto", field="value")
         except RanchError as error:

@@ -1,0 +1,333 @@
+"""The files of LangChain's deep agents, on scrolls: `pip install ranch-client[deepagents]`.
+
+The file `/notes/todo.md` is the scroll `FOLDER/notes/todo.md`. Directories exist as long as they
+contain files. A scroll holds a text that is not empty, so an empty or binary file is a data URL.
+"""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import re
+import unicodedata
+from contextlib import suppress
+from functools import wraps
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+
+from deepagents.backends.protocol import (
+    FILE_NOT_FOUND,
+    INVALID_PATH,
+    IS_DIRECTORY,
+    PERMISSION_DENIED,
+    BackendProtocol,
+    DeleteResult,
+    EditResult,
+    FileData,
+    FileDownloadResponse,
+    FileInfo,
+    FileUploadResponse,
+    GlobResult,
+    GrepMatch,
+    GrepResult,
+    LsResult,
+    ReadResult,
+    WriteResult,
+)
+from deepagents.backends.utils import (
+    _get_backend_read_file_type,
+    compile_grep_include_glob,
+    perform_string_replacement,
+    slice_read_response,
+)
+from langgraph.runtime import get_runtime
+
+from ._errors import RanchError, UnavailableError
+from ._many import children, folder_prefix, one_phext, read_many, write_many
+from ._types import Delete
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from langgraph.runtime import Runtime
+
+    from ._sync import Ranch
+    from ._types import Entry
+
+__all__ = ["RanchBackend"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_DATA_URL = "data:application/octet-stream;base64,"
+# Files that `grep` reads in one request.
+_GREP_PAGE = 100
+# Characters of a pattern that the server searches for. They must fit into a URL.
+_SEARCHED_MAX = 100
+# The codes of deepagents for the server's statuses.
+_CODES = {400: INVALID_PATH, 403: PERMISSION_DENIED}
+
+
+def _reporting(result: Callable[..., T]) -> Callable[[Callable[P, T]], Callable[P, T]]:
+    """Report errors to the model. An outage ends the run instead, so that it can be resumed."""
+
+    def decorate(method: Callable[P, T]) -> Callable[P, T]:
+        @wraps(method)
+        def call(*arguments: P.args, **options: P.kwargs) -> T:
+            try:
+                return method(*arguments, **options)
+            except UnavailableError:
+                raise
+            except (RanchError, ValueError) as error:
+                return result(error=f"Error: {str(error).removeprefix('Error: ')}")
+
+        return call
+
+    return decorate
+
+
+class RanchBackend(BackendProtocol):
+    """A file system for `create_deep_agent(backend=…)`. Agents on any machines may share it.
+
+    `folder` may be a function of LangGraph's `Runtime`, to give each user a folder. The
+    asynchronous methods call the blocking ones in a thread.
+    """
+
+    def __init__(
+        self,
+        ranch: Ranch,
+        *,
+        folder: str | Callable[[Runtime[Any]], str] = "files",
+        phext: str | None = None,
+    ) -> None:
+        self._ranch = ranch
+        self._folder = folder
+        self._phext = one_phext(ranch, phext)
+
+    @_reporting(LsResult)
+    def ls(self, path: str) -> LsResult:
+        """List the files and directories in a directory."""
+        folder = folder_prefix(self._scroll_path(path))
+        sizes = children(self._ranch, folder, self._phext)
+        entries = [
+            FileInfo(path=self._file_path(name), is_dir=name.endswith("/"), size=size)
+            for name, size in sorted(sizes.items())
+        ]
+        return LsResult(entries=entries)
+
+    @_reporting(ReadResult)
+    def read(self, file_path: str, offset: int = 0, limit: int = 2000) -> ReadResult:
+        """Return lines of a text, or all bytes of another file."""
+        content = _decode(self._read(file_path), file_path)
+        if isinstance(content, str) and _get_backend_read_file_type(file_path) == "text":
+            return slice_read_response(FileData(content=content, encoding="utf-8"), offset, limit)
+        encoded = base64.b64encode(_bytes(content)).decode()
+        return ReadResult(file_data=FileData(content=encoded, encoding="base64"))
+
+    @_reporting(WriteResult)
+    def write(self, file_path: str, content: str) -> WriteResult:
+        """Create or replace a file."""
+        self._ranch.write(self._own_path(file_path), _encode(content), phext=self._phext)
+        return WriteResult(path=file_path)
+
+    @_reporting(EditResult)
+    def edit(
+        self,
+        file_path: str,
+        old_string: str,
+        new_string: str,
+        replace_all: bool = False,  # noqa: FBT001, FBT002 (the signature in deepagents)
+    ) -> EditResult:
+        """Replace a text. If another agent changes the file meanwhile, both changes are kept."""
+        occurrences = 0
+
+        def replace(text: str) -> str:
+            nonlocal occurrences
+            content = _decode(text, file_path)
+            if not isinstance(content, str):
+                raise ValueError(f"File '{file_path}' is binary, so it cannot be edited")  # noqa: TRY004
+            result = perform_string_replacement(content, old_string, new_string, replace_all)
+            if isinstance(result, str):
+                raise ValueError(result)  # noqa: TRY004 (a message for the model)
+            content, occurrences = result
+            return _encode(content)
+
+        self._ranch.edit(self._own_path(file_path), replace, phext=self._phext)
+        return EditResult(path=file_path, occurrences=occurrences)
+
+    @_reporting(DeleteResult)
+    def delete(self, file_path: str) -> DeleteResult:
+        """Delete a file, or a directory with everything in it."""
+        entries = self._entries(self._scroll_path(file_path))
+        deletions = [Delete(entry.path, self._phext) for entry in entries]
+        if not deletions:
+            raise _not_found(file_path)
+        write_many(self._ranch, deletions)
+        return DeleteResult(path=file_path)
+
+    @_reporting(GlobResult)
+    def glob(self, pattern: str, path: str | None = None) -> GlobResult:
+        """Find files by their names, the most recently changed first."""
+        root = self._scroll_path(path or "/")
+        is_wanted = _matcher(root, pattern)
+        entries = [entry for entry in self._entries(root) if is_wanted(entry.path)]
+        matches = [
+            FileInfo(
+                path=self._file_path(entry.path),
+                is_dir=False,
+                size=entry.size,
+                modified_at=entry.modified.isoformat(),
+            )
+            for entry in sorted(entries, key=lambda entry: entry.revision, reverse=True)
+        ]
+        return GlobResult(matches=matches)
+
+    @_reporting(GrepResult)
+    def grep(
+        self,
+        pattern: str,
+        path: str | None = None,
+        glob: str | None = None,
+        *,
+        max_count: int | None = None,
+    ) -> GrepResult:
+        """Find the lines that contain a text. Reads only the files in which the server finds it."""
+        root = self._scroll_path(path or "/")
+        paths = self._containing(pattern, root)
+        lines = self._lines(filter(_matcher(root, glob), paths) if glob else paths, pattern)
+        matches = list(itertools.islice(lines, None if max_count is None else max(max_count, 0)))
+        return GrepResult(matches=matches, truncated=next(lines, None) is not None)
+
+    def upload_files(self, files: list[tuple[str, bytes]]) -> list[FileUploadResponse]:
+        """Create or replace files. Each one succeeds or fails on its own."""
+        responses = [FileUploadResponse(path) for path, _ in files]
+        for response, (path, content) in zip(responses, files, strict=True):
+            try:
+                self._ranch.write(self._own_path(path), _encode(content), phext=self._phext)
+            except (RanchError, ValueError) as error:  # noqa: PERF203 (a request takes far longer)
+                response.error = _code(error)
+        return responses
+
+    def download_files(self, paths: list[str]) -> list[FileDownloadResponse]:
+        """Return the bytes of files. Each one succeeds or fails on its own."""
+        responses = [FileDownloadResponse(path) for path in paths]
+        for response in responses:
+            try:
+                if text := self._read(response.path):
+                    response.content = _bytes(_decode(text, response.path))
+                elif next(self._entries(self._scroll_path(response.path)), None):
+                    response.error = IS_DIRECTORY
+                else:
+                    response.error = FILE_NOT_FOUND
+            except (RanchError, ValueError) as error:  # noqa: PERF203 (a request takes far longer)
+                response.error = _code(error)
+        return responses
+
+    def _prefix(self) -> str:
+        if isinstance(self._folder, str):
+            return folder_prefix(self._folder)
+        folder = self._folder(get_runtime())
+        # With a missing user id, `users/{id}` would be the folder of all users.
+        if any(word in ("", ".", "..") for word in folder.split("/")):
+            raise ValueError(f"the folder {folder!r} has an empty or invalid part")
+        return folder_prefix(folder)
+
+    def _scroll_path(self, path: str) -> str:
+        """Return the path of a file or directory in the ranch. That of the root ends in a slash."""
+        words = [word for word in path.split("/") if word not in ("", ".")]
+        if ".." in words:
+            raise ValueError(f"the path '{path}' must not contain '..'")
+        return self._prefix() + unicodedata.normalize("NFC", "/".join(words))
+
+    def _own_path(self, file_path: str) -> str:
+        path = self._scroll_path(file_path)
+        if path == self._prefix():
+            raise ValueError(f"'{file_path}' is the root directory, not a file")
+        return path
+
+    def _file_path(self, scroll_path: str) -> str:
+        return f"/{scroll_path.removeprefix(self._prefix())}"
+
+    def _read(self, file_path: str) -> str:
+        scroll = self._ranch.read(self._own_path(file_path), phext=self._phext)
+        return scroll.text if scroll else ""
+
+    def _entries(self, root: str) -> Iterator[Entry]:
+        """List a file, or all files below a directory."""
+        entries = self._ranch.list(root, phext=self._phext)
+        return (entry for entry in entries if _is_within(entry.path, root))
+
+    def _containing(self, text: str, root: str) -> Iterator[str]:
+        """Return the paths of at least the files that contain a text."""
+        if not text:
+            return (entry.path for entry in self._entries(root))
+        literal = re.sub(
+            "[^A-Za-z0-9]", lambda one: f"\\x{{{ord(one[0]):x}}}", text[:_SEARCHED_MAX]
+        )
+        hits = self._ranch.search(
+            literal,
+            regex=True,
+            case=True,
+            pattern=root,
+            phext=self._phext,
+            order="coordinate",
+            limit=None,
+        )
+        return (hit.path for hit in hits if _is_within(hit.path, root))
+
+    def _lines(self, paths: Iterator[str], pattern: str) -> Iterator[GrepMatch]:
+        while page := list(itertools.islice(paths, _GREP_PAGE)):
+            for path, text in zip(page, read_many(self._ranch, page, self._phext), strict=True):
+                content = _decode(text, path) if text else b""
+                lines = content.split("\n") if isinstance(content, str) else []
+                for number, line in enumerate(lines, 1):
+                    if pattern in line:
+                        yield GrepMatch(path=self._file_path(path), line=number, text=line)
+
+
+def _is_within(path: str, root: str) -> bool:
+    """Whether a scroll is the root or below it. The server may take the root for a pattern."""
+    return path == root or path.startswith(folder_prefix(root))
+
+
+def _matcher(root: str, glob: str) -> Callable[[str], bool]:
+    """Return a test for the paths within a root."""
+    matches = compile_grep_include_glob(glob)
+    folder = folder_prefix(root)
+    return lambda path: matches(path.rpartition("/")[2] if path == root else path[len(folder) :])
+
+
+def _encode(content: str | bytes) -> str:
+    """Return the text of the scroll for a file."""
+    data = _bytes(content)
+    with suppress(UnicodeDecodeError):
+        if data and not data.startswith(_DATA_URL.encode()):
+            return data.decode()
+    return _DATA_URL + base64.b64encode(data).decode()
+
+
+def _decode(text: str, file_path: str) -> str | bytes:
+    """Return the text of a file, or its bytes if it is binary. `""` is a missing scroll."""
+    if not text:
+        raise _not_found(file_path)
+    content: str | bytes = text
+    if text.startswith(_DATA_URL):
+        # Each step that succeeds brings the content closer to a text.
+        with suppress(ValueError):
+            content = base64.b64decode(text.removeprefix(_DATA_URL), validate=True)
+            content = content.decode()
+    return content
+
+
+def _bytes(content: str | bytes) -> bytes:
+    return content.encode() if isinstance(content, str) else content
+
+
+def _not_found(file_path: str) -> ValueError:
+    return ValueError(f"File '{file_path}' not found")
+
+
+def _code(error: Exception) -> str:
+    """Return the error of an upload or download. Raises an outage again."""
+    if isinstance(error, UnavailableError):
+        raise error
+    return _CODES.get(error.status, str(error)) if isinstance(error, RanchError) else INVALID_PATH
