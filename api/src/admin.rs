@@ -30,5 +30,5 @@ pub use nodes::{
     FinishUpgradeResponse, NodeResponse, RevokedCertificate, RevokedTokens, TokenRequest,
     TokenResponse, TransferResponse,
 };
-pub use recovery::{RecoverRequest, RecoverResponse, RestartedGroup};
+pub use recovery::{Loss, RecoverRequest, RecoverResponse, RestartedGroup};
 pub use verify::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};

@@ -119,7 +119,8 @@ impl LinkOptions {
         let (node, version, boot) = (self.node, self.version.clone(), self.boot);
         let format_max = SupportedVersions::ours().formats.max;
         let caller = Some(Watcher { node, version, boot, format_max });
-        WatchRequest { epoch, cluster_id: self.cluster_id.read().clone(), caller }
+        let cluster_id = self.cluster_id.read().clone();
+        WatchRequest { epoch, cluster_id, caller, ..WatchRequest::default() }
     }
 }
 

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::limit::Limit;
-use crate::schema::{Hello, Versions};
+use crate::schema::{Hello, Recover, Versions};
 
 /// Formats that this binary supports. A ranch with an older cluster version must first upgrade to a
 /// release in between.
@@ -99,6 +99,8 @@ pub enum Feature {
     RememberedCommandAge,
     /// Routers divide a batch with an idempotency key into commands with keys of their own.
     SplitKeyedBatches,
+    /// A recovery marks the tenants that may have lost writes, and records when it was planned.
+    LossMarks,
     /// Groups restart without their lost replicas, and new tenants avoid dead shards.
     Recovery,
     /// Shards measure phexts and tell their versions.
@@ -110,6 +112,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
+            Self::LossMarks => 5,
             Self::CallsInLog | Self::JoinTokens | Self::RestoredTenants => 2,
             Self::CommandAge
             | Self::ExactPaths
@@ -136,6 +139,14 @@ impl Feature {
             | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,
         }
+    }
+}
+
+impl Recover {
+    /// The cluster version to which this recovery raises a lower one.
+    #[must_use]
+    pub const fn cluster_version(&self) -> u32 {
+        if self.planned_ms == 0 { Feature::Recovery.since() } else { Feature::LossMarks.since() }
     }
 }
 

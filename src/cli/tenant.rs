@@ -3,6 +3,7 @@
 mod archive;
 mod change;
 mod keys;
+mod loss;
 mod move_to_shard;
 mod scope;
 mod top;
@@ -40,6 +41,8 @@ pub enum TenantCommand {
     Restore(TenantArgs),
     /// Permanently delete a tenant, its keys and all its data.
     Purge(change::PurgeArgs),
+    /// Accept that a recovery has left tenants empty or incomplete, and clear their marks.
+    AcceptLoss(loss::AcceptLossArgs),
     /// Create, list and revoke keys of a tenant.
     #[command(subcommand)]
     Key(keys::KeyCommand),
@@ -149,6 +152,7 @@ pub async fn run(command: TenantCommand) -> Result<(), CliError> {
         TenantCommand::Set(args) => change::set(args).await,
         TenantCommand::Quota(args) => change::quota(args).await,
         TenantCommand::Purge(args) => change::purge(args).await,
+        TenantCommand::AcceptLoss(args) => loss::accept(args).await,
         TenantCommand::Key(command) => keys::run(command).await,
         TenantCommand::Stats(args) => {
             execute_simple(args, Method::GET, "/stats", "measuring").await
@@ -200,7 +204,11 @@ pub fn print(answer: &Value, json: bool) -> Result<(), CliError> {
         return output::json(answer);
     }
     let fields = answer.as_object().into_iter().flatten();
-    let rows: Vec<_> = fields.map(|(name, value)| vec![name.clone(), cell(Some(value))]).collect();
+    let text = |name: &str, value| match loss::loss_of(answer) {
+        Some(loss) if name == "loss" => loss::describe(loss),
+        _ => cell(Some(value)),
+    };
+    let rows: Vec<_> = fields.map(|(name, value)| vec![name.clone(), text(name, value)]).collect();
     output::line(&output::table(&rows))
 }
 
@@ -228,11 +236,15 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn list(args: ListArgs) -> Result<(), CliError> {
-    let (http, _) = args.admin.http()?;
+async fn fetch_all(admin: &AdminArgs) -> Result<Value, CliError> {
+    let (http, _) = admin.http()?;
     let mut call = Call::get("/api/v2/admin/tenants", "listing tenants");
     call.headers.push(("accept", "application/json".to_owned()));
-    let answer: Value = http.ask_json(&call).await?;
+    Ok(http.ask_json(&call).await?)
+}
+
+async fn list(args: ListArgs) -> Result<(), CliError> {
+    let answer = fetch_all(&args.admin).await?;
     if args.json {
         return output::json(&answer);
     }

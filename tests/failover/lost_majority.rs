@@ -268,6 +268,17 @@ async fn a_shard_without_any_replica_continues_empty() {
     assert_eq!(read(&ranch, key).await, "");
     assert!(write(&ranch, key, "from a backup").await > lost);
     assert_eq!(watch_status(&ranch, key, lost).await, 410);
+
+    for (shard, (id, _)) in &tenants {
+        let shown = stdout(&run(&ranch, &format!("tenant show {id}")).await);
+        assert_eq!(shown.contains("all scrolls from before"), *shard == dead, "{shown}");
+    }
+    refusal(&run(&ranch, &format!("tenant accept-loss {tenant} mistyped")).await);
+    let accepted = stdout(&run(&ranch, &format!("tenant accept-loss {tenant}")).await);
+    assert!(accepted.contains("accepted the loss"), "{accepted}");
+    stdout(&run(&ranch, "tenant accept-loss --all").await);
+    let left = stdout(&run(&ranch, "tenant accept-loss --all").await);
+    assert!(left.contains("no tenant has"), "{left}");
 }
 
 #[tokio::test]
@@ -281,7 +292,7 @@ async fn a_ranch_at_cluster_version_3_is_recovered() {
     ranch.kill_all_nodes().unwrap();
 
     let plan = stdout(&run(&ranch, "recover --name 2 --yes").await);
-    assert!(plan.contains("The cluster version becomes 4."), "{plan}");
+    assert!(plan.contains("The cluster version becomes 5."), "{plan}");
     ranch.node(2).unwrap().start().unwrap();
     ranch.wait_ready().await.unwrap();
     assert_eq!(read(&ranch, &key).await, "kept");

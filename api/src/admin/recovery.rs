@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ranch_proto::schema::{GroupRecovery, RecoveryPlan, TenantRecord};
-use ranch_proto::versions::Feature;
+use ranch_proto::schema::{self, GroupRecovery, RecoveryPlan, TenantRecord};
 use ranch_proto::{Directory, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -51,6 +50,24 @@ pub struct RestartedGroup {
     pub moved_in: Vec<String>,
 }
 
+/// The mark of a tenant that a recovery has left empty or possibly incomplete.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Loss {
+    /// Time of the latest such recovery, in milliseconds since the Unix epoch.
+    pub recovered_ms: u64,
+    /// Writes after this time may be missing. Null if the time is unknown, or if `empty` is true.
+    #[schema(required)]
+    pub since_ms: Option<u64>,
+    /// Whether no copy of the tenant survived.
+    pub empty: bool,
+}
+
+impl From<schema::Loss> for Loss {
+    fn from(schema::Loss { recovered_ms, since_ms, empty }: schema::Loss) -> Self {
+        Self { recovered_ms, since_ms: Some(since_ms).filter(|ms| *ms > 0), empty }
+    }
+}
+
 impl RecoverResponse {
     /// Describes a plan with the names of nodes and tenants.
     pub fn new(directory: &Directory, plan: &RecoveryPlan) -> Self {
@@ -79,7 +96,7 @@ impl RecoverResponse {
             }
         };
         let survivors = directory.nodes.values().filter(|node| !recover.lost.contains(&node.id));
-        let version = Feature::Recovery.since();
+        let version = recover.cluster_version();
         Self {
             needed: true,
             restarting,

@@ -9,6 +9,7 @@ use ranch_proto::{NodeId, ShardError};
 use serde_json::{Value, json};
 
 use super::{plan, survey};
+use crate::calls::now_ms;
 use crate::error::NodeError;
 use crate::replicas::Replicas;
 use crate::replicas::proposals::meta_command;
@@ -57,12 +58,12 @@ async fn survey_and_plan(
     if lost.contains(&replicas.context.node.0) {
         return Err(survey::not_lost(&directory.read(), &[replicas.context.node.0]));
     }
-    let mut asked = SurveyRequest { lost, ..SurveyRequest::default() };
+    let mut asked = SurveyRequest { lost, planned_ms: now_ms(), ..SurveyRequest::default() };
     let surveys = survey::collect(replicas, &survivors, &asked).await?;
     if let Some(survey) = surveys.iter().find(|survey| !survey.answering.is_empty()) {
         return Err(survey::not_lost(&directory.read(), &survey.answering));
     }
-    let plan = plan::plan(&directory.read(), &asked.lost, &surveys);
+    let plan = plan::plan(&directory.read(), &asked, &surveys);
     if request.dry_run || plan.recover.is_none() {
         return Ok((plan, surveys));
     }
@@ -70,7 +71,7 @@ async fn survey_and_plan(
     // Read before the surveys, so that the epoch also reveals moves of replicas during the surveys.
     let epoch = directory.read().epoch;
     let surveys = survey::collect(replicas, &survivors, &asked).await?;
-    let mut plan = plan::plan(&directory.read(), &asked.lost, &surveys);
+    let mut plan = plan::plan(&directory.read(), &asked, &surveys);
     if let Some(recover) = &mut plan.recover {
         recover.epoch = epoch;
     }

@@ -99,7 +99,12 @@ impl OfflineRecovery {
                 stopped_survivors.push(id);
             }
         }
-        let mut plan = plan::plan(&directory, &lost, &surveys);
+        let asked = SurveyRequest {
+            lost: lost.clone(),
+            planned_ms: crate::calls::now_ms(),
+            ..SurveyRequest::default()
+        };
+        let mut plan = plan::plan(&directory, &asked, &surveys);
         if lost.is_empty() && survivors.len() == 1 {
             plan = RecoveryPlan::default();
         } else if plan.meta.is_none() && earlier.is_empty() {

@@ -5,12 +5,18 @@ use std::collections::BTreeMap;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
     GroupRecovery, Recover, RecoveryPlan, ReplicaLog, ReplicaSet, ShardRecord, Survey,
+    SurveyRequest,
 };
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::GroupCore;
 
-/// Plans the recovery from the loss of the nodes `lost`. `surveys` has all other nodes.
-pub(super) fn plan(directory: &Directory, lost: &[u32], surveys: &[Survey]) -> RecoveryPlan {
+/// Plans the recovery from the loss of the nodes `asked.lost`. `surveys` has all other nodes.
+pub(super) fn plan(
+    directory: &Directory,
+    asked: &SurveyRequest,
+    surveys: &[Survey],
+) -> RecoveryPlan {
+    let (lost, planned_ms) = (&asked.lost[..], asked.planned_ms);
     let mut groups: BTreeMap<u32, Vec<&ReplicaLog>> = BTreeMap::new();
     for log in surveys.iter().flat_map(|survey| &survey.replicas) {
         groups.entry(log.group).or_default().push(log);
@@ -41,7 +47,8 @@ pub(super) fn plan(directory: &Directory, lost: &[u32], surveys: &[Survey]) -> R
         // latest era of the other groups.
         let highest_term = groups.values().flatten().map(|log| log.term).max().unwrap_or(0);
         let term = GroupCore::next_era(highest_term);
-        plan.recover = Some(Recover { epoch: directory.epoch, term, lost: lost.to_vec(), shards });
+        let (epoch, lost) = (directory.epoch, lost.to_vec());
+        plan.recover = Some(Recover { epoch, term, lost, shards, planned_ms });
     }
     plan
 }
@@ -169,7 +176,8 @@ mod tests {
         let mut directory = Directory::default();
         let shard = ShardRecord { id: 1, replicas: replicas(nodes), ..ShardRecord::default() };
         directory.shards.insert(GroupId(1), shard);
-        plan(&directory, lost, surveys).recover?.shards.pop()
+        let asked = SurveyRequest { lost: lost.to_vec(), ..SurveyRequest::default() };
+        plan(&directory, &asked, surveys).recover?.shards.pop()
     }
 
     #[test]

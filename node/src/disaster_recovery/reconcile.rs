@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ranch_proto::schema::{
-    FoundTenant, InventoryItem, Reconcile, Reconciliation, Request, meta_command::Action,
-    move_step::Step, reply, request,
+    FoundTenant, InventoryItem, Reconcile, Reconciliation, RecoveryStatus, Request,
+    meta_command::Action, move_step::Step, reply, request,
 };
 use ranch_proto::{GroupId, ShardError};
 
-use super::repairs::{self, Inventories};
+use super::repairs::{self, Inventories, Repairs};
 use crate::placement::tenant_moves::step_command;
 use crate::replicas::Replicas;
 use crate::server::request_handler::RequestHandler;
@@ -33,6 +33,13 @@ pub(crate) fn is_recovering(replicas: &Replicas) -> bool {
     // In this order, because the fence stays pending until the directory has the reconciliation.
     replicas.fence.is_pending()
         || replicas.context.feed.directory().read().reconciliation().is_some()
+}
+
+/// What this node reports about recoveries.
+pub(crate) fn status(replicas: &Replicas) -> Option<RecoveryStatus> {
+    let fence = replicas.fence.state();
+    let pending = fence.lost.into_iter().collect();
+    (!fence.survivors.is_empty()).then(|| RecoveryStatus { pending, ..RecoveryStatus::default() })
 }
 
 /// Refuses changes of the directory between a restart of the meta group and the record of the
@@ -83,11 +90,14 @@ async fn round(handler: &RequestHandler) -> Result<(), String> {
         }
         (repairs::plan(&directory, &pending, &inventories), directory.epoch)
     };
-    if repairs.found.is_empty() && repairs.steps.is_empty() {
-        return propose(replicas, &pending, &[]).await;
+    if repairs == Repairs::default() {
+        return propose(replicas, &pending, &[], &[]).await;
     }
     for tenants in repairs.found.chunks(TENANTS_MAX) {
-        propose(replicas, &pending, tenants).await?;
+        propose(replicas, &pending, tenants, &[]).await?;
+    }
+    for emptied in repairs.emptied.chunks(TENANTS_MAX) {
+        propose(replicas, &pending, &[], emptied).await?;
     }
     let steps = stream::iter(repairs.steps)
         .map(|(shard, tenant, step)| apply(handler, shard, tenant, epoch, step));
@@ -98,11 +108,13 @@ async fn propose(
     replicas: &Replicas,
     pending: &Reconciliation,
     tenants: &[FoundTenant],
+    emptied: &[String],
 ) -> Result<(), String> {
     for FoundTenant { id, generation, shard } in tenants {
         tracing::warn!(tenant = id, generation, shard, "correcting the record of the tenant");
     }
-    let request = Reconcile { planned_for: Some(pending.clone()), tenants: tenants.to_vec() };
+    let (tenants, emptied) = (tenants.to_vec(), emptied.to_vec());
+    let request = Reconcile { planned_for: Some(pending.clone()), tenants, emptied };
     let result = replicas.propose_meta(Action::Reconcile(request)).await;
     let refusal = result.map_err(|error| error.to_string())?.reason;
     if refusal.is_empty() { Ok(()) } else { Err(refusal) }

@@ -13,6 +13,7 @@ use ranch_proto::schema::{
     FoundTenant, InventoryItem, Reconciliation, TenantFence, TenantRecord, move_step::Step,
     tenant_fence::State,
 };
+use ranch_proto::versions::Feature;
 
 /// The tenants of each shard.
 pub(super) type Inventories = BTreeMap<GroupId, Vec<InventoryItem>>;
@@ -21,6 +22,8 @@ pub(super) type Inventories = BTreeMap<GroupId, Vec<InventoryItem>>;
 pub(super) struct Repairs {
     /// Corrections of the directory.
     pub(super) found: Vec<FoundTenant>,
+    /// Tenants that have moved, of which no complete copy is left, and that are not marked yet.
+    pub(super) emptied: Vec<String>,
     /// Steps that shards must apply, for tenants that the directory describes correctly.
     pub(super) steps: Vec<(GroupId, String, Step)>,
 }
@@ -79,6 +82,11 @@ pub(super) fn plan(
             repairs.found.push(FoundTenant { id: id.to_owned(), generation, shard });
             continue;
         }
+        if directory.allows(Feature::LossMarks) && record.is_some_and(|it| is_emptied(it, &shards))
+        {
+            repairs.emptied.push(id.to_owned());
+            continue;
+        }
         for (shard, stored) in shards {
             let step = step(directory, id, shard, stored);
             repairs.steps.extend(step.map(|step| (shard, id.to_owned(), step)));
@@ -110,12 +118,24 @@ fn correction(
     (!is_purged && known != Some((newest, shard))).then_some((newest, shard))
 }
 
+/// Whether a tenant without a correction needs the mark of an empty one: its shard has released it
+/// or has not received it, and no other shard has a complete copy.
+fn is_emptied(record: &TenantRecord, shards: &BTreeMap<GroupId, Stored>) -> bool {
+    let stored = shards.get(&GroupId(record.shard)).copied().unwrap_or_default();
+    let has_copy = stored.is_written && stored.fence.state() != State::Incoming;
+    let is_marked = record.loss.is_some_and(|loss| loss.empty);
+    !has_copy && !serves(record, stored.fence) && !record.purging && !is_marked
+}
+
+fn serves(record: &TenantRecord, fence: TenantFence) -> bool {
+    fence.check(record.tenure()).is_ok() && fence.floor >= record.arrived
+}
+
 /// The step after which a shard serves a tenant if the directory says so, and else has no rows.
 fn step(directory: &Directory, id: &str, shard: GroupId, stored: Stored) -> Option<Step> {
     let fence = stored.fence;
     if let Some(record) = directory.tenants.get(id).filter(|record| record.shard == shard.0) {
-        let serves = fence.check(record.tenure()).is_ok() && fence.floor >= record.arrived;
-        return (!serves).then_some(Step::Reopen(true));
+        return (!serves(record, fence)).then_some(Step::Reopen(true));
     }
     // The first step of an interrupted attempt may still be on its way.
     let moving = directory.tenant_moves.get(id);
@@ -159,7 +179,7 @@ mod tests {
         }
         let inventories = items.iter().map(|(shard, it)| (GroupId(*shard), vec![it.clone()]));
         let pending = Reconciliation { epoch: EPOCH, restarted: vec![1] };
-        let Repairs { found, steps } = plan(&directory, &pending, &inventories.collect());
+        let Repairs { found, steps, .. } = plan(&directory, &pending, &inventories.collect());
         let steps = steps.into_iter().map(|(shard, _, step)| (shard.0, step));
         (found.iter().map(|it| (it.generation, it.shard)).collect(), steps.collect())
     }

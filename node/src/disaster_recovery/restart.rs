@@ -54,10 +54,14 @@ async fn next_step(replicas: &Replicas, pending: FenceState) -> Result<(), Strin
         let refused = plan.map_err(|error| error.to_string())?.refused;
         return if refused.is_empty() { Ok(()) } else { Err(refused) };
     }
-    let request =
-        SurveyRequest { lost, fence: true, survivors: pending.survivors.into_iter().collect() };
+    let request = SurveyRequest {
+        lost,
+        fence: true,
+        survivors: pending.survivors.into_iter().collect(),
+        ..SurveyRequest::default()
+    };
     let surveys = survey::collect(replicas, &request.survivors, &request).await?;
-    let plan = plan::plan(&Directory::default(), &request.lost, &surveys);
+    let plan = plan::plan(&Directory::default(), &request, &surveys);
     let is_chosen = plan.meta.is_some_and(|chosen| chosen.replicas == [meta.replica().0]);
     if let Some(recover) = plan.recover.filter(|_| is_chosen) {
         let restarted = restart(replicas, &meta, recover.term, Vec::new()).await;

@@ -8,6 +8,7 @@ use openraft::storage::RaftLogStorage as _;
 use ranch_net::link::Links;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ReplicaLog, Request, Survey, SurveyRequest, reply, request};
+use ranch_proto::versions::{Feature, SupportedVersions};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::convert::{entry_to_store, log_id_to_wire, membership_to_wire};
 use ranch_raft::log::LogStore;
@@ -53,6 +54,8 @@ pub(crate) async fn answer(
         replicas: logs,
         answering,
         fenced: replicas.fence.state().lost.into_iter().collect(),
+        format_max: SupportedVersions::ours().formats.max,
+        unclear: Vec::new(),
     })
 }
 
@@ -120,8 +123,10 @@ pub(super) async fn fetch(
     let body = Some(request::Body::Survey(request.clone()));
     let request = Request { body, ..Request::default() };
     match links.call(node, request, Instant::now() + SURVEY_TIMEOUT).await?.body {
-        Some(reply::Body::Survey(survey)) => Ok(survey),
-        _ => Err(ShardError::invalid("not a survey")),
+        Some(reply::Body::Survey(survey)) if survey.format_max >= Feature::LossMarks.since() => {
+            Ok(survey)
+        }
+        _ => Err(ShardError::invalid("not a survey of this version")),
     }
 }
 
@@ -130,7 +135,9 @@ pub(super) fn failure(directory: &Directory, node: u32, error: &ShardError) -> S
     let name = names(directory, &[node]);
     match error {
         ShardError::Invalid { .. } => {
-            format!("{name} runs a version without `ranch recover`: restart it with this binary")
+            format!(
+                "{name} runs a version that is too old for this recovery: restart it with this binary"
+            )
         }
         _ => format!("{name} does not answer ({error}): start it, or add it to --lost"),
     }

@@ -168,7 +168,9 @@ impl Bootstrapper<'_> {
         let answers = others.map(|other| async move {
             let probe = async {
                 let mut client = self.links.client(NodeId(other.id)).await.ok()?;
-                let answer = client.probe(ProbeRequest { node: self.node.id }).await;
+                let answer = client
+                    .probe(ProbeRequest { node: self.node.id, ..ProbeRequest::default() })
+                    .await;
                 answer.inspect_err(|status| self.links.warn_refused(NodeId(other.id), status)).ok()
             };
             let reply = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok().flatten()?;

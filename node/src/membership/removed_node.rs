@@ -113,7 +113,10 @@ async fn wait_until_unneeded(replicas: &Replicas) {
 pub(crate) async fn probe(links: &Links, node: NodeId, timeout: Duration) -> Option<ProbeReply> {
     let probe = async {
         let mut client = links.client(node).await.ok()?;
-        client.probe(ProbeRequest { node: links.options().node }).await.ok()
+        client
+            .probe(ProbeRequest { node: links.options().node, ..ProbeRequest::default() })
+            .await
+            .ok()
     };
     let reply = tokio::time::timeout(timeout, probe).await.ok().flatten();
     reply.map(tonic::Response::into_inner)

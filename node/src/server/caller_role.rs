@@ -178,6 +178,7 @@ fn is_command_for_nodes(action: &meta_command::Action) -> bool {
         | Action::RevokeTokens(_)
         | Action::RestoreTenant(_)
         | Action::FinishRestore(_)
+        | Action::ClearLoss(_)
         | Action::BackupResult(_)
         | Action::PutFileEntries(_)
         | Action::RaiseVersion(_) => false,

@@ -144,6 +144,7 @@ impl RequestHandler {
             routers: replicas.routers.followers(),
             tenant_moves: self.tenant_moves.all(),
             settings: replicas.context.settings.clone().into_iter().collect(),
+            recovery: reconcile::status(replicas),
         }
     }
 

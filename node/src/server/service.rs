@@ -323,6 +323,7 @@ impl Ranch for Service {
             versions: Some(SupportedVersions::ours().to_wire()),
             cluster_version: cluster_version.unwrap_or(0),
             clock_us: clock_us(),
+            ..ProbeReply::default()
         }))
     }
 }

@@ -105,7 +105,7 @@ impl DataRecovery<'_> {
         self.links.add_peer(self.node, &known.addr);
         let probe = async {
             let mut client = self.links.client(self.node).await.ok()?;
-            client.probe(ProbeRequest { node: self.node.0 }).await.ok()
+            client.probe(ProbeRequest { node: self.node.0, ..ProbeRequest::default() }).await.ok()
         };
         let answer = tokio::time::timeout(REPLY_TIMEOUT, probe).await.ok().flatten();
         self.links.remove_peer(self.node);

@@ -105,7 +105,7 @@ async fn tenants_that_the_directory_has_lost_are_found_despite_kills() {
     let directory = ranch.wait_for_directory(SURVIVOR, "the recovery", is_done).await;
     for (tenant, expected) in [(&late, "secret"), (&reused, "of the second owner")] {
         let record = &directory.tenants[&tenant.id];
-        assert!(record.unclaimed && !record.enabled, "{record:?}");
+        assert!(record.unclaimed && !record.enabled && record.loss.is_some(), "{record:?}");
         assert_eq!(text(&ranch, tenant).await, expected);
     }
     assert!(!directory.tenants[&moved.id].unclaimed);
@@ -174,6 +174,9 @@ async fn a_shard_that_has_lost_purges_and_moves_keeps_no_stale_rows() {
     assert_eq!(text(&ranch, &left).await, "before and after");
     assert_eq!(text(&ranch, &large).await.len(), 900_000);
     assert_eq!(text(&ranch, &arrived).await, "");
+    for (tenant, empty) in [(&left, false), (&arrived, true)] {
+        assert_eq!(directory.tenants[&tenant.id].loss.map(|loss| loss.empty), Some(empty));
+    }
     assert_eq!(ranch.status(SURVIVOR, behind).await.unwrap().scrolls, 0);
 
     purge(&ranch, SURVIVOR, &left).await;

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use openraft::RaftNetworkFactory;
 use prost::Message as _;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, meta_command::Action};
-use ranch_proto::versions::Feature;
 use ranch_proto::{ReplicaId, ShardError};
 use ranch_store::{ApplyResult, MetaFeed, SnapshotHandle, StateMachine};
 
@@ -50,7 +49,7 @@ impl EntryCodec for MetaCodec {
         // that does not support it does not apply the entry.
         let versions = commands.iter().map(|command| match &command.action {
             Some(Action::RaiseVersion(raise)) => raise.to,
-            Some(Action::Recover(_)) => Feature::Recovery.since(),
+            Some(Action::Recover(recover)) => recover.cluster_version(),
             _ => version,
         });
         let version = versions.max().unwrap_or(version).max(version);

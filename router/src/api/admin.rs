@@ -45,6 +45,8 @@ pub enum Endpoint<'a> {
     Tenant(&'a str),
     /// Enables a disabled tenant.
     RestoreTenant(&'a str),
+    /// The mark that a recovery has put on a tenant.
+    Loss(&'a str),
     /// Usage of a tenant.
     TenantStats(&'a str),
     Keys(&'a str),
@@ -94,6 +96,7 @@ impl<'a> Endpoint<'a> {
                 None => Some(Self::Tenant(tenant)),
                 Some((id, "restore")) => Some(Self::RestoreTenant(id)),
                 Some((id, "move")) => Some(Self::MoveTenant(id)),
+                Some((id, "loss")) => Some(Self::Loss(id)),
                 Some((id, "stats")) => Some(Self::TenantStats(id)),
                 Some((id, "keys")) => Some(Self::Keys(id)),
                 Some((id, "archive")) => Some(Self::Archive(id)),
@@ -121,7 +124,7 @@ impl<'a> Endpoint<'a> {
             Self::Backup(endpoint) => endpoint.methods(),
             Self::Restore(endpoint) => endpoint.methods(),
             Self::Keys(_) | Self::AdminKeys => Methods::READ_AND_POST,
-            Self::Key(..) | Self::AdminKey(_) => Methods::DELETE,
+            Self::Key(..) | Self::AdminKey(_) | Self::Loss(_) => Methods::DELETE,
             Self::AddTenant | Self::RestoreTenant(_) | Self::Verify => Methods::POST,
             Self::Tenant(_) => Methods::ONE,
         }
@@ -169,6 +172,7 @@ pub async fn respond<S: Shards>(
         Endpoint::Tenant(id) if call.query.flag("purge")? => tenants::purge::purge(call, id).await,
         Endpoint::Tenant(id) => tenants::change::set_enabled(call, id, false).await,
         Endpoint::RestoreTenant(id) => tenants::change::set_enabled(call, id, true).await,
+        Endpoint::Loss(id) => tenants::loss::clear(call, id).await,
         Endpoint::TenantStats(id) => tenants::show::stats(call, id).await,
         Endpoint::Keys(id) if call.method == Method::POST => {
             let body = read(call, body).await?;

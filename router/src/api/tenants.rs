@@ -7,6 +7,7 @@ pub(crate) mod change;
 pub(crate) mod input;
 pub(crate) mod keys;
 pub(crate) mod load;
+pub(crate) mod loss;
 pub(crate) mod operations;
 pub(crate) mod purge;
 pub(crate) mod restore;

@@ -226,7 +226,7 @@ async fn query(links: &Links, node: &NodeConfig, me: u32) -> Result<NodeAnswer, 
     let mut best: Option<(Duration, u64, ProbeReply)> = None;
     for _ in 0..TIMES {
         let (asked, asked_us) = (Instant::now(), now_us());
-        let reply = client.probe(ProbeRequest { node: me }).await;
+        let reply = client.probe(ProbeRequest { node: me, ..ProbeRequest::default() }).await;
         let reply = reply.map_err(|status| status.message().to_owned())?.into_inner();
         let round_trip = asked.elapsed();
         if best.as_ref().is_none_or(|(shortest, ..)| round_trip < *shortest) {

@@ -8,6 +8,7 @@ mod file_entries;
 mod growth;
 mod keys;
 mod leaving;
+mod losses;
 mod nodes;
 mod recovery;
 mod restore;
@@ -119,6 +120,7 @@ pub(super) fn plan(
         Request::SetLoads(loads) => Ok(Plan::single(put(Entity::Loads(loads)))),
         Request::Recover(recover) => recovery::recover(directory, recover, stamp_ms),
         Request::Reconcile(request) => recovery::reconcile(directory, &request, stamp_ms),
+        Request::ClearLoss(request) => losses::clear(directory, &request),
         Request::ShardInitialized(shard) => shard_initialized(directory, GroupId(shard)),
     }
 }

@@ -383,6 +383,7 @@ fn records_match_the_golden_bytes() {
     assert_eq!(node.encode_to_vec(), bytes);
     let gone = Record {
         entity: Some(Is::RemovedNode(RemovedNode {
+            planned_ms: 0,
             id: 4,
             name: "n".into(),
             removed_ms: 3,

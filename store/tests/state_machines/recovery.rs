@@ -5,8 +5,8 @@ use ranch_proto::ids::{GroupId, NodeId};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{
-    Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant, Reconcile,
-    Recover, TenantGeneration,
+    ClearLoss, Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant,
+    Reconcile, Recover, TenantGeneration,
 };
 use ranch_store::HISTORY_MS;
 
@@ -103,6 +103,7 @@ fn the_directory_forgets_lost_nodes_and_skips_their_epochs() {
             term: 9,
             lost: vec![2, 3],
             shards: (1..=4).map(shard).collect(),
+            planned_ms: 0,
         })
     };
     assert_eq!(group.refused(recover(epoch + 1, 1)).0, MetaStatus::MetaExists);
@@ -127,8 +128,13 @@ fn a_found_tenant_replaces_its_predecessor_and_gets_none_of_its_keys() {
     group.run(Action::Recover(Recover { epoch, term: 9, ..Recover::default() }));
     assert!(group.refused(meta::add("new", Vec::new())).1.contains("recovery"));
     let planned_for = group.directory().reconciliation().cloned();
-    let reconcile =
-        |tenants| Action::Reconcile(Reconcile { planned_for: planned_for.clone(), tenants });
+    let reconcile = |tenants| {
+        Action::Reconcile(Reconcile {
+            planned_for: planned_for.clone(),
+            tenants,
+            emptied: Vec::new(),
+        })
+    };
     let found = FoundTenant { id: TENANT.into(), generation: epoch + 5, shard: 2 };
     group.run(reconcile(vec![found.clone()]));
     group.run(reconcile(Vec::new()));
@@ -141,6 +147,56 @@ fn a_found_tenant_replaces_its_predecessor_and_gets_none_of_its_keys() {
     group.run(Action::SetTenant(enabled));
     assert!(!group.directory().tenants[TENANT].unclaimed);
     assert_eq!(group.run(meta::add("new", Vec::new())).status(), MetaStatus::MetaOk);
+}
+
+/// Restarts the shard of [`TENANT`] from a replica with entries up to `last_entry_ms`, or from none.
+fn restart_shard(group: &mut Meta, last_entry_ms: Option<u64>, planned_ms: u64) {
+    let directory = group.directory();
+    let shard = GroupRecovery {
+        group: directory.tenants[TENANT].shard,
+        replicas: vec![meta::replica(1, 1)],
+        restarts: true,
+        has_data: last_entry_ms.is_some(),
+        last_entry_ms: last_entry_ms.unwrap_or(0),
+        ..GroupRecovery::default()
+    };
+    let (epoch, shards) = (directory.epoch, vec![shard]);
+    group.run(Action::Recover(Recover { epoch, term: 9, shards, planned_ms, lost: Vec::new() }));
+    let planned_for = group.directory().reconciliation().cloned();
+    group.run(Action::Reconcile(Reconcile { planned_for, ..Reconcile::default() }));
+}
+
+#[test]
+fn a_loss_stays_marked_until_exactly_that_mark_is_cleared() {
+    let mut group = Meta::bootstrapped();
+    for id in (0..20).map(|number| format!("other-{number}")).chain([TENANT.to_owned()]) {
+        group.run(meta::add(&id, Vec::new()));
+    }
+    let record = |group: &Meta| group.directory().tenants[TENANT].clone();
+    restart_shard(&mut group, Some(50), 0);
+    assert_eq!(record(&group).loss, None, "a command of version 0.3.0 applies as it did");
+
+    restart_shard(&mut group, Some(50), NOW_MS);
+    let (first, shard) = (record(&group).loss.unwrap(), record(&group).shard);
+    assert_eq!((first.since_ms, first.empty, group.directory().version()), (50, false, 5));
+    assert!(group.directory().tenants.values().all(|it| it.loss.is_some() == (it.shard == shard)));
+    restart_shard(&mut group, Some(70), NOW_MS);
+    assert_eq!(record(&group).loss.unwrap().since_ms, 50);
+    restart_shard(&mut group, None, NOW_MS);
+    restart_shard(&mut group, Some(90), NOW_MS);
+    let replaced = PutTenant { tenant: Some(meta::tenant(TENANT)), ..PutTenant::default() };
+    group.run(Action::SetTenant(replaced));
+    group.reopen();
+    let (last, generation) = (record(&group).loss.unwrap(), record(&group).generation);
+    assert!(last.empty && last.since_ms == 0, "{last:?}");
+
+    let clear =
+        |recovered_ms| Action::ClearLoss(ClearLoss { id: TENANT.into(), generation, recovered_ms });
+    assert!(group.refused(clear(first.recovered_ms)).1.contains("another loss"));
+    for _ in 0..2 {
+        assert_eq!(group.run(clear(last.recovered_ms)).status(), MetaStatus::MetaOk);
+        assert_eq!(record(&group).loss, None);
+    }
 }
 
 #[test]

@@ -174,6 +174,7 @@ fn admin_template(endpoint: &admin::Endpoint<'_>) -> &'static str {
         admin::Endpoint::AddTenant => "admin/tenants/add",
         admin::Endpoint::Tenant(_) => "admin/tenants/{id}",
         admin::Endpoint::RestoreTenant(_) => "admin/tenants/{id}/restore",
+        admin::Endpoint::Loss(_) => "admin/tenants/{id}/loss",
         admin::Endpoint::TenantStats(_) => "admin/tenants/{id}/stats",
         admin::Endpoint::Keys(_) => "admin/tenants/{id}/keys",
         admin::Endpoint::Key(..) => "admin/tenants/{id}/keys/{key_id}",

@@ -20,6 +20,11 @@ const SECONDS: Parameter = query(
     r#"{"type":"integer","minimum":1,"maximum":30}"#,
     "Length of the measurement; 2 if absent.",
 );
+const RECOVERED_MS: Parameter = query(
+    "recovered_ms",
+    r#"{"type":"integer","minimum":0}"#,
+    "Clear the mark only if it has this `recovered_ms`.",
+);
 const SHOWN: &[Reply] = &[json::<TenantInfo>(200, "The tenant.")];
 const LISTED: &[Reply] = &[json::<List>(200, "All tenants.")];
 const TENANT_CREATED: &[Reply] = &[json::<AddResponse<'_>>(201, "The tenant and its key.")];
@@ -58,6 +63,13 @@ pub static OPERATIONS: &[Operation] = &[
         REMOVED,
     ),
     operation(HttpMethod::Post, "admin/tenants/{id}/restore", "Enable a tenant", &[ID], ENABLED),
+    operation(
+        HttpMethod::Delete,
+        "admin/tenants/{id}/loss",
+        "Accept the loss with which a recovery has marked a tenant",
+        &[ID, RECOVERED_MS],
+        SHOWN,
+    ),
     operation(
         HttpMethod::Get,
         "admin/tenants/{id}/stats",

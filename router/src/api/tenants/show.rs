@@ -1,6 +1,7 @@
 //! Shows tenants and their usage.
 
 use http::StatusCode;
+use ranch_api::admin::Loss;
 use ranch_proto::Shards;
 use ranch_proto::schema::{ReadRequest, TenantRecord, TenantUsage, read_reply, read_request};
 use serde::Serialize;
@@ -47,6 +48,9 @@ pub(crate) struct TenantInfo {
     language: &'static str,
     /// Seconds for which earlier versions are kept.
     history_s: u64,
+    /// Present from a recovery until the tenant is restored or its loss is accepted.
+    #[schema(required)]
+    loss: Option<Loss>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -93,6 +97,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
         admin_email: (!tenant.admin_email.is_empty()).then(|| tenant.admin_email.clone()),
         created: date::rfc3339(tenant.created_ms),
         keys,
+        loss: tenant.loss.map(Loss::from),
         weight: tenant.effective_weight(),
         history_s: tenant.history_s.unwrap_or(ranch_proto::history_retention::HISTORY_S_DEFAULT),
         language: ranch_search::Language::parse(&tenant.language).unwrap_or_default().name(),

@@ -51,7 +51,8 @@ pub(super) fn forget(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Pl
         let reason = format!("shard {} is still on node {id}", shard.id);
         return Err(Refusal::exists(reason));
     }
-    let removed = RemovedNode { id, name: node.name.clone(), removed_ms: stamp_ms, lost: false };
+    let name = node.name.clone();
+    let removed = RemovedNode { id, name, removed_ms: stamp_ms, ..RemovedNode::default() };
     let record = Record { entity: Some(Entity::Node(node.clone())), removed: true };
     let answer = put(Entity::RemovedNode(removed));
     let mut records = vec![record, answer.clone()];

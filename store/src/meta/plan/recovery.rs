@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
 use ranch_proto::schema::{
-    ClusterRecord, FoundTenant, GroupRecovery, NodeRecord, Reconcile, Reconciliation, Record,
+    ClusterRecord, FoundTenant, GroupRecovery, Loss, NodeRecord, Reconcile, Reconciliation, Record,
     Recover, RemovedNode, ShardRecord, ShardRestart, TenantMove, TenantRecord, record::Entity,
     tenant_move::Phase,
 };
 use ranch_proto::versions::Feature;
 
-use super::{Plan, Refusal, put, shard_moves, tenant_moves, tenants};
+use super::{Plan, Refusal, losses, put, shard_moves, tenant_moves, tenants};
 
 /// Replica numbers that each survivor skips, because lost entries may have given them out.
 const NUMBERS_SKIPPED: u32 = 10_000;
@@ -26,7 +26,7 @@ pub(super) fn recover(
         return Err(Refusal::exists("the directory has changed since the recovery was planned"));
     }
     let cluster = directory.cluster.clone().unwrap_or_default();
-    let version = cluster.version.max(Feature::Recovery.since());
+    let version = cluster.version.max(recover.cluster_version());
     let first = Reconciliation { epoch: directory.epoch, restarted: Vec::new() };
     let mut pending = directory.reconciliation().cloned().unwrap_or(first);
     pending.restarted.extend(recover.shards.iter().filter(|it| it.restarts).map(|it| it.group));
@@ -36,14 +36,17 @@ pub(super) fn recover(
     let mut survivors = BTreeMap::new();
     for (id, node) in &directory.nodes {
         if recover.lost.contains(&node.id) {
-            let name = node.name.clone();
-            let removed = RemovedNode { id: node.id, name, removed_ms: stamp_ms, lost: true };
+            let (id, name, planned_ms) = (node.id, node.name.clone(), recover.planned_ms);
+            let removed = RemovedNode { id, name, removed_ms: stamp_ms, lost: true, planned_ms };
             records.push(Record { entity: Some(Entity::Node(node.clone())), removed: true });
             records.push(put(Entity::RemovedNode(removed)));
         } else {
             let highest_number = node.highest_number.max(node.incarnation) + NUMBERS_SKIPPED;
             survivors.insert(*id, NodeRecord { highest_number, ..node.clone() });
         }
+    }
+    if recover.cluster_version() >= Feature::LossMarks.since() {
+        records.extend(losses::mark_shards(directory, &recover.shards, stamp_ms));
     }
     let restart = ShardRestart { term: recover.term };
     for group in recover.shards {
@@ -93,12 +96,14 @@ pub(super) fn reconcile(
     if request.planned_for.as_ref() != directory.reconciliation() {
         return Err(Refusal::exists("the reconciliation has ended or has begun again"));
     }
-    let records = if request.tenants.is_empty() {
-        finish(directory)
-    } else {
-        request.tenants.iter().flat_map(|found| correct(directory, found, stamp_ms)).collect()
-    };
-    Ok(Plan { records, answer: None })
+    if request.tenants.is_empty() && request.emptied.is_empty() {
+        return Ok(Plan { records: finish(directory), answer: None });
+    }
+    let corrected = request.tenants.iter().flat_map(|found| correct(directory, found, stamp_ms));
+    let loss = Loss { recovered_ms: stamp_ms, since_ms: 0, empty: true };
+    let emptied = request.emptied.iter().filter_map(|id| directory.tenants.get(id));
+    let emptied = emptied.map(|tenant| put(Entity::Tenant(losses::marked(tenant, loss))));
+    Ok(Plan { records: corrected.chain(emptied).collect(), answer: None })
 }
 
 /// The records by which the directory follows the rows of a tenant.
@@ -110,13 +115,20 @@ fn correct(directory: &Directory, found: &FoundTenant, stamp_ms: u64) -> Vec<Rec
         return purged.map(Entity::Tenant).map(put).into_iter().collect();
     }
     let (shard, arrived) = (found.shard, directory.epoch + 1);
+    let has_restarted = directory.reconciliation().is_some_and(|it| it.restarted.contains(&shard));
+    let record = |mut tenant: TenantRecord| {
+        if has_restarted && directory.allows(Feature::LossMarks) {
+            tenant = losses::marked(&tenant, Loss { recovered_ms: stamp_ms, ..Loss::default() });
+        }
+        put(Entity::Tenant(tenant))
+    };
     if let Some(known) = known.filter(|known| known.generation == found.generation) {
         let moved = TenantRecord { shard, arrived, moved_ms: stamp_ms, ..known.clone() };
-        return vec![put(Entity::Tenant(moved))];
+        return vec![record(moved)];
     }
     // Keys of an earlier tenant with this id must not open the rows.
     let mut records = tenants::key_removals(directory, &found.id);
-    records.push(put(Entity::Tenant(TenantRecord {
+    records.push(record(TenantRecord {
         id: found.id.clone(),
         generation: found.generation,
         shard,
@@ -124,7 +136,7 @@ fn correct(directory: &Directory, found: &FoundTenant, stamp_ms: u64) -> Vec<Rec
         created_ms: stamp_ms,
         unclaimed: true,
         ..TenantRecord::default()
-    })));
+    }));
     records
 }
 

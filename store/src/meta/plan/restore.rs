@@ -59,6 +59,7 @@ pub(super) fn begin(
         placed_by: 0,
         moved_ms: 0,
         unclaimed: false,
+        loss: None,
         enabled: false,
         restored,
         ..tenant

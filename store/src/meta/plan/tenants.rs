@@ -37,6 +37,7 @@ pub(super) fn add(
         placed_by: 0,
         moved_ms: 0,
         unclaimed: false,
+        loss: None,
         ..tenant
     };
     let keys = new_keys(directory, &tenant.id, request.keys, stamp_ms)?;
@@ -78,6 +79,7 @@ pub(super) fn set(
         placed_by: known.placed_by,
         moved_ms: known.moved_ms,
         unclaimed: known.unclaimed && !tenant.enabled,
+        loss: known.loss,
         ..tenant
     };
     check_restored(&tenant)?;

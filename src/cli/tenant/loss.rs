@@ -1,0 +1,81 @@
+//! Shows and accepts the losses with which a recovery has marked tenants.
+
+use chrono::{DateTime, SecondsFormat};
+use clap::Args;
+use http::Method;
+use ranch_api::admin::Loss;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{TenantRequest, ask, cell, fetch_all, parse_tenant_id};
+use crate::cli::error::CliError;
+use crate::cli::options::AdminArgs;
+use crate::cli::output;
+
+/// Arguments of `ranch tenant accept-loss`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch tenant accept-loss will
+  ranch tenant accept-loss --all
+
+Afterwards, backups treat the tenant as complete, so pruning can remove its copies from before the
+recovery. To get lost scrolls back, restore the tenant instead. See docs/recovery.md.")]
+pub struct AcceptLossArgs {
+    /// Ids of the tenants.
+    #[arg(value_name = "ID", value_parser = parse_tenant_id, required_unless_present = "all")]
+    ids: Vec<String>,
+    /// Accept the losses of all marked tenants.
+    #[arg(long, conflicts_with = "ids")]
+    all: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub async fn accept(args: AcceptLossArgs) -> Result<(), CliError> {
+    // Reads all tenants first, so that a mistyped id changes nothing.
+    let mut tenants = Vec::new();
+    for id in &args.ids {
+        let what = format!("showing tenant {id}");
+        let request = TenantRequest { method: Method::GET, id, subpath: "", what, body: None };
+        tenants.push(ask(&args.admin, request).await?);
+    }
+    if args.all {
+        let all = fetch_all(&args.admin).await?;
+        let is_marked = |it: &&Value| loss_of(it).is_some() && it["status"] != "purging";
+        tenants.extend(all["tenants"].as_array().into_iter().flatten().filter(is_marked).cloned());
+        if tenants.is_empty() {
+            return output::line("no tenant has a marked loss");
+        }
+    }
+    for tenant in &tenants {
+        let id = &cell(tenant.get("tenant_id"));
+        let Some(loss) = loss_of(tenant) else {
+            output::line(&format!("tenant {id} has no marked loss"))?;
+            continue;
+        };
+        let subpath = &format!("/loss?recovered_ms={}", loss.recovered_ms);
+        let what = format!("accepting the loss of tenant {id}");
+        let method = Method::DELETE;
+        ask(&args.admin, TenantRequest { method, id, subpath, what, body: None }).await?;
+        output::line(&format!("accepted the loss of tenant {id}: {}", describe(loss)))?;
+    }
+    Ok(())
+}
+
+/// The mark in the JSON of a tenant.
+pub(super) fn loss_of(tenant: &Value) -> Option<Loss> {
+    Loss::deserialize(tenant.get("loss")?).ok()
+}
+
+pub(super) fn describe(loss: Loss) -> String {
+    let time = |ms: u64| {
+        let time = DateTime::from_timestamp_millis(ms.cast_signed()).unwrap_or_default();
+        time.to_rfc3339_opts(SecondsFormat::Secs, true)
+    };
+    let recovered = time(loss.recovered_ms);
+    match loss.since_ms {
+        _ if loss.empty => format!("all scrolls from before {recovered} were lost"),
+        Some(since) => format!("writes from {} to {recovered} may be lost", time(since)),
+        None => format!("writes before {recovered} may be lost"),
+    }
+}
