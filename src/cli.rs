@@ -303,7 +303,7 @@ impl Command {
             Self::Doctor(args) => doctor::run(args).await,
             Self::Recover(args) => recover::run(args).await,
             #[cfg(feature = "server")]
-            Self::Debug(command) => debug::run(command),
+            Self::Debug(command) => debug::run(command).await,
             Self::Tenant(command) => tenant::run(command).await,
             Self::AdminKey(command) => admin_key::run(command).await,
             Self::Read(args) => scroll::read(args).await,

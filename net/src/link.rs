@@ -30,6 +30,7 @@ mod join_call;
 mod links;
 mod peer_liveness;
 mod pending_requests;
+mod presence;
 mod remote_shards;
 mod task;
 
@@ -52,6 +53,7 @@ pub use host_names::listen;
 pub use join_call::{JoinCallError, ask_to_join};
 pub use links::{Lane, Links};
 pub use peer_liveness::PeerInfo;
+pub use presence::Presence;
 pub use remote_shards::RemoteShards;
 
 use active_connection::ActiveConnection;

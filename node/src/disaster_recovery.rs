@@ -1,22 +1,26 @@
 //! Recovery from the loss of a majority: `ranch recover`. See docs/decisions/036.
 //!
-//! 1. Every survivor refuses the lost nodes permanently ([`fence`]). A group without a majority can
+//! 1. If the meta group has lost its majority, the operator stores a plan on a stopped node
+//!    ([`offline`]). When that node starts, it checks the plan again or drops it ([`prepared`]).
+//! 2. Every survivor refuses the lost nodes permanently ([`fence`]). A group without a majority can
 //!    then never elect a leader, so its most advanced replica stays the same.
-//! 2. The survivors report their logs ([`survey`]), from which a pure function makes the [`plan`].
-//! 3. If the meta group has lost its majority, it restarts from its most advanced replica. The
-//!    operator requests this on a stopped node ([`offline`]).
+//! 3. The survivors report their logs ([`survey`]), from which a pure function makes the [`plan`].
 //! 4. The leader of the meta group records the plan in the directory ([`coordinator`]).
-//! 5. Each shard without a majority restarts from the replica that its record names ([`restart`]).
+//! 5. Each group without a majority restarts from its most advanced replica ([`restart`]).
 //! 6. The leader of the meta group makes the directory and the shards agree on where each tenant
 //!    lives ([`reconcile`]).
+//! 7. A lost node that returns stops, unless it has served since the plan ([`objection`]).
 //!
-//! Each step can be repeated.
+//! Each step can be repeated. Steps 1 and 7 rely on what a node has seen ([`witness`]).
 
 pub(crate) mod coordinator;
 pub(crate) mod fence;
+pub(crate) mod objection;
 pub(crate) mod offline;
 mod plan;
+pub(crate) mod prepared;
 pub(crate) mod reconcile;
 mod repairs;
 pub(crate) mod restart;
 pub(crate) mod survey;
+pub(crate) mod witness;

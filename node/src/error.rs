@@ -186,8 +186,8 @@ pub enum NodeError {
     /// The ranch was recovered without this node.
     #[error(
         "node {id} was declared lost by `ranch recover`, and the ranch continues without it. Its \
-         data in {dir} must not be used: to use the machine again, give it a new id and an empty \
-         data directory"
+         data in {dir} is kept, and `ranch debug export` reads texts from it. To use the machine \
+         again, give it a new id and an empty data directory"
     )]
     Lost { id: NodeId, dir: PathBuf },
     #[error(

@@ -23,6 +23,7 @@ mod storage;
 mod verify;
 
 pub use disaster_recovery::offline::{OfflineRecovery, RecoveryError};
+pub use disaster_recovery::prepared::PLAN_LIFETIME_MINUTES;
 pub use error::NodeError;
 pub use local_shards::LocalShards;
 pub use membership::join_client::{Joiner, join};
@@ -30,3 +31,4 @@ pub use membership::joined_config::{JOINED_FILE, JoinedConfig};
 pub use node::Node;
 pub use options::NodeOptions;
 pub use storage::dump::{Dump, DumpFilter};
+pub use storage::salvage::{SalvageError, salvage};

@@ -19,6 +19,8 @@ use ranch_store::{DamageMarker, MetaFeed, StateMachine, StateStore};
 use tokio::sync::{mpsc, watch};
 
 use crate::disaster_recovery::fence::Fence;
+use crate::disaster_recovery::prepared;
+use crate::disaster_recovery::witness::Witness;
 use crate::error::NodeError;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
@@ -67,6 +69,7 @@ pub(crate) struct Replicas {
     pub(crate) admission: Arc<DiskAdmission>,
     pub(crate) log_positions: LogPositions,
     pub(crate) fence: Fence,
+    pub(crate) witness: Witness,
     /// The names and addresses that the other nodes use.
     pub(crate) claims: Claims,
     pub(crate) routers: Routers,
@@ -90,6 +93,7 @@ impl Replicas {
         fence: Fence,
     ) -> Self {
         Self {
+            witness: prepared::witness(&context.node_config.data_dir),
             context,
             admission,
             log_positions,

@@ -8,4 +8,5 @@ pub(crate) mod identity;
 pub(crate) mod open;
 pub(crate) mod recovery;
 pub(crate) mod replica_manifest;
+pub(crate) mod salvage;
 pub(crate) mod stopped;

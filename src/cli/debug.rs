@@ -1,11 +1,15 @@
-//! `ranch debug log` and `ranch debug rows` print the data of a stopped node.
+//! `ranch debug` prints the data of a stopped node, or data that a recovery has set aside.
+
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use ranch_node::{Dump, DumpFilter, NodeError};
-use ranch_proto::GroupId;
+use ranch_node::{Dump, DumpFilter, NodeError, SalvageError, salvage};
+use ranch_proto::schema::BackupScroll;
+use ranch_proto::{Coordinate, GroupId};
 use serde_json::Value;
 
 use super::error::{CliError, CommandError};
+use super::jsonl::Line;
 use super::local::LocalConfig;
 use super::options::LocalArgs;
 use super::{node, output};
@@ -14,8 +18,9 @@ use super::{node, output};
 #[command(after_help = "Examples:
   ranch debug log --name node1 --shard 3 --from 1200
   ranch debug rows --name node1 --tenant will --texts
+  ranch debug export --dir /var/lib/ranch/lost --tenant will > will.jsonl
 
-Both print one JSON object on each line, and change no file.")]
+All of them print one JSON object on each line, and change no file.")]
 pub enum DebugCommand {
     /// Print the entries of the Raft logs.
     Log {
@@ -27,13 +32,14 @@ pub enum DebugCommand {
     },
     /// Print the rows of the state database. After a crash, they lack the latest entries.
     Rows(DebugArgs),
+    /// Print the scrolls of a tenant for `ranch import`, with all writes in the log.
+    Export(ExportArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct DebugArgs {
-    /// Name or id of the stopped [[node]] [default: the host name].
-    #[arg(long)]
-    name: Option<String>,
+    #[command(flatten)]
+    source: Source,
     /// Only this shard; 0 is the meta group.
     #[arg(long, value_name = "N")]
     shard: Option<u32>,
@@ -43,18 +49,61 @@ pub struct DebugArgs {
     /// Also print texts, hashes of keys and all other stored bytes.
     #[arg(long)]
     texts: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Id of the tenant.
+    #[arg(long, value_name = "ID")]
+    tenant: String,
+    /// Shard to read [default: the tenant's shard according to this data].
+    #[arg(long, value_name = "N")]
+    shard: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+struct Source {
+    /// Name or id of the stopped [[node]] [default: the host name].
+    #[arg(long)]
+    name: Option<String>,
+    /// Folder with the data of one node, such as a copy that a recovery has kept.
+    #[arg(long, value_name = "DIR", conflicts_with = "name")]
+    dir: Option<PathBuf>,
     #[command(flatten)]
     local: LocalArgs,
 }
 
-impl CommandError for NodeError {}
+#[derive(Debug, thiserror::Error)]
+#[error("a scroll in the phext {phext:?} has a damaged address or text")]
+struct DamagedScroll {
+    phext: String,
+}
 
-pub fn run(command: DebugCommand) -> Result<(), CliError> {
+impl CommandError for NodeError {}
+impl CommandError for SalvageError {}
+impl CommandError for DamagedScroll {}
+
+impl Source {
+    /// The folder, and the name of its node for error messages.
+    fn find(self) -> Result<(PathBuf, String), CliError> {
+        if let Some(dir) = self.dir {
+            let name = format!("the node in {}", dir.display());
+            return Ok((dir, name));
+        }
+        let node = node::select(&mut LocalConfig::load(&self.local)?, self.name)?;
+        Ok((node.data_dir, node.name))
+    }
+}
+
+pub async fn run(command: DebugCommand) -> Result<(), CliError> {
     let (args, first_entry) = match command {
         DebugCommand::Log { from, args } => (args, Some(from)),
         DebugCommand::Rows(args) => (args, None),
+        DebugCommand::Export(args) => return export(args).await,
     };
-    let node = node::select(&mut LocalConfig::load(&args.local)?, args.name)?;
+    let (dir, name) = args.source.find()?;
     let group = args.shard.map(GroupId);
     let filter = DumpFilter { group, tenant: args.tenant, texts: args.texts };
     let mut printed = Ok(());
@@ -62,10 +111,29 @@ pub fn run(command: DebugCommand) -> Result<(), CliError> {
         printed = output::json_line(line);
         printed.is_ok()
     };
-    let dumped = Dump::open(&node, filter).and_then(|dump| match first_entry {
+    let dumped = Dump::open(&dir, &name, filter).and_then(|dump| match first_entry {
         Some(first) => dump.log(first, print),
         None => dump.rows(print),
     });
     dumped?;
     printed
+}
+
+async fn export(args: ExportArgs) -> Result<(), CliError> {
+    let (dir, name) = args.source.find()?;
+    let mut printed = Ok(());
+    let print = |scroll| {
+        printed = print_scroll(&scroll);
+        printed.is_ok()
+    };
+    salvage(&dir, &name, &args.tenant, args.shard.map(GroupId), print).await?;
+    printed
+}
+
+fn print_scroll(scroll: &BackupScroll) -> Result<(), CliError> {
+    let BackupScroll { phext, coordinate, text, .. } = scroll;
+    let (Ok(at), Ok(text)) = (Coordinate::from_key(coordinate), str::from_utf8(text)) else {
+        return Err(DamagedScroll { phext: phext.clone() }.into());
+    };
+    output::json_line(&Line { p: Some(phext.into()), c: at.to_string().into(), text: text.into() })
 }

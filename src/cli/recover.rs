@@ -24,6 +24,7 @@ const NOT_CONFIRMED: &str = "Nothing was changed. Repeat the command with --yes 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch recover --name node1 --config /etc/ranch/ranch.toml
+  ranch recover --cancel --name node1
   ranch recover --lost node4,node5 --yes
 
 If most nodes are lost, stop one survivor and use --name on its machine. If `ranch status` shows a
@@ -33,12 +34,15 @@ pub struct RecoverArgs {
     /// Name or id of the stopped survivor on this machine, if the meta group has no majority.
     #[arg(long, value_name = "NODE")]
     name: Option<String>,
-    /// Names or ids of the lost nodes [default with --name: all nodes that do not answer].
+    /// Names or ids of the lost nodes [default with --name: all silent nodes].
     #[arg(long, value_name = "NODE,NODE", value_delimiter = ',')]
     lost: Vec<String>,
     /// Carry out the plan.
     #[arg(long)]
     yes: bool,
+    /// Withdraw the plan that --name and --yes have stored on this machine, before it takes effect.
+    #[arg(long, conflicts_with = "lost")]
+    cancel: bool,
     /// Print the plan as JSON.
     #[arg(long)]
     json: bool,
@@ -65,11 +69,13 @@ impl CommandError for RecoverError {}
 pub async fn run(mut args: RecoverArgs) -> Result<(), CliError> {
     args.lost = args.lost.iter().map(|name| name.trim().to_owned()).collect();
     match &args.name {
-        None => online(&args).await,
+        None if !args.cancel => online(&args).await,
         #[cfg(feature = "server")]
-        Some(name) => offline::run(&args, name).await,
+        Some(name) if !args.cancel => offline::run(&args, name).await,
+        #[cfg(feature = "server")]
+        _ => offline::cancel(&args),
         #[cfg(not(feature = "server"))]
-        Some(_) => Err(CliError::ServerOnly),
+        _ => Err(CliError::ServerOnly),
     }
 }
 

@@ -18,6 +18,9 @@ use crate::meta::MetaFeed;
 use crate::shard::Clock;
 use crate::state_machine::{Entry, StateMachine};
 
+/// Bytes of rows that a copy holds in memory.
+const COPY_BATCH_BYTES: usize = 4 << 20;
+
 impl StateStore {
     /// The last entry that is applied to the stored rows of a group, and the membership at that
     /// entry.
@@ -40,20 +43,29 @@ impl StateStore {
         self.for_each(bounds, |key, value| Ok(visit(key, value)))
     }
 
-    /// The directory after further entries of the meta group. The entries are applied to a copy of
-    /// the group's rows in the empty folder `scratch`. Blocks on the disk.
+    /// Copies the rows of a group to a new database in the empty folder `scratch`, where further
+    /// entries can be applied to them. Blocks on the disk.
+    pub fn copy_group(&self, group: GroupId, scratch: &Path) -> Result<Arc<Self>, StateError> {
+        let copy = Self::open(scratch, StateOptions::default())?;
+        let mut batch = WriteBatch::default();
+        self.for_each(keys::shard_bounds(group), |key, value| {
+            batch.put(key, value);
+            if batch.size_in_bytes() >= COPY_BATCH_BYTES {
+                copy.write(std::mem::take(&mut batch))?;
+            }
+            Ok(true)
+        })?;
+        copy.write(batch)?;
+        Ok(copy)
+    }
+
+    /// The directory after further entries of the meta group. See [`Self::copy_group`].
     pub fn directory_after(
         &self,
         entries: Vec<Entry>,
         scratch: &Path,
     ) -> Result<Directory, StateError> {
-        let copy = Self::open(scratch, StateOptions::default())?;
-        let mut batch = WriteBatch::default();
-        self.visit_rows(keys::shard_bounds(GroupId::META), |key, value| {
-            batch.put(key, value);
-            true
-        })?;
-        copy.write(batch)?;
+        let copy = self.copy_group(GroupId::META, scratch)?;
         let directory = SharedDirectory::default();
         StateMachine::meta(&copy, MetaFeed::new(Arc::clone(&directory)))?.replay(entries)?;
         Ok(std::mem::take(&mut *directory.write()))

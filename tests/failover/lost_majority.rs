@@ -11,22 +11,22 @@ use serde_json::{Value, json};
 use crate::support::{BINARY, cli, launch, refusal, stdout, wait_until_applied};
 use crate::{LIMIT, TENANT};
 
-const PHEXT: &str = "notes";
-const AT: &str = "1.1.1/1.1.1/1.1.1";
+pub(crate) const PHEXT: &str = "notes";
+pub(crate) const AT: &str = "1.1.1/1.1.1/1.1.1";
 
 /// Runs a command with the ranch's configuration.
-async fn run(ranch: &Ranch, command: &str) -> Output {
+pub(crate) async fn run(ranch: &Ranch, command: &str) -> Output {
     let config = ranch.config().to_str().unwrap();
     cli(ranch, "", command.split(' ').chain(["--config", config])).await
 }
 
-async fn json_lines(ranch: &Ranch, command: &str) -> Vec<Value> {
+pub(crate) async fn json_lines(ranch: &Ranch, command: &str) -> Vec<Value> {
     let printed = stdout(&run(ranch, command).await);
     printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// Writes the scroll as soon as its shard serves, and returns the revision.
-async fn write(ranch: &Ranch, key: &str, text: &'static str) -> u64 {
+pub(crate) async fn write(ranch: &Ranch, key: &str, text: &'static str) -> u64 {
     let mut client = ranch.client(Some(key));
     let written = async || {
         let response = client.write(PHEXT, AT, text).await.ok()?;
@@ -36,7 +36,7 @@ async fn write(ranch: &Ranch, key: &str, text: &'static str) -> u64 {
 }
 
 /// Reads the scroll as soon as its shard serves.
-async fn read(ranch: &Ranch, key: &str) -> String {
+pub(crate) async fn read(ranch: &Ranch, key: &str) -> String {
     let mut client = ranch.client(Some(key));
     let read = async || client.select(PHEXT, AT).await.ok().filter(|read| read.status == 200);
     until("a read", LIMIT, read).await.unwrap().text()
@@ -53,7 +53,7 @@ async fn wait_for_status(ranch: &Ranch, target: &str, status: u16) {
     until(&format!("{status} from {target}"), LIMIT, has_status).await.unwrap();
 }
 
-async fn wait_until_settled(ranch: &Ranch, replicas: usize) {
+pub(crate) async fn wait_until_settled(ranch: &Ranch, replicas: usize) {
     let members = ranch.node_ids();
     let is_settled = |cluster: &Cluster| {
         cluster.is_settled_on(&members, replicas)
@@ -163,6 +163,11 @@ async fn one_of_three_nodes_continues_alone_and_the_others_cannot_return() {
     ranch.return_lost_nodes(&[2, 3]).await.unwrap();
     assert!(ranch.node(2).unwrap().log().contains("was declared lost"));
     assert!(ranch.node_config(2).unwrap().data_dir.join("lost.txt").exists());
+    let copy = data_dir.join("before-recovery-1");
+    let command = format!("debug export --tenant {TENANT} --dir {}", copy.display());
+    assert_eq!(json_lines(&ranch, &command).await[0]["text"], "in the survivor's log");
+    let error = refusal(&run(&ranch, "recover --cancel --name node1").await);
+    assert!(error.contains("has taken effect"), "{error}");
     for id in [4, 5] {
         ranch.join(id).unwrap();
     }

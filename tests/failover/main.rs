@@ -13,6 +13,7 @@ mod health;
 mod kills;
 mod lost_disks;
 mod lost_majority;
+mod returning_majority;
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::future::join_all;
 use parking_lot::RwLock;
 use ranch_proto::ids::NodeId;
 use ranch_proto::refusal::ShardError;
-use ranch_proto::schema::{NodeStatusReply, NodeStatusRequest, Reply, Request};
+use ranch_proto::schema::{NodeStatusReply, NodeStatusRequest, ProbeRequest, Reply, Request};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 use tonic::transport::Channel;
@@ -14,6 +15,7 @@ use tonic::transport::Channel;
 use super::addresses::Addresses;
 use super::dial::Dialer;
 use super::filter::FilterSlot;
+use super::presence::{self, Presence};
 use super::task::client_on;
 use super::{Link, LinkOptions};
 use crate::service::ranch_client::RanchClient;
@@ -179,6 +181,14 @@ impl Links {
             }
         }
         Err(last)
+    }
+
+    /// Probes all known addresses of a peer. The result is empty for an unknown peer.
+    pub async fn presence(&self, node: NodeId) -> Vec<Presence> {
+        let addresses = self.check_reachable(node).and_then(|()| self.addresses(node));
+        let addresses = addresses.unwrap_or_default();
+        let request = ProbeRequest { node: self.options.node, ..ProbeRequest::default() };
+        join_all(addresses.iter().map(|addr| presence::at(&self.dialer, addr, request))).await
     }
 
     /// Logs a warning if `status` says that the node refuses this process; at most once a minute.

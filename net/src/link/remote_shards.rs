@@ -1,6 +1,7 @@
 //! [`Shards`] for a router outside of any node. All requests use links. The directory and the
 //! leaders come from the watch stream of one node; if it ends, the router follows another node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -43,6 +44,7 @@ impl RemoteShards {
             directory: Arc::clone(&directory),
             leaders: Arc::clone(&leaders),
             epoch,
+            last_events: BTreeMap::new(),
         };
         Self { links, directory, leaders, epochs, follower: tokio::spawn(follower.run()) }
     }
@@ -91,10 +93,12 @@ struct Follower {
     directory: SharedDirectory,
     leaders: Arc<LeaderTable>,
     epoch: watch::Sender<u64>,
+    /// When each node last sent an event.
+    last_events: BTreeMap<NodeId, Instant>,
 }
 
 impl Follower {
-    async fn run(self) {
+    async fn run(mut self) {
         let mut turn = fastrand::usize(..);
         loop {
             let mut peers = self.links.peers();
@@ -108,12 +112,14 @@ impl Follower {
     }
 
     /// Follows one node until its stream ends or is silent for too long.
-    async fn follow(&self, node: NodeId) {
+    async fn follow(&mut self, node: NodeId) {
         // Any node will do, because each has the whole directory. If nodes have exchanged their
         // addresses, this is how the router learns the new ones.
         let Ok(mut client) = self.links.any_client(node).await else { return };
         let epoch = self.directory.read().epoch;
-        let request = self.links.options().watch_request(epoch);
+        let mut request = self.links.options().watch_request(epoch);
+        let ages = self.last_events.iter().map(|(id, at)| (id.0, at.elapsed().as_millis() as u64));
+        request.followed_ms_ago = ages.collect();
         let opened = tokio::time::timeout(SILENCE_TIMEOUT, client.watch(request)).await;
         let mut events = match opened {
             Ok(Ok(response)) => response.into_inner(),
@@ -127,6 +133,7 @@ impl Follower {
         while let Ok(Ok(Some(event))) =
             tokio::time::timeout(SILENCE_TIMEOUT, events.message()).await
         {
+            self.last_events.insert(node, Instant::now());
             self.apply(event);
         }
     }

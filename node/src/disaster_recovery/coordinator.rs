@@ -58,11 +58,12 @@ async fn survey_and_plan(
     if lost.contains(&replicas.context.node.0) {
         return Err(survey::not_lost(&directory.read(), &[replicas.context.node.0]));
     }
-    let mut asked = SurveyRequest { lost, planned_ms: now_ms(), ..SurveyRequest::default() };
+    // A recovery that has begun keeps the time of its plan.
+    let planned_ms = lost.iter().map(|id| replicas.fence.planned_ms(*id).unwrap_or_else(now_ms));
+    let planned_ms = planned_ms.min().unwrap_or_else(now_ms);
+    let mut asked = SurveyRequest { lost, planned_ms, ..SurveyRequest::default() };
     let surveys = survey::collect(replicas, &survivors, &asked).await?;
-    if let Some(survey) = surveys.iter().find(|survey| !survey.answering.is_empty()) {
-        return Err(survey::not_lost(&directory.read(), &survey.answering));
-    }
+    surveys.iter().try_for_each(|survey| survey::check_silence(&directory.read(), survey))?;
     let plan = plan::plan(&directory.read(), &asked, &surveys);
     if request.dry_run || plan.recover.is_none() {
         return Ok((plan, surveys));

@@ -2,8 +2,9 @@
 //!
 //! The list is in a file, because it must be in force before the node has a current directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use parking_lot::Mutex;
@@ -15,17 +16,21 @@ use tokio::sync::watch;
 use crate::error::NodeError;
 use crate::storage::identity::{file_error, replace_file};
 
-pub(super) const FILE: &str = "recovery.toml";
-const VERSION: u32 = 1;
+const FILE: &str = "recovery.toml";
+/// Version 2 has `planned_ms`. Only recoveries that raise the cluster version to 5 write it.
+const VERSION: u32 = 2;
 
 /// The contents of the file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FenceState {
     version: u32,
     pub(super) lost: BTreeSet<u32>,
     /// The nodes that restart the meta group together. Empty once the directory has the result.
     pub(super) survivors: BTreeSet<u32>,
+    /// By the id of a lost node, when it was found silent, in milliseconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    planned_ms: BTreeMap<String, u64>,
 }
 
 pub(crate) struct Fence {
@@ -39,9 +44,9 @@ impl Fence {
     /// Reads the file in the data directory `dir`. Without a file, no node is lost.
     pub(crate) fn open(dir: &Path) -> Result<Self, NodeError> {
         let path = dir.join(FILE);
-        let state = match fs::read(&path) {
+        let mut state = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                FenceState { version: VERSION, lost: BTreeSet::new(), survivors: BTreeSet::new() }
+                FenceState { version: 1, ..FenceState::default() }
             }
             read => {
                 let bytes = read.map_err(file_error("read", &path))?;
@@ -51,14 +56,27 @@ impl Fence {
                 })?
             }
         };
-        if state.version != VERSION {
+        if !(1..=VERSION).contains(&state.version) {
             return Err(NodeError::IdentityVersion { path, found: state.version, known: VERSION });
+        }
+        if state.version == 1 && !state.survivors.is_empty() {
+            // `ranch recover` of version 0.3.0 has written this file when it made its plan.
+            let written = fs::metadata(&path).and_then(|file| file.modified());
+            let written = written.map_err(file_error("read", &path))?.duration_since(UNIX_EPOCH);
+            let planned_ms = written.unwrap_or_default().as_millis() as u64;
+            state.planned_ms = state.lost.iter().map(|id| (id.to_string(), planned_ms)).collect();
+            state.version = VERSION;
         }
         Ok(Self { path, state: watch::Sender::new(state), writing: Mutex::default() })
     }
 
     pub(crate) fn contains(&self, node: NodeId) -> bool {
         self.state.borrow().lost.contains(&node.0)
+    }
+
+    /// When the recovery that has fenced a node was planned, if that is known.
+    pub(crate) fn planned_ms(&self, node: u32) -> Option<u64> {
+        self.state.borrow().planned_ms.get(&node.to_string()).copied()
     }
 
     /// Returns when a node is fenced.
@@ -77,11 +95,20 @@ impl Fence {
         }
     }
 
-    /// Adds nodes to the fence and stores it durably. If `survivors` is not empty, the meta group
-    /// must restart on one of these nodes.
-    pub(crate) fn add(&self, lost: &[u32], survivors: &[u32]) -> Result<(), NodeError> {
+    /// Adds nodes to the fence, each with the time of its plan or 0, and stores it durably. If
+    /// `survivors` is not empty, the meta group must restart on one of these nodes.
+    pub(crate) fn add(
+        &self,
+        lost: impl IntoIterator<Item = (u32, u64)>,
+        survivors: &[u32],
+    ) -> Result<(), NodeError> {
         self.change(|state| {
-            state.lost.extend(lost);
+            for (node, planned_ms) in lost {
+                if state.lost.insert(node) && planned_ms != 0 {
+                    state.planned_ms.insert(node.to_string(), planned_ms);
+                    state.version = VERSION;
+                }
+            }
             state.survivors.extend(survivors);
             state.survivors.retain(|node| !state.lost.contains(node));
         })

@@ -1,8 +1,9 @@
 //! `ranch recover` on a stopped node, for a meta group without a majority.
 //!
-//! The command only copies the node's data and fences the lost nodes. The node does the rest when
-//! it starts, together with the other survivors, whose logs may be more advanced than its own.
+//! The command only copies the node's data and stores the plan. The node checks the plan again
+//! when it starts, and carries it out with the other survivors, whose logs may be more advanced.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -12,16 +13,20 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ranch_net::link::{Lane, Links};
 use ranch_proto::atomic_file::sync_dir;
+use ranch_proto::config::NodeConfig;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{LogId, RecoveryPlan, ReplicaLog, ReplicaSet, Survey, SurveyRequest};
 use ranch_proto::{GroupId, NodeId};
 
-use super::fence::{self, Fence};
+use super::fence::Fence;
+use super::prepared::{self, PreparedPlan};
+use super::survey::Sighting;
 use super::{plan, survey};
+use crate::calls::now_ms;
 use crate::error::NodeError;
-use crate::membership::removed_node::{self, probe};
+use crate::membership::removed_node;
 use crate::options::NodeOptions;
-use crate::storage::identity::file_error;
+use crate::storage::identity::{Identity, file_error};
 use crate::storage::stopped::StoppedNode;
 
 /// The files and folders of a data directory that a recovery changes, or that must stay consistent
@@ -43,12 +48,23 @@ pub enum RecoveryError {
          nodes, then recover shards without a majority with `ranch recover --lost NODE,NODE`"
     )]
     HasMajority { nodes: String },
+    #[error(
+        "{name} runs without data. If its disk is lost, name all lost nodes with --lost; otherwise \
+         start it with its data directory"
+    )]
+    Empty { name: String },
+    #[error(
+        "no recovery is prepared on {name}. The one that has declared the nodes {lost:?} lost has \
+         taken effect, and cannot be cancelled; see docs/recovery.md"
+    )]
+    TakenEffect { name: String, lost: Vec<u32> },
 }
 
 /// A planned recovery. The node cannot start while this value exists.
 pub struct OfflineRecovery {
     node: StoppedNode,
-    fence: Fence,
+    /// An earlier command has kept a copy of the data, and its recovery has not ended.
+    is_repeated: bool,
     /// The directory after applying all entries in the node's log.
     pub directory: Directory,
     pub plan: RecoveryPlan,
@@ -58,7 +74,7 @@ pub struct OfflineRecovery {
 
 impl OfflineRecovery {
     /// Plans a recovery without changing anything. `lost` has names or ids; if it is empty, all
-    /// nodes that do not answer are lost. Blocks on the disk.
+    /// silent nodes are lost. Blocks on the disk.
     pub async fn plan(options: &NodeOptions, lost: &[String]) -> Result<Self, RecoveryError> {
         let own = NodeId(options.node.id);
         let node = StoppedNode::open(&options.node)?;
@@ -73,61 +89,82 @@ impl OfflineRecovery {
 
         let named = lost.iter().map(|name| find(&directory, name));
         let named = named.collect::<Result<Vec<u32>, _>>()?;
-        let running = running_nodes(&links, &directory, &node).await?;
+        let sightings = look_for_nodes(&links, &directory, &node).await?;
+        let is_running = |id: &u32| matches!(sightings.get(id), Some(Sighting::Running(_)));
         let answering: Vec<u32> =
-            named.iter().copied().filter(|id| *id == own.0 || running.contains(id)).collect();
+            named.iter().copied().filter(|id| *id == own.0 || is_running(id)).collect();
         if !answering.is_empty() {
             let reason = survey::not_lost(&directory, &answering);
             return Err(RecoveryError::Refused { reason });
         }
         // A repeated command keeps the survivors of the first one.
-        let earlier = fence.state().survivors;
-        let is_silent = |id: &u32| *id != own.0 && !running.contains(id) && !earlier.contains(id);
+        let mut earlier = fence.state().survivors;
+        earlier.extend(PreparedPlan::load(&node.dir).into_iter().flat_map(|plan| plan.survivors));
+        let is_silent = |id: &u32| *id != own.0 && !is_running(id) && !earlier.contains(id);
         let is_lost = |id: &u32| {
             fence.contains(NodeId(*id)) || named.contains(id) || named.is_empty() && is_silent(id)
         };
         let (lost, survivors): (Vec<u32>, Vec<u32>) =
             directory.nodes.keys().map(|id| id.0).partition(is_lost);
+        let is_empty = |id: &&u32| matches!(sightings.get(id), Some(Sighting::Empty));
+        if let Some(id) = lost.iter().find(is_empty).filter(|_| named.is_empty()) {
+            return Err(RecoveryError::Empty { name: survey::names(&directory, &[*id]) });
+        }
 
         let (mut surveys, mut stopped_survivors) = (vec![node.survey()?], Vec::new());
         surveys[0].fenced = fence.state().lost.into_iter().collect();
         for &id in survivors.iter().filter(|id| **id != own.0) {
-            if running.contains(&id) {
+            if is_running(&id) {
                 surveys.push(fetch_survey(&links, &directory, id, &lost).await?);
             } else {
                 surveys.push(assumed_survey(&directory, NodeId(id), &surveys[0]));
                 stopped_survivors.push(id);
             }
         }
-        let asked = SurveyRequest {
-            lost: lost.clone(),
-            planned_ms: crate::calls::now_ms(),
-            ..SurveyRequest::default()
-        };
+        let asked =
+            SurveyRequest { lost: lost.clone(), planned_ms: now_ms(), ..SurveyRequest::default() };
         let mut plan = plan::plan(&directory, &asked, &surveys);
         if lost.is_empty() && survivors.len() == 1 {
             plan = RecoveryPlan::default();
-        } else if plan.meta.is_none() && earlier.is_empty() {
+        } else if plan.meta.is_none() && !fence.is_pending() {
             let nodes = survey::names(&directory, &survivors);
             return Err(RecoveryError::HasMajority { nodes });
         }
-        Ok(Self { node, fence, directory, plan, stopped_survivors })
+        Ok(Self { node, is_repeated: !earlier.is_empty(), directory, plan, stopped_survivors })
     }
 
     /// Prepares the node to recover at its next start. Returns the folder with a copy of its
     /// current data; `None` if an earlier command has made the copy, or if there is nothing to do.
     pub fn carry_out(&self) -> Result<Option<PathBuf>, RecoveryError> {
         let Some(recover) = &self.plan.recover else { return Ok(None) };
-        let is_repeated = !self.fence.state().survivors.is_empty();
-        let copy = if is_repeated { None } else { Some(keep_copy(&self.node.dir)?) };
-        let nodes: Vec<u32> = self.directory.nodes.keys().map(|id| id.0).collect();
-        self.fence.add(&recover.lost, &nodes)?;
+        let copy = if self.is_repeated { None } else { Some(keep_copy(&self.node.dir)?) };
+        let nodes = self.directory.nodes.keys().map(|id| id.0);
+        let survivors = nodes.filter(|id| !recover.lost.contains(id)).collect();
+        let plan = PreparedPlan::new(recover.planned_ms, recover.lost.clone(), survivors);
+        plan.store(&self.node.dir)?;
         // Root's umask may make the file unreadable for the node, so change its owner. Only root
         // can do that.
         if let Ok(dir) = fs::metadata(&self.node.dir) {
-            let _ = chown(self.node.dir.join(fence::FILE), Some(dir.uid()), Some(dir.gid()));
+            let _ = chown(self.node.dir.join(prepared::FILE), Some(dir.uid()), Some(dir.gid()));
         }
         Ok(copy)
+    }
+
+    /// Deletes the plan that is prepared on a node, which may be running. Returns false if there
+    /// is none. Fails if a recovery has taken effect instead.
+    pub fn cancel(node: &NodeConfig) -> Result<bool, RecoveryError> {
+        let dir = &node.data_dir;
+        if !Identity::is_in(dir) {
+            return Err(NodeError::NoData { dir: dir.clone() }.into());
+        }
+        if PreparedPlan::remove(dir)? {
+            return Ok(true);
+        }
+        let lost = Vec::from_iter(Fence::open(dir)?.state().lost);
+        if lost.is_empty() {
+            return Ok(false);
+        }
+        Err(RecoveryError::TakenEffect { name: node.name.clone(), lost })
     }
 }
 
@@ -138,27 +175,39 @@ fn find(directory: &Directory, name: &str) -> Result<u32, RecoveryError> {
     })
 }
 
-/// The other nodes that are running with data of this ranch. Fails if the ranch continues without
-/// this node.
-async fn running_nodes(
+/// Probes the nodes of the directory and of the configuration. Fails if one of them may be running
+/// without replying, or if the ranch continues without this node.
+async fn look_for_nodes(
     links: &Links,
     directory: &Directory,
     node: &StoppedNode,
-) -> Result<Vec<u32>, RecoveryError> {
+) -> Result<BTreeMap<u32, Sighting>, RecoveryError> {
     let own = NodeId(node.identity.node);
-    let others = directory.nodes.keys().filter(|id| **id != own);
-    let probes = others.map(|&id| async move {
-        let reply = probe(links, id, survey::PROBE_TIMEOUT).await?;
-        (reply.node == id.0 && reply.cluster_id == node.identity.cluster_id).then_some(reply)
-    });
-    let replies: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
-    if replies.iter().any(|reply| reply.lost) {
-        return Err(removed_node::lost_error(own, &node.dir).into());
+    let peers =
+        links.peers().into_iter().filter(|(id, _)| !directory.removed_nodes.contains_key(id));
+    let probes = peers.map(|(id, _)| async move { (id.0, survey::look_for(links, id.0).await) });
+    let sightings = BTreeMap::from_iter(join_all(probes).await);
+    for (&id, sighting) in &sightings {
+        let reason = match sighting {
+            Sighting::Running(reply) if reply.lost => {
+                return Err(removed_node::lost_error(own, &node.dir).into());
+            }
+            Sighting::Running(reply) if reply.removed => {
+                return Err(NodeError::Removed { id: own }.into());
+            }
+            Sighting::Running(_) if !directory.nodes.contains_key(&NodeId(id)) => format!(
+                "node {id} runs, and has joined the ranch after the last change that this node \
+                 knows: start this node, or run the command on node {id}"
+            ),
+            Sighting::Unclear(why) => survey::not_silent(directory, id, why),
+            Sighting::Running(_) | Sighting::Empty | Sighting::Silent => continue,
+        };
+        return Err(RecoveryError::Refused { reason });
     }
-    if replies.iter().any(|reply| reply.removed) || !directory.nodes.contains_key(&own) {
+    if !directory.nodes.contains_key(&own) {
         return Err(NodeError::Removed { id: own }.into());
     }
-    Ok(replies.into_iter().map(|reply| reply.node).collect())
+    Ok(sightings)
 }
 
 async fn fetch_survey(
@@ -172,12 +221,11 @@ async fn fetch_survey(
         let _ = tokio::time::timeout(CONNECT_TIMEOUT, link.connected()).await;
     }
     let request = SurveyRequest { lost: lost.to_vec(), ..SurveyRequest::default() };
-    let reason = match survey::fetch(links, NodeId(node), &request).await {
-        Ok(survey) if survey.answering.is_empty() => return Ok(survey),
-        Ok(survey) => survey::not_lost(directory, &survey.answering),
-        Err(error) => survey::failure(directory, node, &error),
-    };
-    Err(RecoveryError::Refused { reason })
+    let refused = |reason| RecoveryError::Refused { reason };
+    let survey = survey::fetch(links, NodeId(node), &request).await;
+    let survey = survey.map_err(|error| refused(survey::failure(directory, node, &error)))?;
+    survey::check_silence(directory, &survey).map_err(refused)?;
+    Ok(survey)
 }
 
 /// The replicas that the directory assigns to a stopped survivor, with the shortest possible logs.

@@ -37,9 +37,7 @@ pub(crate) fn is_recovering(replicas: &Replicas) -> bool {
 
 /// What this node reports about recoveries.
 pub(crate) fn status(replicas: &Replicas) -> Option<RecoveryStatus> {
-    let fence = replicas.fence.state();
-    let pending = fence.lost.into_iter().collect();
-    (!fence.survivors.is_empty()).then(|| RecoveryStatus { pending, ..RecoveryStatus::default() })
+    replicas.witness.status(replicas.fence.state())
 }
 
 /// Refuses changes of the directory between a restart of the meta group and the record of the

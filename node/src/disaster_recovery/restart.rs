@@ -14,7 +14,7 @@ use ranch_raft::{GroupCore, ShardGroup};
 use ranch_store::ReadError;
 
 use super::fence::FenceState;
-use super::{coordinator, plan, survey};
+use super::{coordinator, plan, prepared, survey};
 use crate::calls::now_ms;
 use crate::error::NodeError;
 use crate::replicas::Replicas;
@@ -26,15 +26,10 @@ const ENTRY_TENANTS_MAX: usize = 1_000;
 
 /// Completes the recoveries that `ranch recover` has requested on a stopped node. Never returns.
 pub(crate) async fn run(replicas: Arc<Replicas>) {
-    let mut logged = String::new();
+    prepared::decide(&replicas).await;
     loop {
         let pending = replicas.fence.pending().await;
-        if let Err(why) = next_step(&replicas, pending).await
-            && why != logged
-        {
-            tracing::warn!("the recovery waits: {why}");
-            logged = why;
-        }
+        replicas.witness.set_waiting(next_step(&replicas, pending).await.err().unwrap_or_default());
         tokio::time::sleep(INTERVAL).await;
     }
 }
@@ -54,11 +49,14 @@ async fn next_step(replicas: &Replicas, pending: FenceState) -> Result<(), Strin
         let refused = plan.map_err(|error| error.to_string())?.refused;
         return if refused.is_empty() { Ok(()) } else { Err(refused) };
     }
+    // The latest time, because the fence also has the nodes of earlier recoveries.
+    let planned_ms = lost.iter().filter_map(|node| replicas.fence.planned_ms(*node)).max();
     let request = SurveyRequest {
         lost,
         fence: true,
         survivors: pending.survivors.into_iter().collect(),
-        ..SurveyRequest::default()
+        planned_ms: planned_ms.unwrap_or(0),
+        planned_ms_ago: 0,
     };
     let surveys = survey::collect(replicas, &request.survivors, &request).await?;
     let plan = plan::plan(&Directory::default(), &request, &surveys);

@@ -1,25 +1,34 @@
-//! Collects the logs of the survivors' replicas, and checks that the lost nodes do not answer.
+//! Collects the logs of the survivors' replicas, and checks that the lost nodes are silent.
 
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use openraft::RaftLogReader as _;
 use openraft::storage::RaftLogStorage as _;
-use ranch_net::link::Links;
+use ranch_net::link::{Links, Presence};
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{ReplicaLog, Request, Survey, SurveyRequest, reply, request};
+use ranch_proto::schema::{ProbeReply, ReplicaLog, Request, Survey, SurveyRequest, reply, request};
 use ranch_proto::versions::{Feature, SupportedVersions};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::convert::{entry_to_store, log_id_to_wire, membership_to_wire};
 use ranch_raft::log::LogStore;
 
-use crate::membership::removed_node::probe;
 use crate::replicas::Replicas;
 use crate::storage::stopped::{STAMPED_ENTRIES, stamp_ms};
 
-/// Time after which a node that has not answered a probe counts as lost.
-pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum wait for a survey, which includes the probes of the lost nodes.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a probe has found out about a node.
+pub(super) enum Sighting {
+    /// It runs with data of this ranch.
+    Running(Box<ProbeReply>),
+    /// It runs without data.
+    Empty,
+    Silent,
+    /// It may be running. With the reason for this doubt.
+    Unclear(String),
+}
 
 /// Answers a survey of this node.
 pub(crate) async fn answer(
@@ -33,21 +42,35 @@ pub(crate) async fn answer(
     if replicas.is_starting() {
         return Err(ShardError::unavailable("it is still starting"));
     }
-    let answering = if request.fence {
-        let fenced = replicas.fence.add(&request.lost, &request.survivors);
+    let (mut answering, mut unclear) = (Vec::new(), Vec::new());
+    if request.fence {
+        let lost = request.lost.iter().map(|node| (*node, request.planned_ms));
+        let fenced = replicas.fence.add(lost, &request.survivors);
         fenced.map_err(|error| ShardError::unavailable(error.to_string()))?;
         replicas.fence.disconnect(&context.links);
-        Vec::new()
     } else {
-        answering(&context.links, &request.lost).await
-    };
+        let lost = request.lost.iter().filter(|node| !replicas.fence.contains(NodeId(**node)));
+        let probes = lost.map(|&node| async move { (node, look_for(&context.links, node).await) });
+        for (node, sighting) in join_all(probes).await {
+            match sighting {
+                _ if replicas.witness.has_seen(node, request.planned_ms_ago) => {
+                    answering.push(node);
+                }
+                Sighting::Running(_) => answering.push(node),
+                Sighting::Unclear(why) => {
+                    unclear.push(not_silent(&context.feed.directory().read(), node, &why));
+                }
+                Sighting::Empty | Sighting::Silent => {}
+            }
+        }
+    }
     let meta = replicas.meta().map(|meta| (GroupId::META, meta.core().replica()));
     let shards = context.manifest.live_replicas().into_iter();
     let all = meta.into_iter().chain(shards.map(|(group, local)| (group, local.replica)));
     let mut logs: Vec<_> =
         all.map(|(group, replica)| replica_log(replicas, group, replica)).collect();
     if let Some(meta) = logs.iter_mut().find(|log| log.group == GroupId::META.0) {
-        meta.last_entry_ms = last_meta_stamp_ms(&context.log).await.unwrap_or(0);
+        meta.last_entry_ms = last_stamp_ms(&context.log, GroupId::META).await.unwrap_or(0);
     }
     Ok(Survey {
         node: context.node.0,
@@ -55,7 +78,7 @@ pub(crate) async fn answer(
         answering,
         fenced: replicas.fence.state().lost.into_iter().collect(),
         format_max: SupportedVersions::ours().formats.max,
-        unclear: Vec::new(),
+        unclear,
     })
 }
 
@@ -76,24 +99,45 @@ fn replica_log(replicas: &Replicas, group: GroupId, replica: ReplicaId) -> Repli
     log
 }
 
-/// The time of the meta group's last command. Unlike a shard, the meta group stores this time only
-/// in its log.
-async fn last_meta_stamp_ms(log: &LogStore) -> Option<u64> {
-    let first = log.last_log_id(GroupId::META)?.index.saturating_sub(STAMPED_ENTRIES);
-    let mut meta = log.group(GroupId::META).ok()?;
-    let mut reader = meta.get_log_reader().await;
-    let entries = reader.try_get_log_entries(first..).await.ok()?;
-    entries.iter().map(|entry| stamp_ms(&entry_to_store(entry).payload)).max()
+/// The time of the last command in the log of a group. Unlike a shard, the meta group stores this
+/// time nowhere else.
+pub(super) async fn last_stamp_ms(log: &LogStore, group: GroupId) -> Option<u64> {
+    let last = log.last_log_id(group)?.index;
+    let mut reader = log.group(group).ok()?.get_log_reader().await;
+    // One by one, because entries can be large.
+    for index in (last.saturating_sub(STAMPED_ENTRIES)..=last).rev() {
+        let entry = reader.try_get_log_entries(index..=index).await.ok()?.pop()?;
+        let stamp_ms = stamp_ms(&entry_to_store(&entry).payload);
+        if stamp_ms != 0 {
+            return Some(stamp_ms);
+        }
+    }
+    None
 }
 
-/// Returns those of `nodes` that are running with data of this ranch.
-async fn answering(links: &Links, nodes: &[u32]) -> Vec<u32> {
-    let ours = &links.options().cluster_id.read().clone();
-    let probes = nodes.iter().map(|&node| async move {
-        let reply = probe(links, NodeId(node), PROBE_TIMEOUT).await?;
-        (reply.node == node && reply.cluster_id == ours).then_some(node)
-    });
-    join_all(probes).await.into_iter().flatten().collect()
+/// Probes a node at all its addresses.
+pub(super) async fn look_for(links: &Links, node: u32) -> Sighting {
+    let ours = links.options().cluster_id.read().clone();
+    let mut sighting = Sighting::Silent;
+    for presence in links.presence(NodeId(node)).await {
+        sighting = match presence {
+            Presence::Reply(reply) if reply.node == node && reply.cluster_id == ours => {
+                return Sighting::Running(reply);
+            }
+            Presence::Failure(why) => Sighting::Unclear(why),
+            Presence::Reply(reply) if !reply.cluster_id.is_empty() && reply.cluster_id != ours => {
+                Sighting::Unclear("a node of another ranch answers at its address".to_owned())
+            }
+            Presence::Reply(reply)
+                if reply.node == node && matches!(sighting, Sighting::Silent) =>
+            {
+                Sighting::Empty
+            }
+            // If another node has the address now, the node that was looked for is not there.
+            Presence::Reply(_) | Presence::Silent => sighting,
+        };
+    }
+    sighting
 }
 
 /// Surveys all survivors, which include this node. Fails with a message for the operator.
@@ -102,6 +146,15 @@ pub(super) async fn collect(
     survivors: &[u32],
     request: &SurveyRequest,
 ) -> Result<Vec<Survey>, String> {
+    collect_each(replicas, survivors, request).await.into_iter().collect()
+}
+
+/// As [`collect`], with a result for each survivor.
+pub(super) async fn collect_each(
+    replicas: &Replicas,
+    survivors: &[u32],
+    request: &SurveyRequest,
+) -> Vec<Result<Survey, String>> {
     let context = &replicas.context;
     let surveys = survivors.iter().map(|&node| async move {
         let survey = if node == context.node.0 {
@@ -111,7 +164,15 @@ pub(super) async fn collect(
         };
         survey.map_err(|error| failure(&context.feed.directory().read(), node, &error))
     });
-    join_all(surveys).await.into_iter().collect()
+    join_all(surveys).await
+}
+
+/// Fails with a message for the operator unless a survivor has found all lost nodes silent.
+pub(super) fn check_silence(directory: &Directory, survey: &Survey) -> Result<(), String> {
+    if !survey.answering.is_empty() {
+        return Err(not_lost(directory, &survey.answering));
+    }
+    survey.unclear.first().cloned().map_or(Ok(()), Err)
 }
 
 /// Surveys another node.
@@ -135,9 +196,7 @@ pub(super) fn failure(directory: &Directory, node: u32, error: &ShardError) -> S
     let name = names(directory, &[node]);
     match error {
         ShardError::Invalid { .. } => {
-            format!(
-                "{name} runs a version that is too old for this recovery: restart it with this binary"
-            )
+            format!("{name} runs an older version: restart it with this binary")
         }
         _ => format!("{name} does not answer ({error}): start it, or add it to --lost"),
     }
@@ -147,6 +206,15 @@ pub(super) fn failure(directory: &Directory, node: u32, error: &ShardError) -> S
 pub(super) fn not_lost(directory: &Directory, nodes: &[u32]) -> String {
     let names = names(directory, nodes);
     format!("not lost, because it answers: {names}; stop it for good, or omit it from --lost")
+}
+
+/// The error message for a node whose probe has failed for a reason other than silence.
+pub(super) fn not_silent(directory: &Directory, node: u32, why: &str) -> String {
+    let name = names(directory, &[node]);
+    format!(
+        "{name} may be running, so it does not count as lost: {why}. Check --config, [tls] and the \
+         certificates, or stop that process"
+    )
 }
 
 pub(super) fn names(directory: &Directory, nodes: &[u32]) -> String {

@@ -64,6 +64,7 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
         replicas.context.store.clocks().observe(clock);
     }
     replicas.routers.merge(received);
+    replicas.witness.note_node(received.node);
     replicas.log_positions.merge(received)
 }
 

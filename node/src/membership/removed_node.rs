@@ -16,6 +16,7 @@ use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use ranch_proto::versions::SupportedVersions;
 
+use crate::disaster_recovery::objection;
 use crate::error::NodeError;
 use crate::replicas::Replicas;
 use crate::storage::identity::replace_file;
@@ -46,11 +47,7 @@ pub(crate) fn lost_error(id: NodeId, dir: &Path) -> NodeError {
 /// Asks all peers whether a recovery has declared this node lost. Call this before the replicas
 /// start: together with other lost nodes, they could form a majority and serve old data.
 pub(crate) async fn check_not_lost(replicas: &Replicas) -> Result<(), NodeError> {
-    let links = &replicas.context.links;
-    let probes = links.peers().into_iter().map(|(node, _)| probe(links, node, PROBE_TIMEOUT));
-    let ours = links.options().cluster_id.read().clone();
-    let mut replies = join_all(probes).await.into_iter().flatten();
-    if replies.any(|reply| reply.lost && reply.cluster_id == ours) {
+    if objection::must_stop(replicas, PROBE_TIMEOUT).await {
         return Err(mark_lost(replicas));
     }
     Ok(())
@@ -71,6 +68,7 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(meta) = replicas.meta() else { continue };
+        objection::note_leaders(&replicas);
         let mut peers = replicas.context.links.peers();
         // Without a connection to any peer, the known leader may be outdated.
         let is_connected = peers.iter().any(|(node, _)| replicas.is_connected(*node));
@@ -86,6 +84,13 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
             async move { probe(links, node, PROBE_TIMEOUT).await.map(|reply| (addr, reply)) }
         });
         let replies: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+        let ours = replicas.context.links.options().cluster_id.read().clone();
+        if replies.iter().any(|(_, reply)| reply.lost && reply.cluster_id == ours) {
+            match check_not_lost(&replicas).await {
+                Ok(()) => continue,
+                Err(lost) => return lost,
+            }
+        }
         if let Some(reason) = reason_to_stop(&replicas, &replies, has_leader) {
             if matches!(reason, NodeError::Removed { .. }) {
                 wait_until_unneeded(&replicas).await;
@@ -111,13 +116,17 @@ async fn wait_until_unneeded(replicas: &Replicas) {
 
 /// `None` if the node does not answer in time.
 pub(crate) async fn probe(links: &Links, node: NodeId, timeout: Duration) -> Option<ProbeReply> {
-    let probe = async {
-        let mut client = links.client(node).await.ok()?;
-        client
-            .probe(ProbeRequest { node: links.options().node, ..ProbeRequest::default() })
-            .await
-            .ok()
-    };
+    let request = ProbeRequest { node: links.options().node, ..ProbeRequest::default() };
+    send_probe(links, node, request, timeout).await
+}
+
+pub(crate) async fn send_probe(
+    links: &Links,
+    node: NodeId,
+    request: ProbeRequest,
+    timeout: Duration,
+) -> Option<ProbeReply> {
+    let probe = async { links.client(node).await.ok()?.probe(request).await.ok() };
     let reply = tokio::time::timeout(timeout, probe).await.ok().flatten();
     reply.map(tonic::Response::into_inner)
 }
@@ -132,9 +141,6 @@ fn reason_to_stop(
         !ours.is_empty() && !reply.cluster_id.is_empty() && reply.cluster_id != ours
     };
     let mut known = replies.iter().filter(|(_, reply)| !is_foreign(reply));
-    if known.clone().any(|(_, reply)| reply.lost) {
-        return Some(mark_lost(replicas));
-    }
     if known.any(|(_, reply)| reply.removed) {
         return Some(NodeError::Removed { id: replicas.context.node });
     }

@@ -13,17 +13,18 @@ use crate::replicas::Replicas;
 /// Adds the addresses of all other nodes, and closes the links to removed nodes.
 pub(crate) fn update_links(replicas: &Replicas) {
     let (own_node, links) = (replicas.context.node, &replicas.context.links);
-    let (removed, lost): (Vec<NodeId>, Vec<u32>) = {
+    let (removed, lost): (Vec<NodeId>, Vec<(u32, u64)>) = {
         let directory = replicas.context.feed.directory().read();
         let is_peer = |node: NodeId| node != own_node && !replicas.fence.contains(node);
         for (node, record) in directory.nodes.iter().filter(|(node, _)| is_peer(**node)) {
             links.add_peer(*node, &record.addr);
         }
         let lost = directory.removed_nodes.values().filter(|node| node.lost);
-        (directory.removed_nodes.keys().copied().collect(), lost.map(|node| node.id).collect())
+        let lost = lost.map(|node| (node.id, node.planned_ms));
+        (directory.removed_nodes.keys().copied().collect(), lost.collect())
     };
     // A node that has joined after a recovery learns of the lost nodes here.
-    if let Err(error) = replicas.fence.add(&lost, &[]) {
+    if let Err(error) = replicas.fence.add(lost, &[]) {
         tracing::warn!("{error}");
     }
     replicas.fence.disconnect(links);

@@ -412,6 +412,7 @@ impl RequestHandler {
     }
 
     fn admit(&self, tenant: TenantRef<'_>) -> Result<TenantAdmission, ShardError> {
+        self.replicas.witness.check_no_rival()?;
         admit(&self.replicas.context.feed.directory().read(), tenant)
     }
 

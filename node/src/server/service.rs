@@ -25,6 +25,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected as _;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::calls::now_ms;
+use crate::disaster_recovery::objection;
 use crate::membership::join_server;
 use crate::membership::routers::Registration;
 use crate::replicas::Replicas;
@@ -238,6 +240,7 @@ impl Ranch for Service {
         self.admit(&caller)?;
         let request = request.into_inner();
         self.check_cluster(&request.cluster_id)?;
+        self.replicas().witness.note_router(&request);
         let epoch = request.epoch;
         let registration = self.register_router(&caller, request);
         let feed = Arc::clone(&self.replicas().context.feed);
@@ -298,7 +301,8 @@ impl Ranch for Service {
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         let caller = caller(&request);
         let role = self.role(&caller)?;
-        let node = NodeId(request.into_inner().node);
+        let request = request.into_inner();
+        let node = NodeId(request.node);
         role.authorize_id(node.0).map_err(|why| self.refuse(&caller, why))?;
         let (removed, cluster_version) = {
             let directory = self.replicas().context.feed.directory().read();
@@ -306,9 +310,15 @@ impl Ranch for Service {
             (directory.removed_nodes.contains_key(&node), version)
         };
         let lost = self.replicas().fence.contains(node);
-        if lost || removed && role == CallerRole::Node(node) {
-            return Ok(Response::new(self.removed_reply(lost)));
+        if lost {
+            self.replicas().witness.note_lost_node(request);
         }
+        let age_ms = |at_ms: u64| now_ms().saturating_sub(at_ms);
+        if lost || removed && role == CallerRole::Node(node) {
+            let planned_ms_ago = self.replicas().fence.planned_ms(node.0).map(age_ms);
+            return Ok(Response::new(ProbeReply { planned_ms_ago, ..self.removed_reply(lost) }));
+        }
+        let served_ms = objection::note_leaders(self.replicas());
         let meta_leader = self.replicas().meta().and_then(|meta| meta.core().leader().1);
         let identity = self.identity.read();
         Ok(Response::new(ProbeReply {
@@ -323,7 +333,8 @@ impl Ranch for Service {
             versions: Some(SupportedVersions::ours().to_wire()),
             cluster_version: cluster_version.unwrap_or(0),
             clock_us: clock_us(),
-            ..ProbeReply::default()
+            planned_ms_ago: None,
+            served_ms_ago: (served_ms != 0).then(|| age_ms(served_ms)),
         }))
     }
 }

@@ -3,11 +3,11 @@
 //! Messages are printed by their descriptors, so new fields need no code here. A field of bytes is
 //! hidden unless it is known to be an id, so that no new field can reveal a text.
 
+use std::path::Path;
 use std::sync::LazyLock;
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor};
-use ranch_proto::config::NodeConfig;
 use ranch_proto::keys::{self, Kind, Owner};
 use ranch_proto::schema::{DESCRIPTORS, LogId, entry::Payload};
 use ranch_proto::value::{self, BodyRow, ScrollHeader};
@@ -46,9 +46,9 @@ pub struct Dump {
 }
 
 impl Dump {
-    /// Blocks on the disk, like all methods.
-    pub fn open(node: &NodeConfig, filter: DumpFilter) -> Result<Self, NodeError> {
-        Ok(Self { node: StoppedNode::open(node)?, filter })
+    /// Opens the data in `dir`. Errors call its node `name`. Blocks on the disk, like all methods.
+    pub fn open(dir: &Path, name: &str, filter: DumpFilter) -> Result<Self, NodeError> {
+        Ok(Self { node: StoppedNode::open_dir(dir, name)?, filter })
     }
 
     /// Calls `emit` with each log entry from an index on, until it returns false.

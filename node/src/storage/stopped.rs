@@ -1,6 +1,6 @@
 //! The data directory of a stopped node, read without changing any file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use prost::Message;
@@ -10,7 +10,8 @@ use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{LogId, ReplicaLog, Survey};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::log::{LogError, StoppedLog};
-use ranch_store::StateStore;
+use ranch_store::{Entry, StateStore};
+use tempfile::TempDir;
 
 use crate::error::NodeError;
 use crate::membership::removed_node;
@@ -39,14 +40,25 @@ struct Stamped {
 impl StoppedNode {
     /// Blocks on the disk.
     pub(crate) fn open(node: &NodeConfig) -> Result<Self, NodeError> {
-        let dir = node.data_dir.clone();
+        Self::open_as(node.data_dir.clone(), node.id, &node.name)
+    }
+
+    /// Opens the data of whichever node is in `dir`, which may be a copy. Errors call it `name`.
+    pub(crate) fn open_dir(dir: &Path, name: &str) -> Result<Self, NodeError> {
+        match Self::open_as(dir.to_owned(), 0, name) {
+            Err(NodeError::WrongNode { found, .. }) => Self::open_as(dir.to_owned(), found, name),
+            opened => opened,
+        }
+    }
+
+    fn open_as(dir: PathBuf, id: u32, name: &str) -> Result<Self, NodeError> {
         if !Identity::is_in(&dir) || !dir.join("log").is_dir() {
             return Err(NodeError::NoData { dir });
         }
-        let identity = Identity::open(&dir, node.id)?;
+        let identity = Identity::open(&dir, id)?;
         let log = match StoppedLog::open(&dir.join("log")) {
             Err(LogError::InUse { .. }) => {
-                return Err(NodeError::StillRunning { name: node.name.clone() });
+                return Err(NodeError::StillRunning { name: name.to_owned() });
             }
             opened => opened?,
         };
@@ -66,16 +78,25 @@ impl StoppedNode {
 
     /// The directory after all entries in the log of the meta group, committed or not.
     pub(crate) fn directory(&self) -> Result<Directory, NodeError> {
-        let applied = self.store.applied(GroupId::META)?;
         let mut entries = Vec::new();
-        self.log.visit_entries(GroupId::META, applied.map_or(0, |id| id.index), |entry| {
-            // After a crash, the state can be newer than the log, whose end is then obsolete.
-            let is_new = Some(position(entry.log_id)) > applied.map(position);
-            entries.extend(is_new.then_some(entry));
+        self.visit_unapplied(GroupId::META, |entry| {
+            entries.push(entry);
             true
         })?;
-        let scratch = tempfile::tempdir().map_err(file_error("create", &std::env::temp_dir()))?;
-        Ok(self.store.directory_after(entries, scratch.path())?)
+        Ok(self.store.directory_after(entries, scratch_dir()?.path())?)
+    }
+
+    /// Calls `visit` with each entry that the rows of a group lack, until it returns false.
+    pub(super) fn visit_unapplied(
+        &self,
+        group: GroupId,
+        mut visit: impl FnMut(Entry) -> bool,
+    ) -> Result<(), NodeError> {
+        let applied = self.store.applied(group)?;
+        Ok(self.log.visit_entries(group, applied.map_or(0, |id| id.index), |entry| {
+            // After a crash, the state can be newer than the log, whose end is then obsolete.
+            Some(position(entry.log_id)) <= applied.map(position) || visit(entry)
+        })?)
     }
 
     /// The replicas, as the running node would report them.
@@ -118,6 +139,10 @@ impl StoppedNode {
         })?;
         Ok(log)
     }
+}
+
+pub(super) fn scratch_dir() -> Result<TempDir, NodeError> {
+    tempfile::tempdir().map_err(file_error("create", &std::env::temp_dir()))
 }
 
 /// The time of an entry's commands; 0 if it has none.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ranch_api::admin::RecoverResponse;
-use ranch_node::{NodeOptions, OfflineRecovery, RecoveryError};
+use ranch_node::{NodeOptions, OfflineRecovery, PLAN_LIFETIME_MINUTES, RecoveryError};
 use ranch_proto::NodeId;
 
 use super::{NOT_CONFIRMED, NOTHING_TO_RECOVER, RecoverArgs, print_plan, report};
@@ -49,5 +49,21 @@ pub(super) async fn run(args: &RecoverArgs, name: &str) -> Result<(), CliError> 
             format!("The node's data from before the recovery is kept in {}", copy.display());
         report(args, &text)?;
     }
-    report(args, &format!("Start {} to complete the recovery.", plan.survivors.join(" and ")))
+    let text = format!(
+        "Start {} within {PLAN_LIFETIME_MINUTES} minutes to complete the recovery. It is dropped \
+         if a lost node returns first, or by `ranch recover --cancel --name {}`.",
+        plan.survivors.join(" and "),
+        options.node.name
+    );
+    report(args, &text)
+}
+
+pub(super) fn cancel(args: &RecoverArgs) -> Result<(), CliError> {
+    let node = node::select(&mut LocalConfig::load(&args.admin.local)?, args.name.clone())?;
+    let text = if OfflineRecovery::cancel(&node)? {
+        format!("Cancelled. {} continues as an ordinary member, with its data.", node.name)
+    } else {
+        format!("Nothing to cancel: no recovery is prepared on {}.", node.name)
+    };
+    report(args, &text)
 }

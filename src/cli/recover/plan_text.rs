@@ -50,6 +50,13 @@ pub(super) fn render(plan: &RecoverResponse) -> String {
             table(&["SHARD", "TENANTS"], empty.into_iter().map(row))
         ));
     }
+    if plan.shards.iter().any(|shard| !shard.tenants.is_empty()) {
+        paragraphs.push(
+            "Each of these tenants is marked, and backups keep its last complete copy, until you \
+             restore it or run `ranch tenant accept-loss ID`.\n"
+                .to_owned(),
+        );
+    }
     paragraphs.extend(plan.raises_version_to.map(|version| {
         format!("The cluster version becomes {version}. Older binaries cannot run nodes then.\n")
     }));

@@ -149,7 +149,7 @@ fn a_found_tenant_replaces_its_predecessor_and_gets_none_of_its_keys() {
     assert_eq!(group.run(meta::add("new", Vec::new())).status(), MetaStatus::MetaOk);
 }
 
-/// Restarts the shard of [`TENANT`] from a replica with entries up to `last_entry_ms`, or from none.
+/// Restarts the shard of [`TENANT`] from a log that ends at `last_entry_ms`, or from none.
 fn restart_shard(group: &mut Meta, last_entry_ms: Option<u64>, planned_ms: u64) {
     let directory = group.directory();
     let shard = GroupRecovery {

@@ -1,0 +1,83 @@
+//! Decides whether a node that a recovery has declared lost stops.
+//!
+//! Survivors cannot tell a dead node from one that they cannot reach. So the node itself has the
+//! last word: if it or another lost node has served since the plan was made, the plan was wrong.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ranch_proto::GroupId;
+use ranch_proto::schema::{GroupStatus, ProbeRequest};
+use ranch_raft::GroupCore;
+
+use super::survey::last_stamp_ms;
+use crate::calls::now_ms;
+use crate::membership::removed_node::send_probe;
+use crate::replicas::Replicas;
+
+/// Asks all peers whether a recovery has declared this node lost. Returns true if so, unless the
+/// node refuses. It then tells the survivors.
+pub(crate) async fn must_stop(replicas: &Replicas, timeout: Duration) -> bool {
+    let (links, witness) = (&replicas.context.links, &replicas.witness);
+    let request = ProbeRequest { node: replicas.context.node.0, ..ProbeRequest::default() };
+    let ours = &links.options().cluster_id.read().clone();
+    let probes = links.peers().into_iter().map(|(node, _)| async move {
+        let reply = send_probe(links, node, request, timeout).await?;
+        let at_ms = |age_ms: u64| now_ms().saturating_sub(age_ms);
+        let age_ms = if reply.lost { reply.planned_ms_ago } else { reply.served_ms_ago };
+        (reply.cluster_id == ours).then(|| (node, reply.lost, age_ms.map(at_ms)))
+    });
+    let replies = join_all(probes).await.into_iter().flatten();
+    let (survivors, others): (Vec<_>, Vec<_>) = replies.partition(|(_, lost, _)| *lost);
+    // Survivors of version 0.3.0 do not know when their recovery was planned.
+    let Some(planned_ms) = survivors.iter().filter_map(|(.., at_ms)| *at_ms).min() else {
+        return !survivors.is_empty();
+    };
+    let has_served = others.iter().any(|(.., served_ms)| *served_ms > Some(planned_ms))
+        || note_leaders(replicas) > planned_ms
+        || witness.note_served(last_entry_ms(replicas).await) > planned_ms;
+    if !has_served {
+        return true;
+    }
+    let takes_writes = replicas.shards().iter().any(|shard| {
+        let status = shard.status();
+        shard.core().is_leader() && !status.lost_majority && status.last_write_ms > planned_ms
+    });
+    let refusal = ProbeRequest { refuses: true, takes_writes, ..request };
+    for (node, ..) in &survivors {
+        if witness.note_split(node.0) {
+            tracing::error!(
+                survivor = node.0,
+                "the cluster is split: a recovery has declared this node lost, but it has served \
+                 since then, and keeps running. Stop the nodes of one side; see docs/recovery.md"
+            );
+        }
+    }
+    join_all(survivors.iter().map(|(node, ..)| send_probe(links, *node, refusal, timeout))).await;
+    false
+}
+
+/// Records when a majority last confirmed this node as a leader. Returns the latest time at which
+/// the node is known to have served, or 0.
+pub(crate) fn note_leaders(replicas: &Replicas) -> u64 {
+    let confirmed_ms = |status: GroupStatus| {
+        let age_ms = if status.voters.len() == 1 { 0 } else { status.acked_ms_ago? };
+        Some(now_ms().saturating_sub(age_ms))
+    };
+    let led = replicas.led_cores();
+    let latest = led.iter().map(GroupCore::status).filter_map(confirmed_ms).max();
+    replicas.witness.note_served(latest.unwrap_or(0))
+}
+
+/// The time of the last command in any group. Each acknowledged write has left such a time on the
+/// disks of a majority, so this evidence survives a restart.
+async fn last_entry_ms(replicas: &Replicas) -> u64 {
+    let context = &replicas.context;
+    let mut latest = 0;
+    for group in context.log.groups_with_data() {
+        let applied = (group != GroupId::META).then(|| context.store.last_stamp_ms(group).ok());
+        let logged = last_stamp_ms(&context.log, group).await;
+        latest = latest.max(applied.flatten().max(logged).unwrap_or(0));
+    }
+    latest
+}

@@ -1,0 +1,167 @@
+//! A plan that `ranch recover` has stored on a stopped node, and that has no effect yet.
+//!
+//! The node starts as an ordinary member. It fences the lost nodes only if the plan still holds,
+//! and otherwise drops the plan. `ranch recover --cancel` competes with it: whoever deletes the
+//! file decides.
+
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io};
+
+use ranch_proto::atomic_file::sync_dir;
+use ranch_proto::directory::Directory;
+use ranch_proto::schema::SurveyRequest;
+use serde::{Deserialize, Serialize};
+
+use super::witness::Witness;
+use super::{plan, survey};
+use crate::calls::now_ms;
+use crate::error::NodeError;
+use crate::replicas::Replicas;
+use crate::storage::identity::{file_error, replace_file};
+
+pub(super) const FILE: &str = "recovery-plan.toml";
+const VERSION: u32 = 1;
+/// Minutes after which a plan expires. The lost nodes may return, serve and fail again while no
+/// survivor runs, and the older a plan is, the likelier that becomes.
+pub const PLAN_LIFETIME_MINUTES: u64 = 15;
+/// Time after the start in which routers and nodes can report that the lost nodes have run.
+const WITNESS_WAIT: Duration = Duration::from_secs(3);
+/// Time between two checks of a plan that cannot take effect yet.
+const INTERVAL: Duration = Duration::from_millis(300);
+
+/// The contents of the file.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PreparedPlan {
+    version: u32,
+    /// When the lost nodes were found silent, in milliseconds since the Unix epoch.
+    planned_ms: u64,
+    lost: Vec<u32>,
+    pub(super) survivors: Vec<u32>,
+}
+
+/// The result of checking a plan.
+enum Finding {
+    Holds,
+    /// The plan is wrong for this reason.
+    Refuted(String),
+    /// The check must be repeated for this reason.
+    Open(String),
+}
+
+impl PreparedPlan {
+    pub(super) fn new(planned_ms: u64, lost: Vec<u32>, survivors: Vec<u32>) -> Self {
+        Self { version: VERSION, planned_ms, lost, survivors }
+    }
+
+    /// The plan in the data directory `dir`. An unreadable plan is logged, and has no effect.
+    pub(super) fn load(dir: &Path) -> Option<Self> {
+        let path = dir.join(FILE);
+        let error = match fs::read(&path).map(|bytes| toml::from_slice::<Self>(&bytes)) {
+            Ok(Ok(plan)) if plan.version == VERSION => return Some(plan),
+            Ok(Ok(plan)) => format!("it has version {}", plan.version),
+            Ok(Err(error)) => error.message().to_owned(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!("ignoring the plan of a recovery in {}: {error}", path.display());
+        None
+    }
+
+    pub(super) fn store(&self, dir: &Path) -> Result<(), NodeError> {
+        // A struct of numbers always has a TOML form.
+        replace_file(&dir.join(FILE), toml::to_string(self).unwrap_or_default().as_bytes())
+    }
+
+    /// Deletes the plan durably. Returns false if there was none.
+    pub(super) fn remove(dir: &Path) -> Result<bool, NodeError> {
+        let path = dir.join(FILE);
+        match fs::remove_file(&path).and_then(|()| sync_dir(dir)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            removed => removed.map(|()| true).map_err(file_error("delete", &path)),
+        }
+    }
+}
+
+/// The witness of a node that starts in the data directory `dir`.
+pub(crate) fn witness(dir: &Path) -> Witness {
+    let witness = Witness::default();
+    witness.set_prepared(&PreparedPlan::load(dir).map(|plan| plan.lost).unwrap_or_default());
+    witness
+}
+
+/// Returns when this node's plan, if it has one, has taken effect, was dropped, or was cancelled.
+pub(super) async fn decide(replicas: &Replicas) {
+    let (dir, witness) = (&replicas.context.node_config.data_dir, &replicas.witness);
+    let mut pause = WITNESS_WAIT;
+    while let Some(plan) = PreparedPlan::load(dir) {
+        tokio::time::sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+        let decided = match check(replicas, &plan).await {
+            Finding::Holds => take_effect(replicas, &plan),
+            Finding::Refuted(why) => PreparedPlan::remove(dir).map(|_| {
+                tracing::warn!(
+                    "the prepared recovery is dropped, and this node continues as before: {why}"
+                );
+            }),
+            Finding::Open(why) => {
+                witness.set_waiting(why);
+                continue;
+            }
+        };
+        if let Err(error) = decided {
+            tracing::error!("the prepared recovery has not taken effect: {error}");
+        }
+        break;
+    }
+    witness.set_prepared(&[]);
+    witness.set_waiting(String::new());
+}
+
+async fn check(replicas: &Replicas, prepared: &PreparedPlan) -> Finding {
+    let age_ms = now_ms().abs_diff(prepared.planned_ms);
+    if age_ms > PLAN_LIFETIME_MINUTES * 60_000 {
+        return Finding::Refuted(format!(
+            "the plan is older than {PLAN_LIFETIME_MINUTES} minutes; if the nodes are still lost, \
+             stop this node and repeat `ranch recover`"
+        ));
+    }
+    let leader = replicas.meta().and_then(|meta| meta.core().leader().1);
+    let is_planned = |id: u32| prepared.survivors.contains(&id) || prepared.lost.contains(&id);
+    if let Some(leader) = leader.filter(|id| !is_planned(id.0) && replicas.is_connected(*id)) {
+        return Finding::Refuted(format!("node {leader}, which the plan does not know, leads"));
+    }
+    let lost = prepared.lost.clone();
+    let request = SurveyRequest { lost, planned_ms_ago: age_ms, ..SurveyRequest::default() };
+    // One survivor can refute the plan, even if others do not reply.
+    let surveys = survey::collect_each(replicas, &prepared.survivors, &request).await;
+    if let Some(survey) = surveys.iter().flatten().find(|survey| !survey.answering.is_empty()) {
+        let names = survey::names(&replicas.context.feed.directory().read(), &survey.answering);
+        return Finding::Refuted(format!("{names} ran after the plan was made"));
+    }
+    let surveys = match surveys.into_iter().collect::<Result<Vec<_>, _>>() {
+        Ok(surveys) => surveys,
+        Err(why) => return Finding::Open(why),
+    };
+    if let Some(why) = surveys.iter().flat_map(|survey| &survey.unclear).next() {
+        return Finding::Open(why.clone());
+    }
+    let has_majority = plan::plan(&Directory::default(), &request, &surveys).meta.is_none();
+    if has_majority
+        && surveys.iter().all(|it| !it.fenced.iter().any(|id| request.lost.contains(id)))
+    {
+        return Finding::Refuted("the meta group has a majority".to_owned());
+    }
+    Finding::Holds
+}
+
+/// After a crash between the two steps, the node has neither plan nor fence, which is safe.
+fn take_effect(replicas: &Replicas, plan: &PreparedPlan) -> Result<(), NodeError> {
+    if PreparedPlan::remove(&replicas.context.node_config.data_dir)? {
+        let lost = plan.lost.iter().map(|node| (*node, plan.planned_ms));
+        replicas.fence.add(lost, &plan.survivors)?;
+        replicas.fence.disconnect(&replicas.context.links);
+        tracing::warn!(lost = ?plan.lost, "the prepared recovery takes effect");
+    }
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! What this node has seen since its start that can contradict the plan of a recovery.
+//!
+//! All times are on this machine's clock, in milliseconds since the Unix epoch. Other processes
+//! report ages, so the offsets between clocks do not matter.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+use ranch_proto::ShardError;
+use ranch_proto::schema::{ProbeRequest, RecoveryStatus, WatchRequest};
+
+use super::fence::FenceState;
+use crate::calls::now_ms;
+
+/// Milliseconds by which a message can be late, and so seem to be from after a plan.
+const DELAY_MAX_MS: u64 = 500;
+/// Milliseconds after the last sign of a split at which it counts as resolved. Nodes probe each
+/// other every two seconds.
+const SPLIT_TIMEOUT_MS: u64 = 8_000;
+
+#[derive(Default)]
+pub(crate) struct Witness {
+    state: Mutex<State>,
+    /// When a group of this node last had a majority, as far as this node knows; 0 for never.
+    served_ms: AtomicU64,
+    /// When a lost node last reported that it accepts writes; 0 for never.
+    rival_ms: AtomicU64,
+}
+
+#[derive(Default)]
+struct State {
+    /// When each node last ran, by node and by the process that says so: a router's `boot`, or 0.
+    seen_ms: BTreeMap<(u32, u64), u64>,
+    /// The lost nodes of the plan that is prepared on this node.
+    prepared: Vec<u32>,
+    waits_for: String,
+    /// When each node of the other side of a split was last heard.
+    split_ms: BTreeMap<u32, u64>,
+}
+
+impl Witness {
+    /// Records a message from a node.
+    pub(crate) fn note_node(&self, node: u32) {
+        self.state.lock().seen_ms.insert((node, 0), now_ms());
+    }
+
+    /// Records when a router last heard from the lost nodes of a prepared plan. Each request
+    /// replaces the router's earlier one, which may have waited while this node started.
+    pub(crate) fn note_router(&self, request: &WatchRequest) {
+        let Some(router) = &request.caller else { return };
+        let mut state = self.state.lock();
+        for (&node, &age_ms) in &request.followed_ms_ago {
+            if state.prepared.contains(&node) {
+                state.seen_ms.insert((node, router.boot), now_ms().saturating_sub(age_ms));
+            }
+        }
+    }
+
+    /// Whether a node is known to have run in the last `age_ms` milliseconds.
+    pub(super) fn has_seen(&self, node: u32, age_ms: u64) -> bool {
+        let after_ms = now_ms().saturating_sub(age_ms) + DELAY_MAX_MS;
+        let state = self.state.lock();
+        state.seen_ms.range((node, 0)..=(node, u64::MAX)).any(|(_, seen_ms)| *seen_ms > after_ms)
+    }
+
+    /// Records that a group of this node had a majority at this time. Returns the latest such time.
+    pub(super) fn note_served(&self, at_ms: u64) -> u64 {
+        self.served_ms.fetch_max(at_ms, Relaxed).max(at_ms)
+    }
+
+    /// Records a node that is on the other side of a recovery, and keeps running. Returns whether
+    /// this is news.
+    pub(super) fn note_split(&self, node: u32) -> bool {
+        let last_ms = self.state.lock().split_ms.insert(node, now_ms());
+        !last_ms.is_some_and(is_recent)
+    }
+
+    /// Records the probe of a lost node.
+    pub(crate) fn note_lost_node(&self, request: ProbeRequest) {
+        if request.refuses && self.note_split(request.node) {
+            tracing::error!(
+                node = request.node,
+                "the cluster is split: a node that a recovery has declared lost has served since \
+                 then. Stop the nodes of one side; see docs/recovery.md"
+            );
+        }
+        if request.takes_writes {
+            self.rival_ms.store(now_ms(), Relaxed);
+        }
+    }
+
+    /// Refuses the requests of tenants while lost nodes accept writes, so that the two histories
+    /// do not diverge further.
+    pub(crate) fn check_no_rival(&self) -> Result<(), ShardError> {
+        let rival_ms = self.rival_ms.load(Relaxed);
+        if rival_ms != 0 && is_recent(rival_ms) {
+            return Err(ShardError::unavailable(
+                "nodes that a recovery has declared lost accept writes; see `ranch status`",
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_prepared(&self, lost: &[u32]) {
+        self.state.lock().prepared = lost.to_vec();
+    }
+
+    /// Records why a recovery cannot continue, and logs each new reason.
+    pub(super) fn set_waiting(&self, why: String) {
+        let mut state = self.state.lock();
+        if !why.is_empty() && why != state.waits_for {
+            tracing::warn!("the recovery waits: {why}");
+        }
+        state.waits_for = why;
+    }
+
+    pub(super) fn status(&self, fence: FenceState) -> Option<RecoveryStatus> {
+        let state = self.state.lock();
+        let is_begun = state.prepared.is_empty() && !fence.survivors.is_empty();
+        let pending = if is_begun { Vec::from_iter(fence.lost) } else { state.prepared.clone() };
+        let split = state.split_ms.iter().filter(|(_, heard_ms)| is_recent(**heard_ms));
+        let split_from: Vec<u32> = split.map(|(node, _)| *node).collect();
+        let is_reported = !pending.is_empty() || !split_from.is_empty();
+        is_reported.then(|| RecoveryStatus {
+            pending,
+            waits_for: state.waits_for.clone(),
+            split_from,
+        })
+    }
+}
+
+fn is_recent(at_ms: u64) -> bool {
+    now_ms().abs_diff(at_ms) < SPLIT_TIMEOUT_MS
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_proto::schema::Watcher;
+
+    use super::*;
+
+    #[test]
+    fn the_latest_report_of_each_router_counts() {
+        let witness = Witness::default();
+        witness.set_prepared(&[2, 3]);
+        let report = |boot, age_ms| {
+            let caller = Some(Watcher { boot, ..Watcher::default() });
+            let followed_ms_ago = [(2, age_ms)].into();
+            witness.note_router(&WatchRequest { caller, followed_ms_ago, ..<_>::default() });
+            witness.has_seen(2, 60_000)
+        };
+        assert!(report(7, 1_000) && !witness.has_seen(3, 60_000));
+        assert!(report(8, 90_000), "another router knows better");
+        assert!(!report(7, 90_000), "the first report was late");
+    }
+}

@@ -1,0 +1,78 @@
+//! Reads the scrolls of a tenant from data that no node uses: `ranch debug export`.
+//!
+//! The rows on disk can lack the last entries of the log. So these entries are applied to a
+//! temporary copy of the shard, which is then read like a shard for a backup.
+
+use std::path::Path;
+
+use ranch_proto::GroupId;
+use ranch_proto::backup::{self, BackupError};
+use ranch_proto::schema::BackupScroll;
+use ranch_store::{ExportPiece, ShardExport, StateError, StateMachine};
+
+use crate::error::NodeError;
+use crate::storage::stopped::{StoppedNode, scratch_dir};
+
+#[derive(Debug, thiserror::Error)]
+pub enum SalvageError {
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error(transparent)]
+    State(#[from] StateError),
+    #[error(transparent)]
+    Chunk(#[from] BackupError),
+    #[error("the directory in this data has no tenant {tenant}: check the id, or add --shard")]
+    NoTenant { tenant: String },
+    #[error(
+        "this data has nothing of tenant {tenant} in shard {shard}: try the data of another node"
+    )]
+    NoRows { tenant: String, shard: GroupId },
+}
+
+/// Calls `emit` with each scroll that the data in `dir` has of a tenant, until it returns false.
+/// `shard` replaces the shard that the directory names, and errors call the node `name`. Blocks on
+/// the disk.
+pub async fn salvage(
+    dir: &Path,
+    name: &str,
+    tenant: &str,
+    shard: Option<GroupId>,
+    mut emit: impl FnMut(BackupScroll) -> bool,
+) -> Result<(), SalvageError> {
+    let node = StoppedNode::open_dir(dir, name)?;
+    let shard = match shard {
+        Some(shard) => Some(shard),
+        None => node.directory()?.tenants.get(tenant).map(|record| GroupId(record.shard)),
+    };
+    let shard = shard.ok_or_else(|| SalvageError::NoTenant { tenant: tenant.to_owned() })?;
+    let no_rows = || SalvageError::NoRows { tenant: tenant.to_owned(), shard };
+    if shard == GroupId::META {
+        return Err(no_rows());
+    }
+    let scratch = scratch_dir()?;
+    let copy = node.store.copy_group(shard, scratch.path())?;
+    let (mut machine, _) = StateMachine::shard(&copy, shard)?;
+    let mut applied = Ok(());
+    node.visit_unapplied(shard, |entry| {
+        applied = machine.replay([entry]).map(drop);
+        applied.is_ok()
+    })?;
+    applied?;
+
+    let mut export = ShardExport::open(&copy, shard).await?;
+    let position =
+        export.tenants().iter().position(|it| it.tenant == tenant).ok_or_else(no_rows)?;
+    let mut bits = vec![0; position / 8 + 1];
+    bits[position / 8] = 1 << (position % 8);
+    export.select(bits.into());
+    loop {
+        let scrolls = match export.next().await? {
+            ExportPiece::Chunk(chunk) => backup::decode(chunk.bytes)?,
+            ExportPiece::Tenant(_) => continue,
+            ExportPiece::End => return Ok(()),
+        };
+        if !scrolls.into_iter().all(&mut emit) {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! R19: a recovery never discards a majority that has returned, or that was never lost.
+
+use ranch_chaos::wait::until;
+use ranch_chaos::{Layout, Ranch};
+
+use crate::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
+use crate::support::{cli, launch, refusal, stdout, wait_until_applied};
+use crate::{LIMIT, TENANT};
+
+const PREPARE: &str = "recover --name node1 --yes";
+const DROPPED: &str = "the prepared recovery is dropped";
+const OTHERS: [u32; 2] = [2, 3];
+
+/// A ranch whose nodes were all killed, with a recovery prepared on node 1.
+async fn prepared() -> (Ranch, String) {
+    let (mut ranch, key) = launch(&Layout { shards: 1, ..Layout::default() }, TENANT).await;
+    write(&ranch, &key, "before").await;
+    for group in [0, 1] {
+        wait_until_applied(&ranch, group).await;
+    }
+    ranch.kill_all_nodes().unwrap();
+    stdout(&run(&ranch, PREPARE).await);
+    (ranch, key)
+}
+
+fn start(ranch: &mut Ranch, nodes: &[u32]) {
+    nodes.iter().try_for_each(|id| ranch.node(*id)?.start()).unwrap();
+}
+
+fn kill(ranch: &mut Ranch, nodes: &[u32]) {
+    nodes.iter().try_for_each(|id| ranch.node(*id)?.kill()).unwrap();
+}
+
+async fn wait_for_log(ranch: &mut Ranch, node: u32, text: &str) {
+    let process = ranch.node(node).unwrap();
+    until(text, LIMIT, async || process.log().contains(text).then_some(())).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_plan_is_dropped_if_the_lost_nodes_serve_again() {
+    let (mut ranch, key) = prepared().await;
+    start(&mut ranch, &OTHERS);
+    write(&ranch, &key, "after the plan").await;
+    start(&mut ranch, &[1]);
+    wait_for_log(&mut ranch, 1, DROPPED).await;
+    wait_until_settled(&ranch, 3).await;
+    assert_eq!(read(&ranch, &key).await, "after the plan");
+}
+
+#[tokio::test]
+async fn a_router_refutes_a_plan_if_the_lost_nodes_have_served_and_failed_again() {
+    let (mut ranch, key) = prepared().await;
+    start(&mut ranch, &OTHERS);
+    write(&ranch, &key, "after the plan").await;
+    ranch.add_tenant("known-to-the-router").await.unwrap();
+    kill(&mut ranch, &OTHERS);
+    start(&mut ranch, &[1]);
+    wait_for_log(&mut ranch, 1, "ran after the plan was made").await;
+    start(&mut ranch, &OTHERS);
+    assert_eq!(read(&ranch, &key).await, "after the plan");
+}
+
+#[tokio::test]
+async fn a_cancelled_or_expired_plan_has_no_effect() {
+    let (mut ranch, key) = prepared().await;
+    for expected in ["Cancelled", "Nothing to cancel"] {
+        assert!(stdout(&run(&ranch, "recover --cancel --name node1").await).contains(expected));
+    }
+    stdout(&run(&ranch, PREPARE).await);
+    let file = ranch.node_config(1).unwrap().data_dir.join("recovery-plan.toml");
+    let plan = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, plan.replace("planned_ms = 1", "planned_ms = ")).unwrap();
+    start(&mut ranch, &[1]);
+    wait_for_log(&mut ranch, 1, "older than 15 minutes").await;
+    start(&mut ranch, &OTHERS);
+    wait_until_settled(&ranch, 3).await;
+    assert_eq!(read(&ranch, &key).await, "before");
+}
+
+#[tokio::test]
+async fn nodes_that_have_served_since_the_plan_refuse_to_stop() {
+    let (mut ranch, key) = prepared().await;
+    start(&mut ranch, &OTHERS);
+    write(&ranch, &key, "on the majority").await;
+    kill(&mut ranch, &OTHERS);
+    // No process is left that knows of this write.
+    ranch.router().kill().unwrap();
+    start(&mut ranch, &[1]);
+    ranch.router().start().unwrap();
+    write(&ranch, &key, "on the survivor").await;
+
+    start(&mut ranch, &OTHERS);
+    for node in 1..=3 {
+        wait_for_log(&mut ranch, node, "the cluster is split").await;
+    }
+    let mut client = ranch.client(Some(&key));
+    let is_refused = async || (client.select(PHEXT, AT).await.ok()?.status == 503).then_some(());
+    until("the survivor to refuse tenants", LIMIT, is_refused).await.unwrap();
+
+    // The operator keeps the majority, and takes over the survivor's texts.
+    kill(&mut ranch, &[1]);
+    ranch.router().kill().unwrap();
+    let data_dir = ranch.node_config(1).unwrap().data_dir.clone();
+    let (aside, file) = (ranch.dir().join("aside"), ranch.dir().join("texts.jsonl"));
+    std::fs::rename(data_dir, &aside).unwrap();
+    start(&mut ranch, &[1]);
+    ranch.router().start().unwrap();
+    assert_eq!(read(&ranch, &key).await, "on the majority");
+    let export = format!("debug export --dir {} --tenant", aside.display());
+    assert!(refusal(&run(&ranch, &format!("{export} nobody")).await).contains("no tenant nobody"));
+    let lines = json_lines(&ranch, &format!("{export} {TENANT}")).await;
+    std::fs::write(&file, format!("{}\n", lines[0])).unwrap();
+    stdout(&cli(&ranch, &key, ["import", "--update", file.to_str().unwrap()]).await);
+    assert_eq!(read(&ranch, &key).await, "on the survivor");
+    let has_all = |cluster: &ranch_chaos::Cluster| cluster.is_settled_on(&[1, 2, 3], 3);
+    ranch.wait_cluster("all replicas", LIMIT, has_all).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_silence_counts_as_lost() {
+    let layout = Layout { shards: 1, tls: true, ..Layout::default() };
+    let (mut ranch, key) = launch(&layout, TENANT).await;
+    write(&ranch, &key, "kept").await;
+    kill(&mut ranch, &[1]);
+    let mut config: toml::Table = std::fs::read_to_string(ranch.config()).unwrap().parse().unwrap();
+    config.remove("tls").unwrap();
+    let plain = ranch.dir().join("plain.toml");
+    std::fs::write(&plain, config.to_string()).unwrap();
+    let without_tls = PREPARE.split(' ').chain(["--config", plain.to_str().unwrap()]);
+    let error = refusal(&cli(&ranch, "", without_tls).await);
+    assert!(error.contains("node2 may be running"), "{error}");
+
+    OTHERS.iter().try_for_each(|id| ranch.node(*id)?.pause()).unwrap();
+    let error = refusal(&run(&ranch, PREPARE).await);
+    assert!(error.contains("node2 may be running"), "{error}");
+
+    kill(&mut ranch, &OTHERS);
+    std::fs::remove_dir_all(&ranch.node_config(2).unwrap().data_dir).unwrap();
+    start(&mut ranch, &[2]);
+    wait_for_log(&mut ranch, 2, "waiting for the other nodes").await;
+    let error = refusal(&run(&ranch, PREPARE).await);
+    assert!(error.contains("node2 runs without data"), "{error}");
+    stdout(&run(&ranch, "recover --name node1 --lost node2,node3").await);
+}
