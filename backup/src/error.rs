@@ -24,9 +24,12 @@ pub enum BackupError {
         action: &'static str,
         path: PathBuf,
         reason: String,
-        /// The status with which the server rejected the request permanently.
+        /// The status with which the server rejected the request.
         status: Option<StatusCode>,
     },
+    /// The server fails to read this object, while it serves others.
+    #[error("cannot read {}: {reason}", path.display())]
+    Unreadable { path: PathBuf, reason: String },
     #[error("cannot use {url}: {reason}")]
     S3Settings { url: String, reason: String },
     #[error(
@@ -74,6 +77,11 @@ pub enum BackupError {
     Format { path: PathBuf, found: String },
     #[error("another `ranch backup` is using {}: wait until it has ended", path.display())]
     InUse { path: PathBuf },
+    #[error(
+        "removed nothing, because another process is reading {}: wait until it has ended",
+        path.display()
+    )]
+    BeingRead { path: PathBuf },
     #[error("no complete backup in {}: create one with `ranch backup`", path.display())]
     NoCompleteBackup { path: PathBuf },
     #[error(
@@ -216,6 +224,7 @@ impl BackupError {
             self,
             Self::MissingChunk { .. }
                 | Self::DamagedChunk { .. }
+                | Self::Unreadable { .. }
                 | Self::Contents { .. }
                 | Self::Manifest { .. }
                 | Self::Sequence { .. }

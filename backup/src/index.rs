@@ -129,6 +129,12 @@ impl Index {
         repository.write_index([&digest(&message)[..], &message].concat().into()).await
     }
 
+    /// Reads all manifests again.
+    pub async fn check_manifests(&mut self, repository: &Repository) -> Result<(), BackupError> {
+        self.contents.backups.clear();
+        self.refresh(repository).await
+    }
+
     /// Lists the backups, and reads those that are new or have changed.
     pub async fn refresh(&mut self, repository: &Repository) -> Result<(), BackupError> {
         let listing = repository.list_backups().await?;

@@ -29,7 +29,7 @@ pub use encryption::EncryptionKey;
 pub use error::BackupError;
 pub use in_place::{InPlaceOptions, InPlaceSummary, restore_in_place};
 pub use list::list;
-pub use prune::PruneResult;
+pub use prune::{PruneResult, prune_only};
 pub use rate_limiter::parse_rate;
 pub use repository::RepositoryOptions;
 pub use restore::{RestoreOptions, RestoreSummary, TenantSelection, restore};

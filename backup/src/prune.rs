@@ -4,14 +4,18 @@
 use std::collections::HashSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
 
 use crate::catalog;
 use crate::error::BackupError;
 use crate::index::Index;
+use crate::rate_limiter::RateLimiter;
 use crate::repository::{CONCURRENT_OBJECTS, ChunkListing, Repository};
 use crate::retention::{Candidate, Decision, Retention};
+use crate::run::BackupOptions;
+use crate::scrub::Scrubber;
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default, PartialEq, Serialize)]
 pub struct PruneResult {
     /// Number of removed backups.
     pub backups: usize,
@@ -23,6 +27,34 @@ pub struct PruneResult {
     pub last_copies: Vec<String>,
     /// Number of backups that were kept because they belong to other clusters.
     pub of_other_clusters: usize,
+}
+
+/// Prunes the backups of the cluster that has the newest one, without taking a backup.
+pub async fn prune_only(options: &BackupOptions) -> Result<PruneResult, BackupError> {
+    let repository = Repository::open_for_writing(&options.repository).await?;
+    let result = check_and_prune(&repository, options).await;
+    repository.close().await;
+    result
+}
+
+async fn check_and_prune(
+    repository: &Repository,
+    options: &BackupOptions,
+) -> Result<PruneResult, BackupError> {
+    let limiter = RateLimiter::new(options.rate_mb_s);
+    let (mut index, chunks) = tokio::try_join!(Index::open(repository), repository.list_chunks())?;
+    let scrubber = Scrubber::new(repository, &chunks, &limiter, options.retention.only_last());
+    scrubber.read_part(&mut index).await?;
+    // The index would hide silent damage to the manifests, and no new backup makes up for it.
+    index.check_manifests(repository).await?;
+    let path = repository.path();
+    let Some(newest) = index.catalog().pop() else {
+        return Err(BackupError::NoCompleteBackup { path });
+    };
+    let cluster_id = newest.origin.map(|origin| origin.cluster_id).unwrap_or_default();
+    let pruned = prune(repository, &mut index, &chunks, &cluster_id, options.retention).await?;
+    index.save(repository).await?;
+    pruned.ok_or(BackupError::BeingRead { path })
 }
 
 /// Prunes the backups of one cluster; backups that an operator has renamed are kept. Returns `None`

@@ -29,12 +29,11 @@ use crate::console::Console;
 use crate::encryption::{EncryptionKey, OVERHEAD_BYTES};
 use crate::error::BackupError;
 use crate::manifest::{ChunkRef, Manifest, is_digest};
-use crate::storage::{Access, Cache, Location, Lock, Object, PART, Storage};
+use crate::storage::{Access, Cache, FORMAT_FILE, Location, Lock, Object, PART, Storage};
 
 /// Maximum concurrent requests to the storage.
 pub const CONCURRENT_OBJECTS: usize = 8;
 
-const FORMAT_FILE: &str = "ranch-backup";
 const PLAIN_FORMAT: &str = "ranch-backup 1";
 /// The format of an encrypted repository. The id of the key follows it.
 const ENCRYPTED_FORMAT: &str = "ranch-backup 2 ";
@@ -117,16 +116,26 @@ impl Repository {
         Ok(repository)
     }
 
+    /// Opens an existing repository for writing. Fails while another process writes to it.
+    pub async fn open_for_writing(options: &RepositoryOptions) -> Result<Self, BackupError> {
+        Self::open(options, Access::Write).await
+    }
+
+    async fn open(options: &RepositoryOptions, access: Access) -> Result<Self, BackupError> {
+        let mut repository = Self::unlocked(options)?;
+        if !repository.check_format().await? {
+            return Err(BackupError::NoDirectory { path: repository.path() });
+        }
+        repository.lock = repository.storage.lock(access).await?;
+        Ok(repository)
+    }
+
     /// Does `work` with the repository open for reading. Meanwhile no backup is removed.
     pub async fn read_with<T, E: From<BackupError>>(
         options: &RepositoryOptions,
         work: impl AsyncFnOnce(&Self) -> Result<T, E>,
     ) -> Result<T, E> {
-        let mut repository = Self::unlocked(options)?;
-        if !repository.check_format().await? {
-            return Err(BackupError::NoDirectory { path: repository.path() }.into());
-        }
-        repository.lock = repository.storage.lock(Access::Read).await?;
+        let repository = Self::open(options, Access::Read).await?;
         let result = work(&repository).await;
         repository.close().await;
         result

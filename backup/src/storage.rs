@@ -19,6 +19,8 @@ use crate::error::BackupError;
 use directory::Directory;
 use s3::{Lease, S3};
 
+/// The object that every repository has.
+pub const FORMAT_FILE: &str = "ranch-backup";
 /// Suffix of incomplete files.
 pub const PART: &str = ".part";
 /// Entries that operating systems create in an empty directory, besides names that begin with `.`,
@@ -65,7 +67,7 @@ pub enum Lock {
         _file: File,
     },
     Lease(Lease),
-    /// No lock, because a reader cannot lock read-only storage.
+    /// No lock, because a reader cannot lock storage that is read-only or full.
     None,
 }
 

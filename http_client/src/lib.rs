@@ -3,6 +3,7 @@
 //! Every error says what was attempted, where, and what to do about it. It never contains a key.
 
 mod error;
+mod proxy;
 mod retry;
 #[cfg(any(test, feature = "test-server"))]
 pub mod test_server;
@@ -16,13 +17,15 @@ use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::{HttpConnector, proxy::Tunnel};
 use hyper_util::rt::TokioExecutor;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ranch_proto::api_key::Secret;
 use ranch_proto::config::is_loopback;
 
 pub use error::ClientError;
+pub use proxy::{InvalidProxy, Proxy};
 pub use retry::with_idempotency_key;
 pub use trust::Trust;
 
@@ -58,10 +61,16 @@ impl Call {
     }
 }
 
+#[derive(Clone)]
+enum Connections {
+    Direct(Client<HttpsConnector<HttpConnector>, Full<Bytes>>),
+    Tunnelled(Client<HttpsConnector<Tunnel<HttpConnector>>, Full<Bytes>>),
+}
+
 /// A client of one router.
 #[derive(Clone)]
 pub struct Http {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    connections: Connections,
     base: String,
     authorization: Option<HeaderValue>,
     with_retries: bool,
@@ -73,6 +82,16 @@ impl Http {
     /// Creates a client that presents `key` to the router at `url`. `trust` verifies https://
     /// routers. The client connects when it is first used.
     pub fn new(url: &str, trust: &Trust, key: Option<&Secret>) -> Result<Self, ClientError> {
+        Self::with_proxy(url, trust, key, None)
+    }
+
+    /// Like [`Http::new`], but connects through `proxy`, if any.
+    pub fn with_proxy(
+        url: &str,
+        trust: &Trust,
+        key: Option<&Secret>,
+        proxy: Option<&Proxy>,
+    ) -> Result<Self, ClientError> {
         let base = normalize(url)?;
         // Loading the system's CAs takes a while.
         let needed = base.starts_with("https://");
@@ -83,14 +102,17 @@ impl Http {
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(Duration::from_secs(5)));
         let authorization = key.map(authorization).transpose()?;
+        let https =
+            HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
+        let client = Client::builder(TokioExecutor::new());
+        let connections = match proxy {
+            Some(proxy) => {
+                Connections::Tunnelled(client.build(https.wrap_connector(proxy.tunnel(connector))))
+            }
+            None => Connections::Direct(client.build(https.wrap_connector(connector))),
+        };
         Ok(Self {
-            client: Client::builder(TokioExecutor::new()).build(
-                HttpsConnectorBuilder::new()
-                    .with_tls_config(tls)
-                    .https_or_http()
-                    .enable_http1()
-                    .wrap_connector(connector),
-            ),
+            connections,
             base,
             authorization,
             with_retries: false,
@@ -141,7 +163,11 @@ impl Http {
             url: format!("{}{}", self.base, call.path),
             reason: "it is malformed",
         })?;
-        match tokio::time::timeout(timeout, self.client.request(request)).await {
+        let response = match &self.connections {
+            Connections::Direct(client) => client.request(request),
+            Connections::Tunnelled(client) => client.request(request),
+        };
+        match tokio::time::timeout(timeout, response).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) if error.is_connect() => {
                 if let Some(reason) = trust::tls_error(&error) {

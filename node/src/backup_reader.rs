@@ -22,6 +22,8 @@ use crate::replicas::Replicas;
 const OPEN_MAX: usize = 256;
 /// Time after which an idle export is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+/// Time after which an idle export makes room for a new one. Runs that fail leave theirs open.
+const DISPLACE_AFTER: Duration = Duration::from_secs(30);
 /// Time between two checks for idle exports.
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum wait for this replica to catch up.
@@ -139,6 +141,13 @@ impl BackupReader {
         let cursor = tokio::sync::Mutex::new(Cursor { export, number: 0, piece: None });
         let export = OpenExport { group, last_used: Mutex::new(Instant::now()), cursor };
         let mut exports = self.exports.lock();
+        if exports.len() >= OPEN_MAX
+            && let Some((used, id)) =
+                exports.iter().map(|(id, open)| (*open.last_used.lock(), *id)).min()
+            && used.elapsed() >= DISPLACE_AFTER
+        {
+            exports.remove(&id);
+        }
         if exports.len() >= OPEN_MAX {
             return Err(ShardError::Overloaded {
                 detail: format!("{OPEN_MAX} exports are open on this node"),

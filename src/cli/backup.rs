@@ -5,7 +5,7 @@ mod restore;
 
 use std::path::PathBuf;
 
-use clap::{Args, value_parser};
+use clap::{ArgGroup, Args, value_parser};
 use ranch_backup::{
     Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, PruneResult,
     RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
@@ -29,12 +29,16 @@ impl CommandError for BackupError {}
   ranch backup /mnt/backups --keep 30    and remove all but the newest 30
   ranch backup /mnt/backups --keep 60 --keep-hourly 24 --keep-daily 30 --keep-monthly 12
   ranch backup /mnt/backups --list
+  ranch backup s3://bucket/ranch --prune --keep-daily 30    only remove old backups
   ranch backup --new-key backup.key      create an encryption key
   ranch backup s3://bucket/ranch --encryption-key-file backup.key
 
 For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and AWS_ENDPOINT_URL for
 another server than Amazon's. The --keep options remove older backups of this ranch afterwards, but
 never the newest intact one or the last copy of a tenant whose shard is down.")]
+#[command(group = ArgGroup::new("retention")
+    .args(["keep", "keep_hourly", "keep_daily", "keep_monthly"])
+    .multiple(true))]
 pub struct BackupArgs {
     /// Directory of the backups, created if it does not exist, or `s3://BUCKET/PREFIX`.
     #[arg(value_parser = location(), required_unless_present = "new_key")]
@@ -45,6 +49,9 @@ pub struct BackupArgs {
     /// List the backups instead of taking one.
     #[arg(long)]
     list: bool,
+    /// Remove old backups by the --keep options instead of taking one. This needs no ranch.
+    #[arg(long, requires = "retention", conflicts_with_all = ["list", "new_key"])]
+    prune: bool,
     /// Keep the newest N backups.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     keep: Option<u32>,
@@ -90,7 +97,7 @@ pub struct VerifyArgs {
     json: bool,
 }
 
-/// Takes a backup, lists the existing ones, or creates a key.
+/// Takes a backup, lists or prunes the existing ones, or creates a key.
 pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
     if let Some(path) = &args.new_key {
         EncryptionKey::create_file(path)?;
@@ -108,7 +115,6 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
     if args.rate_mb_s > 0.0 {
         platform::lower_priority();
     }
-    let api = Api::new(args.admin.http()?.0, repository.patience, CONSOLE);
     let retention = Retention {
         last: args.keep,
         hourly: args.keep_hourly,
@@ -116,6 +122,12 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
         monthly: args.keep_monthly,
     };
     let options = BackupOptions { repository, retention, rate_mb_s: args.rate_mb_s };
+    if args.prune {
+        let pruned = ranch_backup::prune_only(&options).await?;
+        report_pruning(&pruned, args.json);
+        return if args.json { output::json(&pruned) } else { Ok(()) };
+    }
+    let api = Api::new(args.admin.http()?.0, options.repository.patience, CONSOLE);
     let RunResult { taken, pruned } = ranch_backup::back_up(&api, &options).await?;
     if args.json {
         output::json(&taken)?;

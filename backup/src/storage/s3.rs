@@ -2,24 +2,29 @@
 //! parses listings. This module sends the requests, with exponential backoff and jitter.
 
 mod lease;
+mod response;
 mod settings;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::{HeaderMap, Method, StatusCode};
-use ranch_http_client::{Call, ClientError, Http};
+use http::{Method, StatusCode};
+use md5::{Digest, Md5};
+use ranch_http_client::{Call, ClientError, Http, Proxy};
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action};
 
 pub use lease::{LOCKS, Lease};
 pub use settings::S3Location;
 
-use super::Object;
+use super::{FORMAT_FILE, Object};
 use crate::console::Console;
 use crate::error::BackupError;
+use response::Response;
 use settings::Settings;
 
 /// Validity of a signature. S3 tolerates the same amount of clock skew.
@@ -30,6 +35,9 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 /// Maximum time for retries while the server has never responded. This is short, because the
 /// address is probably wrong.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time for retries of a request that may fail although the server works: the read of one
+/// object, or the lock of a reader.
+const BRIEF_PATIENCE: Duration = Duration::from_secs(3);
 /// Maximum time until a response begins, besides the time for the upload.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The slowest upload that does not time out, in bytes per second.
@@ -38,25 +46,18 @@ const UPLOAD_RATE_MIN: u64 = 16 << 10;
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 /// Maximum size of an object, in bytes.
 const OBJECT_BYTES_MAX: usize = 2 << 30;
-/// Maximum characters of a server's text in an error message.
-const MESSAGE_CHARS_MAX: usize = 300;
 
 pub struct S3 {
     location: S3Location,
     bucket: Bucket,
     credentials: Credentials,
     http: Http,
+    proxy: Option<Proxy>,
     /// How long a request is retried.
     patience: Duration,
     has_responded: AtomicBool,
     is_retry_reported: AtomicBool,
     console: Console,
-}
-
-struct Response {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Vec<u8>,
 }
 
 impl S3 {
@@ -71,16 +72,18 @@ impl S3 {
 
     fn with_settings(
         location: &S3Location,
-        Settings { bucket, credentials, trust }: Settings,
+        Settings { bucket, credentials, trust, proxy }: Settings,
         patience: Duration,
         console: Console,
     ) -> Result<Self, BackupError> {
-        let http = Http::new(&bucket.base_url().origin().ascii_serialization(), &trust, None)?;
+        let server = bucket.base_url().origin().ascii_serialization();
+        let http = Http::with_proxy(&server, &trust, None, proxy.as_ref())?;
         Ok(Self {
             location: location.clone(),
             bucket,
             credentials,
             http,
+            proxy,
             patience,
             has_responded: AtomicBool::new(false),
             is_retry_reported: AtomicBool::new(false),
@@ -92,14 +95,47 @@ impl S3 {
         format!("{}{key}", self.location).trim_end_matches('/').into()
     }
 
+    /// Fails with [`BackupError::Unreadable`] if the server serves another object, but not this one.
     pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, BackupError> {
-        let object = self.object(key);
-        let action = self.bucket.get_object(Some(&self.credentials), &object);
-        let response = self.send("read", key, || signed(Method::GET, &action)).await?;
-        if response.is_missing_key() {
+        let is_other_served = async |patience| {
+            self.read(FORMAT_FILE, patience).await.is_ok_and(|other| other.status.is_success())
+        };
+        let is_failure = |result: &Result<Response, BackupError>| {
+            !result.as_ref().is_ok_and(|response| {
+                response.status.is_success()
+                    || response.is_missing_key()
+                    || response.is_throttling()
+            })
+        };
+        let has_other = key != FORMAT_FILE;
+        let patience = if has_other { self.brief_patience() } else { self.patience };
+        let mut result = self.read(key, patience).await;
+        let mut is_unreadable = false;
+        // The first read of the other object waits until an outage has ended. The second one shows
+        // that no new outage has begun.
+        if has_other && is_failure(&result) && is_other_served(self.patience).await {
+            result = self.read(key, patience).await;
+            is_unreadable = is_failure(&result) && is_other_served(Duration::ZERO).await;
+        }
+        if result.as_ref().is_ok_and(Response::is_missing_key) {
             return Ok(None);
         }
-        Ok(Some(self.successful("read", key, response)?.body))
+        match result.and_then(|response| self.successful("read", key, response)) {
+            Err(BackupError::S3 { path, reason, .. }) if is_unreadable => {
+                Err(BackupError::Unreadable { path, reason })
+            }
+            result => result.map(|response| Some(response.body)),
+        }
+    }
+
+    async fn read(&self, key: &str, patience: Duration) -> Result<Response, BackupError> {
+        let object = self.object(key);
+        let action = self.bucket.get_object(Some(&self.credentials), &object);
+        self.send_for(patience, "read", key, || signed(Method::GET, &action)).await
+    }
+
+    fn brief_patience(&self) -> Duration {
+        self.patience.min(BRIEF_PATIENCE)
     }
 
     /// Returns the stamp of the new object.
@@ -194,10 +230,14 @@ impl S3 {
     fn put_call(&self, key: &str, bytes: &Bytes, only_if_absent: bool) -> Call {
         let object = self.object(key);
         let mut action = self.bucket.put_object(Some(&self.credentials), &object);
-        let mut headers = Vec::new();
+        // Object Lock requires a checksum. Servers that do not know the newer `x-amz-checksum-…`
+        // ignore them silently.
+        let mut headers = vec![("content-md5", BASE64_STANDARD.encode(Md5::digest(bytes)))];
         if only_if_absent {
-            action.headers_mut().insert("if-none-match", "*");
             headers.push(("if-none-match", "*".to_owned()));
+        }
+        for (name, value) in &headers {
+            action.headers_mut().insert(*name, value.clone());
         }
         Call { headers, body: bytes.clone(), ..signed(Method::PUT, &action) }
     }
@@ -207,32 +247,46 @@ impl S3 {
         signed(Method::DELETE, &self.bucket.delete_object(Some(&self.credentials), &object))
     }
 
-    /// Sends a request until it gets a response that a retry would not change. `sign` creates the
-    /// request for each attempt, because signatures expire.
     async fn send(
         &self,
         action: &'static str,
         key: &str,
         sign: impl Fn() -> Call,
     ) -> Result<Response, BackupError> {
+        self.send_for(self.patience, action, key, sign).await
+    }
+
+    /// Sends a request until it gets a response that a retry would not change, or `patience` ends.
+    /// `sign` creates the request for each attempt, because signatures expire.
+    async fn send_for(
+        &self,
+        mut patience: Duration,
+        action: &'static str,
+        key: &str,
+        sign: impl Fn() -> Call,
+    ) -> Result<Response, BackupError> {
         let (started, mut pause) = (Instant::now(), PAUSE.0);
         loop {
-            let (reason, requested_pause) = match self.attempt(&sign()).await {
+            let (reason, response) = match self.attempt(&sign()).await {
                 Ok(response) if response.is_transient() => {
-                    (response.describe(), response.retry_after())
+                    (response.describe(action), Some(response))
                 }
                 Ok(response) => return Ok(response),
-                Err(error) if error.is_transient() => (self.describe(error), Duration::ZERO),
+                Err(error) if error.is_transient() => (self.describe(error), None),
                 Err(error) => return Err(self.error(action, key, self.describe(error))),
             };
             let error = self.error(action, key, reason);
-            let mut patience = self.patience;
-            if !self.has_responded.load(Relaxed) {
-                patience = patience.min(FIRST_CONTACT_TIMEOUT);
+            if response.as_ref().is_some_and(Response::is_throttling) {
+                patience = self.patience;
             }
-            let left = patience.saturating_sub(started.elapsed());
+            let mut limit = patience;
+            if !self.has_responded.load(Relaxed) {
+                limit = limit.min(FIRST_CONTACT_TIMEOUT);
+            }
+            let left = limit.saturating_sub(started.elapsed());
+            let requested_pause = response.as_ref().map_or(Duration::ZERO, Response::retry_after);
             if left <= requested_pause {
-                return Err(error);
+                return response.ok_or(error);
             }
             if started.elapsed() > NOTICE_AFTER && !self.is_retry_reported.swap(true, Relaxed) {
                 self.console.notice(&format!("{error}; retrying"));
@@ -269,7 +323,7 @@ impl S3 {
         if response.status.is_success() {
             return Ok(response);
         }
-        let (path, reason) = (self.path_of(key), response.describe());
+        let (path, reason) = (self.path_of(key), response.describe(action));
         Err(BackupError::S3 { action, path, reason, status: Some(response.status) })
     }
 
@@ -282,9 +336,15 @@ impl S3 {
     fn describe(&self, error: ClientError) -> String {
         let server = self.http.base();
         match error {
-            ClientError::Unreachable { reason, .. } => format!(
-                "cannot connect to {server} ({reason}); check the server and AWS_ENDPOINT_URL"
-            ),
+            ClientError::Unreachable { reason, .. } => match &self.proxy {
+                Some(proxy) => format!(
+                    "cannot connect to {server} through the proxy {proxy} ({reason}); check \
+                     HTTPS_PROXY, NO_PROXY and AWS_ENDPOINT_URL"
+                ),
+                None => format!(
+                    "cannot connect to {server} ({reason}); check the server and AWS_ENDPOINT_URL"
+                ),
+            },
             ClientError::Broken { reason, .. } => {
                 format!("lost the connection to {server} ({reason})")
             }
@@ -299,64 +359,6 @@ impl S3 {
             }
             ClientError::Unexpected { reason, .. } => format!("{server} sent {reason}"),
             _ => format!("{server} is not a valid address; check AWS_ENDPOINT_URL"),
-        }
-    }
-}
-
-impl Response {
-    fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
-    }
-
-    /// The text of an element of an error document.
-    fn element(&self, name: &str) -> Option<&str> {
-        let (_, rest) = str::from_utf8(&self.body).ok()?.split_once(&format!("<{name}>"))?;
-        rest.split('<').next()
-    }
-
-    /// Whether the object does not exist. Other responses with 404, such as those of a proxy, must
-    /// not make a chunk count as lost.
-    fn is_missing_key(&self) -> bool {
-        self.status == StatusCode::NOT_FOUND && self.element("Code") == Some("NoSuchKey")
-    }
-
-    fn is_transient(&self) -> bool {
-        match self.status.as_u16() {
-            408 | 429 | 500 | 502 | 503 | 504 => true,
-            400 => matches!(self.element("Code"), Some("RequestTimeout" | "IncompleteBody")),
-            409 => matches!(
-                self.element("Code"),
-                Some("ConditionalRequestConflict" | "OperationAborted")
-            ),
-            _ => false,
-        }
-    }
-
-    fn retry_after(&self) -> Duration {
-        let seconds = self.header("retry-after").and_then(|seconds| seconds.parse().ok());
-        Duration::from_secs(seconds.unwrap_or(0))
-    }
-
-    fn describe(&self) -> String {
-        let code = self.element("Code").or(self.status.canonical_reason()).unwrap_or_default();
-        let message = self.element("Message").map(|message| format!(" ({message})"));
-        let text = format!("{} {code}{}", self.status.as_u16(), message.unwrap_or_default());
-        let text: String = text.chars().take(MESSAGE_CHARS_MAX).collect();
-        let is_malformed = code.starts_with("Authorization");
-        let region = self.header("x-amz-bucket-region").or_else(|| self.element("Region"));
-        match (self.status.as_u16(), region) {
-            _ if code == "NoSuchBucket" => format!("{text}; create the bucket first"),
-            (301 | 307 | 400, Some(region)) if is_malformed || self.status.is_redirection() => {
-                format!("{text}; set AWS_REGION={region}")
-            }
-            _ if is_malformed || self.status.is_redirection() => {
-                format!("{text}; check AWS_REGION")
-            }
-            (401 | 403, _) => format!(
-                "{text}; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, their permissions, and \
-                 this machine's clock"
-            ),
-            _ => text,
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Reads tenants from exports of their shards. It opens all exports, and then reads one piece of
-//! each in turn, so that none is idle for long.
+//! Reads tenants from exports of their shards. It opens many exports at once, and then reads one
+//! piece of each in turn, so that none is idle for long.
 //!
 //! An export lists its tenants with their totals. A tenant with the same totals as in the previous
 //! backup has the same scrolls, so the node is told not to read it.
@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_api::admin::{ExportPiece, ExportedTenant, ShardExport};
 use ranch_http_client::ClientError;
 use ranch_proto::schema::TenantRecord;
+use tokio::sync::Semaphore;
 
 use super::uploads::Uploads;
 use crate::api::Api;
@@ -22,6 +22,8 @@ use crate::error::BackupError;
 use crate::manifest::{ChunkRef, Manifest, StoredShard, StoredTenant, is_digest};
 use crate::rate_limiter::RateLimiter;
 
+/// Maximum exports that are open at once. A node accepts 256, also from other runs.
+const OPEN_MAX: usize = 64;
 /// Maximum shards that are read concurrently.
 const CONCURRENT_SHARDS: usize = 4;
 /// How long a failing export is retried before another one is opened.
@@ -99,28 +101,30 @@ impl<'a> ShardReader<'a> {
         &self,
         wanted: BTreeMap<u32, Vec<&TenantRecord>>,
     ) -> Result<Vec<(u32, ShardResult)>, BackupError> {
-        let opening = wanted.into_iter().map(|(id, records)| async move {
-            let wanted = records.into_iter().map(|record| record.id.as_str()).collect();
-            let export = self.open(id).await?;
-            Ok::<_, BackupError>(Shard { id, wanted, exports_opened: 1, export })
-        });
-        let mut shards = try_join_all(opening).await?;
-        let at_once = self.limiter.concurrency(CONCURRENT_SHARDS);
-        loop {
-            let left = shards.iter_mut().filter(|shard| {
-                shard.export.as_ref().is_ok_and(|export| export.step != Step::Done)
-            });
-            let steps = stream::iter(left).map(|shard| self.step(shard)).buffer_unordered(at_once);
-            if steps.try_fold(0, async |steps, ()| Ok(steps + 1)).await? == 0 {
-                break;
-            }
+        let turns = Semaphore::new(self.limiter.concurrency(CONCURRENT_SHARDS));
+        let shards = stream::iter(wanted).map(|(id, records)| self.read_shard(id, records, &turns));
+        shards.buffer_unordered(OPEN_MAX).try_collect().await
+    }
+
+    async fn read_shard(
+        &self,
+        id: u32,
+        records: Vec<&TenantRecord>,
+        turns: &Semaphore,
+    ) -> Result<(u32, ShardResult), BackupError> {
+        let wanted = records.into_iter().map(|record| record.id.as_str()).collect();
+        let mut shard = Shard { id, wanted, exports_opened: 1, export: self.open(id).await? };
+        while shard.export.as_ref().is_ok_and(|export| export.step != Step::Done) {
+            // The semaphore is fair, and is never closed.
+            let _turn = turns.acquire().await;
+            self.step(&mut shard).await?;
         }
         let data = |Export { about, tenants, unchanged_tenants, .. }| {
             self.unchanged_tenants.set(self.unchanged_tenants.get() + unchanged_tenants);
             let ShardExport { shard, node, applied, .. } = about;
             ShardData { position: StoredShard { shard, node, applied }, tenants }
         };
-        Ok(shards.into_iter().map(|shard| (shard.id, shard.export.map(data))).collect())
+        Ok((id, shard.export.map(data)))
     }
 
     /// Opens an export. The inner error means that the shard is unavailable.

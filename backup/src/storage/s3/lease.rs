@@ -3,8 +3,11 @@
 //! A process creates the object `locks/ACCESS-RANDOM`, and then lists the locks. If it finds none
 //! that excludes its own, it has the lock: of two processes, at least one sees the other. The
 //! holder rewrites its object every few seconds. A lock that is older than [`LIFETIME`] on the
-//! server's clock was left by a killed process, and is removed. The holder stops relying on its
+//! server's clock was left by a killed process, and is ignored. The holder stops relying on its
 //! lock well before that.
+//!
+//! A process that may not remove its lock releases it by making the object empty. The next process
+//! that may remove objects removes all empty and expired locks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use chrono::DateTime;
+use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -19,6 +23,7 @@ use tokio::task::JoinHandle;
 
 use super::S3;
 use crate::error::BackupError;
+use crate::repository::CONCURRENT_OBJECTS;
 use crate::storage::{Access, Lock, READER_TIMEOUT};
 
 pub const LOCKS: &str = "locks";
@@ -28,7 +33,7 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which the holder relies on a lock, counted from the start of its last renewal.
 const VALIDITY: Duration = Duration::from_secs(15);
-/// Age at which other processes remove a lock.
+/// Age at which other processes ignore a lock.
 const LIFETIME: Duration = Duration::from_secs(25);
 /// Maximum wait of a writer for locks that are not being renewed.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(45);
@@ -40,6 +45,8 @@ pub struct Lease {
     /// Dropping it ends the renewals.
     stop: oneshot::Sender<()>,
     renewals: JoinHandle<()>,
+    /// Keys of locks that were released or have expired.
+    ended: Vec<String>,
 }
 
 /// A time on two clocks: the monotonic one stops while a machine is suspended, and the wall clock
@@ -60,6 +67,15 @@ impl Moment {
 struct ListedLock {
     key: String,
     modified_ms: i64,
+    is_released: bool,
+}
+
+/// The locks of other processes.
+#[derive(Default)]
+struct Others {
+    /// Those that exclude this process's lock.
+    rivals: Vec<ListedLock>,
+    ended: Vec<String>,
 }
 
 impl Lease {
@@ -72,21 +88,18 @@ impl Lease {
             // process that holds the lock.
             let key = format!("{LOCKS}/{}-{:032x}", name(access), fastrand::u128(..));
             let created = Moment::now();
-            match s3.put(&key, contents()).await {
-                Err(BackupError::S3 { status: Some(StatusCode::FORBIDDEN), .. })
-                    if access == Access::Read =>
-                {
-                    return Ok(Lock::None);
-                }
-                result => result?,
-            };
-            let rivals = rivals(s3, &key, access).await;
-            if matches!(&rivals, Ok(Some(rivals)) if rivals.is_empty()) {
-                return Ok(Lock::Lease(Self::hold(s3, key, created)));
+            if !create(s3, &key, access).await? {
+                return Ok(Lock::None);
             }
-            remove(s3, &key).await;
+            let others = match others(s3, &key, access).await {
+                Ok(Some(Others { rivals, ended })) if rivals.is_empty() => {
+                    return Ok(Lock::Lease(Self::hold(s3, key, created, ended)));
+                }
+                others => others,
+            };
+            release(s3, &key).await;
             let mut is_renewed = false;
-            for ListedLock { key, modified_ms } in rivals?.unwrap_or_default() {
+            for ListedLock { key, modified_ms, .. } in others?.unwrap_or_default().rivals {
                 is_renewed |= seen_ms.insert(key, modified_ms).is_some_and(|ms| ms != modified_ms);
             }
             let path = s3.path_of("");
@@ -106,11 +119,11 @@ impl Lease {
         }
     }
 
-    fn hold(s3: &Arc<S3>, key: String, created: Moment) -> Self {
+    fn hold(s3: &Arc<S3>, key: String, created: Moment, ended: Vec<String>) -> Self {
         let renewed = Arc::new(Mutex::new(created));
         let (stop, stopped) = oneshot::channel();
         let renewing = renew(Arc::clone(s3), key.clone(), Arc::clone(&renewed), stopped);
-        Self { s3: Arc::clone(s3), key, renewed, stop, renewals: tokio::spawn(renewing) }
+        Self { s3: Arc::clone(s3), key, renewed, stop, renewals: tokio::spawn(renewing), ended }
     }
 
     /// Waits until the lock can no longer be relied on.
@@ -128,7 +141,12 @@ impl Lease {
         drop(self.stop);
         // A renewal that is under way would create the lock again.
         let _ = self.renewals.await;
-        remove(&self.s3, &self.key).await;
+        if release(&self.s3, &self.key).await {
+            let removals = stream::iter(&self.ended).map(|key| remove(&self.s3, key));
+            // A later process removes the rest.
+            let removals = removals.buffer_unordered(CONCURRENT_OBJECTS);
+            removals.all(std::future::ready).await;
+        }
     }
 }
 
@@ -144,18 +162,31 @@ fn contents() -> Bytes {
     Bytes::from_static(b"a lock of ranch backup, verify or restore\n")
 }
 
-/// Lists the locks that exclude the lock `own`, and removes expired ones. Returns `None` if the
-/// listing lacks `own`, because it may then lack other locks, too.
-async fn rivals(
-    s3: &S3,
-    own: &str,
-    access: Access,
-) -> Result<Option<Vec<ListedLock>>, BackupError> {
+/// Creates a lock. Returns `false` if a reader must continue without one.
+async fn create(s3: &S3, key: &str, access: Access) -> Result<bool, BackupError> {
+    if access != Access::Read {
+        return s3.put(key, contents()).await.map(|_| true);
+    }
+    let call = || s3.put_call(key, &contents(), false);
+    let response = s3.send_for(s3.brief_patience(), "write", key, call).await;
+    match response.and_then(|response| s3.successful("write", key, response)) {
+        Ok(_) => return Ok(true),
+        // Credentials that can only read are nothing to report.
+        Err(BackupError::S3 { status: Some(StatusCode::FORBIDDEN), .. }) => {}
+        Err(error) => s3.console.notice(&format!("reading without a lock: {error}")),
+    }
+    Ok(false)
+}
+
+/// Lists the locks other than `own`. Returns `None` if the listing lacks `own`, because it may then
+/// lack other locks, too.
+async fn others(s3: &S3, own: &str, access: Access) -> Result<Option<Others>, BackupError> {
     let pages = s3.pages(&format!("{LOCKS}/"), false).await?;
     let locks = pages.into_iter().flat_map(|page| page.contents).filter_map(|listed| {
         let key = listed.key.strip_prefix(&s3.location.prefix)?.to_owned();
         let modified = DateTime::parse_from_rfc3339(&listed.last_modified?).ok()?;
-        Some(ListedLock { key, modified_ms: modified.timestamp_millis() })
+        let is_released = listed.size == Some(0);
+        Some(ListedLock { key, modified_ms: modified.timestamp_millis(), is_released })
     });
     let mut locks: Vec<_> = locks.collect();
     let Some(now_ms) = locks.iter().find(|lock| lock.key == own).map(|lock| lock.modified_ms)
@@ -167,15 +198,16 @@ async fn rivals(
         Access::Write => Access::Write,
         Access::Prune => Access::Read,
     });
-    locks.retain(|lock| lock.key != own && lock.key.starts_with(&format!("{LOCKS}/{rival}-")));
-    let is_expired = |lock: &ListedLock| {
-        u128::try_from(now_ms - lock.modified_ms).is_ok_and(|age_ms| age_ms >= LIFETIME.as_millis())
+    let is_of = |lock: &ListedLock, name| lock.key.starts_with(&format!("{LOCKS}/{name}-"));
+    let kinds = [Access::Read, Access::Write, Access::Prune].map(name);
+    locks.retain(|lock| lock.key != own && kinds.iter().any(|kind| is_of(lock, *kind)));
+    let has_ended = |lock: &ListedLock| {
+        let age_ms = u128::try_from(now_ms - lock.modified_ms);
+        lock.is_released || age_ms.is_ok_and(|age_ms| age_ms >= LIFETIME.as_millis())
     };
-    let (expired, rivals): (Vec<_>, Vec<_>) = locks.into_iter().partition(is_expired);
-    for lock in expired {
-        remove(s3, &lock.key).await;
-    }
-    Ok(Some(rivals))
+    let (ended, mut rivals): (Vec<_>, Vec<_>) = locks.into_iter().partition(has_ended);
+    rivals.retain(|lock| is_of(lock, rival));
+    Ok(Some(Others { rivals, ended: ended.into_iter().map(|lock| lock.key).collect() }))
 }
 
 /// Renews a lock until it is released or has expired. An expired lock is never renewed, because
@@ -196,7 +228,16 @@ async fn renew(
     }
 }
 
-/// Removes a lock. If that fails, the lock expires.
-async fn remove(s3: &S3, key: &str) {
-    let _ = tokio::time::timeout(ATTEMPT_TIMEOUT, s3.remove(key)).await;
+/// Removes a lock, or else makes it empty. If that fails too, the lock expires. Returns whether it
+/// was removed.
+async fn release(s3: &S3, key: &str) -> bool {
+    let is_removed = remove(s3, key).await;
+    if !is_removed {
+        let _ = tokio::time::timeout(ATTEMPT_TIMEOUT, s3.put(key, Bytes::new())).await;
+    }
+    is_removed
+}
+
+async fn remove(s3: &S3, key: &str) -> bool {
+    matches!(tokio::time::timeout(ATTEMPT_TIMEOUT, s3.remove(key)).await, Ok(Ok(())))
 }

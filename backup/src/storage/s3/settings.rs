@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use ranch_http_client::Trust;
+use ranch_http_client::{Proxy, Trust};
 use rusty_s3::{Bucket, Credentials, UrlStyle};
 
 use crate::error::BackupError;
@@ -53,6 +53,7 @@ pub struct Settings {
     pub bucket: Bucket,
     pub credentials: Credentials,
     pub trust: Trust,
+    pub proxy: Option<Proxy>,
 }
 
 impl Settings {
@@ -83,8 +84,15 @@ impl Settings {
         let bucket = bucket.ok_or_else(|| {
             invalid(format!("the endpoint {endpoint:?} is not of the form https://HOST[:PORT]"))
         })?;
+        let url = bucket.base_url();
+        let mut proxy = None;
+        if let ("https", Some(host)) = (url.scheme(), url.host_str()) {
+            let found = Proxy::for_server(host, url.port().unwrap_or(443), variable);
+            proxy = found.map_err(|error| invalid(error.to_string()))?;
+        }
         Ok(Self {
             bucket,
+            proxy,
             credentials: credentials(variable).map_err(invalid)?,
             trust: variable("AWS_CA_BUNDLE").map_or(Trust::System, |file| Trust::Ca(file.into())),
         })

@@ -103,9 +103,47 @@ async fn a_conditional_write_recognizes_its_own_earlier_attempt() {
 }
 
 #[tokio::test]
-async fn only_a_reader_goes_on_without_permission_to_lock() {
-    let denied = [failure(403, "AccessDenied"); 2];
-    let s3 = std::sync::Arc::new(client(&denied, 0).await);
-    assert!(matches!(Lease::acquire(&s3, Access::Read).await, Ok(Lock::None)));
-    assert!(matches!(Lease::acquire(&s3, Access::Write).await, Err(BackupError::S3 { .. })));
+async fn only_a_reader_goes_on_if_it_cannot_write_its_lock() {
+    for (status, code) in [
+        (403, "AccessDenied"),
+        (507, "XMinioStorageFull"),
+        (400, "XMinioAdminBucketQuotaExceeded"),
+        (503, "SlowDownWrite"),
+    ] {
+        let s3 = std::sync::Arc::new(client(&[failure(status, code); 2], 0).await);
+        assert!(matches!(Lease::acquire(&s3, Access::Read).await, Ok(Lock::None)), "{code}");
+        let error = Lease::acquire(&s3, Access::Write).await.err().unwrap();
+        assert!(error.to_string().contains(code), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn an_object_is_damaged_only_if_the_server_serves_another_one_meanwhile() {
+    let (lost, other) = (failure(500, "InternalError"), ok("ranch-backup 1"));
+    let (archived, throttled) = (failure(403, "InvalidObjectState"), failure(503, "SlowDown"));
+    for (responses, is_damage, expected) in [
+        (vec![lost, other, lost, other], true, "500 InternalError"),
+        (vec![archived, other, archived, other], true, "the object is archived"),
+        (vec![lost, lost], false, "500 InternalError"),
+        (vec![lost, other, lost, lost], false, "500 InternalError"),
+        (vec![throttled, other, throttled, other], false, "503 SlowDown"),
+    ] {
+        let error = client(&responses, 0).await.get("a").await.unwrap_err();
+        let message = error.to_string();
+        assert_eq!(error.is_damage(), is_damage, "{responses:?}");
+        assert!(message.contains("p/a: ") && message.contains(expected), "{message}");
+        assert!(!message.contains("AWS_SECRET_ACCESS_KEY"), "{message}");
+    }
+    let after_outage = client(&[lost, other, ok("hay")], 0).await.get("a").await;
+    assert_eq!(after_outage.unwrap().unwrap(), b"hay");
+}
+
+#[tokio::test]
+async fn an_upload_has_a_signed_checksum_and_is_repeated_if_that_does_not_match() {
+    let s3 = client(&[failure(400, "BadDigest"), ok("")], 60).await;
+    let call = s3.put_call("a", &"abc".into(), false);
+    // From the test suite of RFC 1321.
+    assert_eq!(call.headers, [("content-md5", "kAFQmDzST7DWlj99KOF/cg==".to_owned())]);
+    assert!(call.path.contains("SignedHeaders=content-md5"), "{}", call.path);
+    s3.put("a", "abc".into()).await.unwrap();
 }
