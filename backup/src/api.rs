@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::console::Console;
+use crate::source::parse_time;
 
 /// The first and the longest pause between attempts. The pause doubles after each attempt.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
@@ -32,6 +33,8 @@ pub(crate) struct BatchOp {
     pub text: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl_s: Option<u64>,
+    /// The revision that the scroll must have; 0 if it must not exist.
+    pub if_rev: u64,
 }
 
 #[derive(Deserialize)]
@@ -62,6 +65,28 @@ impl Api {
     /// Describes the ranch to back up.
     pub(crate) async fn info(&self) -> Result<BackupInfo, ClientError> {
         self.request_json(&call(Method::GET, "backup", "starting the backup")).await
+    }
+
+    /// The time of the ranch, in milliseconds since the Unix epoch.
+    pub(crate) async fn now_ms(&self) -> Result<u64, ClientError> {
+        let what = "reading the time of the ranch";
+        let info: BackupInfo = self.request_json(&call(Method::GET, "backup", what)).await?;
+        parse_time(&info.now).ok_or_else(|| ClientError::Unexpected {
+            what: what.to_owned(),
+            reason: format!("{:?} is not a time", info.now),
+            url: self.http.base().to_owned(),
+        })
+    }
+
+    /// Clears the mark that the recovery at `recovered_ms` has left on a tenant.
+    pub(crate) async fn clear_loss(
+        &self,
+        tenant: &str,
+        recovered_ms: u64,
+    ) -> Result<(), ClientError> {
+        let what = format!("clearing the mark of the loss of tenant {tenant}");
+        let path = format!("tenants/{tenant}/loss?recovered_ms={recovered_ms}");
+        self.request_bytes(&call(Method::DELETE, &path, &what)).await.map(drop)
     }
 
     /// Opens an export of a shard.
@@ -232,18 +257,26 @@ impl Api {
         self.request_json(&call).await
     }
 
-    /// Executes operations for a tenant, independently of each other. Fails if any of them does.
-    pub(crate) async fn batch(&self, tenant: &str, ops: &[BatchOp]) -> Result<(), ClientError> {
+    /// Executes operations for a tenant, independently of each other. Returns for each whether its
+    /// scroll still had the expected revision. Any other failure is an error.
+    pub(crate) async fn batch(
+        &self,
+        tenant: &str,
+        ops: &[BatchOp],
+    ) -> Result<Vec<bool>, ClientError> {
         let what = format!("changing scrolls of tenant {tenant}");
         let mut call = Call::new(Method::POST, format!("/api/v2/batch?tenant={tenant}"), what);
         call.headers.push(("content-type", "application/json".to_owned()));
         call.body = serde_json::json!({"atomic": false, "ops": ops}).to_string().into();
         let BatchResults { results } = self.request_json(&with_idempotency_key(&call)).await?;
+        let mut applied = Vec::new();
         for (op, BatchResult { status, error }) in ops.iter().zip(results) {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
             // The scroll may have expired or been deleted since the comparison.
             let is_gone = status == StatusCode::NOT_FOUND && op.op == "delete";
-            if !status.is_success() && !is_gone {
+            let has_changed = status == StatusCode::PRECONDITION_FAILED;
+            applied.push(!has_changed);
+            if !status.is_success() && !is_gone && !has_changed {
                 let what = format!("changing {} in phext {}", op.c, op.p);
                 return Err(ClientError::Refused {
                     what,
@@ -252,11 +285,12 @@ impl Api {
                 });
             }
         }
-        Ok(())
+        Ok(applied)
     }
 
-    /// Writes a scroll of a tenant that is too large for a batch.
-    pub(crate) async fn write(&self, tenant: &str, op: BatchOp) -> Result<(), ClientError> {
+    /// Writes a scroll of a tenant that is too large for a batch. Returns whether it still had the
+    /// expected revision.
+    pub(crate) async fn write(&self, tenant: &str, op: BatchOp) -> Result<bool, ClientError> {
         let words: Vec<_> = op.c.split('/').map(percent_encode).collect();
         let (at, phext) = (words.join("/"), percent_encode(&op.p));
         let ttl = op.ttl_s.map(|ttl_s| format!("&ttl_s={ttl_s}")).unwrap_or_default();
@@ -264,7 +298,14 @@ impl Api {
         let mut call = Call::new(Method::PUT, path, format!("writing {} in phext {}", op.c, op.p));
         call.headers.push(("content-type", "text/plain; charset=utf-8".to_owned()));
         call.body = op.text.unwrap_or_default().into();
-        self.request_bytes(&with_idempotency_key(&call)).await.map(drop)
+        call.headers.push(match op.if_rev {
+            0 => ("if-none-match", "*".to_owned()),
+            revision => ("if-match", format!("\"{revision}\"")),
+        });
+        match self.request_bytes(&with_idempotency_key(&call)).await {
+            Err(error) if error.is_precondition() => Ok(false),
+            result => result.map(|_| true),
+        }
     }
 
     async fn request_json<T: DeserializeOwned>(&self, call: &Call) -> Result<T, ClientError> {

@@ -39,14 +39,28 @@ pub struct Origin {
     pub storage_bytes: u64,
     #[prost(uint64, tag = "7")]
     pub chunks: u64,
-    /// Ids of the tenants that the backup lacks.
+    /// Sorted ids of the tenants that are missing or marked. Version 0.3.0 takes all of them for
+    /// missing, so it keeps their last complete copies, too.
     #[prost(string, repeated, tag = "8")]
-    pub missing: Vec<String>,
+    pub incomplete: Vec<String>,
+    /// Sorted ids of the tenants with the mark of a loss.
+    #[prost(string, repeated, tag = "9")]
+    pub marked: Vec<String>,
+}
+
+impl Origin {
+    /// Ids of the tenants that the backup lacks.
+    pub fn missing(&self) -> Vec<&String> {
+        self.incomplete.iter().filter(|id| self.marked.binary_search(id).is_err()).collect()
+    }
 }
 
 impl From<&Manifest> for Origin {
     fn from(manifest: &Manifest) -> Self {
         let (scrolls, storage_bytes) = manifest.totals();
+        let missing = manifest.missing.iter().map(|tenant| &tenant.tenant_id);
+        let mut incomplete: Vec<_> = missing.chain(&manifest.marked).cloned().collect();
+        incomplete.sort();
         Self {
             cluster_id: manifest.cluster_id.clone(),
             cluster_name: manifest.cluster_name.clone(),
@@ -55,7 +69,8 @@ impl From<&Manifest> for Origin {
             scrolls,
             storage_bytes,
             chunks: manifest.chunks().count() as u64,
-            missing: manifest.missing.iter().map(|tenant| tenant.tenant_id.clone()).collect(),
+            incomplete,
+            marked: manifest.marked.clone(),
         }
     }
 }
@@ -65,8 +80,12 @@ impl CatalogEntry {
         self.origin.as_ref().is_some_and(|origin| origin.cluster_id == cluster_id)
     }
 
-    pub fn missing(&self) -> &[String] {
-        self.origin.as_ref().map_or(&[], |origin| &origin.missing)
+    pub fn incomplete(&self) -> &[String] {
+        self.origin.as_ref().map_or(&[], |origin| &origin.incomplete)
+    }
+
+    pub fn marked(&self) -> &[String] {
+        self.origin.as_ref().map_or(&[], |origin| &origin.marked)
     }
 }
 

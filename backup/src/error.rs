@@ -128,7 +128,7 @@ pub enum BackupError {
     )]
     Partial { name: String, tenants: Vec<String> },
     #[error(
-        "{} not restored, because chunks of the backup are damaged or missing: see above",
+        "{} not restored, because the backup is damaged or incomplete: see above",
         list(tenants)
     )]
     NotRestored { tenants: Vec<String> },
@@ -167,16 +167,29 @@ pub enum BackupError {
         /// The newest backup that has the tenant.
         newest: Option<String>,
     },
+    #[error(
+        "tenant {tenant} is incomplete in backup {name} because of a loss, and no older backup has \
+         a complete copy: restore what there is with --accept-loss"
+    )]
+    OnlyMarked { name: String, tenant: String },
+    #[error(
+        "tenant {tenant} of this ranch (created {current}) is not that of the backup \
+         (created {stored}), and may have another owner; nothing was changed. Restore a copy with \
+         --as NEW instead of --in-place, or overwrite the tenant with --allow-other-origin"
+    )]
+    OtherOrigin { tenant: String, current: String, stored: String },
+    #[error("the ranch is completing a recovery: see `ranch status`, then run this command again")]
+    Recovering,
     #[error("this ranch has no tenant {tenant}: restore it without --in-place")]
     NotInRanch { tenant: String },
     #[error("tenant {tenant} is disabled: enable it first with `ranch tenant restore {tenant}`")]
     TenantDisabled { tenant: String },
-    #[error("tenant {tenant} has just been moved or deleted: run this command again")]
+    #[error("tenant {tenant} has just been moved, recovered or deleted: run this command again")]
     TenantMoved { tenant: String },
     #[error("--in-place needs nodes and routers of this version: upgrade them, see `ranch status`")]
     OldRanch,
     #[error(
-        "the backup has {bytes} bytes, but the quota of tenant {tenant} is {quota}: raise it with \
+        "tenant {tenant} would have {bytes} bytes, but its quota is {quota}: raise it with \
          `ranch tenant quota`; nothing was changed"
     )]
     Quota { tenant: String, bytes: u64, quota: u64 },

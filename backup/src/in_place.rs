@@ -2,10 +2,13 @@
 //! differences as ordinary changes. So keys, settings, history and watchers stay.
 //!
 //! The backup is verified and compared before the first change. Changes that free space come first,
-//! so that the quota rejects no change if the final state fits.
+//! so that the quota rejects no change if the final state fits. Each change requires the
+//! revision that was compared, so it overwrites no later write and no lock that was just acquired.
 
 mod plan;
+mod rules;
 
+use chrono::{DateTime, SecondsFormat};
 use ranch_api::admin::{ExportPiece, ExportedTenant, ShardExport};
 use ranch_proto::backup;
 use ranch_proto::schema::{BackupScroll, TenantRecord};
@@ -17,10 +20,11 @@ use crate::manifest::StoredTenant;
 use crate::rate_limiter::RateLimiter;
 use crate::repository::{Repository, RepositoryOptions};
 use crate::restore::TenantSelection;
-use crate::source::Source;
+use crate::source::{BackupChoice, Source};
 use crate::take::Records;
 use crate::verify::read_scrolls;
 use plan::{Address, Plan, Planner, WriteKind};
+use rules::Rules;
 
 /// Maximum operations in one batch.
 const BATCH_OPS_MAX: usize = 1_000;
@@ -29,9 +33,12 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 
 pub struct InPlaceOptions {
     pub repository: RepositoryOptions,
-    /// Name of the backup; `None` for the newest.
-    pub backup: Option<String>,
+    pub backup: BackupChoice,
     pub selection: TenantSelection,
+    /// Also write and delete scrolls that expire, although they may be locks.
+    pub include_expiring: bool,
+    /// Write into a tenant that has only its id in common with that of the backup.
+    pub allow_other_origin: bool,
     /// Count the changes without making them.
     pub dry_run: bool,
     /// Maximum write rate; 0 for no limit.
@@ -49,6 +56,15 @@ pub struct InPlaceSummary {
     pub replaced: usize,
     pub deleted: usize,
     pub unchanged: u64,
+    /// Scrolls that differ, but were left as they are because they may be locks.
+    pub skipped_expiring: u64,
+    /// Scrolls that were left as they are because clients changed them during the restore, or
+    /// because they are newer than the backup of a tenant with a loss.
+    pub skipped_newer: u64,
+    /// Those of them that were created anew after a loss, whose earlier texts only the backup has.
+    pub conflicts: Vec<Address>,
+    /// Whether the mark of a loss was cleared.
+    pub cleared_loss: bool,
     /// The tenant's revision before the restore.
     pub undo_at: u64,
 }
@@ -69,60 +85,108 @@ async fn restore(
     options: &InPlaceOptions,
 ) -> Result<InPlaceSummary, BackupError> {
     let TenantSelection { tenant: id, name } = &options.selection;
-    let source = Source::of_tenant(repository, options.backup.as_deref(), id).await?;
+    let source = Source::of_tenant(repository, &options.backup, id, false).await?;
     let stored = source.tenant(id)?;
     let (record, export) = open_export(api, name).await?;
-    let compared = compare(api, repository, &record, &export, stored).await;
-    api.close(&export).await;
-    let (plan, undo_at) = compared?;
-    let count = |kind| plan.writes.iter().filter(|write| write.kind == kind).count();
-    let created = count(WriteKind::Create);
-    let needs_space = created + count(WriteKind::Grow) > 0;
-    if let Some(quota) = record.quota_bytes.filter(|quota| *quota < stored.exported.storage_bytes)
-        && needs_space
-    {
-        return Err(BackupError::Quota {
-            tenant: name.clone(),
-            bytes: stored.exported.storage_bytes,
-            quota,
-        });
-    }
-    if !options.dry_run {
-        if !record.enabled {
-            return Err(BackupError::TenantDisabled { tenant: name.clone() });
+    let comparing = async {
+        // With another id, the operator has already said that the tenants are different.
+        if id == name && !options.allow_other_origin {
+            check_origin(api, &source, &record).await?;
         }
-        let limiter = RateLimiter::new(options.rate_mb_s);
-        let mut writer = Writer { api, tenant: name, limiter, ops: Vec::new(), bytes: 0 };
-        writer.apply(repository, stored, &plan).await.map_err(|error| BackupError::InPlace {
-            tenant: name.clone(),
-            undo_at,
-            source: Box::new(error),
-        })?;
+        let rules = Rules {
+            include_expiring: options.include_expiring,
+            only_adds: record.loss.is_some() || source.has_loss(id),
+            clock_ms: source.expiry_clock_at(stored, api.now_ms().await?),
+        };
+        compare(api, repository, &record, &export, stored, rules).await
+    };
+    let compared = comparing.await;
+    api.close(&export).await;
+    let (mut plan, undo_at) = compared?;
+    confirm(api, &record).await?;
+    if let Some(quota) = record.quota_bytes.filter(|quota| *quota < plan.storage_bytes)
+        && plan.writes.iter().any(|write| write.kind.needs_space())
+    {
+        return Err(BackupError::Quota { tenant: name.clone(), bytes: plan.storage_bytes, quota });
     }
-    Ok(InPlaceSummary {
-        backup: source.backup.name.clone(),
+    let created = plan.writes.iter().filter(|write| write.kind == WriteKind::Create).count();
+    let mut summary = InPlaceSummary {
+        backup: source.backup_of(id).to_owned(),
         tenant: name.clone(),
         dry_run: options.dry_run,
         created,
         replaced: plan.writes.len() - created,
         deleted: plan.deletions.len(),
         unchanged: plan.unchanged,
+        skipped_expiring: plan.expiring,
+        skipped_newer: plan.newer,
+        conflicts: std::mem::take(&mut plan.conflicts),
+        cleared_loss: false,
         undo_at,
-    })
+    };
+    if options.dry_run {
+        return Ok(summary);
+    }
+    if !record.enabled {
+        return Err(BackupError::TenantDisabled { tenant: name.clone() });
+    }
+    let (limiter, ops) = (RateLimiter::new(options.rate_mb_s), Vec::new());
+    let mut writer = Writer { api, tenant: name, limiter, ops, bytes: 0, summary: &mut summary };
+    writer.apply(repository, stored, &plan).await.map_err(|error| BackupError::InPlace {
+        tenant: name.clone(),
+        undo_at,
+        source: Box::new(error),
+    })?;
+    // The mark protects the backup from pruning, so it stays while only the backup has some texts.
+    let is_complete =
+        id == name && !source.backup.manifest.is_marked(id) && summary.conflicts.is_empty();
+    if let Some(loss) = record.loss.filter(|_| is_complete || options.backup.accept_loss) {
+        api.clear_loss(name, loss.recovered_ms).await?;
+        summary.cleared_loss = true;
+    }
+    Ok(summary)
 }
 
 /// Opens an export of the shard that has the tenant.
 async fn open_export(api: &Api, id: &str) -> Result<(TenantRecord, ShardExport), BackupError> {
     let tenant = id.to_owned();
-    let Some(record) = Records::decode(api.records().await?)?.tenants.remove(id) else {
+    let Some(record) = Records::read(api).await?.tenants.remove(id) else {
         return Err(BackupError::NotInRanch { tenant });
     };
     let export = api.open(record.shard).await?;
-    if !Records::decode(api.records().await?)?.confirm(&record) {
-        api.close(&export).await;
-        return Err(BackupError::TenantMoved { tenant });
-    }
     Ok((record, export))
+}
+
+/// Checks that the export was of this tenant, and that the id still leads to it.
+async fn confirm(api: &Api, record: &TenantRecord) -> Result<(), BackupError> {
+    let records = Records::read(api).await?;
+    let loss = records.tenants.get(&record.id).and_then(|now| now.loss);
+    if records.confirm(record) && loss.is_none_or(|loss| Some(loss) == record.loss) {
+        return Ok(());
+    }
+    Err(BackupError::TenantMoved { tenant: record.id.clone() })
+}
+
+/// Checks that a tenant of the ranch is the one with its id in the backup. A restore keeps the time
+/// of its creation. A recovery that finds the rows of a lost tenant keeps only its generation.
+async fn check_origin(
+    api: &Api,
+    source: &Source,
+    current: &TenantRecord,
+) -> Result<(), BackupError> {
+    let stored = source.records.tenants.get(&current.id).cloned().unwrap_or_default();
+    if stored.created_ms == current.created_ms
+        || stored.generation == current.generation
+            && api.info().await?.cluster_id == source.backup.manifest.cluster_id
+    {
+        return Ok(());
+    }
+    let created = |tenant: &TenantRecord| {
+        let time = DateTime::from_timestamp_millis(tenant.created_ms.cast_signed());
+        time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
+    };
+    let tenant = current.id.clone();
+    Err(BackupError::OtherOrigin { tenant, current: created(current), stored: created(&stored) })
 }
 
 /// Returns the changes that make a tenant equal to its backup, and its current revision.
@@ -132,12 +196,13 @@ async fn compare(
     record: &TenantRecord,
     export: &ShardExport,
     stored: &StoredTenant,
+    rules: Rules,
 ) -> Result<(Plan, u64), BackupError> {
     let listed = api.exported_tenants(export).await?.ok_or(BackupError::OldRanch)?;
     let is_it = |(_, tenant): &(usize, &ExportedTenant)| {
         tenant.tenant_id == record.id && tenant.generation == record.generation
     };
-    let mut planner = Planner::new(stored.chunks.len(), async |number: usize| {
+    let mut planner = Planner::new(rules, stored.chunks.len(), async |number: usize| {
         read_scrolls(repository, &stored.chunks[number]).await
     });
     // A tenant that never wrote is not listed.
@@ -168,6 +233,19 @@ struct Writer<'a> {
     ops: Vec<BatchOp>,
     /// Size of `ops`.
     bytes: usize,
+    summary: &'a mut InPlaceSummary,
+}
+
+impl InPlaceSummary {
+    /// Corrects the planned numbers for a change whose scroll had another revision.
+    fn count_skipped(&mut self, op: &str, if_rev: u64) {
+        match (op, if_rev) {
+            ("delete", _) => self.deleted -= 1,
+            (_, 0) => self.created -= 1,
+            _ => self.replaced -= 1,
+        }
+        self.skipped_newer += 1;
+    }
 }
 
 impl Writer<'_> {
@@ -179,9 +257,9 @@ impl Writer<'_> {
     ) -> Result<(), BackupError> {
         let total = plan.writes.iter().map(|write| write.bytes).sum();
         let bar = self.api.console.progress(total, "restore");
-        for Address { phext, coordinate } in &plan.deletions {
-            let (p, c) = (phext.clone(), coordinate.clone());
-            self.push(BatchOp { op: "delete", p, c, text: None, ttl_s: None }).await?;
+        for (Address { phext, coordinate }, revision) in &plan.deletions {
+            let (p, c, if_rev) = (phext.clone(), coordinate.clone(), *revision);
+            self.push(BatchOp { op: "delete", p, c, text: None, ttl_s: None, if_rev }).await?;
         }
         for needs_space in [false, true] {
             // The operations of a batch may be applied in any order.
@@ -192,7 +270,7 @@ impl Writer<'_> {
                 let scrolls = read_scrolls(repository, &stored.chunks[writes[0].chunk]).await?;
                 for write in writes {
                     let clock_ms = stored.exported.expiry_clock_ms.unwrap_or(0);
-                    self.push(op_of(&scrolls[write.position], clock_ms)?).await?;
+                    self.push(op_of(&scrolls[write.position], clock_ms, write.replaces)?).await?;
                     bar.inc(write.bytes);
                 }
             }
@@ -208,7 +286,11 @@ impl Writer<'_> {
         }
         if bytes > BATCH_BYTES_MAX {
             self.limiter.wait(bytes as u64).await;
-            return Ok(self.api.write(self.tenant, op).await?);
+            let (kind, if_rev) = (op.op, op.if_rev);
+            if !self.api.write(self.tenant, op).await? {
+                self.summary.count_skipped(kind, if_rev);
+            }
+            return Ok(());
         }
         self.ops.push(op);
         self.bytes += bytes;
@@ -220,16 +302,20 @@ impl Writer<'_> {
             return Ok(());
         }
         self.limiter.wait(std::mem::take(&mut self.bytes) as u64).await;
-        Ok(self.api.batch(self.tenant, &std::mem::take(&mut self.ops)).await?)
+        let applied = self.api.batch(self.tenant, &self.ops).await?;
+        for (op, _) in self.ops.drain(..).zip(applied).filter(|(_, is_applied)| !is_applied) {
+            self.summary.count_skipped(op.op, op.if_rev);
+        }
+        Ok(())
     }
 }
 
 /// The write that restores a scroll. The scroll gets the time to live that it had left when the
 /// backup was taken, at `clock_ms` on the tenant's clock.
-fn op_of(scroll: &BackupScroll, clock_ms: u64) -> Result<BatchOp, BackupError> {
+fn op_of(scroll: &BackupScroll, clock_ms: u64, if_rev: u64) -> Result<BatchOp, BackupError> {
     let Address { phext: p, coordinate: c } = Address::of(scroll)?;
     let ttl_s = (scroll.expires_ms > 0)
         .then(|| scroll.expires_ms.saturating_sub(clock_ms).div_ceil(1_000).max(1));
     let text = Some(String::from_utf8_lossy(&scroll.text).into_owned());
-    Ok(BatchOp { op: "write", p, c, text, ttl_s })
+    Ok(BatchOp { op: "write", p, c, text, ttl_s, if_rev })
 }

@@ -37,6 +37,10 @@ pub struct Manifest {
     /// unavailable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<MissingTenant>,
+    /// Sorted ids of the stored tenants that have the mark of a loss, so that their copies are
+    /// incomplete. Earlier versions reject this field, and so do not restore such a copy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub marked: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -121,6 +125,15 @@ impl Manifest {
         at.ok().map(|at| &self.tenants[at])
     }
 
+    pub fn is_marked(&self, id: &str) -> bool {
+        self.marked.binary_search_by(|marked| marked.as_str().cmp(id)).is_ok()
+    }
+
+    /// The copy of a tenant, unless it is marked.
+    pub fn complete_tenant(&self, id: &str) -> Option<&StoredTenant> {
+        self.tenant(id).filter(|_| !self.is_marked(id))
+    }
+
     /// Number of scrolls of all tenants, and the bytes that count against their quotas.
     pub fn totals(&self) -> (u64, u64) {
         let add = |sum: (u64, u64), tenant: &StoredTenant| {
@@ -185,6 +198,7 @@ mod tests {
                 chunks: vec![chunk],
             }],
             missing: Vec::new(),
+            marked: Vec::new(),
         }
     }
 

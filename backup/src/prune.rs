@@ -22,8 +22,8 @@ pub struct PruneResult {
     pub chunks: usize,
     /// An old backup that was kept, because no newer one is intact.
     pub spared: Option<String>,
-    /// Old backups that were kept, because they have the last copies of tenants that the newest
-    /// backup lacks.
+    /// Old backups that were kept, because they have the last copies of tenants that are missing or
+    /// marked in a newer backup.
     pub last_copies: Vec<String>,
     /// Number of backups that were kept because they belong to other clusters.
     pub of_other_clusters: usize,
@@ -80,7 +80,8 @@ pub async fn prune(
     let candidates = generated.map(|entry| Candidate {
         name: &entry.name,
         is_intact: !damaged.contains(&entry.name),
-        missing: entry.missing(),
+        incomplete: entry.incomplete(),
+        marked: entry.marked(),
     });
     let Decision { remove, spared, last_copies } =
         retention.decide(&candidates.collect::<Vec<_>>());

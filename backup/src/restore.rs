@@ -1,21 +1,27 @@
 //! Restores a backup into an empty ranch, or one tenant into any ranch. All data is verified before
 //! anything is changed. An interrupted restore can be repeated: it skips tenants that are complete
 //! and restores the others again.
+//!
+//! A tenant that is restored under another id is a copy: a new tenant, without the keys of the
+//! original.
+
+use std::collections::HashSet;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_api::admin::{ExistingTenants, ExpectedTotals};
+use ranch_proto::backup::{self, Digest};
 use ranch_proto::hex;
-use ranch_proto::schema::{KeyRecord, RestoreTenant, RestoredFrom, TenantRecord};
+use ranch_proto::schema::{BackupScroll, RestoreTenant, RestoredFrom, TenantRecord};
 
 use crate::api::Api;
 use crate::error::BackupError;
-use crate::manifest::StoredTenant;
+use crate::manifest::{ChunkRef, StoredTenant};
 use crate::rate_limiter::RateLimiter;
-use crate::repository::{Repository, RepositoryOptions, StoredBackup};
-use crate::source::{DamagedTenant, Source};
-use crate::verify::BackupRecords;
+use crate::repository::{Repository, RepositoryOptions};
+use crate::source::{BackupChoice, DamagedTenant, Source};
+use crate::verify::read_scrolls;
 
 /// Maximum concurrent chunks of one tenant.
 const AT_ONCE: usize = 2;
@@ -28,8 +34,9 @@ const DEMO: &str = "demo";
 
 pub struct RestoreOptions {
     pub repository: RepositoryOptions,
-    /// Name of the backup; `None` for the newest.
-    pub backup: Option<String>,
+    pub backup: BackupChoice,
+    /// Also restore scrolls whose time to live has passed since the backup.
+    pub include_expiring: bool,
     /// The only tenant to restore; `None` for all.
     pub selection: Option<TenantSelection>,
     /// Maximum write rate; 0 for no limit.
@@ -50,6 +57,17 @@ struct TenantRestore<'a> {
     name: &'a str,
     /// Whether only this tenant is restored, into a ranch in which its keys may already exist.
     is_single: bool,
+    /// Whether an interrupted run may have written some of its scrolls.
+    is_resumed: bool,
+}
+
+/// What is left of a chunk or tenant without its expired scrolls.
+#[derive(Default)]
+struct Written {
+    expired: u64,
+    omitted_scrolls: u64,
+    omitted_bytes: u64,
+    phexts: HashSet<String>,
 }
 
 #[derive(Debug, serde::Serialize)]
@@ -61,6 +79,10 @@ pub struct RestoreSummary {
     pub already: usize,
     /// Number of scrolls that this run restored.
     pub scrolls: u64,
+    /// Number of scrolls that were not restored, because they have expired since the backup.
+    pub expired: u64,
+    /// Tenants that are marked in the backup, and were restored from older, complete copies.
+    pub from_before_loss: Vec<String>,
     /// New key of the tenant, if only one was restored; shown only once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api_key: Option<String>,
@@ -82,34 +104,44 @@ async fn restore_from(
     repository: &Repository,
     options: &RestoreOptions,
 ) -> Result<RestoreSummary, BackupError> {
-    let name = options.backup.as_deref();
     let source = match &options.selection {
-        Some(one) => Source::of_tenant(repository, name, &one.tenant).await?,
-        None => Source::of_all_tenants(repository, name).await?,
+        Some(TenantSelection { tenant, name }) => {
+            Source::of_tenant(repository, &options.backup, tenant, tenant == name).await?
+        }
+        None => Source::of_all_tenants(repository, &options.backup).await?,
     };
-    let limiter = RateLimiter::new(options.rate_mb_s);
-    let restore =
-        Restore { api, repository, stored: &source.backup, records: &source.records, limiter };
+    let restore = Restore {
+        api,
+        repository,
+        source: &source,
+        include_expiring: options.include_expiring,
+        now_ms: api.now_ms().await?,
+        limiter: RateLimiter::new(options.rate_mb_s),
+    };
     let done = match &options.selection {
         Some(one) => restore.one(source.tenant(&one.tenant)?, &one.name).await?,
         None => restore.all().await?,
     };
-    Ok(RestoreSummary { damaged: source.damaged, ..done })
+    let mut from_before_loss = source.marked;
+    from_before_loss.retain(|id| source.backup.manifest.complete_tenant(id).is_some());
+    Ok(RestoreSummary { damaged: source.damaged, from_before_loss, ..done })
 }
 
 /// Restores the verified tenants of one backup.
 struct Restore<'a> {
     api: &'a Api,
     repository: &'a Repository,
-    stored: &'a StoredBackup,
-    records: &'a BackupRecords,
+    source: &'a Source,
+    include_expiring: bool,
+    /// The time of the ranch.
+    now_ms: u64,
     limiter: RateLimiter,
 }
 
 impl Restore<'_> {
     /// Restores all tenants into an empty ranch.
     async fn all(&self) -> Result<RestoreSummary, BackupError> {
-        let tenants = &self.stored.manifest.tenants;
+        let tenants = &self.source.backup.manifest.tenants;
         let there = self.api.tenants().await?;
         let others = self.other_tenants(&there);
         if !others.is_empty() {
@@ -124,8 +156,11 @@ impl Restore<'_> {
         }
         let bytes = tenants.iter().flat_map(|tenant| &tenant.chunks).map(|chunk| chunk.bytes);
         let bar = self.api.console.progress(bytes.sum(), "restore");
+        let begun: HashSet<_> = there.tenants.iter().map(|it| it.tenant_id.as_str()).collect();
         let jobs = tenants.iter().map(|tenant| {
-            self.tenant(TenantRestore { tenant, name: tenant.id(), is_single: false }, &bar)
+            let name = tenant.id();
+            let is_resumed = begun.contains(name) && !(demo && name == DEMO);
+            self.tenant(TenantRestore { tenant, name, is_single: false, is_resumed }, &bar)
         });
         let done: Vec<RestoreSummary> =
             stream::iter(jobs).buffer_unordered(TENANTS_AT_ONCE).try_collect().await?;
@@ -135,6 +170,7 @@ impl Restore<'_> {
             restored: sum(|one| one.restored),
             already: sum(|one| one.already),
             scrolls: done.iter().map(|one| one.scrolls).sum(),
+            expired: done.iter().map(|one| one.expired).sum(),
             ..self.empty_summary()
         })
     }
@@ -143,24 +179,27 @@ impl Restore<'_> {
     async fn one(&self, tenant: &StoredTenant, name: &str) -> Result<RestoreSummary, BackupError> {
         let there = self.api.tenants().await?;
         let known = there.tenants.iter().find(|known| known.tenant_id == name);
-        let mine = hex::encode(&self.stored.digest);
+        let mine = hex::encode(&self.source_id(tenant, name));
         if known.is_some_and(|known| known.whole || known.backup.as_ref() != Some(&mine)) {
             return Err(BackupError::TenantExists { tenant: name.to_owned() });
         }
         let bytes = tenant.chunks.iter().map(|chunk| chunk.bytes).sum();
         let bar = self.api.console.progress(bytes, "restore");
-        let done = self.tenant(TenantRestore { tenant, name, is_single: true }, &bar).await?;
+        let restore = TenantRestore { tenant, name, is_single: true, is_resumed: known.is_some() };
+        let done = self.tenant(restore, &bar).await?;
         bar.finish_and_clear();
         Ok(done)
     }
 
     fn empty_summary(&self) -> RestoreSummary {
-        let backup = self.stored.name.clone();
+        let backup = self.source.backup.name.clone();
         RestoreSummary {
             backup,
             restored: 0,
             already: 0,
             scrolls: 0,
+            expired: 0,
+            from_before_loss: Vec::new(),
             api_key: None,
             keys: 0,
             damaged: Vec::new(),
@@ -169,7 +208,7 @@ impl Restore<'_> {
 
     /// Tenants of the ranch that were not restored from this backup.
     fn other_tenants(&self, there: &ExistingTenants) -> Vec<String> {
-        let mine = hex::encode(&self.stored.digest);
+        let mine = hex::encode(&self.source.backup.digest);
         let others = there.tenants.iter().filter(|known| {
             let untouched = known.tenant_id == DEMO && there.untouched_demo;
             !untouched && known.backup.as_ref() != Some(&mine)
@@ -182,24 +221,39 @@ impl Restore<'_> {
         restore: TenantRestore<'_>,
         bar: &ProgressBar,
     ) -> Result<RestoreSummary, BackupError> {
-        let TenantRestore { tenant, name, is_single } = restore;
+        let TenantRestore { tenant, name, is_single, is_resumed } = restore;
         let begun = self.api.begin(name, &self.begin(restore)?).await?;
         let none = RestoreSummary { keys: begun.keys, ..self.empty_summary() };
         if begun.whole {
             return Ok(RestoreSummary { already: 1, ..none });
         }
+        // An expired lock must not return. The locks of a copy exclude nobody of the original.
+        let omits_expired = tenant.exported.expiry_clock_ms.is_some()
+            && name == tenant.id()
+            && !self.include_expiring;
+        let clock_ms = self.source.expiry_clock_at(tenant, self.now_ms);
         let chunks = stream::iter(&tenant.chunks).map(|chunk| async move {
-            let bytes = self.repository.chunk(chunk).await?;
+            let (bytes, written) = if omits_expired {
+                self.without_expired(chunk, clock_ms, is_resumed).await?
+            } else {
+                (self.repository.chunk(chunk).await?, Written::default())
+            };
             self.limiter.wait(chunk.bytes).await;
-            self.api.put(name, bytes, self.records.shared_paths).await?;
+            self.api.put(name, bytes, self.source.records.shared_paths).await?;
             bar.inc(chunk.bytes);
-            Ok::<(), BackupError>(())
+            Ok::<_, BackupError>(written)
         });
-        chunks.buffer_unordered(self.limiter.concurrency(AT_ONCE)).try_collect::<Vec<()>>().await?;
+        let chunks = chunks.buffer_unordered(self.limiter.concurrency(AT_ONCE));
+        let written =
+            chunks.try_fold(Written::default(), async |sum, one| Ok(sum.plus(one))).await?;
         let expected = ExpectedTotals {
-            scrolls: tenant.exported.scrolls,
-            storage_bytes: tenant.exported.storage_bytes,
-            phexts: tenant.exported.phexts,
+            scrolls: tenant.exported.scrolls - written.omitted_scrolls,
+            storage_bytes: tenant.exported.storage_bytes - written.omitted_bytes,
+            phexts: if omits_expired {
+                written.phexts.len() as u64
+            } else {
+                tenant.exported.phexts
+            },
             revision: tenant.exported.revision,
             last_write_ms: tenant.exported.last_write_ms,
             expiry_clock_ms: tenant.exported.expiry_clock_ms,
@@ -211,39 +265,91 @@ impl Restore<'_> {
         }
         Ok(RestoreSummary {
             restored: 1,
-            scrolls: tenant.exported.scrolls,
+            scrolls: tenant.exported.scrolls - written.expired,
+            expired: written.expired,
             api_key: finished.api_key,
             ..none
         })
     }
 
+    /// A chunk without the scrolls that are due at `clock_ms`. An interrupted run may have written
+    /// them already, so a resumed one writes them with a deadline that has passed.
+    async fn without_expired(
+        &self,
+        chunk: &ChunkRef,
+        clock_ms: u64,
+        is_resumed: bool,
+    ) -> Result<(Bytes, Written), BackupError> {
+        let mut scrolls = read_scrolls(self.repository, chunk).await?;
+        let mut written = Written::default();
+        scrolls.retain_mut(|scroll| {
+            if has_expired(scroll, clock_ms) {
+                written.expired += 1;
+                scroll.expires_ms = 1;
+                if !is_resumed {
+                    written.omitted_scrolls += 1;
+                    written.omitted_bytes += backup::cost(scroll);
+                    return false;
+                }
+            }
+            written.phexts.insert(scroll.phext.clone());
+            true
+        });
+        Ok((backup::encode(scrolls).bytes, written))
+    }
+
+    /// Identifies the data of a restore, so that only the same data can resume it.
+    fn source_id(&self, tenant: &StoredTenant, name: &str) -> Digest {
+        let digest = self.source.backup.digest;
+        if name == tenant.id() {
+            return digest;
+        }
+        backup::digest(&[&digest[..], tenant.id().as_bytes()].concat())
+    }
+
     /// Builds the request to restore a tenant with its keys.
     fn begin(
         &self,
-        TenantRestore { tenant, name, is_single }: TenantRestore<'_>,
+        TenantRestore { tenant, name, is_single, .. }: TenantRestore<'_>,
     ) -> Result<RestoreTenant, BackupError> {
-        let record = self.records.tenants.get(tenant.id());
-        let record = record.ok_or_else(|| BackupError::Tenant {
+        let records = &self.source.records;
+        let record = records.tenants.get(tenant.id()).ok_or_else(|| BackupError::Tenant {
             tenant: tenant.id().to_owned(),
             fault: "has no record".to_owned(),
         })?;
         let restored = RestoredFrom {
-            backup: Bytes::copy_from_slice(&self.stored.digest),
+            backup: Bytes::copy_from_slice(&self.source_id(tenant, name)),
             enabled: record.enabled,
             complete: false,
         };
-        let keys = self.records.keys.get(tenant.id()).into_iter().flatten();
-        let keys = keys.map(|key| KeyRecord { tenant: name.to_owned(), ..key.clone() });
         Ok(RestoreTenant {
             tenant: Some(TenantRecord {
                 id: name.to_owned(),
                 restored: Some(restored),
+                // The id and this time identify a tenant across restores and clusters.
+                created_ms: if name == record.id { record.created_ms } else { self.now_ms },
+                loss: None,
                 ..record.clone()
             }),
-            keys: keys.collect(),
-            salts: self.records.salts.clone(),
+            keys: records.keys.get(tenant.id()).cloned().unwrap_or_default(),
+            salts: records.salts.clone(),
             all_keys_or_none: is_single,
             dead_shards: Vec::new(),
         })
     }
+}
+
+impl Written {
+    fn plus(mut self, other: Self) -> Self {
+        self.expired += other.expired;
+        self.omitted_scrolls += other.omitted_scrolls;
+        self.omitted_bytes += other.omitted_bytes;
+        self.phexts.extend(other.phexts);
+        self
+    }
+}
+
+/// Whether a scroll has a deadline that has passed when its tenant's clock shows `clock_ms`.
+pub fn has_expired(scroll: &BackupScroll, clock_ms: u64) -> bool {
+    (1..clock_ms).contains(&scroll.expires_ms)
 }

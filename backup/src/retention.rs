@@ -21,8 +21,10 @@ pub struct Candidate<'a> {
     pub name: &'a str,
     /// Whether none of its chunks is known to be damaged.
     pub is_intact: bool,
-    /// Tenants that it lacks, because their shard was unavailable.
-    pub missing: &'a [String],
+    /// Tenants that it lacks because their shard was unavailable, and the marked ones.
+    pub incomplete: &'a [String],
+    /// Sorted tenants whose copies have the mark of a loss.
+    pub marked: &'a [String],
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -31,7 +33,8 @@ pub struct Decision {
     pub remove: Vec<String>,
     /// Kept only because no newer backup is intact.
     pub spared: Option<String>,
-    /// Kept only because they have the last copies of tenants that the newest backup lacks.
+    /// Kept only because they have the last copies of tenants that are incomplete in a newer
+    /// backup that is kept.
     pub last_copies: Vec<String>,
 }
 
@@ -56,31 +59,51 @@ impl Retention {
         let name = |at: usize| backups[at].name.to_owned();
         let spared = backups.iter().position(|backup| backup.is_intact);
         let spared = spared.filter(|at| kept.insert(*at)).map(name);
-        let mut last_copies = Vec::new();
+        let mut copies = BTreeSet::new();
         for only_intact in [false, true] {
-            let missing = backups.first().map(|newest| newest.missing).unwrap_or_default();
-            let mut missing: BTreeSet<&String> = missing.iter().collect();
-            for (at, backup) in backups.iter().enumerate() {
-                if missing.is_empty() || only_intact && !backup.is_intact {
-                    continue;
-                }
-                let rest = backup.missing.iter().filter(|tenant| missing.contains(tenant));
-                let rest: BTreeSet<&String> = rest.collect();
-                if rest.len() < missing.len() && kept.insert(at) {
-                    last_copies.push(name(at));
-                }
-                missing = rest;
-            }
+            copies.extend(last_copies(backups, &kept, only_intact, without_complete_copy));
+            copies.extend(last_copies(backups, &kept, only_intact, without_any_copy));
         }
+        let last_copies = copies.into_iter().filter(|at| kept.insert(*at)).map(name).collect();
         let remove = (0..backups.len()).rev().filter(|at| !kept.contains(at)).map(name).collect();
         Decision { remove, spared, last_copies }
     }
 }
 
+/// For each tenant that a kept backup lacks, the position of the next older backup that has it.
+fn last_copies<'a>(
+    backups: &[Candidate<'a>],
+    kept: &BTreeSet<usize>,
+    only_intact: bool,
+    lacks: fn(&Candidate<'a>) -> BTreeSet<&'a String>,
+) -> Vec<usize> {
+    let (mut found, mut wanted) = (Vec::new(), BTreeSet::new());
+    for (at, backup) in backups.iter().enumerate() {
+        let lacking = lacks(backup);
+        if (backup.is_intact || !only_intact) && !wanted.is_subset(&lacking) {
+            wanted.retain(|tenant| lacking.contains(tenant));
+            found.push(at);
+        }
+        if kept.contains(&at) {
+            wanted.extend(lacking);
+        }
+    }
+    found
+}
+
+fn without_complete_copy<'a>(backup: &Candidate<'a>) -> BTreeSet<&'a String> {
+    backup.incomplete.iter().collect()
+}
+
+/// A marked copy is worth keeping, too: only it has what was written after the loss.
+fn without_any_copy<'a>(backup: &Candidate<'a>) -> BTreeSet<&'a String> {
+    backup.incomplete.iter().filter(|id| backup.marked.binary_search(id).is_err()).collect()
+}
+
 /// The position of one backup in each of the newest `count` periods: the newest that is intact and
 /// complete, or else the newest.
 fn best_of_periods(backups: &[Candidate<'_>], count: usize, length: usize) -> Vec<usize> {
-    let is_good = |backup: &Candidate<'_>| backup.is_intact && backup.missing.is_empty();
+    let is_good = |backup: &Candidate<'_>| backup.is_intact && backup.incomplete.is_empty();
     let mut best: HashMap<&str, usize> = HashMap::new();
     for (at, backup) in backups.iter().enumerate() {
         let period = backup.name.get(..length).unwrap_or(backup.name);
@@ -100,7 +123,7 @@ mod tests {
     use super::*;
 
     fn complete(name: &str) -> Candidate<'_> {
-        Candidate { name, is_intact: true, missing: &[] }
+        Candidate { name, is_intact: true, incomplete: &[], marked: &[] }
     }
 
     fn last(count: u32) -> Retention {
@@ -131,7 +154,7 @@ mod tests {
         let missing = ["ann".to_owned()];
         let backups = [
             complete("2026-01-02T00-00-00Z"),
-            Candidate { missing: &missing, ..complete("2026-01-01T03-00-00Z") },
+            Candidate { incomplete: &missing, ..complete("2026-01-01T03-00-00Z") },
             Candidate { is_intact: false, ..complete("2026-01-01T02-00-00Z") },
             complete("2026-01-01T01-00-00Z"),
             complete("2026-01-01T00-00-00Z"),
@@ -155,10 +178,10 @@ mod tests {
     fn the_last_copy_of_each_missing_tenant_is_kept() {
         let both = ["ann", "will"].map(str::to_owned);
         let backups = [
-            Candidate { missing: &both, ..complete("g") },
-            Candidate { missing: &both, ..complete("f") },
-            Candidate { missing: &both[..1], ..complete("e") },
-            Candidate { missing: &both[..1], ..complete("d") },
+            Candidate { incomplete: &both, ..complete("g") },
+            Candidate { incomplete: &both, ..complete("f") },
+            Candidate { incomplete: &both[..1], ..complete("e") },
+            Candidate { incomplete: &both[..1], ..complete("d") },
             Candidate { is_intact: false, ..complete("c") },
             complete("b"),
             complete("a"),
@@ -167,5 +190,39 @@ mod tests {
         assert_eq!(decision.last_copies, ["e", "c", "b"]);
         assert_eq!(decision.remove, ["a", "d", "f"]);
         assert_eq!(last(1).decide(&[complete("h"), complete("b")]).remove, ["b"]);
+    }
+
+    #[test]
+    fn no_rule_removes_the_last_complete_copy_of_a_marked_tenant() {
+        let ann = ["ann".to_owned()];
+        let none = Retention::default();
+        for retention in [
+            last(2),
+            Retention { hourly: Some(2), ..none },
+            Retention { daily: Some(2), ..none },
+            Retention { monthly: Some(2), ..none },
+        ] {
+            let names: Vec<_> = (1..=9).map(|month| format!("2026-0{month}-01T00")).collect();
+            let mut backups = Vec::new();
+            for (at, name) in names.iter().enumerate() {
+                // The tenant is marked from March to July.
+                let marked = if (2..7).contains(&at) { &ann[..] } else { &[] };
+                backups.insert(0, Candidate { incomplete: marked, marked, ..complete(name) });
+                let remove = retention.decide(&backups).remove;
+                backups.retain(|backup| !remove.iter().any(|name| name == backup.name));
+                let has_february = backups.iter().any(|backup| backup.name == names[1]);
+                assert_eq!(has_february, (1..8).contains(&at), "{retention:?} in {name}");
+                assert!(backups.len() <= 3);
+            }
+        }
+    }
+
+    #[test]
+    fn a_missing_tenant_keeps_its_last_marked_and_its_last_complete_copy() {
+        let ann = ["ann".to_owned()];
+        let marked = |name| Candidate { incomplete: &ann, marked: &ann, ..complete(name) };
+        let missing = Candidate { incomplete: &ann, ..complete("e") };
+        let backups = [missing, marked("d"), marked("c"), complete("b"), complete("a")];
+        assert_eq!(last(1).decide(&backups).last_copies, ["d", "b"]);
     }
 }

@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::api::Api;
 use crate::catalog::{self, CatalogEntry};
 use crate::error::BackupError;
+use crate::forgotten;
 use crate::index::{Index, unless_damaged};
 use crate::manifest::Manifest;
 use crate::prune::{PruneResult, prune};
@@ -45,6 +46,8 @@ pub struct BackupSummary {
     pub unchanged_tenants: usize,
     /// Tenants that the backup lacks, because their shard was unavailable.
     pub missing_tenants: Vec<String>,
+    /// Tenants whose copies are incomplete because of a loss in the cluster.
+    pub marked_tenants: Vec<String>,
     pub scrolls: u64,
     /// Bytes that count against the quotas of all tenants.
     pub storage_bytes: u64,
@@ -122,6 +125,9 @@ async fn run(
     };
     let base = Base { previous: previous.as_ref(), intact: scrub::intact(&index), chunks: &chunks };
     let taken = take(api, repository, &limiter, info, base).await?;
+    if let Some(previous) = &previous {
+        forgotten::keep_last_copies(repository, &index, previous, &taken.manifest).await?;
+    }
     let name = catalog::unused_name(&catalog, &taken.manifest.begun);
     repository.add_backup(&name, catalog::next_sequence(&catalog), &taken.manifest).await?;
 
@@ -174,6 +180,7 @@ fn summarize(name: String, taken: &Taken) -> BackupSummary {
         tenants: manifest.tenants.len(),
         unchanged_tenants: taken.unchanged_tenants,
         missing_tenants: manifest.missing.iter().map(|tenant| tenant.tenant_id.clone()).collect(),
+        marked_tenants: manifest.marked.clone(),
         scrolls,
         storage_bytes,
         chunks: manifest.chunks().count() as u64,

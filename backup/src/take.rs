@@ -3,12 +3,14 @@
 //! The records of tenants are read before the exports are opened, and again afterwards. A tenant's
 //! data counts only if both readings place it on the exported shard. Tenants that were moved or
 //! restored in between are read in a further round. The backup stores the last reading of the
-//! records.
+//! records. A copy is marked if either reading has the mark of a loss: a recovery or a restore may
+//! have happened in between.
 
 mod shards;
 mod uploads;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ranch_api::admin::BackupInfo;
@@ -25,6 +27,8 @@ use uploads::Uploads;
 
 /// Maximum rounds. A tenant that moves during each of them is missing from the backup.
 const ROUNDS_MAX: u32 = 8;
+/// Pause between two checks whether a recovery has ended.
+const RECOVERY_PAUSE: Duration = Duration::from_millis(200);
 
 /// What the repository already has.
 pub struct Base<'a> {
@@ -49,16 +53,42 @@ pub struct Taken {
 pub struct Records {
     bytes: Bytes,
     pub tenants: BTreeMap<String, TenantRecord>,
+    is_recovering: bool,
 }
 
 impl Records {
-    pub fn decode(bytes: Bytes) -> Result<Self, BackupError> {
+    /// Reads the records, after a recovery has ended. Until then, they may lack tenants or their
+    /// marks.
+    pub async fn read(api: &Api) -> Result<Self, BackupError> {
+        let started = Instant::now();
+        loop {
+            let records = Self::decode(api.records().await?)?;
+            if !records.is_recovering {
+                return Ok(records);
+            }
+            if started.elapsed() >= api.wait_max {
+                return Err(BackupError::Recovering);
+            }
+            tokio::time::sleep(RECOVERY_PAUSE).await;
+        }
+    }
+
+    fn decode(bytes: Bytes) -> Result<Self, BackupError> {
         let records = backup::decode_records(bytes.clone()).map_err(|_| BackupError::Transfer)?;
+        let is_recovering = records.iter().any(|record| {
+            matches!(&record.entity, Some(Entity::Cluster(it)) if it.reconciliation.is_some())
+        });
         let tenants = records.into_iter().filter_map(|record| match record.entity {
             Some(Entity::Tenant(tenant)) => Some((tenant.id.clone(), tenant)),
             _ => None,
         });
-        Ok(Self { bytes, tenants: tenants.collect() })
+        Ok(Self { bytes, tenants: tenants.collect(), is_recovering })
+    }
+
+    /// Ids and generations of the tenants with the mark of a loss.
+    fn marked(&self) -> impl Iterator<Item = (String, u64)> {
+        let marked = self.tenants.values().filter(|tenant| tenant.loss.is_some());
+        marked.map(|tenant| (tenant.id.clone(), tenant.generation))
     }
 
     /// Whether a tenant is still where its earlier record places it, and has not left in between.
@@ -161,7 +191,8 @@ async fn read_tenants(
     let earlier = previous.iter().flat_map(|previous| &previous.shards);
     let mut positions: BTreeMap<u32, StoredShard> =
         earlier.map(|shard| (shard.shard, shard.clone())).collect();
-    let mut records = Records::decode(api.records().await?)?;
+    let mut records = Records::read(api).await?;
+    let mut marked: BTreeSet<_> = records.marked().collect();
     let (mut collected, mut outage) = (Collected::default(), None);
     for _ in 0..ROUNDS_MAX {
         let wanted = collected.wanted(&records);
@@ -178,15 +209,17 @@ async fn read_tenants(
                 Err(error) => outage = Some(error),
             }
         }
-        let bytes = api.records().await?;
-        let after = (bytes != records.bytes).then(|| Records::decode(bytes)).transpose()?;
-        collected.add(&records, after.as_ref().unwrap_or(&records), shards);
-        records = after.unwrap_or(records);
+        let after = Records::read(api).await?;
+        collected.add(&records, &after, shards);
+        marked.extend(after.marked());
+        records = after;
     }
     let (tenants, missing) = collected.finish(&records);
     if let Some(error) = outage.filter(|_| tenants.is_empty() && !missing.is_empty()) {
         return Err(error);
     }
+    let stored = tenants.iter().map(|tenant| (tenant.id().to_owned(), tenant.exported.generation));
+    let marked = stored.filter(|tenant| marked.contains(tenant)).map(|(id, _)| id).collect();
     let chunk = ChunkRef::new(&digest(&records.bytes), records.bytes.len() as u64);
     uploads.store_records(&chunk, records.bytes).await?;
     Ok(Manifest {
@@ -198,6 +231,7 @@ async fn read_tenants(
         shards: positions.into_values().collect(),
         tenants,
         missing,
+        marked,
     })
 }
 
@@ -213,7 +247,7 @@ mod tests {
 
     fn records(tenants: &[TenantRecord]) -> Records {
         let tenants = tenants.iter().map(|tenant| (tenant.id.clone(), tenant.clone()));
-        Records { bytes: Bytes::new(), tenants: tenants.collect() }
+        Records { bytes: Bytes::new(), tenants: tenants.collect(), is_recovering: false }
     }
 
     fn copied(id: &str, generation: u64, scrolls: u64) -> StoredTenant {

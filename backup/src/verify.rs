@@ -21,6 +21,8 @@ pub struct VerifiedBackup {
     pub storage_bytes: u64,
     /// Tenants that it lacks, because their shard was unavailable. This does not count as damage.
     pub missing_tenants: Vec<String>,
+    /// Tenants whose copies are incomplete because of a loss in the cluster.
+    pub marked_tenants: Vec<String>,
     pub faults: Vec<BackupError>,
 }
 
@@ -86,6 +88,10 @@ pub struct BackupRecords {
     pub tenants: HashMap<String, TenantRecord>,
     /// Keys by the id of their tenant.
     pub keys: HashMap<String, Vec<KeyRecord>>,
+    /// Hashes of keys that were removed from a tenants file.
+    pub withdrawn_keys: Vec<Bytes>,
+    /// Ids of the nodes that recoveries have removed.
+    pub lost_nodes: HashSet<u32>,
     /// Whether the ranch still stored several paths, such as `issue/7` and `issue/07`, in one
     /// scroll.
     pub shared_paths: bool,
@@ -103,6 +109,8 @@ impl BackupRecords {
             salts: Vec::new(),
             tenants: HashMap::new(),
             keys: HashMap::new(),
+            withdrawn_keys: Vec::new(),
+            lost_nodes: HashSet::new(),
             shared_paths: true,
         };
         for record in records {
@@ -116,6 +124,10 @@ impl BackupRecords {
                 }
                 Some(Entity::Key(key)) => {
                     read.keys.entry(key.tenant.clone()).or_default().push(key);
+                }
+                Some(Entity::WithdrawnKey(key)) => read.withdrawn_keys.push(key.id),
+                Some(Entity::RemovedNode(node)) => {
+                    read.lost_nodes.insert(node.id);
                 }
                 _ => {}
             }
@@ -134,14 +146,16 @@ impl<'a> Verifier<'a> {
         let mut faults = Vec::new();
         let stored = note_damage(self.repository.read(name).await, &mut faults)?;
         note_damage(self.repository.sequence(name).await, &mut faults)?;
-        let (mut totals, mut missing_tenants) = ((0, 0), Vec::new());
+        let (mut totals, mut missing_tenants, mut marked_tenants) =
+            ((0, 0), Vec::new(), Vec::new());
         if let Some(StoredBackup { manifest, .. }) = stored {
             self.contents(&manifest, &mut faults).await?;
             totals = manifest.totals();
             missing_tenants.extend(manifest.missing.into_iter().map(|tenant| tenant.tenant_id));
+            marked_tenants = manifest.marked;
         }
         let (name, (scrolls, storage_bytes)) = (name.to_owned(), totals);
-        Ok(VerifiedBackup { name, scrolls, storage_bytes, missing_tenants, faults })
+        Ok(VerifiedBackup { name, scrolls, storage_bytes, missing_tenants, marked_tenants, faults })
     }
 
     async fn contents(

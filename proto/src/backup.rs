@@ -100,7 +100,9 @@ fn is_boundary(scroll: &BackupScroll, size: usize) -> bool {
     u128::from(xxh3_64(&key)) * (FURTHER_BYTES_AVERAGE as u128) < (size as u128) << 64
 }
 
-fn encode(scrolls: Vec<BackupScroll>) -> Chunk {
+/// Encodes scrolls that are in key order as one chunk.
+#[must_use]
+pub fn encode(scrolls: Vec<BackupScroll>) -> Chunk {
     let expires = scrolls.iter().any(|scroll| scroll.expires_ms > 0);
     let version = if expires { VERSION_WITH_EXPIRY } else { VERSION };
     let bytes: Bytes = BackupChunk { version, scrolls }.encode_to_vec().into();

@@ -35,7 +35,8 @@ impl CommandError for BackupError {}
 
 For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and AWS_ENDPOINT_URL for
 another server than Amazon's. The --keep options remove older backups of this ranch afterwards, but
-never the newest intact one or the last copy of a tenant whose shard is down.")]
+never the newest intact one, or the last complete copy of a tenant whose shard is down or has lost
+data.")]
 #[command(group = ArgGroup::new("retention")
     .args(["keep", "keep_hourly", "keep_daily", "keep_monthly"])
     .multiple(true))]
@@ -162,6 +163,13 @@ fn report_backup(taken: &BackupSummary) {
     if !taken.missing_tenants.is_empty() {
         output::notice(&format!("missing tenants: {}", taken.missing_tenants.join(", ")));
     }
+    if !taken.marked_tenants.is_empty() {
+        output::notice(&format!(
+            "incomplete because of a loss: {}. Restore each with `ranch restore DIR --tenant ID \
+             --in-place`, or run `ranch tenant accept-loss ID`",
+            taken.marked_tenants.join(", ")
+        ));
+    }
 }
 
 fn report_pruning(pruned: &PruneResult, is_json: bool) {
@@ -173,7 +181,9 @@ fn report_pruning(pruned: &PruneResult, is_json: bool) {
         output::notice(&format!("kept {name}, because no newer backup is intact"));
     }
     for name in last_copies {
-        output::notice(&format!("kept {name}, because it has the last copy of missing tenants"));
+        output::notice(&format!(
+            "kept {name}, because it has the last copy of missing or incomplete tenants"
+        ));
     }
     if *of_other_clusters > 0 {
         output::notice(&format!(
@@ -188,18 +198,22 @@ async fn list(repository: &RepositoryOptions, is_json: bool) -> Result<(), CliEr
     for (name, origin) in ranch_backup::list(repository).await? {
         match origin {
             Ok(origin) => {
+                let (missing, marked) = (origin.missing(), &origin.marked);
                 listed.push(json!({
                     "backup": name, "ranch": origin.cluster_name, "tenants": origin.tenants,
                     "scrolls": origin.scrolls, "storage_bytes": origin.storage_bytes,
                     "chunks": origin.chunks, "cluster_id": origin.cluster_id,
-                    "missing_tenants": origin.missing,
+                    "missing_tenants": missing, "marked_tenants": marked,
                 }));
                 let numbers = [origin.tenants, origin.scrolls, origin.storage_bytes, origin.chunks];
-                let mut cells = vec![name, origin.cluster_name];
+                let mut cells = vec![name, origin.cluster_name.clone()];
                 cells.extend(numbers.map(|number| number.to_string()));
-                cells.push(origin.cluster_id);
-                if !origin.missing.is_empty() {
-                    cells.push(format!("partial: lacks {} tenants", origin.missing.len()));
+                cells.push(origin.cluster_id.clone());
+                if !missing.is_empty() {
+                    cells.push(format!("partial: lacks {} tenants", missing.len()));
+                }
+                if !marked.is_empty() {
+                    cells.push(format!("after a loss: {} tenants are incomplete", marked.len()));
                 }
                 rows.push(cells);
             }
@@ -218,7 +232,14 @@ pub async fn verify(args: VerifyArgs) -> Result<(), CliError> {
     let repository = args.repository.options(args.dir)?;
     let mut results = Vec::new();
     let report = |backup: VerifiedBackup| -> Result<(), CliError> {
-        let VerifiedBackup { name, scrolls, storage_bytes, missing_tenants, faults } = backup;
+        let VerifiedBackup {
+            name,
+            scrolls,
+            storage_bytes,
+            missing_tenants,
+            marked_tenants,
+            faults,
+        } = backup;
         let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
         for fault in &faults {
             output::notice(&format!("{name}: {fault}"));
@@ -229,9 +250,15 @@ pub async fn verify(args: VerifyArgs) -> Result<(), CliError> {
         if !missing_tenants.is_empty() {
             output::notice(&format!("{name} is partial, without: {}", missing_tenants.join(", ")));
         }
+        if !marked_tenants.is_empty() {
+            let tenants = marked_tenants.join(", ");
+            output::notice(&format!(
+                "{name} was taken after a loss, and is incomplete for: {tenants}"
+            ));
+        }
         results.push(json!({
             "backup": name, "scrolls": scrolls, "faults": faults,
-            "missing_tenants": missing_tenants,
+            "missing_tenants": missing_tenants, "marked_tenants": marked_tenants,
         }));
         Ok(())
     };

@@ -162,6 +162,7 @@ fn errors_name_the_mistake() {
         ("ranch backup d --new-key k", "cannot be used with"),
         ("ranch backup d --keep-daily 0", "0"),
         ("ranch restore d --in-place", "--tenant"),
+        ("ranch restore d --tenant will --allow-other-origin", "--in-place"),
         ("ranch restore d --tenant will --dry-run", "--in-place"),
         ("ranch backup s3:host/bucket", "URLs are not supported"),
         ("ranch backup root@nas:/backups", "URLs are not supported"),

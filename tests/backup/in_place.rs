@@ -60,7 +60,8 @@ async fn only_differences_are_written_and_can_be_undone() {
     assert_eq!(damaged.iter().zip(&original).filter(|(now, then)| now != then).count(), 8);
     let later_key = out(&ranch, &["tenant", "key", "add", "will"]).await;
 
-    let restore = ["restore", path(&dir), "--tenant", "will", "--in-place", "--json"];
+    let restore =
+        ["restore", path(&dir), "--tenant=will", "--in-place", "--include-expiring", "--json"];
     let expected = json!([4, 1_052, 2, 46]);
     assert_eq!(counts(&out(&ranch, &[&restore[..], &["--dry-run"]].concat()).await), expected);
     out(&ranch, &["tenant", "quota", "will", "1"]).await;

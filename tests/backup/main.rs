@@ -13,10 +13,16 @@ mod full_restore;
 mod in_place;
 mod incremental;
 mod kills;
+mod locks;
+mod losses;
+mod many_shards;
 mod missing_programs;
+mod owners;
 mod partial;
+mod proxy;
 mod s3;
 mod s3_server;
+mod s3_settings;
 mod tenants;
 mod tls;
 

@@ -8,6 +8,7 @@ use ranch_chaos::Ranch;
 use ranch_chaos::layout::free_ports;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
+use serde_json::json;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -21,6 +22,9 @@ const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789
 const REGION: &str = "pasture";
 /// Where `MinIO` looks for its certificate, below its home directory.
 const CERTS: &str = ".minio/certs";
+const RETENTION: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
+    <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>\
+    </ObjectLockConfiguration>";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -29,13 +33,15 @@ pub enum Kind {
     Minio,
     /// With a self-signed certificate.
     MinioWithTls,
+    /// Its bucket has versioning, and retains each version for a day.
+    MinioWithObjectLock,
 }
 
 pub struct S3Server {
     child: Option<Child>,
     kind: Kind,
     program: PathBuf,
-    addr: SocketAddr,
+    pub addr: SocketAddr,
     dir: TempDir,
 }
 
@@ -63,8 +69,13 @@ impl S3Server {
         if kind == Kind::Garage {
             server.set_up_garage().await;
         } else {
-            let created = async || server.curl(&["-X", "PUT"], "").await;
+            let is_locked = kind == Kind::MinioWithObjectLock;
+            let header = format!("x-amz-bucket-object-lock-enabled: {is_locked}");
+            let created = async || server.curl(&["-X", "PUT", "--header", &header], "").await;
             until("a bucket in MinIO", LIMIT, created).await.unwrap();
+            if is_locked {
+                server.curl(&["-X", "PUT", "--data", RETENTION], "?object-lock=").await.unwrap();
+            }
         }
         server.wait_ready().await;
         Some(server)
@@ -136,16 +147,66 @@ impl S3Server {
 
     /// Sends a request with another client than that of Ranch. `None` if it fails.
     pub async fn curl(&self, args: &[&str], below_bucket: &str) -> Option<String> {
+        let args = [&["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"], args].concat();
+        self.request("s3", &args, &format!("/{BUCKET}{below_bucket}")).await
+    }
+
+    async fn request(&self, service: &str, args: &[&str], target: &str) -> Option<String> {
         let output = Command::new("curl")
             .env("CURL_CA_BUNDLE", self.certificate())
             .args(["--disable", "--silent", "--fail", "--noproxy", "*", "--aws-sigv4"])
-            .args([format!("aws:amz:{REGION}:s3"), "--user".into(), format!("{KEY_ID}:{SECRET}")])
-            .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
+            .arg(format!("aws:amz:{REGION}:{service}"))
+            .args(["--user", &format!("{KEY_ID}:{SECRET}")])
             .args(args)
-            .arg(format!("{}/{BUCKET}{below_bucket}", self.url()))
+            .arg(format!("{}{target}", self.url()))
             .output();
         let output = output.await.unwrap();
         output.status.success().then(|| text(&output.stdout))
+    }
+
+    /// The variables with temporary credentials of `MinIO` that permit only these actions.
+    pub async fn credentials_for(&self, actions: &[&str]) -> [(&'static str, String); 3] {
+        let actions: Vec<_> = actions.iter().map(|action| format!("s3:{action}")).collect();
+        let rule = json!({"Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::*"]});
+        let policy = format!("Policy={}", json!({"Version": "2012-10-17", "Statement": [rule]}));
+        let args = ["--data", "Action=AssumeRole&Version=2011-06-15", "--data-urlencode", &policy];
+        let issued = self.request("sts", &args, "/").await.expect("credentials");
+        [
+            ("AWS_ACCESS_KEY_ID", "<AccessKeyId>"),
+            ("AWS_SECRET_ACCESS_KEY", "<SecretAccessKey>"),
+            ("AWS_SESSION_TOKEN", "<SessionToken>"),
+        ]
+        .map(|(variable, tag)| {
+            let (_, rest) = issued.split_once(tag).unwrap();
+            (variable, rest.split('<').next().unwrap().to_owned())
+        })
+    }
+
+    /// Limits the size of the bucket in `MinIO`.
+    pub async fn set_quota(&self, bytes: u64) {
+        let quota = json!({"quota": bytes, "size": bytes, "quotatype": "hard"}).to_string();
+        let args =
+            ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-X", "PUT", "--data", &quota];
+        let target = format!("/minio/admin/v3/set-bucket-quota?bucket={BUCKET}");
+        self.request("s3", &args, &target).await.expect("a quota");
+    }
+
+    /// Changes a bit on the disk of `MinIO` in each object of a folder that is large enough to have
+    /// a file of its own. Returns their number.
+    pub async fn damage_large_objects(&self, folder: &str) -> usize {
+        let mut damaged = 0;
+        for key in self.keys(folder).await {
+            for entry in fs::read_dir(self.dir.path().join("data").join(BUCKET).join(key)).unwrap()
+            {
+                let part = entry.unwrap().path().join("part.1");
+                if let Ok(mut bytes) = fs::read(&part) {
+                    bytes[5_000] ^= 1;
+                    fs::write(part, bytes).unwrap();
+                    damaged += 1;
+                }
+            }
+        }
+        damaged
     }
 
     /// Keys of the first objects in a folder, whose name needs no encoding.

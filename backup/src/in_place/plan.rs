@@ -4,23 +4,35 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use ranch_proto::Coordinate;
 use ranch_proto::schema::BackupScroll;
+use ranch_proto::{Coordinate, backup};
 
+use super::rules::{Outcome, Rules};
 use crate::error::BackupError;
 
 #[derive(Debug, Default)]
 pub struct Plan {
-    pub deletions: Vec<Address>,
+    /// With the current revisions.
+    pub deletions: Vec<(Address, u64)>,
     /// In the order of the backup.
     pub writes: Vec<Write>,
     /// Number of equal scrolls.
     pub unchanged: u64,
+    /// Number of scrolls that differ, but stay as they are because they may be locks.
+    pub expiring: u64,
+    /// Number of scrolls that differ, but stay as they are because the backup has nothing newer.
+    pub newer: u64,
+    /// Scrolls that were created anew after a loss, and whose texts in the backup are not restored.
+    pub conflicts: Vec<Address>,
+    /// Bytes that count against the quota afterwards.
+    pub storage_bytes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize)]
 pub struct Address {
+    #[serde(rename = "p")]
     pub phext: String,
+    #[serde(rename = "c")]
     pub coordinate: String,
 }
 
@@ -34,6 +46,8 @@ pub struct Write {
     /// Size of its text.
     pub bytes: u64,
     pub kind: WriteKind,
+    /// The current revision; 0 if the scroll does not exist.
+    pub replaces: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +75,7 @@ impl Address {
 pub struct Planner<F> {
     /// Reads a chunk of the backup by its number.
     read: F,
+    rules: Rules,
     chunks: usize,
     next_chunk: usize,
     /// The scrolls of the last chunk that are still to be compared, with their positions.
@@ -69,8 +84,8 @@ pub struct Planner<F> {
 }
 
 impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
-    pub fn new(chunks: usize, read: F) -> Self {
-        Self { read, chunks, next_chunk: 0, pending: VecDeque::new(), plan: Plan::default() }
+    pub fn new(rules: Rules, chunks: usize, read: F) -> Self {
+        Self { read, rules, chunks, next_chunk: 0, pending: VecDeque::new(), plan: Plan::default() }
     }
 
     /// Compares the next of the tenant's current scrolls.
@@ -80,15 +95,14 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
             let Some((_, stored)) = self.pending.front() else { break };
             let order = stored.phext.cmp(&current.phext);
             match order.then_with(|| stored.coordinate.cmp(&current.coordinate)) {
-                Ordering::Less => self.pop(Some(WriteKind::Create)),
-                Ordering::Equal => {
-                    self.pop(difference(stored, current));
-                    return Ok(());
-                }
+                Ordering::Less => self.pop(None)?,
+                Ordering::Equal => return self.pop(Some(current)),
                 Ordering::Greater => break,
             }
         }
-        self.plan.deletions.push(Address::of(current)?);
+        if self.decide(None, Some(current)) == Outcome::Restored {
+            self.plan.deletions.push((Address::of(current)?, current.revision));
+        }
         Ok(())
     }
 
@@ -98,7 +112,7 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
             if self.pending.is_empty() {
                 return Ok(self.plan);
             }
-            self.pop(Some(WriteKind::Create));
+            self.pop(None)?;
         }
     }
 
@@ -110,27 +124,40 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
         Ok(())
     }
 
-    /// Consumes the next scroll of the backup, and plans a write of this kind, if any.
-    fn pop(&mut self, kind: Option<WriteKind>) {
-        let Some((position, scroll)) = self.pending.pop_front() else { return };
-        let (chunk, bytes) = (self.next_chunk - 1, scroll.text.len() as u64);
-        match kind {
-            Some(kind) => self.plan.writes.push(Write { chunk, position, bytes, kind }),
-            None => self.plan.unchanged += 1,
+    /// Consumes the next scroll of the backup, and plans its write, if any.
+    fn pop(&mut self, current: Option<&BackupScroll>) -> Result<(), BackupError> {
+        let Some((position, stored)) = self.pending.pop_front() else { return Ok(()) };
+        let outcome = self.decide(Some(&stored), current);
+        if outcome == Outcome::Conflict {
+            self.plan.conflicts.push(Address::of(&stored)?);
         }
+        if outcome != Outcome::Restored {
+            return Ok(());
+        }
+        let kind = match current {
+            None => WriteKind::Create,
+            Some(current) if stored.text.len() > current.text.len() => WriteKind::Grow,
+            Some(_) => WriteKind::Shrink,
+        };
+        let (chunk, bytes) = (self.next_chunk - 1, stored.text.len() as u64);
+        let replaces = current.map_or(0, |current| current.revision);
+        self.plan.writes.push(Write { chunk, position, bytes, kind, replaces });
+        Ok(())
     }
-}
 
-fn difference(stored: &BackupScroll, current: &BackupScroll) -> Option<WriteKind> {
-    // Keep a later deadline: it comes from a renewal or from an earlier restore.
-    let is_expiry_kept = match (stored.expires_ms, current.expires_ms) {
-        (0, current_ms) => current_ms == 0,
-        (stored_ms, current_ms) => current_ms >= stored_ms,
-    };
-    if stored.text == current.text && is_expiry_kept {
-        return None;
+    /// Applies the rules to an address, and counts the outcome.
+    fn decide(&mut self, stored: Option<&BackupScroll>, current: Option<&BackupScroll>) -> Outcome {
+        let outcome = self.rules.outcome(stored, current);
+        match outcome {
+            Outcome::Restored => {}
+            Outcome::Unchanged => self.plan.unchanged += 1,
+            Outcome::Expiring => self.plan.expiring += 1,
+            Outcome::Newer | Outcome::Conflict => self.plan.newer += 1,
+        }
+        let afterwards = if outcome == Outcome::Restored { stored } else { current };
+        self.plan.storage_bytes += afterwards.map_or(0, backup::cost);
+        outcome
     }
-    Some(if stored.text.len() > current.text.len() { WriteKind::Grow } else { WriteKind::Shrink })
 }
 
 #[cfg(test)]
@@ -144,17 +171,6 @@ mod tests {
             coordinate,
             text: text.into(),
             ..BackupScroll::default()
-        }
-    }
-
-    #[test]
-    fn an_expiry_differs_unless_it_is_equal_or_was_extended() {
-        let expiring = |expires_ms| BackupScroll { expires_ms, ..scroll("a", "n/1", "x") };
-        for (stored, current, differs) in
-            [(0, 0, false), (5, 5, false), (5, 6, false), (5, 4, true), (5, 0, true), (0, 5, true)]
-        {
-            let found = difference(&expiring(stored), &expiring(current));
-            assert_eq!(found.is_some(), differs, "{stored}, {current}");
         }
     }
 
@@ -177,12 +193,14 @@ mod tests {
             BackupScroll { expires_ms: 7, ..scroll("a", "n/6", "x") },
             scroll("ab", "n/1", "in a new phext"),
         ];
-        let mut planner = Planner::new(3, async |number: usize| Ok(chunks[number].clone()));
+        let rules = Rules { include_expiring: true, only_adds: false, clock_ms: 0 };
+        let mut planner = Planner::new(rules, 3, async |number: usize| Ok(chunks[number].clone()));
         for scroll in &current {
             planner.add_current(scroll).await.unwrap();
         }
         let plan = planner.finish().await.unwrap();
-        let deleted = plan.deletions.iter().map(|at| format!("{} {}", at.phext, at.coordinate));
+        let deleted =
+            plan.deletions.iter().map(|(at, _)| format!("{} {}", at.phext, at.coordinate));
         assert_eq!(deleted.collect::<Vec<_>>(), ["a n/3", "ab n/1"]);
         let writes = plan.writes.iter().map(|write| (write.chunk, write.position, write.kind));
         let expected = [
@@ -194,5 +212,6 @@ mod tests {
         ];
         assert_eq!(writes.collect::<Vec<_>>(), expected);
         assert_eq!(plan.unchanged, 1);
+        assert_eq!(plan.storage_bytes, chunks.iter().flatten().map(backup::cost).sum::<u64>());
     }
 }

@@ -78,6 +78,7 @@ impl Fixture {
             shards: Vec::new(),
             tenants: vec![StoredTenant { chunks, ..StoredTenant::default() }],
             missing: Vec::new(),
+            marked: Vec::new(),
         };
         let catalog = self.index().await.catalog();
         let name = catalog::unused_name(&catalog, &manifest.begun);

@@ -95,7 +95,7 @@ impl S3 {
         format!("{}{key}", self.location).trim_end_matches('/').into()
     }
 
-    /// Fails with [`BackupError::Unreadable`] if the server serves another object, but not this one.
+    /// Fails with [`BackupError::Unreadable`] if the server serves another object, but not `key`.
     pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, BackupError> {
         let is_other_served = async |patience| {
             self.read(FORMAT_FILE, patience).await.is_ok_and(|other| other.status.is_success())

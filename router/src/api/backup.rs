@@ -182,15 +182,18 @@ async fn records<S: Shards>(call: &Call<'_, S>) -> Result<Response, ApiError> {
     Ok(response::of(BYTES, encode_records(records)))
 }
 
-/// The records that a backup contains: no nodes, no admin keys, and no tenant that is being purged
-/// or restored.
+/// The records that a backup contains: no admin keys, and no tenant that is being purged or
+/// restored. Revoked keys stay, so that no older backup brings them back. Of the nodes, it has only
+/// those that were lost, by which the next backup recognizes a recovery.
 fn records_to_back_up(directory: &Directory) -> Vec<Record> {
     let is_there = |tenant: &TenantRecord| {
         !tenant.purging && tenant.restored.as_ref().is_none_or(|from| from.complete)
     };
     let is_of_tenants = |record: &Record| match &record.entity {
-        Some(record::Entity::Cluster(_)) => true,
+        Some(record::Entity::Cluster(_) | record::Entity::WithdrawnKey(_)) => true,
+        Some(record::Entity::RemovedNode(node)) => node.lost,
         Some(record::Entity::Tenant(tenant)) => is_there(tenant),
+        Some(record::Entity::Key(key)) if key.revoked => !key.tenant.is_empty(),
         Some(record::Entity::Key(key)) => directory.tenants.get(&key.tenant).is_some_and(is_there),
         _ => false,
     };

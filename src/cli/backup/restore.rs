@@ -2,8 +2,8 @@
 
 use clap::Args;
 use ranch_backup::{
-    Api, BackupError, DamagedTenant, InPlaceOptions, InPlaceSummary, Location, RestoreOptions,
-    RestoreSummary, TenantSelection, parse_rate,
+    Api, BackupChoice, BackupError, DamagedTenant, InPlaceOptions, InPlaceSummary, Location,
+    RestoreOptions, RestoreSummary, TenantSelection, parse_rate,
 };
 
 use super::repository::{CONSOLE, RepositoryArgs, location};
@@ -11,6 +11,9 @@ use crate::cli::error::CliError;
 use crate::cli::options::AdminArgs;
 use crate::cli::output;
 use crate::cli::tenant::parse_tenant_id;
+
+const REVOCATIONS: &str =
+    "if another ranch has revoked keys after its last backup, revoke them here too";
 
 /// Arguments of `ranch restore`.
 #[derive(Debug, Args)]
@@ -20,6 +23,7 @@ use crate::cli::tenant::parse_tenant_id;
   ranch restore /mnt/backups --tenant will --as old     a copy of a tenant that still exists
   ranch restore /mnt/backups --tenant will --in-place   the scrolls of a tenant that still exists
   ranch restore s3://bucket/ranch --encryption-key-file backup.key")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct RestoreArgs {
     /// Directory of the backups, or `s3://BUCKET/PREFIX`.
     #[arg(value_parser = location())]
@@ -30,16 +34,27 @@ pub struct RestoreArgs {
     /// Restore only this tenant; the ranch may have others.
     #[arg(long, value_name = "ID", value_parser = parse_tenant_id)]
     tenant: Option<String>,
-    /// Id of the tenant in this ranch [default: its id in the backup].
+    /// Id of the tenant in this ranch [default: its id in the backup]. A tenant with another id
+    /// gets a new key instead of those in the backup.
     #[arg(long = "as", value_name = "NEW", requires = "tenant", value_parser = parse_tenant_id)]
     new: Option<String>,
     /// Write and delete scrolls of the existing tenant until they are as in the backup. Its keys,
-    /// settings, history and watchers stay.
+    /// settings, history and watchers stay. After a loss, only add what is missing or newer.
     #[arg(long, requires = "tenant")]
     in_place: bool,
     /// Count the changes of --in-place without making them.
     #[arg(long, requires = "in_place")]
     dry_run: bool,
+    /// Let --in-place overwrite a tenant that has the id of the one in the backup, but was created
+    /// separately.
+    #[arg(long, requires = "in_place")]
+    allow_other_origin: bool,
+    /// Restore all scrolls that have a time to live, even if that ends locks or brings them back.
+    #[arg(long)]
+    include_expiring: bool,
+    /// Restore tenants as they were after a loss, instead of their last complete copies.
+    #[arg(long)]
+    accept_loss: bool,
     /// Maximum write rate in MB (2^20 bytes) per second; 0 for no limit.
     #[arg(long, value_name = "MB", default_value = "0", value_parser = parse_rate)]
     rate_mb_s: f64,
@@ -54,20 +69,30 @@ pub struct RestoreArgs {
 
 /// Restores a backup, or one tenant of it.
 pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
-    let RestoreArgs { backup, rate_mb_s, dry_run, .. } = args;
+    let RestoreArgs { rate_mb_s, dry_run, include_expiring, allow_other_origin, .. } = args;
+    let backup = BackupChoice { name: args.backup, accept_loss: args.accept_loss };
     let repository = args.repository.options(args.dir)?;
     let api = Api::new(args.admin.http()?.0, repository.patience, CONSOLE);
     let name = args.new.or_else(|| args.tenant.clone());
     let selection = args.tenant.zip(name).map(|(tenant, name)| TenantSelection { tenant, name });
     let options = match selection {
         Some(selection) if args.in_place => {
-            let options = InPlaceOptions { repository, backup, selection, dry_run, rate_mb_s };
+            let options = InPlaceOptions {
+                repository,
+                backup,
+                selection,
+                include_expiring,
+                allow_other_origin,
+                dry_run,
+                rate_mb_s,
+            };
             let done = ranch_backup::restore_in_place(&api, &options).await?;
             return if args.json { output::json(&done) } else { report_in_place(&done) };
         }
-        selection => RestoreOptions { repository, backup, selection, rate_mb_s },
+        selection => RestoreOptions { repository, backup, include_expiring, selection, rate_mb_s },
     };
     let done = ranch_backup::restore(&api, &options).await?;
+    report_omitted(&done);
     if args.json {
         output::json(&done)?;
         return report_damaged(&done);
@@ -84,6 +109,7 @@ pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
         done.restored, done.scrolls, done.backup
     ))?;
     output::notice("the tenants' keys work as before; the admin key of this ranch has not changed");
+    output::notice(REVOCATIONS);
     report_damaged(&done)
 }
 
@@ -96,12 +122,57 @@ fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
         "{verb} tenant {tenant} from {backup} with {changes} changes: {created} created, \
          {replaced} replaced, {deleted} deleted; {unchanged} scrolls unchanged"
     ))?;
+    if done.skipped_expiring > 0 {
+        output::notice(&format!(
+            "skipped {} scrolls with a time to live, because they may be locks; \
+             --include-expiring restores them too",
+            done.skipped_expiring
+        ));
+    }
+    if done.skipped_newer > 0 {
+        output::notice(&format!(
+            "kept {} scrolls that were written after the backup",
+            done.skipped_newer
+        ));
+    }
+    if let Some(first) = done.conflicts.first() {
+        output::notice(&format!(
+            "{} of them replace texts that only the backup has, such as {:?} in phext {:?}; --json \
+             lists all. To read these texts, restore a copy with --as NEW instead of --in-place. \
+             Then run `ranch tenant accept-loss {tenant}`",
+            done.conflicts.len(),
+            first.coordinate,
+            first.phext
+        ));
+    }
+    if done.cleared_loss {
+        output::notice(&format!("tenant {tenant} no longer has the mark of a loss"));
+    }
     if changes > 0 && !done.dry_run {
         output::notice(&format!(
             "to undo this, run with a key of the tenant: ranch revert -r --all --at {undo_at}"
         ));
     }
     Ok(())
+}
+
+/// Reports what the backup has, but the restore has left out on purpose.
+fn report_omitted(done: &RestoreSummary) {
+    if done.expired > 0 {
+        output::notice(&format!(
+            "left out {} scrolls that have expired since the backup; to read them, restore a copy \
+             of their tenant with --tenant ID --as NEW",
+            done.expired
+        ));
+    }
+    if !done.from_before_loss.is_empty() {
+        output::notice(&format!(
+            "to add what was written after the loss, run `ranch restore DIR --backup {} --tenant \
+             ID --in-place` for: {}",
+            done.backup,
+            done.from_before_loss.join(", ")
+        ));
+    }
 }
 
 /// Reports the tenants that were not restored, and the newest backup that has each of them intact.
@@ -138,5 +209,8 @@ fn report_tenant(one: &TenantSelection, done: &RestoreSummary) -> Result<(), Cli
         format!("it has no usable key: create one with `ranch tenant key add {name}`")
     };
     output::notice(&format!("restored tenant {name} with {scrolls} scrolls from {backup}; {keys}"));
+    if done.keys > 0 {
+        output::notice(REVOCATIONS);
+    }
     Ok(())
 }

@@ -1,0 +1,47 @@
+//! Keys that were revoked after a backup was taken. A new cluster does not know them, but later
+//! backups do.
+
+use std::collections::HashSet;
+
+use crate::error::BackupError;
+use crate::index::{Index, unless_damaged};
+use crate::repository::Repository;
+use crate::verify::BackupRecords;
+
+/// Applies the revocations of all backups after `name` to the keys in its records. Backups of other
+/// clusters count too, because a restored key keeps its hash.
+pub async fn apply_later(
+    repository: &Repository,
+    index: &Index,
+    name: &str,
+    records: &mut BackupRecords,
+) -> Result<(), BackupError> {
+    let (mut revoked, mut withdrawn) = (HashSet::new(), HashSet::new());
+    let mut seen = HashSet::new();
+    for entry in index.catalog().into_iter().skip_while(|entry| entry.name != name).skip(1) {
+        let reading = async {
+            let chunk = repository.read(&entry.name).await?.manifest.records;
+            if seen.insert(chunk.digest.clone()) {
+                let later = BackupRecords::read(repository, &chunk).await?;
+                let keys = later.keys.into_values().flatten();
+                revoked.extend(keys.filter(|key| key.revoked).map(|key| key.hash.to_vec()));
+                withdrawn.extend(later.withdrawn_keys.iter().map(|hash| hash.to_vec()));
+            }
+            Ok(())
+        };
+        if unless_damaged(reading.await)?.is_none() {
+            repository.console.notice(&format!(
+                "backup {} is damaged: keys that only it knows as revoked may work again",
+                entry.name
+            ));
+        }
+    }
+    for keys in records.keys.values_mut() {
+        for key in &mut *keys {
+            key.revoked |= revoked.contains(&key.hash[..]);
+        }
+        // A tenants file may list such a key again, so it must not become a revoked one.
+        keys.retain(|key| key.revoked || !withdrawn.contains(&key.hash[..]));
+    }
+    Ok(())
+}

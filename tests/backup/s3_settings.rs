@@ -1,0 +1,113 @@
+//! Object storage as people configure it: locked, full, damaged, and behind proxies.
+
+use std::process::Output;
+
+use ranch_chaos::Ranch;
+use serde_json::Value;
+
+use crate::proxy::{Mode, Proxy, USER};
+use crate::s3_server::{BUCKET, Kind, S3Server};
+use crate::support::{refusal, stdout, text};
+use crate::{empty, fill, tenant_data};
+
+type Variables<'a> = &'a [(&'a str, String)];
+
+struct Setup {
+    server: S3Server,
+    ranch: Ranch,
+    key: String,
+}
+
+impl Setup {
+    async fn new(kind: Kind) -> Option<Self> {
+        let (server, ranch) = (S3Server::launch(kind).await?, empty(1, 1).await);
+        let key = ranch.add_tenant("will").await.unwrap();
+        fill(&ranch, &key, 0..50, 4_000).await;
+        Some(Self { server, ranch, key })
+    }
+
+    async fn run(&self, command: &str, variables: Variables<'_>) -> Output {
+        let mut command = self.server.ranch(&self.ranch, &command.split(' ').collect::<Vec<_>>());
+        command.arg(format!("s3://{BUCKET}/ranch")).envs(variables.iter().cloned());
+        command.output().await.unwrap()
+    }
+
+    async fn check_restore(&self, variables: Variables<'_>) {
+        stdout(&self.run("verify", variables).await);
+        stdout(&self.run("restore --tenant will --as copy", variables).await);
+        let expected = tenant_data(&self.ranch, "will", &["barn"]).await;
+        assert_eq!(tenant_data(&self.ranch, "copy", &["barn"]).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_machine_that_cannot_delete_backs_up_into_a_locked_bucket_and_another_prunes() {
+    let Some(it) = Setup::new(Kind::MinioWithObjectLock).await else { return };
+    let writer = it.server.credentials_for(&["ListBucket", "GetObject", "PutObject"]).await;
+    for bytes in [100, 200, 300] {
+        fill(&it.ranch, &it.key, 0..50, bytes).await;
+        let output = it.run("backup", &writer).await;
+        stdout(&output);
+        assert!(!text(&output.stderr).contains("waiting"), "{output:?}");
+    }
+    let message = refusal(&it.run("backup --keep 1", &writer).await);
+    assert!(message.contains("s3:DeleteObject") && message.contains("--prune"), "{message}");
+    assert_eq!(stdout(&it.run("verify", &writer).await).lines().count(), 4);
+
+    // The other machine does not reach the ranch.
+    let elsewhere = [("RANCH_URL", "not an address".to_owned())];
+    let pruned = stdout(&it.run("backup --prune --keep 1 --json", &elsewhere).await);
+    let pruned: Value = serde_json::from_str(&pruned).unwrap();
+    assert_eq!((&pruned["backups"], &pruned["chunks"]), (&3.into(), &2.into()));
+    assert_eq!(it.server.keys("ranch/locks").await, [""; 0]);
+    stdout(&it.run("backup", &writer).await);
+    it.check_restore(&it.server.credentials_for(&["ListBucket", "GetObject"]).await).await;
+}
+
+#[tokio::test]
+async fn an_unreadable_object_stops_no_backup_and_a_full_bucket_no_restore() {
+    let Some(it) = Setup::new(Kind::Minio).await else { return };
+    stdout(&it.run("backup", &[]).await);
+    assert_eq!(it.server.damage_large_objects("ranch/chunks").await, 1);
+    let message = refusal(&it.run("verify", &[]).await);
+    assert!(message.contains("tenant will: cannot read s3://"), "{message}");
+    let taken = stdout(&it.run("backup --keep 1 --json", &[]).await);
+    assert_eq!(serde_json::from_str::<Value>(&taken).unwrap()["repaired_chunks"], 1);
+
+    it.server.set_quota(1).await;
+    let message = refusal(&it.run("backup", &[]).await);
+    assert!(message.contains("raise the quota of the bucket"), "{message}");
+    it.check_restore(&[]).await;
+}
+
+#[tokio::test]
+async fn an_upload_that_is_changed_on_its_way_is_sent_again() {
+    for kind in [Kind::Minio, Kind::Garage] {
+        let Some(it) = Setup::new(kind).await else { return };
+        let proxy = Proxy::start(Mode::FlipOnce, it.server.addr).await;
+        stdout(&it.run("backup", &[("AWS_ENDPOINT_URL", format!("http://{}", proxy.addr))]).await);
+        assert!(proxy.count() > 1, "{kind:?}");
+        it.check_restore(&[]).await;
+    }
+}
+
+#[tokio::test]
+async fn https_goes_through_the_proxy_of_the_environment() {
+    let Some(it) = Setup::new(Kind::MinioWithTls).await else { return };
+    let proxy = Proxy::start(Mode::Tunnel, it.server.addr).await;
+    let ca = ("AWS_CA_BUNDLE", it.server.certificate().display().to_string());
+    let wrong = ("https_proxy", format!("http://ann:secret@{}", proxy.addr));
+    let message = refusal(&it.run("backup --patience-s 0", &[ca.clone(), wrong.clone()]).await);
+    assert!(message.contains(&format!("through the proxy {}", proxy.addr)), "{message}");
+    assert!(!message.contains("secret"), "{message}");
+    let exception = ("NO_PROXY", "barn.test, 127.0.0.0/8".to_owned());
+    stdout(&it.run("backup", &[ca.clone(), wrong, exception]).await);
+    assert_eq!(proxy.count(), 0);
+
+    let variables = [ca, ("HTTPS_PROXY", format!("http://{USER}@{}", proxy.addr))];
+    assert!(refusal(&it.run("backup", &variables[1..]).await).contains("not trusted"));
+    fill(&it.ranch, &it.key, 0..5, 100).await;
+    stdout(&it.run("backup --keep 1", &variables).await);
+    it.check_restore(&variables).await;
+    assert!(proxy.count() > 3);
+}
