@@ -25,6 +25,7 @@ use crate::error::NodeError;
 use crate::gossip::disk_admission::DiskAdmission;
 use crate::gossip::leader_tracker::LeaderTracker;
 use crate::gossip::log_positions::LogPositions;
+use crate::gossip::wall_clocks::{Reading, WallClocks};
 use crate::membership::claims::Claims;
 use crate::membership::routers::Routers;
 use crate::network::Network;
@@ -73,6 +74,7 @@ pub(crate) struct Replicas {
     /// The names and addresses that the other nodes use.
     pub(crate) claims: Claims,
     pub(crate) routers: Routers,
+    pub(crate) wall_clocks: WallClocks,
     /// The replicas do not vote for other nodes before this time.
     votes_from: OnceLock<Instant>,
     /// All replicas that had data at the start are running.
@@ -94,6 +96,7 @@ impl Replicas {
     ) -> Self {
         Self {
             witness: prepared::witness(&context.node_config.data_dir),
+            wall_clocks: WallClocks::new(context.node, Reading::now(&context)),
             context,
             admission,
             log_positions,

@@ -80,6 +80,15 @@ pub enum Feature {
     TextRows,
     /// Scrolls can expire, and changes are recorded with their details.
     Expiry,
+    /// Earlier versions expire on time after a shard was stopped or its clock has jumped.
+    ConfirmedTime,
+    /// The history keeps the versions that a text had before it grew too large for the budget.
+    KeptPrefixes,
+    /// A restore puts back the expiry of unchanged texts. No operation on many scrolls reaches the
+    /// quota after it has begun, unless other clients write.
+    CompleteRestores,
+    /// Idempotency keys also cover `keep_ttl`, lists of conditions, and the `at` of a restore.
+    CompleteRequestHashes,
     /// Nodes search for any word of a question, and tenants have languages.
     Questions,
     /// Patterns have wildcards within the words of paths.
@@ -138,6 +147,10 @@ impl Feature {
             | Self::PhextSizes
             | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,
+            Self::ConfirmedTime
+            | Self::KeptPrefixes
+            | Self::CompleteRestores
+            | Self::CompleteRequestHashes => 5,
         }
     }
 }

@@ -169,6 +169,19 @@ impl PhextClient {
         }
     }
 
+    /// Whether any scroll of the phext expires.
+    pub async fn has_expiring_scrolls(&self) -> Result<bool, ClientError> {
+        let mut after = None;
+        loop {
+            let page = self.entries(after.as_deref(), None).await?;
+            let has_any = page.results.iter().any(|entry| entry.ttl_s.is_some());
+            if has_any || page.next.is_none() {
+                return Ok(has_any);
+            }
+            after = page.next;
+        }
+    }
+
     /// Asks for the checksum of the phext's text; `None` if the text is too large to be exported.
     pub async fn checksum(&self) -> Result<Option<String>, ClientError> {
         let what = format!("calculating the checksum of {}", self.name());
@@ -241,6 +254,8 @@ pub struct Entry {
     /// Length of its text in bytes.
     pub size: u64,
     pub revision: u64,
+    /// Seconds until it expires.
+    pub ttl_s: Option<u64>,
 }
 
 /// Request to add a tenant.

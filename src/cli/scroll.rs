@@ -48,6 +48,9 @@ pub struct WriteArgs {
     /// New text, or `-` for standard input [default: -]. An empty argument deletes the scroll,
     /// but empty standard input does not. A text that begins with `-` must follow `--`.
     text: Option<String>,
+    /// Keep the expiry of the scroll that is replaced.
+    #[arg(long, conflicts_with = "ttl")]
+    keep_ttl: bool,
     /// Write only if the scroll does not exist.
     #[arg(long, conflicts_with = "if_revision")]
     if_absent: bool,
@@ -178,7 +181,12 @@ pub async fn write(args: WriteArgs) -> Result<(), CliError> {
         };
     }
     let deletes = asks_to_delete && client.read(&at).await?.is_some();
-    print_response(&client.write_with_ttl(&at, text, only_if, args.ttl).await?)?;
+    let response = if args.keep_ttl {
+        client.write_with(&at, text, only_if, &[("keep_ttl", "true")]).await?
+    } else {
+        client.write_with_ttl(&at, text, only_if, args.ttl).await?
+    };
+    print_response(&response)?;
     if deletes {
         report_deletion(&client, &at).await;
     }

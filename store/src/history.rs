@@ -5,6 +5,7 @@ pub(crate) mod change_log;
 pub(crate) mod change_rows;
 pub(crate) mod change_waiters;
 pub(crate) mod clock;
+pub(crate) mod dropped_texts;
 pub(crate) mod earlier_versions;
 pub(crate) mod erase_versions;
 pub(crate) mod journal_rows;

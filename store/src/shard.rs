@@ -185,6 +185,9 @@ impl ShardMachine {
             return Ok(CommandResult::default());
         }
         if command.expire_history {
+            if let Some(confirmed_ms) = command.confirmed_time_ms {
+                self.clock.confirm(confirmed_ms);
+            }
             if is_tenant_id(&command.tenant) && command.range.is_some() {
                 self.drop_abandoned_copies(&command.tenant, time.stamp_ms, batch)?;
             } else if is_tenant_id(&command.tenant) {
@@ -497,7 +500,7 @@ impl Machine for ShardMachine {
             self.clock.start_history_clock(stamp_ms);
         }
         self.executor.begin_entry(entry.version, records_changes, self.clock.has_history_clock());
-        let now = self.clock.advance(stamp_ms);
+        let now = self.clock.advance(stamp_ms, entry.version);
         let has_time = self.clock.advance_timer(entry.clock);
         self.executor.set_timer(self.clock.timer(), has_time);
         let time = EntryTime { index, stamp_ms, age_ms: now.age_ms, expiry: now.expiry };

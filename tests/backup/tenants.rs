@@ -43,6 +43,10 @@ async fn a_tenant_is_restored_under_a_new_id_or_its_own() {
     assert_eq!(tenant_data(&ranch, "will", &["barn"]).await, before);
     let read = ranch.client(Some(&key)).read("barn", &crate::at(1)).await.unwrap();
     assert!(read.text().starts_with("1 hay"), "{}", read.text());
+    // At revision 301, the scroll had a text that the backup lacks.
+    for target in ["select?p=barn&c=1.1.1/1.1.1/1.1.2&at=301", "list?p=barn&at=301"] {
+        assert_eq!(client.get(&format!("/api/v2/{target}")).await.unwrap().status, 410, "{target}");
+    }
     // A watcher has seen revision 301, which the backup lacks.
     fill(&ranch, &key, 0..5, 10).await;
     let mut watch =

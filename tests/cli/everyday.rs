@@ -123,3 +123,29 @@ fn the_installed_completion_completes_commands_and_options() {
         assert_eq!(stdout(&bash.args(line.split(' ')).output().unwrap()), expected);
     }
 }
+
+#[tokio::test]
+async fn writes_and_imports_keep_or_remove_the_expiry() {
+    let (ranch, key) = small_ranch().await;
+    let run = async |args: &[&str]| cli(&ranch, &key, args).await;
+    let expiring = async || {
+        let list = parsed(&run(&["list", "--json"]).await);
+        list["results"].as_array().unwrap().iter().filter(|it| it["ttl_s"].is_u64()).count()
+    };
+    let file = ranch.dir().join("kept.phext");
+    let file = file.to_str().unwrap();
+    // One scroll is compared by a read, and several by a batch.
+    for (count, at) in [(1, "1.1.1/1.1.1/1.1.1"), (2, "1.1.1/1.1.1/1.1.2")] {
+        stdout(&run(&["write", at, "hay"]).await);
+        stdout(&run(&["export", file]).await);
+        stdout(&run(&["touch", at, "--ttl", "1000"]).await);
+        stdout(&run(&["write", at, "hay", "--keep-ttl"]).await);
+        assert_eq!(expiring().await, 1, "{count}");
+        stdout(&run(&["import", file, "--phext", "index"]).await);
+        assert_eq!(expiring().await, 1, "{count}: a plain import replaces nothing");
+        stdout(&run(&["import", file, "--phext", "index", "--update"]).await);
+        assert_eq!(expiring().await, 0, "{count}");
+    }
+    let both = run(&["write", "a", "hay", "--keep-ttl", "--ttl", "5"]).await;
+    assert_eq!(both.status.code(), Some(2));
+}

@@ -229,6 +229,12 @@ async fn one_full_disk_prevents_no_write() {
             .unwrap();
         ranch.start_all().unwrap();
         running.progress(100, LIMIT).await.expect("requests succeed");
+        // Dropping the history would free nothing on that disk.
+        let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
+        let written = client.write("undo", AT, "hay").await.unwrap();
+        assert_eq!(client.delete("undo", AT).await.unwrap().status, 200);
+        let target = format!("/api/v2/read/{AT}?p=undo&at={}", written.header("x-ranch-revision"));
+        assert_eq!(client.get(&target).await.unwrap().text(), "hay");
         disk.free();
         wait_until_healthy(&mut ranch).await;
     }

@@ -103,9 +103,10 @@ impl DiskAdmission {
                 && self.store.has_room_in_memory())
     }
 
-    /// Whether a command must free space at once, because a disk is full.
-    pub(crate) fn must_free_space(&self, command: &Command) -> bool {
-        self.any_full.load(Relaxed) && frees_space(command)
+    /// Whether a command must free space at once, because its group cannot write otherwise. Any
+    /// other full disk gains nothing from it: a replica that is not needed receives no entries.
+    pub(crate) fn must_free_space(&self, group: GroupId, command: &Command) -> bool {
+        self.needs_full_replicas(group) && frees_space(command)
     }
 
     /// Whether a group that this node leads needs replicas with full disks to reach a majority.

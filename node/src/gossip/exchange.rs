@@ -12,6 +12,7 @@ use ranch_proto::{GroupId, NodeId, ReplicaId, ticker};
 
 use crate::error::NodeError;
 use crate::gossip::shortages;
+use crate::gossip::wall_clocks::Reading;
 use crate::replicas::Replicas;
 
 /// Time between two rounds. A disk that fills up starts a round at once.
@@ -46,6 +47,7 @@ fn own_gossip(replicas: &Replicas) -> Gossip {
         addr: context.node_config.addr.clone(),
         oldest_router: replicas.routers.oldest_follower(),
         clock: Some(context.store.clocks().now()),
+        steady_time_ms: replicas.wall_clocks.steady_ms(Reading::now(context)),
     }
 }
 
@@ -63,6 +65,7 @@ fn merge(replicas: &Replicas, received: &Gossip) -> u64 {
     if let Some(clock) = received.clock {
         replicas.context.store.clocks().observe(clock);
     }
+    replicas.wall_clocks.merge(node, received.steady_time_ms);
     replicas.routers.merge(received);
     replicas.witness.note_node(received.node);
     replicas.log_positions.merge(received)

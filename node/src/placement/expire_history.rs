@@ -1,7 +1,7 @@
 //! Drops the expired versions of tenants that no longer write.
 //!
 //! Only log entries change rows, so the leader of each shard looks for such tenants and proposes a
-//! command for each.
+//! command for each. After a long pause, it first confirms that so much time has really passed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use ranch_proto::host;
 use ranch_proto::versions::Feature;
-use ranch_proto::{Directory, GroupId, ShardError, ticker};
+use ranch_proto::{Directory, GroupId, ReplicaId, ShardError, ticker};
 use ranch_raft::ShardGroup;
+use ranch_store::LeaderTime;
 
-use crate::calls::now_ms;
+use crate::gossip::wall_clocks::Reading;
 use crate::replicas::Replicas;
 
 /// Time between two rounds. A shard gets further commands in each round until nothing is due.
@@ -61,7 +62,8 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
         }
         retentions.update(&replicas.context.feed.directory().read());
         for shard in replicas.shards() {
-            let (group, now_ms) = (shard.core().group(), now_ms());
+            let now = Reading::now(&replicas.context);
+            let (group, now_ms) = (shard.core().group(), now.wall_ms);
             let recheck_ms = retentions.shortest_ms.get(&group).copied().unwrap_or(RECHECK_MS);
             if !shard.core().is_leader()
                 || shard.reader().history_bytes() + shard.reader().bytes() == 0
@@ -70,7 +72,14 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
             {
                 continue;
             }
-            match expire(&shard, now_ms, Arc::clone(&retentions.by_tenant)).await {
+            let voters = shard.core().status().voters;
+            let nodes: Vec<_> = voters.into_iter().map(|voter| ReplicaId(voter).node()).collect();
+            let time = LeaderTime {
+                now_ms,
+                is_confirmed: replicas.wall_clocks.is_confirmed(&nodes, now),
+                cluster_version: replicas.context.feed.version().get(),
+            };
+            match expire(&shard, time, Arc::clone(&retentions.by_tenant)).await {
                 Ok(0) => {
                     checked_ms.insert(group, now_ms);
                 }
@@ -84,11 +93,11 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
 /// Proposes the commands that are due, one at a time. Returns their number.
 async fn expire(
     shard: &ShardGroup,
-    now_ms: u64,
+    time: LeaderTime,
     history_ms: Arc<HashMap<String, u64>>,
 ) -> Result<usize, ShardError> {
     let reader = shard.reader().clone();
-    let find = move || reader.expiry_commands(now_ms, |tenant| history_ms.get(tenant).copied());
+    let find = move || reader.expiry_commands(time, |tenant| history_ms.get(tenant).copied());
     let commands = host::spawn_blocking(find)
         .await
         .map_err(|error| ShardError::unavailable(error.to_string()))?

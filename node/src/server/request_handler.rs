@@ -311,7 +311,7 @@ impl RequestHandler {
             Box::pin(tokio::time::sleep(delay)).await;
         }
         self.replicas.admission.admit(group, || frees_space(&command))?;
-        command.drop_history = self.replicas.admission.must_free_space(&command);
+        command.drop_history = self.replicas.admission.must_free_space(group, &command);
         let generation = command.generation.get_or_insert_default();
         let tenant = TenantRef {
             group,

@@ -38,6 +38,8 @@ const PRESSURE_INTERVAL: Duration = Duration::from_millis(5);
 /// Backlog from which followers get heartbeats every [`PRESSURE_INTERVAL`]. A heartbeat tells a
 /// follower what is committed, and its reply tells the leader what is applied.
 const POLLED_BACKLOG_MIN: Duration = Duration::from_millis(16);
+/// Maximum step back of the clock during which stamps stand still, in milliseconds.
+const STAMP_HELD_MS_MAX: u64 = 60_000;
 /// Maximum time that a command without a deadline waits.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
@@ -193,6 +195,16 @@ type WriteResult = Result<ClientWriteResponse<TypeConfig>, ShardError>;
 type InFlightEntry<C> =
     std::pin::Pin<Box<dyn Future<Output = (WriteResult, Replies<C>, EntryCost)> + Send>>;
 
+/// The stamp of an entry. Stamps do not follow a small step back of the clock. They follow a large
+/// one, or they would stand still after a wrong clock was corrected, and no version would expire.
+fn stamp_after(previous_ms: u64, now_ms: u64) -> u64 {
+    if previous_ms.saturating_sub(now_ms) > STAMP_HELD_MS_MAX {
+        now_ms
+    } else {
+        previous_ms.max(now_ms)
+    }
+}
+
 /// The proposer's task.
 struct Batcher<C: EntryCodec> {
     codec: C,
@@ -347,10 +359,9 @@ impl<C: EntryCodec> Batcher<C> {
         }
     }
 
-    /// The leader's clock in milliseconds, but never less than the previous stamp.
+    /// The leader's clock in milliseconds.
     fn next_stamp(&mut self) -> u64 {
-        let now = host::unix_time().as_millis() as u64;
-        self.stamp_ms = self.stamp_ms.max(now);
+        self.stamp_ms = stamp_after(self.stamp_ms, host::unix_time().as_millis() as u64);
         self.stamp_ms
     }
 
@@ -374,6 +385,18 @@ impl<C: EntryCodec> Batcher<C> {
     fn fail(&mut self, replies: Replies<C>, error: &ShardError) {
         for reply in replies {
             self.retries.reply(reply, Err(error.clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stamps_follow_only_large_steps_back() {
+        for (now_ms, expected) in [(900_001, 900_001), (899_000, 900_000), (100_000, 100_000)] {
+            assert_eq!(stamp_after(900_000, now_ms), expected);
         }
     }
 }

@@ -116,7 +116,8 @@ impl Checker {
         let mut batch = Batch { ops, atomic, content: Bytes::new() };
         batch.refuse_if_atomic()?;
         if self.has_key {
-            let each: Vec<Bytes> = batch.sent().map(content_of).collect();
+            // Routers of earlier releases reject `keep_ttl`, so they never hash such a batch.
+            let each: Vec<Bytes> = batch.sent().map(|op| content_of(op, true)).collect();
             batch.content = hash([b"batch", &[u8::from(atomic)], &each.concat()]);
         }
         Ok(batch)
@@ -165,6 +166,11 @@ impl Checker {
             (_, Some(ttl_s)) => Some(self.expiry.clone().and_then(|()| expiry::ttl_ms(ttl_s))?),
             (_, None) => None,
         };
+        if given.keep_ttl && (ttl_ms.is_some() || !matches!(given.kind, Kind::Write | Kind::Append))
+        {
+            let expected = "omitted, except for write and append without ttl_s";
+            return Err(ApiError::BadParameter { field: "keep_ttl", expected });
+        }
         // Writing an empty text deletes the scroll.
         let removes = given.kind == Kind::Write && text.is_empty();
         Ok(Op {
@@ -174,6 +180,7 @@ impl Checker {
             text: text.into(),
             if_revision: given.if_rev,
             ttl_ms,
+            keeps_expiry: given.keep_ttl,
             ..Op::default()
         })
     }

@@ -1,6 +1,8 @@
 //! Earlier versions of scrolls: `history/{c}`, `read/{c}?at=` and `restore/{c}?at=`.
 //!
-//! If a scroll was moved, its history continues at its previous address.
+//! If a scroll was moved, its history continues at its previous address; see [`moves`].
+
+mod moves;
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -27,8 +29,6 @@ use crate::http::{date, preconditions};
 
 /// Maximum versions in a response.
 const VERSIONS_MAX: u64 = 1_000;
-/// Maximum moves that a history follows backwards. Each costs a read.
-const MOVES_MAX: usize = 64;
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct History {
@@ -163,34 +163,8 @@ pub async fn list<S: Shards>(
     check_version(call, "history")?;
     let limit = if limit == 0 { VERSIONS_MAX as u32 } else { limit };
     let (phext, coordinate) = (address.phext.clone(), address.coordinate.to_key().into());
-    let mut page = list_at(call, caller, ListVersions { phext, coordinate, before, limit }).await?;
-    let mut newer = u64::MAX;
-    for _ in 0..MOVES_MAX {
-        let Some(origin) = page.origin.take().filter(|it| it.revision < newer) else { break };
-        newer = origin.revision;
-        let limit = limit.saturating_sub(page.versions.len() as u32);
-        let is_first = before == 0 || before > origin.revision;
-        let before = if is_first { origin.revision + 1 } else { before };
-        let (phext, coordinate) = (origin.phext, origin.coordinate);
-        let list = ListVersions { phext, coordinate, before, limit: limit.max(1) };
-        let earlier = list_at(call, caller, list.clone()).await?;
-        // The moved version has been dropped or erased, and all older ones with it.
-        if is_first && earlier.versions.is_empty() {
-            break;
-        }
-        if limit == 0 {
-            page.more = true;
-            break;
-        }
-        let placed = |version| Change {
-            phext: list.phext.clone(),
-            coordinate: list.coordinate.clone(),
-            ..version
-        };
-        page.versions.extend(earlier.versions.into_iter().map(placed));
-        (page.more, page.origin) = (earlier.more, earlier.origin);
-    }
-    Ok(page)
+    let list = ListVersions { phext, coordinate, before, limit, moves_until: Some(u64::MAX) };
+    moves::page(call, caller, list).await
 }
 
 /// A page of the versions at one address.
@@ -247,7 +221,8 @@ pub async fn restore<S: Shards>(
     let CompleteVersion { text, .. } = find(call, caller, &address, true).await?;
     let length = text.len();
     let sentence = |_| format!("Restored {length} bytes");
-    scrolls::change(call, caller, address, Kind::Write, text, sentence).await
+    let moment = call.query.get("at");
+    scrolls::change_from(call, caller, address, (Kind::Write, text), moment, sentence).await
 }
 
 /// The version at the requested revision or time.

@@ -216,6 +216,19 @@ pub async fn change<S: Shards>(
     text: Bytes,
     sentence: impl FnOnce(u64) -> String,
 ) -> Result<Response, ApiError> {
+    change_from(call, caller, address, (kind, text), None, sentence).await
+}
+
+/// As [`change`]. `moment` is the `at` from which a restore has taken the text. It identifies the
+/// request instead of the text, because an age such as `10m` may lead to another text in a retry.
+pub async fn change_from<S: Shards>(
+    call: &Call<'_, S>,
+    caller: &Caller,
+    address: ScrollAddress,
+    (kind, text): (Kind, Bytes),
+    moment: Option<&str>,
+    sentence: impl FnOnce(u64) -> String,
+) -> Result<Response, ApiError> {
     let kind = if kind == Kind::Write && text.is_empty() { Kind::Delete } else { kind };
     let coordinate = stored(address.coordinate, has_exact_paths(call))?;
     let mut revisions = preconditions::for_write(call.headers)?;
@@ -233,9 +246,18 @@ pub async fn change<S: Shards>(
     };
     let mut content = Bytes::new();
     if has_idempotency_key(call) {
-        let op = op.clone();
-        let length = op.text.len();
-        content = call.app.budget.compute(caller.owner(), length, move || content_of(&op)).await?;
+        let is_complete = has_complete_hashes(call);
+        let moment = moment.filter(|_| is_complete);
+        let op = Op {
+            text: if moment.is_some() { Bytes::new() } else { op.text.clone() },
+            ..op.clone()
+        };
+        let (length, of_op) = (op.text.len(), move || content_of(&op, is_complete));
+        content = call.app.budget.compute(caller.owner(), length, of_op).await?;
+        if is_complete && (moment.is_some() || !revisions.is_empty()) {
+            let others: Vec<_> = revisions.iter().flat_map(|it| it.to_be_bytes()).collect();
+            content = hash([&content, moment.unwrap_or_default().as_bytes(), &others]);
+        }
     }
     let mut command = Command {
         request_id: Bytes::copy_from_slice(&RequestId::random().0),
@@ -313,8 +335,14 @@ pub fn idempotency<S>(
     Ok(Some(Idempotency { key: hash([tenant.as_bytes(), key]), content: content() }))
 }
 
-/// Hash of everything that an operation does.
-pub fn content_of(op: &Op) -> Bytes {
+/// Whether the hashes of requests cover all parameters. Until then, routers of an earlier release
+/// must recognize a retry.
+pub fn has_complete_hashes<S: Shards>(call: &Call<'_, S>) -> bool {
+    call.app.shards.directory().read().allows(Feature::CompleteRequestHashes)
+}
+
+/// Hash of everything that an operation does. `is_complete` is [`has_complete_hashes`].
+pub fn content_of(op: &Op, is_complete: bool) -> Bytes {
     let condition = op.if_revision.map(u64::to_be_bytes);
     let content = hash([
         &op.kind.to_be_bytes()[..],
@@ -324,7 +352,13 @@ pub fn content_of(op: &Op) -> Bytes {
         condition.as_ref().map_or(&[], |bytes| &bytes[..]),
     ]);
     // Operations without a time to live keep the hash that earlier versions compute.
-    op.ttl_ms.map_or_else(|| content.clone(), |ttl_ms| hash([&content[..], &ttl_ms.to_be_bytes()]))
+    match op.ttl_ms {
+        Some(ttl_ms) => hash([&content[..], &ttl_ms.to_be_bytes()]),
+        None if is_complete && op.keeps_expiry && op.kind() == Kind::Write => {
+            hash([&content[..], b"keep"])
+        }
+        None => content,
+    }
 }
 
 /// XXH3-128 of several parts. Each part is prefixed with its length as a big-endian u64, so that

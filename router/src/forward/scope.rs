@@ -217,6 +217,7 @@ impl Permissions {
             Some(Kind::Versions(page)) => {
                 page.versions.iter_mut().for_each(hide_origin);
                 page.origin.take_if(|origin| is_hidden(origin));
+                page.origins.retain(|origin| !is_hidden(origin));
                 true
             }
             Some(Kind::Version(reply)) => {

@@ -140,3 +140,81 @@ async fn agents_make_claims_that_expire() {
         assert_eq!(days(properties["ttl_s"].as_u64()), Some(1), "{name}");
     }
 }
+
+/// The table "What changes the expiry" in docs/expiry.md. Before each request, `a` has three
+/// versions: "hay" for ever, "oats" for two days, and "hay" for one day. `b` has three days left.
+#[tokio::test]
+async fn each_operation_has_its_documented_effect_on_the_expiry() {
+    let batch = |op: serde_json::Value| json!({ "ops": [op] }).to_string();
+    let write = json!({"op": "write", "c": "a", "text": "straw"});
+    let keeping = json!({"op": "write", "c": "a", "text": "straw", "keep_ttl": true});
+    for (target, body, text, expected) in [
+        ("write/a", "straw".into(), "straw", None),
+        ("write/a", "hay".into(), "hay", None),
+        ("write/a?keep_ttl=true", "straw".into(), "straw", Some(1)),
+        ("write/a?ttl_s=345600", "straw".into(), "straw", Some(4)),
+        ("insert?c=a", "!".into(), "hay!", Some(1)),
+        ("touch/a?ttl_s=0", String::new(), "hay", None),
+        ("batch", batch(write), "straw", None),
+        ("batch", batch(keeping), "straw", Some(1)),
+        ("batch", batch(json!({"op": "append", "c": "a", "text": "!"})), "hay!", Some(1)),
+        ("move?from=b&to=a&overwrite=true", String::new(), "corn", Some(3)),
+        ("copy?from=b&to=a&overwrite=true", String::new(), "corn", Some(3)),
+        ("copy?from=c&to=a&overwrite=true", String::new(), "hay", None),
+        ("restore/a?at=1", String::new(), "hay", None),
+        ("restore/a?at=2", String::new(), "oats", None),
+        ("restore/a?at=2&keep_ttl=true", String::new(), "oats", Some(1)),
+        ("restore/a?at=1&recursive=true", String::new(), "hay", None),
+        ("restore/a?at=2&recursive=true", String::new(), "oats", Some(2)),
+        ("restore/a?at=3&recursive=true", String::new(), "hay", Some(1)),
+    ] {
+        let router = Router::start().await;
+        let client = router.client(WILL);
+        for (target, text) in [
+            ("a", "hay"),
+            ("a?ttl_s=172800", "oats"),
+            ("a?ttl_s=86400", "hay"),
+            ("b?ttl_s=259200", "corn"),
+            ("c", "hay"),
+        ] {
+            assert_eq!(client.post(&format!("/api/v2/write/{target}"), text).await.status, 200);
+        }
+        let reply = client.post(&format!("/api/v2/{target}"), body).await;
+        assert_eq!(reply.status, 200, "{target}: {}", reply.text());
+        let read = client.get("/api/v2/read/a").await;
+        assert_eq!((read.text(), days_left(&read)), (text, expected), "{target}");
+    }
+}
+
+#[tokio::test]
+async fn an_idempotency_key_covers_all_parameters() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    client.post("/api/v2/write/a", "hay").await.is(200, "Updated 3 bytes");
+    let batch = |keep_ttl: bool| {
+        json!({"ops": [{"op": "write", "c": "a", "text": "x", "keep_ttl": keep_ttl}]}).to_string()
+    };
+    for (key, first, second) in [
+        ("1", ("write/a?keep_ttl=true", "x".to_owned()), ("write/a", "x".to_owned())),
+        ("2", ("write/a", "x".to_owned()), ("write/a?keep_ttl=true", "x".to_owned())),
+        ("3", ("batch", batch(true)), ("batch", batch(false))),
+        ("4", ("restore/a?at=1", String::new()), ("restore/a?at=1&keep_ttl=true", String::new())),
+    ] {
+        let keyed = client.with("idempotency-key", key);
+        for ((target, body), status) in [(&first, 200), (&first, 200), (&second, 422)] {
+            let reply = keyed.post(&format!("/api/v2/{target}"), body.clone()).await;
+            assert_eq!(reply.status, status, "{key} {target}: {}", reply.text());
+        }
+    }
+    for (revisions, status) in [("\"99\", \"5\"", 200), ("\"99\", \"6\"", 422)] {
+        let keyed = client.with("idempotency-key", "5").with("if-match", revisions);
+        assert_eq!(keyed.post("/api/v2/write/a", "oats").await.status, status, "{revisions}");
+    }
+    // An age leads to another version in the retry.
+    let keyed = client.with("idempotency-key", "6");
+    let first = keyed.post("/api/v2/restore/a?at=0s", "").await;
+    client.post("/api/v2/write/a", "corn").await.is(200, "Updated 4 bytes");
+    let retry = keyed.post("/api/v2/restore/a?at=0s", "").await;
+    assert_eq!(retry.header("x-ranch-revision"), first.header("x-ranch-revision"));
+    client.get("/api/v2/read/a").await.is(200, "corn");
+}

@@ -30,6 +30,8 @@ pub struct OpResult {
     pub status: u16,
     /// The text that was read.
     pub text: Option<String>,
+    /// Seconds until the scroll expires.
+    pub ttl_s: Option<u64>,
     /// Why the operation was refused.
     pub error: Option<String>,
 }

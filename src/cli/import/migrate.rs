@@ -226,8 +226,10 @@ impl Migration {
         let name = &source.name;
         if let Some(checksum) = extent.checksum
             && self.scrolls(tenant, phext).checksum().await? == Some(checksum_hex(checksum))
+            && !(self.policy.overwrites()
+                && self.scrolls(tenant, phext).has_expiring_scrolls().await?)
         {
-            // The phext is identical to the file.
+            // The phext is identical to the file, and has no expiry to remove.
             let contents = phexts.entry(phext.unwrap_or(DEFAULT_PHEXT).into()).or_default();
             contents.numeric = false;
             bar.inc(extent.scrolls);

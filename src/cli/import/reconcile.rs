@@ -156,7 +156,7 @@ mod tests {
             contents.add(at(n), true);
         }
         let mut comparison = Comparison::new(contents);
-        let entry = |coordinate: String| Entry { coordinate, size: 1, revision: 1 };
+        let entry = |coordinate: String| Entry { coordinate, size: 1, revision: 1, ttl_s: None };
         for &n in listed {
             comparison.listed(entry(at(n).to_string()));
         }

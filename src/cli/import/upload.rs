@@ -214,22 +214,27 @@ impl<'a> Upload<'a> {
     }
 
     /// Compares the texts of scrolls with those in the ranch; `None` for a scroll that the ranch
-    /// does not have.
+    /// does not have. An upload that replaces texts also removes their expiry, so for it a scroll
+    /// that expires is never the same.
     async fn compare(
         &self,
         batch: &[(usize, &Scroll)],
     ) -> Result<Vec<Option<bool>>, RequestFailure> {
         let failed = |error| RequestFailure { index: batch[0].0, error };
+        let is_same = |scroll: &Scroll, text: &[u8], expires: bool| {
+            text == scroll.text.as_bytes() && !(expires && self.replace)
+        };
         if let [(_, scroll)] = batch {
-            let found = self.in_phext(scroll).read(&scroll.at).await.map_err(failed)?;
-            return Ok(vec![found.map(|found| found == scroll.text.as_bytes())]);
+            let found = self.in_phext(scroll).read_current(&scroll.at).await.map_err(failed)?;
+            return Ok(vec![found.map(|found| is_same(scroll, &found.text, found.expires))]);
         }
         let ops: Vec<_> = batch.iter().map(|(_, scroll)| op("read", scroll)).collect();
         match self.scrolls.batch(&ops, "comparing scrolls".to_owned()).await {
             Ok(results) => {
                 let same = |((_, scroll), result): (&(usize, &Scroll), OpResult)| {
+                    let (text, expires) = (result.text, result.ttl_s.is_some());
                     (result.status != 404)
-                        .then(|| result.text.is_some_and(|text| text == scroll.text))
+                        .then(|| text.is_some_and(|it| is_same(scroll, it.as_bytes(), expires)))
                 };
                 Ok(batch.iter().zip(results).map(same).collect())
             }

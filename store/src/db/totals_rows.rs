@@ -143,6 +143,20 @@ impl ChangeTotals {
     pub(crate) fn feed_start(&self) -> u64 {
         self.history_start.max(self.since)
     }
+
+    /// Whether changes of which nothing is known may precede this revision, such as those that the
+    /// tenant made after the backup from which it was restored.
+    pub(crate) fn may_be_lost(&self, revision: u64) -> bool {
+        revision < self.since.min(self.history_start)
+    }
+
+    /// As [`ChangeTotals::may_be_lost`], for a time. A restore continues the revisions at the time
+    /// of day in microseconds, so `since` says when it took place.
+    pub(crate) fn may_be_lost_at(&self, time_ms: u64) -> bool {
+        // The first change in the history sets a limit, in case the clock of the restore was ahead.
+        let is_in_history = (1..=time_ms).contains(&self.history_since_ms);
+        self.history_start >= self.since && time_ms < self.since / 1_000 && !is_in_history
+    }
 }
 
 /// The totals of a phext, stored while it has scrolls.
@@ -253,7 +267,7 @@ impl UsageRow {
             0 => history_since_ms,
             start_ms => start_ms,
         };
-        history_start == 0 || start_ms <= time_ms
+        history_start == 0 || (start_ms <= time_ms && !self.change_totals().may_be_lost_at(time_ms))
     }
 
     /// The revision of the next change.

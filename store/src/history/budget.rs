@@ -36,6 +36,8 @@ pub(crate) struct Budget {
     dropped_max: usize,
     /// Whether the rules of cluster version 3 apply.
     is_legacy: bool,
+    /// Whether `Feature::KeptPrefixes` applies.
+    keeps_prefixes: bool,
 }
 
 impl Budget {
@@ -45,6 +47,7 @@ impl Budget {
         expiry: Expiry::by_age(u64::MAX),
         dropped_max: usize::MAX,
         is_legacy: true,
+        keeps_prefixes: false,
     };
 
     /// The budget of a tenant that uses `used_bytes`, and has recently used up to `peak_bytes`. The
@@ -76,14 +79,28 @@ impl Budget {
 
     /// Drops expired versions only.
     pub(crate) fn unlimited(expiry: Expiry) -> Self {
-        Self { bytes: u64::MAX, expiry, dropped_max: EXTRA_DROPPED_MAX, is_legacy: false }
+        let dropped_max = EXTRA_DROPPED_MAX;
+        Self { bytes: u64::MAX, expiry, dropped_max, is_legacy: false, keeps_prefixes: false }
     }
 
     fn of_command(command: &Command, bytes: u64, expiry: Expiry, is_legacy: bool) -> Self {
-        if command.drop_history {
-            return Self { bytes: 0, expiry, dropped_max: DROPPED_TO_FREE_SPACE_MAX, is_legacy };
-        }
-        Self { bytes, expiry, dropped_max: DROPPED_MAX + 2 * command.ops.len(), is_legacy }
+        let (bytes, dropped_max) = if command.drop_history {
+            (0, DROPPED_TO_FREE_SPACE_MAX)
+        } else {
+            (bytes, DROPPED_MAX + 2 * command.ops.len())
+        };
+        Self { bytes, expiry, dropped_max, is_legacy, keeps_prefixes: false }
+    }
+
+    pub(crate) fn keeping_prefixes(self, keeps_prefixes: bool) -> Self {
+        Self { keeps_prefixes, ..self }
+    }
+
+    /// Bytes that the history may keep of a text that is too large, for the versions from before
+    /// its last appends. `totals` does not include the text. Even a full history has some room.
+    pub(crate) fn prefix_room(self, totals: &ChangeTotals) -> u64 {
+        let free_bytes = self.trimmed_bytes().saturating_sub(totals.history_bytes);
+        if self.keeps_prefixes { free_bytes.max(self.bytes / 16) } else { 0 }
     }
 
     pub(crate) fn is_exceeded(self, totals: &ChangeTotals) -> bool {

@@ -62,8 +62,8 @@ pub(crate) struct ChangeRow<'a> {
     pub(crate) kept_bytes: u32,
     /// Bytes that are charged for the version in addition to its text.
     pub(crate) overhead: u16,
-    /// The rows of the replaced text, if it has its own. If `kept_bytes` is 0, the text was dropped
-    /// immediately.
+    /// The rows of the replaced text, if it has its own. If the text was too large to keep, only
+    /// its first `kept_bytes` remain.
     pub(crate) rows: Option<TextRows>,
     pub(crate) details: Details<'a>,
     /// The part of the scroll's key after the tenant.

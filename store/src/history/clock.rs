@@ -3,7 +3,13 @@
 //! Versions carry the stamps of their entries, so this clock normally equals the stamp. But a
 //! leader whose clock jumps ahead must not erase the history. After a jump, the clock therefore
 //! continues from where it was for [`HISTORY_MS`], and then adopts the stamps. By then all versions
-//! from before the jump have expired anyway, whichever time was right.
+//! from before the jump have expired anyway, whichever time was right. A tenant with a
+//! shorter retention adopts the stamps when that has passed.
+//!
+//! A long pause between two entries looks like a jump. The leader tells them apart, and
+//! [confirms](HistoryClock::confirm) the time after a pause.
+
+use ranch_proto::versions::Feature;
 
 use crate::db::totals_rows::HISTORY_MS;
 
@@ -13,6 +19,8 @@ const SLACK_MS: u64 = 3_600_000;
 pub const CLOCK_JUMP_MS: u64 = 25 * 3_600_000;
 /// Maximum step back that is not a jump. The clocks of leaders differ a little.
 const SKEW_MS: u64 = 60_000;
+/// Maximum difference between two times of day that count as the same.
+pub const CLOCK_TOLERANCE_MS: u64 = 10 * 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HistoryClock {
@@ -32,6 +40,10 @@ pub(crate) struct Expiry {
     future_ms: u64,
     /// How long versions are kept.
     pub(crate) history_ms: u64,
+    /// The entry's stamp, which is right for versions from after the last jump.
+    stamp_ms: u64,
+    /// Time since the last jump; `None` before `Feature::ConfirmedTime`.
+    since_jump_ms: Option<u64>,
 }
 
 impl HistoryClock {
@@ -55,17 +67,33 @@ impl HistoryClock {
         Self { now_ms: if unsettled_ms == 0 { stamp_ms } else { now_ms }, unsettled_ms }
     }
 
-    pub(crate) fn expiry(self) -> Expiry {
+    /// Adopts the last stamp if it agrees with a time that is known to be right.
+    pub(crate) fn confirm(&mut self, stamp_ms: u64, confirmed_ms: u64) {
+        if stamp_ms.abs_diff(confirmed_ms) <= CLOCK_TOLERANCE_MS {
+            self.now_ms = stamp_ms;
+        }
+    }
+
+    /// The expiry at an entry with this stamp and cluster version.
+    pub(crate) fn expiry(self, stamp_ms: u64, version: u32) -> Expiry {
         let margin = if self.unsettled_ms == 0 { CLOCK_JUMP_MS } else { u64::MAX };
         let future_ms = self.now_ms.saturating_add(margin);
-        Expiry { now_ms: self.now_ms, future_ms, history_ms: HISTORY_MS }
+        let since_jump_ms = (version >= Feature::ConfirmedTime.since())
+            .then(|| HISTORY_MS.saturating_sub(self.unsettled_ms));
+        Expiry { future_ms, stamp_ms, since_jump_ms, ..Expiry::by_age(self.now_ms) }
     }
 }
 
 impl Expiry {
     /// Before cluster version 4, versions expire by the age of the shard.
     pub(crate) const fn by_age(age_ms: u64) -> Self {
-        Self { now_ms: age_ms, future_ms: u64::MAX, history_ms: HISTORY_MS }
+        Self {
+            now_ms: age_ms,
+            future_ms: u64::MAX,
+            history_ms: HISTORY_MS,
+            stamp_ms: age_ms,
+            since_jump_ms: None,
+        }
     }
 
     /// The expiry for a tenant with this retention, or with the default.
@@ -74,14 +102,22 @@ impl Expiry {
     }
 
     pub(crate) fn has_expired(self, stamp_ms: u64) -> bool {
-        stamp_ms.saturating_add(self.history_ms) < self.now_ms || stamp_ms > self.future_ms
+        self.is_overdue(stamp_ms, 0)
     }
 
     /// Whether to trim a history whose first change has this stamp. The stamp is 0 if there is no
     /// change.
     pub(crate) fn is_due(self, stamp_ms: u64) -> bool {
-        let slack_ms = (self.history_ms / 8).clamp(1_000, SLACK_MS);
-        let earlier = Self { now_ms: self.now_ms.saturating_sub(slack_ms), ..self };
-        stamp_ms > 0 && earlier.has_expired(stamp_ms)
+        stamp_ms > 0 && self.is_overdue(stamp_ms, (self.history_ms / 8).clamp(1_000, SLACK_MS))
+    }
+
+    fn is_overdue(self, stamp_ms: u64, slack_ms: u64) -> bool {
+        let (now_ms, future_ms) = if self.since_jump_ms.is_some_and(|ms| ms >= self.history_ms) {
+            (self.stamp_ms, self.stamp_ms.saturating_add(CLOCK_JUMP_MS))
+        } else {
+            (self.now_ms, self.future_ms)
+        };
+        stamp_ms.saturating_add(self.history_ms) < now_ms.saturating_sub(slack_ms)
+            || stamp_ms > future_ms
     }
 }

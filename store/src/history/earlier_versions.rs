@@ -160,6 +160,16 @@ impl<'a> EarlierVersions<'a> {
         Ok(Some(first.revision))
     }
 
+    /// The revision of the `n`th version with a row from a revision on.
+    pub(crate) fn nth_row_from(self, from: u64, n: usize) -> Result<Option<u64>, StateError> {
+        let (mut rows, mut last) = (0, None);
+        self.view.for_each(keys::version_bounds(self.scroll, from, u64::MAX), |key, row| {
+            (rows, last) = (rows + 1, Some(EarlierVersion::from_row(key, row)?.revision));
+            Ok(rows < n)
+        })?;
+        Ok(last.filter(|_| rows == n))
+    }
+
     /// The first version with a row, from one revision to before another one.
     fn first_row(self, from: u64, to: u64) -> Result<Option<EarlierVersion>, StateError> {
         let mut first = None;

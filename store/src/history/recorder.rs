@@ -10,7 +10,7 @@
 //! replaced by the first change after [`ChangeTotals::history_start`], which may follow a gap. A
 //! text with rows of its own stays there and is never copied: the next text gets new rows. A text
 //! that is too large for the budget is dropped immediately, without evicting other versions, and a
-//! marker takes its place.
+//! marker takes its place; see [`super::dropped_texts`].
 //!
 //! All rows follow from each operation alone, however entries are batched. The rows of a command
 //! are held back until the command succeeds.
@@ -35,6 +35,7 @@ use crate::history::change_log::{ChangeLog, Stored};
 use crate::history::change_rows::{
     ChangeKind, ChangeRow, DeletionRow, Details, VersionRow, VersionText,
 };
+use crate::history::dropped_texts::{self, SharedVersions};
 use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::history::journal_writer::JournalWriter;
 use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
@@ -81,14 +82,15 @@ impl Change {
         match &self.old {
             // At most SCROLL_MAX.
             Some((old, OldText::Whole(_) | OldText::InParts(_))) => old.length as u32,
-            Some((_, OldText::Shared | OldText::Dropped | OldText::Beginning)) | None => 0,
+            Some((_, OldText::Dropped(kept_bytes))) => *kept_bytes,
+            Some((_, OldText::Shared | OldText::Beginning)) | None => 0,
         }
     }
 
     /// The rows that are deleted with the replaced version.
     fn kept_rows(&self) -> Option<TextRows> {
         match &self.old {
-            Some((old, OldText::InParts(_) | OldText::Dropped)) => Some(old.rows()),
+            Some((old, OldText::InParts(_) | OldText::Dropped(_))) => Some(old.rows()),
             _ => None,
         }
     }
@@ -127,6 +129,7 @@ pub(crate) struct History {
     /// Changes of the current command.
     changes: Vec<Change>,
     journal: JournalWriter,
+    shared: SharedVersions,
     key: Vec<u8>,
     row: Vec<u8>,
 }
@@ -138,6 +141,7 @@ impl History {
             group,
             changes: Vec::new(),
             journal: JournalWriter::new(group),
+            shared: SharedVersions::default(),
             key: Vec::with_capacity(128),
             row: Vec::new(),
         }
@@ -166,7 +170,7 @@ impl History {
         totals: &mut ChangeTotals,
         budget: Budget,
         batch: &mut ApplyBatch,
-    ) -> usize {
+    ) -> Result<usize, StateError> {
         let mut deleted_bytes = 0;
         for mut change in std::mem::take(&mut self.changes) {
             if let Some(before) = change.discarded {
@@ -176,7 +180,7 @@ impl History {
                 added.write(&change.scroll, batch);
             }
             if budget.cannot_keep(change.cost(), totals) && budget.allows_writing(deleted_bytes) {
-                deleted_bytes += drop_text(&mut change, totals, batch);
+                deleted_bytes += self.drop_text(&mut change, totals, budget, batch)?;
             }
             let mut replaced = 0;
             let replaced_ms = change.replaced_ms();
@@ -212,7 +216,25 @@ impl History {
                 }
             }
         }
-        deleted_bytes
+        Ok(deleted_bytes)
+    }
+
+    /// Deletes the text that a change replaces, if it has rows of its own. Returns the bytes of
+    /// their keys.
+    fn drop_text(
+        &self,
+        change: &mut Change,
+        totals: &mut ChangeTotals,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> Result<usize, StateError> {
+        let Some((old, text @ OldText::InParts(None))) = &mut change.old else { return Ok(0) };
+        totals.history_bytes -= old.length;
+        let (room, start) = (budget.prefix_room(totals), totals.history_start);
+        let kept_bytes = self.shared.longest(&self.store, (&change.scroll, old), room, start)?;
+        totals.history_bytes += u64::from(kept_bytes);
+        *text = OldText::Dropped(kept_bytes);
+        Ok(dropped_texts::drop_text(old.text(&change.scroll), kept_bytes, batch))
     }
 
     fn write_version(
@@ -226,10 +248,13 @@ impl History {
             NewText { rows: meta.rows(), offset: *offset, bytes: text.clone() }
                 .write(&change.scroll, batch);
         }
+        if let OldText::Shared = text {
+            self.shared.add(&change.scroll, meta, change.revision);
+        }
         let text = match text {
             OldText::Whole(_) if change.journal_text().is_some() => VersionText::InJournal,
             OldText::Whole(text) => VersionText::Whole(text),
-            OldText::InParts(_) | OldText::Shared | OldText::Dropped => {
+            OldText::InParts(_) | OldText::Shared | OldText::Dropped(_) => {
                 VersionText::InParts(meta.rows())
             }
             OldText::Beginning => VersionText::Beginning,
@@ -300,27 +325,13 @@ impl History {
     }
 }
 
-/// Deletes the text that a change replaces, if it has rows of its own. Returns the bytes of their
-/// keys.
-fn drop_text(change: &mut Change, totals: &mut ChangeTotals, batch: &mut ApplyBatch) -> usize {
-    let Some((old, text @ OldText::InParts(None))) = &mut change.old else { return 0 };
-    *text = OldText::Dropped;
-    totals.history_bytes -= old.length;
-    batch.put(keys::dropped_text(&change.scroll, old.since), b"");
-    let mut bytes = 0;
-    for key in old.text(&change.scroll).keys() {
-        bytes += key.len();
-        batch.delete(key);
-    }
-    bytes
-}
-
 impl Component for History {
     fn forget_tenant(&mut self, tenant: &str) {
         self.journal.forget_tenant(tenant);
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.shared.clear();
         self.journal.finish_batch(batch)
     }
 }
@@ -387,8 +398,13 @@ impl Trimming<'_> {
         keys::header_of_part_into(&mut scroll, self.group, self.name, row.scroll);
         self.delete(keys::version(&scroll, row.replaced));
         let Some(rows) = row.rows else { return };
+        let marker = keys::dropped_text(&scroll, rows.since);
         if row.kept_bytes == 0 {
-            self.delete(keys::dropped_text(&scroll, rows.since));
+            self.delete(marker);
+        } else {
+            // The text may be the rest of a dropped one. The key is not counted, because a trim
+            // must end where it does on nodes of cluster version 4.
+            self.deleted_rows.push(marker);
         }
         StoredText::new(&scroll, rows, row.kept_bytes).keys().for_each(|key| self.delete(key));
     }

@@ -11,6 +11,7 @@ use ranch_proto::value::{BodyRow, PART_BYTES, TextRows};
 use crate::db::view::{body_key, decode_body};
 use crate::error::StateError;
 use crate::history::change_rows::{VersionRow, VersionText};
+use crate::history::dropped_texts::kept_bytes;
 use crate::history::earlier_versions::{EarlierVersion, EarlierVersions, TextPlace};
 use crate::scrolls::stored_text::StoredText;
 
@@ -34,7 +35,8 @@ impl EarlierVersions<'_> {
         match owner.place {
             TextPlace::Parts(rows) => {
                 let marker = self.view.get(&keys::dropped_text(self.scroll, rows.since))?;
-                Ok(if marker.is_some() { Source::Dropped } else { Source::InParts(rows) })
+                let is_kept = marker.is_none_or(|marker| owner.length <= kept_bytes(&marker));
+                Ok(if is_kept { Source::InParts(rows) } else { Source::Dropped })
             }
             TextPlace::Erased => Ok(Source::Dropped),
             TextPlace::Journal => self.changes.replaced_text(owner.until).map(Source::Whole),

@@ -4,6 +4,7 @@
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::Command;
+use ranch_proto::versions::Feature;
 
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
@@ -16,12 +17,22 @@ const COMMANDS_MAX: usize = 256;
 /// clock jump.
 const IDLE_MS: u64 = 3_600_000;
 
-/// The commands that the leader should propose when its wall clock shows `now_ms`.
-/// `history_ms` gives the retention of a tenant that has a setting.
+/// The time at which a leader looks for expired versions.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderTime {
+    /// The leader's wall clock.
+    pub now_ms: u64,
+    /// Whether a majority of the shard's nodes have steady clocks that show this time.
+    pub is_confirmed: bool,
+    pub cluster_version: u32,
+}
+
+/// The commands that the leader should propose. `history_ms` gives the retention of a tenant that
+/// has a setting.
 pub(crate) fn commands(
     store: &StateStore,
     group: GroupId,
-    now_ms: u64,
+    LeaderTime { now_ms, is_confirmed, cluster_version }: LeaderTime,
     history_ms: impl Fn(&str) -> Option<u64>,
 ) -> Result<Vec<Command>, StateError> {
     let command = |tenant: &str| Command {
@@ -33,7 +44,10 @@ pub(crate) fn commands(
     let mut clock = Clock::load(store, group)?;
     let is_idle = clock.stamp_ms().abs_diff(now_ms) >= IDLE_MS;
     clock.start_history_clock(now_ms);
-    let expiry = clock.advance(now_ms).expiry;
+    let expiry = clock.advance(now_ms, cluster_version).expiry;
+    if is_confirmed && cluster_version >= Feature::ConfirmedTime.since() && expiry.now_ms < now_ms {
+        return Ok(vec![Command { confirmed_time_ms: Some(now_ms), ..command("") }]);
+    }
     let (mut commands, mut has_history) = (Vec::new(), false);
     let malformed = |source| StateError::Key { what: "tenant", source };
     store.for_each(keys::kind_bounds(group, Kind::Usage), |key, row| {

@@ -351,18 +351,17 @@ impl ShardReader {
         Ok(changes::is_prepared(&View::snapshot(&self.store), self.group())?)
     }
 
-    /// The commands that drop the versions which have expired when the wall clock shows `now_ms`.
-    /// `history_ms` gives the retention of a tenant that has a setting. Reads the totals of all
-    /// tenants.
+    /// The commands that drop the versions which have expired. `history_ms` gives the retention of
+    /// a tenant that has a setting. Reads the totals of all tenants.
     ///
     /// # Errors
     /// When the database fails.
     pub fn expiry_commands(
         &self,
-        now_ms: u64,
+        time: expired_history::LeaderTime,
         history_ms: impl Fn(&str) -> Option<u64>,
     ) -> Result<Vec<Command>, ReadError> {
-        Ok(expired_history::commands(&self.store, self.group(), now_ms, history_ms)?)
+        Ok(expired_history::commands(&self.store, self.group(), time, history_ms)?)
     }
 
     /// Registers a request that waits for changes of a tenant.

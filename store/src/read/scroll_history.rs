@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use ranch_proto::schema::{
-    self, Cause, Change, GetVersion, ListVersions, Origin, VersionReply, VersionsReply,
-    get_version::At,
+    self, Cause, Change, ChangeDetails, GetVersion, ListVersions, Origin, VersionReply,
+    VersionsReply, get_version::At,
 };
 use ranch_proto::value::{ScrollHeader, parts_of};
 
@@ -22,6 +22,8 @@ use crate::scrolls::stored_text::StoredText;
 
 /// Maximum versions on a page.
 const PAGE_VERSIONS: usize = 1_000;
+/// Version rows above a page that are searched for moves. Each stands for about eight versions.
+const NEWER_ROWS: usize = 128;
 
 /// The versions of one scroll.
 pub(crate) struct Versions<'a> {
@@ -71,17 +73,42 @@ impl<'a> Versions<'a> {
             reply.versions.push(self.change(newer, version.modified_ms, version.length)?);
             Ok(true)
         })?;
-        if !reply.more && !is_erased {
+        if let Some(until) = list.moves_until {
+            reply.origins = self.newer_origins(list.before, until)?;
+            let on_page = reply.versions.iter().map(|version| version.details.clone());
+            reply.origins.extend(on_page.filter_map(moved_from));
+        } else if !reply.more && !is_erased {
             reply.origin = self.origin()?;
         }
         Ok(reply)
     }
 
+    /// The origins of the versions that directly follow a page, up to the revision `until`.
+    fn newer_origins(&self, before: u64, until: u64) -> Result<Vec<Origin>, StateError> {
+        let mut origins = Vec::new();
+        if before == 0 || before > until {
+            return Ok(origins);
+        }
+        let end = self.earlier.nth_row_from(before, NEWER_ROWS)?.unwrap_or(until).min(until);
+        if let Some(header) = self.earlier.current()?
+            && (before..=end).contains(&header.revision)
+        {
+            origins.extend(moved_from(self.changes.details(header.revision)?));
+        }
+        self.earlier.for_each_before(end.saturating_add(1), |version| {
+            let is_newer = version.revision >= before && version.place != TextPlace::Erased;
+            if is_newer {
+                origins.extend(moved_from(self.changes.details(version.revision)?));
+            }
+            Ok(is_newer)
+        })?;
+        Ok(origins)
+    }
+
     /// Where the oldest version came from, if a move has created it.
     fn origin(&self) -> Result<Option<Origin>, StateError> {
         let Some(first) = self.earlier.first_revision()? else { return Ok(None) };
-        let details = self.changes.details(first)?.filter(|it| it.cause() == Cause::Move);
-        Ok(details.and_then(|details| details.origin).map(|origin| *origin))
+        Ok(moved_from(self.changes.details(first)?))
     }
 
     /// The scroll as it was at a revision or time. `usage` has the totals of its tenant.
@@ -177,10 +204,17 @@ impl<'a> Versions<'a> {
         revision: u64,
         totals: &ChangeTotals,
     ) -> Result<VersionLookup, StateError> {
+        // A version is certain at its own revision, whatever happened afterwards.
+        let is_unknown = |written: u64| written != revision && totals.may_be_lost(revision);
         if let Some(header) = self.earlier.current()?.filter(|header| header.revision <= revision) {
-            return Ok(VersionLookup::Current(header));
+            return Ok(if is_unknown(header.revision) {
+                VersionLookup::Dropped
+            } else {
+                VersionLookup::Current(header)
+            });
         }
         Ok(match self.earlier.last_before(revision.saturating_add(1))? {
+            Some(version) if is_unknown(version.revision) => VersionLookup::Dropped,
             Some(version) if revision < version.until => VersionLookup::Earlier(version),
             None if revision < totals.history_start => VersionLookup::Dropped,
             Some(_) | None => VersionLookup::Nothing,
@@ -188,6 +222,9 @@ impl<'a> Versions<'a> {
     }
 
     fn at_time(&self, time_ms: u64, usage: &UsageRow) -> Result<VersionLookup, StateError> {
+        if usage.change_totals().may_be_lost_at(time_ms) {
+            return Ok(VersionLookup::Dropped);
+        }
         let current = self.earlier.current()?;
         if let Some(header) = current.filter(|header| header.modified_ms <= time_ms) {
             return Ok(VersionLookup::Current(header));
@@ -224,6 +261,11 @@ impl<'a> Versions<'a> {
         let details = self.changes.details(revision)?;
         Ok(Change { revision, kind, modified_ms, details, ..Change::default() })
     }
+}
+
+/// The origin of a change, if it is a move.
+fn moved_from(details: Option<ChangeDetails>) -> Option<Origin> {
+    details.filter(|details| details.cause() == Cause::Move)?.origin.map(|origin| *origin)
 }
 
 /// The result of looking up a scroll at a revision or time.

@@ -65,8 +65,8 @@ pub(crate) enum OldText {
     InParts(Option<(u64, Bytes)>),
     /// In the rows of the new text, of which it is a prefix.
     Shared,
-    /// In no row, because it was too large for the history.
-    Dropped,
+    /// Too large for the history, which keeps only this many bytes for earlier versions.
+    Dropped(u32),
     /// A prefix of the new text.
     Beginning,
 }

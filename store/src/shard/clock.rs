@@ -111,8 +111,16 @@ impl Clock {
         true
     }
 
-    /// Adds an entry's stamp, and returns the time of that entry.
-    pub(crate) fn advance(&mut self, stamp_ms: u64) -> ClockReading {
+    /// Ends the lag of the history clock if the last stamp agrees with a confirmed time.
+    pub(super) fn confirm(&mut self, confirmed_ms: u64) {
+        if let Some(ClockState { stamp_ms, history: Some(history), .. }) = &mut self.last {
+            history.confirm(*stamp_ms, confirmed_ms);
+            self.changed = true;
+        }
+    }
+
+    /// Adds the stamp of an entry with this cluster version, and returns the time of that entry.
+    pub(crate) fn advance(&mut self, stamp_ms: u64, version: u32) -> ClockReading {
         let age_ms = self.last.map_or(stamp_ms, |last| {
             let step = stamp_ms.saturating_sub(last.stamp_ms).min(STEP_MAX_MS);
             last.age_ms.saturating_add(step)
@@ -125,7 +133,7 @@ impl Clock {
         self.last = reading;
         ClockReading {
             age_ms,
-            expiry: history.map_or(Expiry::by_age(age_ms), HistoryClock::expiry),
+            expiry: history.map_or(Expiry::by_age(age_ms), |it| it.expiry(stamp_ms, version)),
         }
     }
 }
@@ -188,16 +196,16 @@ mod tests {
     fn the_age_follows_stamps_but_not_their_jumps() {
         const YEAR_MS: u64 = 365 * 24 * 3_600_000;
         let mut clock = clock();
-        assert_eq!(clock.advance(1_000).age_ms, 1_000);
-        assert_eq!(clock.advance(1_500).age_ms, 1_500);
+        assert_eq!(clock.advance(1_000, 1).age_ms, 1_000);
+        assert_eq!(clock.advance(1_500, 1).age_ms, 1_500);
         assert_eq!(
-            clock.advance(1_500 + YEAR_MS).age_ms,
+            clock.advance(1_500 + YEAR_MS, 1).age_ms,
             1_500 + STEP_MAX_MS,
             "the clock jumps ahead"
         );
-        assert_eq!(clock.advance(1_700).age_ms, 1_500 + STEP_MAX_MS, "the clock jumps back");
+        assert_eq!(clock.advance(1_700, 1).age_ms, 1_500 + STEP_MAX_MS, "the clock jumps back");
         assert_eq!(
-            clock.advance(1_800).age_ms,
+            clock.advance(1_800, 1).age_ms,
             1_600 + STEP_MAX_MS,
             "the age continues from there"
         );

@@ -24,6 +24,7 @@ use ranch_proto::schema::{
     Command, CommandResult, OpResult, OpStatus, RangeCounts, RangeOp, RangeProgress,
 };
 use ranch_proto::scope::Scope;
+use ranch_proto::versions::Feature;
 
 use super::idempotency_keys::{KeyRow, Lookup};
 use super::outcome::Outcome;
@@ -189,7 +190,9 @@ impl ShardMachine {
     ) -> Result<bool, StateError> {
         let Step { command, op, past, writable, time } = *step;
         let expiry_ms = self.executor.expiry_time(past.tenant)?;
-        let plan = match Planner::new(past, writable, op, progress, expiry_ms).plan()? {
+        let is_complete = self.executor.allows(Feature::CompleteRestores);
+        let planner = Planner::new(past, writable, op, progress, expiry_ms);
+        let plan = match planner.restoring_completely(is_complete).plan()? {
             Ok(plan) => plan,
             Err((state, scroll)) => {
                 progress.set_state(state);
@@ -199,7 +202,7 @@ impl ShardMachine {
         };
         let state = progress.state();
         if state == State::Checking {
-            let next = check_plan(step, &plan, progress, is_first);
+            let next = check_plan(step, &plan, progress, is_first, is_complete);
             progress.set_state(next);
             let is_atomic = is_first && matches!(next, State::Deleting | State::Changing);
             if !is_atomic {
@@ -266,8 +269,15 @@ impl ShardMachine {
     }
 }
 
-/// Adds a plan to the totals of the checking phase, and returns the next state.
-fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress, is_first: bool) -> State {
+/// Adds a plan to the totals of the checking phase, and returns the next state. `is_complete` says
+/// whether `Feature::CompleteRestores` applies.
+fn check_plan(
+    step: &Step<'_>,
+    plan: &Plan,
+    progress: &mut RangeProgress,
+    is_first: bool,
+    is_complete: bool,
+) -> State {
     let op = step.op;
     if is_first && plan.next.is_some() && op.limit < ATOMIC_SCROLLS_MAX {
         return State::TooMany;
@@ -275,6 +285,10 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress, is_fir
     let planned = progress.planned.get_or_insert_default();
     add(planned, plan.counts);
     let planned = *planned;
+    if is_complete && !(is_first && plan.next.is_none()) {
+        let peak = plan.peak_growth.map(|peak| progress.growth + peak);
+        progress.peak_growth = progress.peak_growth.max(peak);
+    }
     progress.growth += plan.growth;
     progress.after = plan.next.clone().unwrap_or_default();
     progress.undo_at = step.past.usage.revision;
@@ -286,12 +300,14 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress, is_fir
         State::Checking
     } else if planned.scrolls() == 0 && matches!(op.kind(), Kind::Move | Kind::Copy) {
         State::NoSource
-    } else if exceeds_quota(step, progress.growth) {
+    } else if exceeds_quota(step, progress.growth) || would_stop_at_quota(step, progress) {
         State::QuotaExceeded
     } else if op.dry_run || planned.scrolls() == 0 {
         progress.done = Some(planned);
         State::Done
-    } else if op.kind() == Kind::Restore && planned.deleted > 0 {
+    } else if op.kind() == Kind::Restore
+        && (planned.deleted > 0 || (is_complete && planned.replaced > 0))
+    {
         State::Deleting
     } else {
         State::Changing
@@ -302,6 +318,15 @@ fn check_plan(step: &Step<'_>, plan: &Plan, progress: &mut RangeProgress, is_fir
 /// increase its usage.
 fn exceeds_quota(step: &Step<'_>, growth: i64) -> bool {
     growth > 0 && is_over_quota(step.command, step.past.usage.used_bytes() + growth.unsigned_abs())
+}
+
+/// Whether a later step of a checked operation would exceed the quota.
+fn would_stop_at_quota(step: &Step<'_>, progress: &RangeProgress) -> bool {
+    progress.peak_growth.is_some_and(|peak| {
+        // A restore frees space first, so its last step needs the most.
+        let growth = if step.op.kind() == Kind::Restore { progress.growth } else { peak };
+        is_over_quota(step.command, step.past.usage.used_bytes().saturating_add_signed(growth))
+    })
 }
 
 /// The idempotency key and the hash of the request, if the command is well-formed.

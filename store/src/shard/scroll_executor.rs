@@ -65,6 +65,8 @@ pub(super) struct ScrollExecutor {
     key: Vec<u8>,
     /// Tenants that the current batch purges. The database still has their rows.
     purged: Vec<String>,
+    /// The cluster version of the current entry.
+    version: u32,
     /// Whether the current entry's version gives each path a scroll of its own.
     exact_paths: bool,
     /// Whether the changes of the current entry are recorded. It is the same for a whole batch.
@@ -182,6 +184,7 @@ impl ScrollExecutor {
             shard_totals: Arc::clone(shard_totals),
             key: Vec::with_capacity(128),
             purged: Vec::new(),
+            version: 0,
             exact_paths: false,
             records_changes: false,
             records_phext_changes: false,
@@ -194,11 +197,17 @@ impl ScrollExecutor {
     /// Sets the version of the entry that is applied next, whether its changes are recorded, and
     /// whether the shard has begun to use `Feature::TextRows`.
     pub(super) fn begin_entry(&mut self, version: u32, records_changes: bool, text_rows: bool) {
+        self.version = version;
         self.scrolls.has_text_rows = text_rows;
         (self.entry_bytes, self.trimmed_bytes) = (0, 0);
         self.exact_paths = version >= Feature::ExactPaths.since();
         self.records_changes = records_changes;
         self.records_phext_changes = text_rows || version >= Feature::ScrollCounts.since();
+    }
+
+    /// Whether the cluster version of the current entry has a feature.
+    pub(super) fn allows(&self, feature: Feature) -> bool {
+        self.version >= feature.since()
     }
 
     /// Whether commands for this generation of a tenant are accepted: neither it nor a later one

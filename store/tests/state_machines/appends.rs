@@ -1,8 +1,9 @@
 //! A replay of appends with their texts takes little work for each page, however long the scrolls
 //! have become.
 
-use ranch_proto::schema::{ChangesReply, ListChanges, Op};
+use ranch_proto::schema::{ChangesReply, ListChanges, Op, ShardEntry};
 use ranch_proto::value::PART_BYTES;
+use ranch_proto::versions::Feature;
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use crate::changes::{PLACES, all_changes};
@@ -58,6 +59,7 @@ fn appends_after_a_write_or_deletion_have_their_own_texts() {
     assert_eq!(texts.collect::<Vec<_>>(), expected);
 }
 
+/// Before cluster version 5, a short version stays a prefix of the long text that follows it.
 #[test]
 fn a_page_loads_a_limited_number_of_long_texts_for_short_versions() {
     const SCROLLS: usize = 100;
@@ -65,9 +67,9 @@ fn a_page_loads_a_limited_number_of_long_texts_for_short_versions() {
     let to_all = |text: &str| -> Vec<_> {
         (0..SCROLLS).map(|n| append(&format!("log/{n}"), text)).collect()
     };
-    apply_all(&mut replica, &to_all("first"));
-    for op in to_all(&"x".repeat(500_000)) {
-        replica.op(op);
+    for op in to_all("first").into_iter().chain(to_all(&"x".repeat(500_000))) {
+        let version = Feature::KeptPrefixes.since() - 1;
+        replica.apply(&[ShardEntry { version, ..entry(1_000, vec![command(vec![op])]) }]);
     }
     let (page, bytes) = first_page(&replica);
     assert!(bytes < 25 << 20, "{bytes}");

@@ -157,7 +157,7 @@ pub fn text_at(replica: &Replica, place: &Bytes, at: At) -> Option<String> {
 
 pub fn versions(replica: &Replica, place: &Bytes, limit: u32) -> Vec<Change> {
     let (phext, coordinate) = (PHEXT.to_owned(), place.clone());
-    let mut list = ListVersions { phext, coordinate, before: 0, limit };
+    let mut list = ListVersions { phext, coordinate, before: 0, limit, moves_until: None };
     let mut versions = Vec::new();
     loop {
         let reply = replica.reader().versions(TENANT, &list).unwrap();

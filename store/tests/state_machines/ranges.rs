@@ -89,7 +89,8 @@ impl Shard {
     fn pass(&mut self, hours: u64) {
         for _ in 0..hours {
             self.now_ms += HOUR;
-            let commands = self.replica.reader().expiry_commands(self.now_ms, |_| self.history_ms);
+            let time = leader_at(self.now_ms);
+            let commands = self.replica.reader().expiry_commands(time, |_| self.history_ms);
             self.propose(commands.unwrap());
         }
     }
@@ -326,6 +327,54 @@ fn a_full_tenant_restores_what_it_has_deleted() {
     assert_eq!((done.state(), counts.created, counts.deleted), (State::Done, MANY.into(), 1));
     assert!(shard.texts(None) == before);
     assert_eq!(shard.finish(&transfer(Kind::Move, "a/n7", "a/m7")).state(), State::Done);
+}
+
+/// A tenant whose first notes were long at the returned revision, and are short now. Its last notes
+/// have changed the other way.
+fn shard_with_swapped_sizes() -> (Shard, u64) {
+    let mut shard = Shard::with_many_notes();
+    let texts = |folder: &str, length: usize| {
+        (0..50).map(|n| write(&format!("{folder}/n{n}"), &"x".repeat(length))).collect()
+    };
+    shard.change(texts("a/early", 3_000));
+    shard.change(texts("a/z", 1));
+    let at = shard.revision();
+    shard.change(texts("a/early", 1));
+    shard.change(texts("a/z", 3_000));
+    (shard, at)
+}
+
+#[test]
+fn a_large_restore_shrinks_scrolls_before_others_grow() {
+    let (mut shard, at) = shard_with_swapped_sizes();
+    let earlier = shard.texts(Some(at));
+    for half in [0..MANY / 2, MANY / 2..MANY] {
+        shard.change(half.map(|n| write(&format!("a/n{n}"), &format!("{n:<100}"))).collect());
+    }
+    let used = shard.replica.reader().usage(TENANT).unwrap().storage_bytes;
+    shard.quota_bytes = Some(used - 1);
+    let revision = shard.revision();
+    assert_eq!(shard.finish(&restore("a/", at)).state(), State::QuotaExceeded);
+    assert_eq!(shard.revision(), revision, "a result that does not fit changes nothing");
+
+    shard.quota_bytes = Some(used);
+    let done = shard.finish(&restore("a/", at));
+    assert_eq!((done.state(), done.done.unwrap().replaced), (State::Done, u64::from(MANY) + 100));
+    assert!(shard.texts(None) == earlier);
+    shard.assert_follower_agrees();
+}
+
+#[test]
+fn a_large_copy_that_would_reach_the_quota_half_way_changes_nothing() {
+    let (mut shard, _) = shard_with_swapped_sizes();
+    assert_eq!(shard.finish(&transfer(Kind::Copy, "a/", "b/")).state(), State::Done);
+    shard.change(vec![write("a/early/n0", &"x".repeat(3_000)), write("a/z/n0", "x")]);
+    let mut copying = transfer(Kind::Copy, "a/", "b/");
+    copying.range.as_mut().unwrap().overwrite = true;
+    shard.quota_bytes = Some(shard.replica.reader().usage(TENANT).unwrap().storage_bytes);
+    let revision = shard.revision();
+    assert_eq!(shard.finish(&copying).state(), State::QuotaExceeded);
+    assert_eq!(shard.revision(), revision);
 }
 
 #[test]

@@ -15,8 +15,8 @@ use ranch_proto::schema::{
 use ranch_proto::stage::CommandParts;
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::{
-    ApplyResult, Entry, ShardReader, SnapshotPiece, SnapshotSource, StateMachine, StateOptions,
-    StateStore,
+    ApplyResult, Entry, LeaderTime, ShardReader, SnapshotPiece, SnapshotSource, StateMachine,
+    StateOptions, StateStore,
 };
 
 pub const GROUP: GroupId = GroupId(3);
@@ -219,6 +219,11 @@ pub fn normal(index: u64, entry: &ShardEntry) -> Entry {
 
 pub fn entry(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
     ShardEntry { version: FORMATS.max, stamp_ms, commands, clock: None }
+}
+
+/// The time of a leader whose clock no majority confirms.
+pub fn leader_at(now_ms: u64) -> LeaderTime {
+    LeaderTime { now_ms, is_confirmed: false, cluster_version: FORMATS.max }
 }
 
 /// An entry of the last cluster version that kept texts of up to 1 MiB in body rows.

@@ -41,6 +41,9 @@ pub struct RequestedOp {
     /// Seconds until the scroll expires; 0 for never.
     #[schema(nullable = false)]
     pub ttl_s: Option<u64>,
+    /// Keep the expiry of the scroll that is replaced.
+    #[schema(required = false, default = false)]
+    pub keep_ttl: bool,
 }
 
 impl Request {
@@ -152,11 +155,11 @@ impl<'de> Visitor<'de> for OneOp {
     type Value = RequestedOp;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with op, p, c, text, if_rev or ttl_s")
+        f.write_str("an object with op, p, c, text, if_rev, ttl_s or keep_ttl")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RequestedOp, A::Error> {
-        let mut kind = None;
+        let (mut kind, mut keep_ttl) = (None, None);
         let (mut p, mut c, mut text, mut if_rev, mut ttl_s) = (None, None, None, None, None);
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
@@ -168,12 +171,15 @@ impl<'de> Visitor<'de> for OneOp {
                 "text" if text.is_none() => text = Some(field(&mut map, "text")?),
                 "if_rev" if if_rev.is_none() => if_rev = Some(field(&mut map, "if_rev")?),
                 "ttl_s" if ttl_s.is_none() => ttl_s = Some(field(&mut map, "ttl_s")?),
-                _ => return Err(unexpected(&name, "op, p, c, text, if_rev and ttl_s")),
+                "keep_ttl" if keep_ttl.is_none() => keep_ttl = Some(field(&mut map, "keep_ttl")?),
+                _ => return Err(unexpected(&name, "op, p, c, text, if_rev, ttl_s and keep_ttl")),
             }
         }
         let kind = kind.ok_or_else(|| de::Error::missing_field("op"))?;
         let (p, c, text) = (p.flatten(), c.flatten(), text.flatten());
-        Ok(RequestedOp { kind, p, c, text, if_rev: if_rev.flatten(), ttl_s: ttl_s.flatten() })
+        let (if_rev, ttl_s) = (if_rev.flatten(), ttl_s.flatten());
+        let keep_ttl = keep_ttl.flatten().unwrap_or(false);
+        Ok(RequestedOp { kind, p, c, text, if_rev, ttl_s, keep_ttl })
     }
 }
 
@@ -230,6 +236,7 @@ mod tests {
             text: some("ä\n"),
             if_rev: Some(0),
             ttl_s: None,
+            keep_ttl: false,
         };
         let second = RequestedOp {
             kind: Kind::Read,
@@ -238,6 +245,7 @@ mod tests {
             text: None,
             if_rev: None,
             ttl_s: None,
+            keep_ttl: false,
         };
         assert_eq!(request.ops, [first, second]);
         assert!(Request::parse(br#"{"ops":[]}"#, 0).unwrap().atomic);

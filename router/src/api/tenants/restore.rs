@@ -289,7 +289,8 @@ async fn raise_totals<S: Shards>(
 ///
 /// Clients may have seen an unknown number of revisions after the backup. If these revisions were
 /// used again, a watcher would miss changes and a condition would match another text. No tenant
-/// averages a change per microsecond, and JavaScript's numbers are exact until 2255.
+/// averages a change per microsecond, and JavaScript's numbers are exact until 2255. Shards
+/// also derive the time of the restore from this revision.
 fn unused_revision(in_backup: u64, now_ms: u64) -> u64 {
     (now_ms * 1_000).max(UNUSED_REVISION_MIN).max(in_backup.saturating_add(REVISION_GAP_MIN))
 }

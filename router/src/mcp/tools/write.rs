@@ -194,10 +194,11 @@ async fn change<S: Shards>(
         keeps_expiry,
         ..Op::default()
     };
+    let content = || scrolls::content_of(&op, scrolls::has_complete_hashes(call));
     let command = Command {
         request_id: Bytes::copy_from_slice(&RequestId::random().0),
         tenant: caller.tenant.clone(),
-        idempotency: scrolls::idempotency(call, &caller.tenant, || scrolls::content_of(&op))?,
+        idempotency: scrolls::idempotency(call, &caller.tenant, content)?,
         ops: vec![op],
         ..Command::default()
     };

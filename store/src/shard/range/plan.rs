@@ -29,6 +29,8 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) counts: RangeCounts,
     /// The change of the tenant's usage, in bytes.
     pub(in crate::shard) growth: i64,
+    /// The highest `growth` after an item that needs more space.
+    pub(in crate::shard) peak_growth: Option<i64>,
     /// The scroll after which the next step begins; `None` if this is the last one.
     pub(in crate::shard) next: Option<Bytes>,
 }
@@ -58,6 +60,8 @@ pub(super) struct Planner<'a> {
     /// The time on the tenant's expiry clock, if it has one.
     expiry_ms: Option<u64>,
     compared_bytes: u64,
+    /// Whether `Feature::CompleteRestores` applies.
+    restores_completely: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -68,7 +72,19 @@ impl<'a> Planner<'a> {
         progress: &'a RangeProgress,
         expiry_ms: Option<u64>,
     ) -> Self {
-        Self { past, writable, op, progress, expiry_ms, compared_bytes: 0 }
+        Self {
+            past,
+            writable,
+            op,
+            progress,
+            expiry_ms,
+            compared_bytes: 0,
+            restores_completely: false,
+        }
+    }
+
+    pub(super) fn restoring_completely(self, restores_completely: bool) -> Self {
+        Self { restores_completely, ..self }
     }
 
     pub(super) fn plan(mut self) -> Result<Result<Plan, Refusal>, StateError> {
@@ -172,26 +188,35 @@ impl<'a> Planner<'a> {
     fn restore(&mut self, at: &Address<'_>) -> Result<Decision, StateError> {
         let past = self.past;
         let earlier = past.version_at(at, self.progress.at)?;
-        if earlier.is_some() && self.progress.state() == State::Deleting {
+        let is_freeing = self.progress.state() == State::Deleting;
+        let shrinks = |version: Version| at.header.is_some_and(|now| version.length() < now.length);
+        if is_freeing && earlier.is_some_and(|it| !(self.restores_completely && shrinks(it))) {
             return Ok(Decision::Skip);
         }
         let states = [earlier, at.header.map(Version::Current)];
-        if !past.differ(at.key, states, &mut self.compared_bytes)? {
+        let differs = past.differ(at.key, states, &mut self.compared_bytes)?;
+        let may_differ = self.restores_completely && matches!(earlier, Some(Version::Earlier(_)));
+        if !differs && !may_differ {
             return Ok(Decision::Skip);
         }
         let mut item = self.item(at, earlier)?;
-        if let (Some(Version::Earlier(version)), Some(now_ms)) = (earlier, self.expiry_ms) {
+        if let (Some(Version::Earlier(version)), Some(_)) = (earlier, self.expiry_ms) {
             let details = past.changes.details(version.until)?;
             item.expires_ms = details.map_or(0, |details| details.replaced_expires_ms);
-            // The version would have expired by now. A lock, for example, must not return.
-            if (1..=now_ms).contains(&item.expires_ms) {
-                return Ok(Decision::LeaveOut);
-            }
+        }
+        if !differs && at.header.is_some_and(|now| now.expires_ms == item.expires_ms) {
+            return Ok(Decision::Skip);
+        }
+        // The next state visits the scroll again, and counts it.
+        let leave_out = if is_freeing { Decision::Skip } else { Decision::LeaveOut };
+        // The version would have expired by now. A lock, for example, must not return.
+        if (1..=self.expiry_ms.unwrap_or(0)).contains(&item.expires_ms) {
+            return Ok(leave_out);
         }
         Ok(match earlier {
             Some(version) if past.is_lost(at.key, version)? => {
                 if self.op.skip_lost {
-                    Decision::LeaveOut
+                    leave_out
                 } else {
                     Decision::Refuse(State::HistoryDropped, item.change)
                 }
@@ -223,6 +248,7 @@ impl<'a> Planner<'a> {
             freed += self.stored_cost(&self.op.phext, source, *after);
         }
         plan.growth += new.cast_signed() - freed.cast_signed();
+        plan.peak_growth = plan.peak_growth.max((new > freed).then_some(plan.growth));
         plan.items.push(item);
     }
 

@@ -2,6 +2,7 @@
 
 use ranch_proto::schema::{Command, Op};
 use ranch_proto::value::SCROLL_COST;
+use ranch_proto::versions::Feature;
 
 use super::{ScrollChange, ScrollExecutor, TextChange};
 use crate::db::batch::ApplyBatch;
@@ -81,7 +82,11 @@ impl ScrollExecutor {
             return Ok(());
         }
         if let Some(before) = before {
+            // A short version must not depend on a long text, which may be too large to keep.
+            let needs_copy =
+                self.allows(Feature::KeptPrefixes) && !is_in_rows && self.needs_rows(after.length);
             let old = match text {
+                _ if needs_copy => self.scrolls.old_text(slot, None)?,
                 TextChange::Delete | TextChange::Adopt(_) => self.scrolls.old_text(slot, None)?,
                 TextChange::Replace(new) => self.scrolls.old_text(slot, Some(new))?,
                 _ if is_in_rows => OldText::Shared,
@@ -151,7 +156,9 @@ impl ScrollExecutor {
             None => Budget::legacy(command, used, expiry),
         };
         let mut changes = usage.change_totals();
-        self.entry_bytes += self.history.write(&command.tenant, &mut changes, budget, batch) as u64;
+        let budget = budget.keeping_prefixes(self.allows(Feature::KeptPrefixes));
+        let deleted_bytes = self.history.write(&command.tenant, &mut changes, budget, batch)?;
+        self.entry_bytes += deleted_bytes as u64;
         self.tenants.set(tenant, UsageRow { changes: Some(changes), ..usage });
         if budget.is_exceeded(&changes) && self.may_trim() {
             self.trim_history(tenant, &command.tenant, budget, batch)?;

@@ -1,0 +1,94 @@
+//! Drops a text that is too large for the history, except for the earlier versions that fit.
+//!
+//! The versions that appends have replaced share the rows of the text, each with its own length. A
+//! marker says how many bytes of these rows remain.
+//!
+//! ```text
+//! marker = [kept_bytes u32]      big-endian; empty if nothing remains
+//! ```
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use ranch_proto::keys;
+
+use crate::db::batch::ApplyBatch;
+use crate::db::store::StateStore;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::earlier_versions::{EarlierVersion, TextPlace};
+use crate::scrolls::batch_scrolls::ScrollMeta;
+use crate::scrolls::stored_text::StoredText;
+
+/// The versions that appends of the current batch have replaced, oldest first, by the keys of their
+/// headers. The database does not have their rows yet.
+#[derive(Default)]
+pub(super) struct SharedVersions(HashMap<Arc<[u8]>, Vec<EarlierVersion>>);
+
+impl SharedVersions {
+    pub(super) fn add(&mut self, scroll: &Arc<[u8]>, old: &ScrollMeta, until: u64) {
+        let ScrollMeta { revision, modified_ms, length, .. } = *old;
+        // At most SCROLL_MAX.
+        let (length, place) = (length as u32, TextPlace::Parts(old.rows()));
+        let version = EarlierVersion { revision, modified_ms, length, until, place };
+        self.0.entry(Arc::clone(scroll)).or_default().push(version);
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// The length of the longest version that shares the rows of `text`, fits into `room`, and was
+    /// replaced after `history_start`; 0 if there is none.
+    pub(super) fn longest(
+        &self,
+        store: &StateStore,
+        (scroll, text): (&[u8], &ScrollMeta),
+        room: u64,
+        history_start: u64,
+    ) -> Result<u32, StateError> {
+        let rows = text.rows();
+        if room < rows.written.into() {
+            return Ok(0);
+        }
+        // The database may still have rows that the current batch has dropped.
+        let check = |version: &EarlierVersion| {
+            if version.place != TextPlace::Parts(rows) || version.until <= history_start {
+                ControlFlow::Break(0)
+            } else if u64::from(version.length) <= room {
+                ControlFlow::Break(version.length)
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        let mut found = self.0.get(scroll).into_iter().flatten().rev().try_for_each(check);
+        if found.is_continue() {
+            let bounds = keys::version_bounds(scroll, 0, text.revision);
+            View::Latest(store).for_each_reverse(bounds, |key, row| {
+                found = check(&EarlierVersion::from_row(key, row)?);
+                Ok(found.is_continue())
+            })?;
+        }
+        Ok(found.break_value().unwrap_or(0))
+    }
+}
+
+/// Deletes the rows of a text that follow its first `kept_bytes`. Returns the bytes of their keys.
+pub(super) fn drop_text(text: StoredText<'_>, kept_bytes: u32, batch: &mut ApplyBatch) -> usize {
+    let marker = kept_bytes.to_be_bytes();
+    let marker = if kept_bytes > 0 { &marker[..] } else { &[] };
+    batch.put(keys::dropped_text(text.scroll, text.rows.since), marker);
+    let kept_rows = StoredText { length: kept_bytes, ..text }.keys().count();
+    let mut bytes = 0;
+    for key in text.keys().skip(kept_rows) {
+        bytes += key.len();
+        batch.delete(key);
+    }
+    bytes
+}
+
+/// The bytes of a text that remain according to its marker.
+pub(super) fn kept_bytes(marker: &[u8]) -> u32 {
+    marker.try_into().map_or(0, u32::from_be_bytes)
+}
