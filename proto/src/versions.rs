@@ -91,6 +91,8 @@ pub enum Feature {
     CompleteRequestHashes,
     /// Nodes search for any word of a question, and tenants have languages.
     Questions,
+    /// A search for all words can include the titles of scrolls.
+    TitleSearch,
     /// Patterns have wildcards within the words of paths.
     Wildcards,
     /// Keys can be limited to a scope.
@@ -149,6 +151,7 @@ impl Feature {
             | Self::RememberedCommandAge => 4,
             Self::ConfirmedTime
             | Self::KeptPrefixes
+            | Self::TitleSearch
             | Self::CompleteRestores
             | Self::CompleteRequestHashes => 5,
         }

@@ -19,6 +19,7 @@ mod proximity;
 pub(crate) mod question;
 mod scan;
 mod shortlist;
+mod typos;
 
 use crate::collector::{Order, SortKey};
 use crate::cursor::{self, CursorError};

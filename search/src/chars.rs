@@ -55,13 +55,15 @@ const FOLD_BYTES_MAX: usize = 14;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CharFold {
     pub(crate) class: Class,
+    /// Identifies the accents that were removed; 0 if there were none.
+    pub(crate) accents: u16,
     length: u8,
     bytes: [u8; FOLD_BYTES_MAX],
 }
 
 impl CharFold {
     const fn without_text(class: Class) -> Self {
-        Self { class, length: 0, bytes: [0; FOLD_BYTES_MAX] }
+        Self { class, accents: 0, length: 0, bytes: [0; FOLD_BYTES_MAX] }
     }
 
     fn new(class: Class, text: &str) -> Option<Self> {
@@ -103,6 +105,24 @@ pub(crate) fn fold(c: char, case: Case) -> CharFold {
 }
 
 fn compute(c: char, case: Case) -> CharFold {
+    let accents = if case == Case::Ignore { accents_of(c) } else { 0 };
+    CharFold { accents, ..without_accents(c, case) }
+}
+
+/// The sum of the codes of a character's accents. Letters that are folded to others count like
+/// accents, because they also distinguish words: "Maße" and "Masse".
+fn accents_of(c: char) -> u16 {
+    // The dotted capital I of Turkish is an ordinary i, and the tatweel only stretches a word.
+    if matches!(c, 'İ' | '\u{640}') {
+        return 0;
+    }
+    let is_removed = |c: &char| is_accent(*c) || "øđłħŧæœßı".contains(*c);
+    let removed = c.nfkd().flat_map(char::to_lowercase).filter(is_removed);
+    // Fibonacci hashing to 12 bits gives neighbouring marks different codes.
+    removed.map(|c| (u32::from(c).wrapping_mul(0x9e37_79b1) >> 20) as u16 + 1).sum()
+}
+
+fn without_accents(c: char, case: Case) -> CharFold {
     if matches!(c, ZERO_WIDTH_SPACE | '\u{200c}') {
         return CharFold::without_text(Class::ZeroWidth);
     }

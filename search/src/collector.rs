@@ -9,7 +9,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use crate::rank::Formula;
+use crate::rank::{Formula, MatchDetails};
 
 /// Matches that are kept while their final order is not known. They take about 2 MB.
 pub(crate) const UNRANKED_MAX: usize = 8_192;
@@ -70,6 +70,7 @@ pub(crate) struct Match {
     pub(crate) place: SortKey,
     pub(crate) words: u64,
     pub(crate) frequencies: Box<[u32]>,
+    pub(crate) details: MatchDetails,
     /// See [`crate::text_state::TextState`].
     pub(crate) first: u64,
     pub(crate) best: u64,
@@ -127,7 +128,7 @@ impl Collector {
     fn keep_best(&mut self, kept: usize, formula: &Formula) {
         if self.order == Order::Rank {
             for found in &mut self.matches {
-                found.place.score = formula.score(found.words, &found.frequencies);
+                found.place.score = formula.score(found.words, &found.frequencies, found.details);
             }
         }
         if self.matches.len() > kept {

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use unicode_normalization::char::compose;
 
+use crate::accents::Accents;
 use crate::chars::{self, Case, Class};
 use crate::words::{count_starts, is_word_byte};
 
@@ -27,6 +28,7 @@ pub(crate) struct Cuts {
 pub(crate) struct FoldedText {
     case: Case,
     bytes: Vec<u8>,
+    pub(crate) accents: Accents,
     core: Range<usize>,
     /// For each byte, the position of its character in the original text. Only for snippets.
     origins: Option<Vec<usize>>,
@@ -49,11 +51,19 @@ impl FoldedText {
         Self {
             case,
             bytes: Vec::new(),
+            accents: Accents::default(),
             core: 0..0,
             origins: with_origins.then(Vec::new),
             before: Before::Separator,
             inner_letters: 0,
         }
+    }
+
+    /// Folds the whole of a short text.
+    pub(crate) fn of(text: &str, case: Case) -> Self {
+        let mut folded = Self::new(case, false);
+        folded.fold(text.as_bytes(), &Cuts { start: 0, core: 0..text.len(), end: text.len() });
+        folded
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
@@ -91,6 +101,7 @@ impl FoldedText {
     /// Folds a text, replacing the previous contents.
     pub(crate) fn fold(&mut self, text: &[u8], cuts: &Cuts) {
         self.bytes.clear();
+        self.accents.clear();
         if let Some(origins) = &mut self.origins {
             origins.clear();
         }
@@ -160,6 +171,7 @@ impl FoldedText {
                 self.push_letter(fold.bytes(), position, Before::Spaceless);
             }
         }
+        self.accents.add(self.bytes.len(), fold.accents);
     }
 
     fn push_letter(&mut self, bytes: &[u8], position: usize, script: Before) {

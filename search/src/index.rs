@@ -9,7 +9,9 @@
 //! version, because an index does not outlive its process.
 
 mod builder;
+mod entry;
 mod filter;
+mod lookup;
 mod member;
 mod question;
 mod segment;
@@ -18,6 +20,7 @@ mod selection;
 use std::io;
 
 pub use builder::SegmentBuilder;
+pub(crate) use entry::PAST_MARKS;
 pub(crate) use filter::Filter;
 use member::Member;
 pub use segment::{Segment, Storage};

@@ -108,6 +108,10 @@ impl Language {
         stop_words::of(self.stemmer).split_whitespace()
     }
 
+    pub(crate) fn has_stems(self) -> bool {
+        self.stemmer.is_some()
+    }
+
     /// The stem that the forms of a word share. Korean is recognized by its script.
     pub(crate) fn stem(self, word: &str) -> Cow<'_, str> {
         match self.stemmer {

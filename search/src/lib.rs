@@ -36,6 +36,7 @@
 //! - Pages of one search neither repeat nor omit a text that did not change (`search.rs`).
 //! - A page is the same with and without an index (`index/selection.rs`, `index/question.rs`).
 
+mod accents;
 mod any;
 mod chars;
 mod collector;

@@ -3,7 +3,7 @@
 use memchr::memmem::Finder;
 
 use crate::chars::{self, Case};
-use crate::fold::{Cuts, FoldedText};
+use crate::fold::FoldedText;
 use crate::needle::Needle;
 use crate::query::{QueryError, TERMS_MAX};
 use crate::term::{Phrase, Term, Word};
@@ -77,14 +77,18 @@ fn is_quote(c: char) -> bool {
 /// The term of an item; `None` for empty quotation marks.
 fn term(item: &Item<'_>, case: Case) -> Option<Term> {
     let text = item.text;
-    let mut folded = FoldedText::new(case, false);
-    folded.fold(text.as_bytes(), &Cuts { start: 0, core: 0..text.len(), end: text.len() });
+    let folded = FoldedText::of(text, case);
     let mut bytes = folded.bytes().to_vec();
     if case == Case::Ignore {
         bytes.make_ascii_lowercase();
     }
-    let words = bytes.split(|&byte| !is_word_byte(byte)).filter(|word| !word.is_empty());
-    let words: Vec<_> = words.map(|word| self::word(word, case)).collect();
+    let (mut words, mut start) = (Vec::new(), 0);
+    for letters in bytes.split(|&byte| !is_word_byte(byte)) {
+        if !letters.is_empty() {
+            words.push(word(letters, folded.accents.of(start..start + letters.len()), case));
+        }
+        start += letters.len() + 1;
+    }
     if words.is_empty() {
         // The variant of an emoji does not matter.
         let symbols = text.trim().trim_matches(chars::is_invisible);
@@ -97,7 +101,8 @@ fn term(item: &Item<'_>, case: Case) -> Option<Term> {
     Some(Term::Phrase(Phrase { words, is_prefix }))
 }
 
-fn word(bytes: &[u8], case: Case) -> Word {
+fn word(bytes: &[u8], accents: Vec<u8>, case: Case) -> Word {
     let first = str::from_utf8(bytes).ok().and_then(|word| word.chars().next());
-    Word { needle: Needle::new(bytes, case), is_spaceless: first.is_some_and(chars::is_spaceless) }
+    let is_spaceless = first.is_some_and(chars::is_spaceless);
+    Word { needle: Needle::new(bytes, case), accents, is_spaceless }
 }

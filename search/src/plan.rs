@@ -15,6 +15,8 @@ use crate::search::{Page, Search};
 pub enum Mode {
     /// As [`Query::words`].
     All(Case),
+    /// As `All`, but a word may also be in the title; see [`Search::with_titles`].
+    AllWithTitles(Case),
     /// As [`Query::regex`].
     Regex(Case),
     /// As plain text, of which any word may match.
@@ -55,6 +57,10 @@ impl Plan {
         let only = |query| Self { all: Some(search(query)), any: None };
         match mode {
             Mode::All(case) => return Query::words(text, case).map(only),
+            Mode::AllWithTitles(case) => {
+                let all = search(Query::words(text, case)?).with_titles(names);
+                return Ok(Self { all: Some(all), any: None });
+            }
             Mode::Regex(case) => return Query::regex(text, case).map(only),
             _ if text.len() > QUESTION_BYTES_MAX => {
                 return Err(QueryError::QuestionTooLong { bytes: text.len() });

@@ -1,4 +1,5 @@
-//! BM25 as FTS5, the search index of `SQLite`, computes it.
+//! BM25 as FTS5, the search index of `SQLite`, computes it, with a penalty for other accents and
+//! a reward for titles.
 
 /// Term frequency saturation: BM25's `k1`.
 const SATURATION: f64 = 1.2;
@@ -6,6 +7,26 @@ const SATURATION: f64 = 1.2;
 const LENGTH_WEIGHT: f64 = 0.75;
 /// The weight of a term that more than half of the texts have.
 const WEIGHT_MIN: f64 = 1e-6;
+
+/// Score factor for each term that a text has only with other accents. It outweighs any difference
+/// in the frequencies of terms and the lengths of texts.
+const OTHER_ACCENTS_FACTOR: f64 = 1e-6;
+/// The reward for a title that has only words of the query, relative to the highest score of a
+/// text. A title with fewer other words must win, whatever the texts are.
+const WHOLE_TITLE_REWARD: f64 = 10.0;
+
+/// How a text matches, apart from the frequencies of the terms.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct MatchDetails {
+    /// A bit for each term that occurs with the accents that were typed.
+    #[prost(uint32, tag = "1")]
+    pub(crate) as_typed: u32,
+    /// A bit for each term that occurs in the title.
+    #[prost(uint32, tag = "2")]
+    pub(crate) in_title: u32,
+    #[prost(uint32, tag = "3")]
+    pub(crate) title_words: u32,
+}
 
 /// What ranking needs to know about all texts. Complete only at the end of a scan.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -70,13 +91,22 @@ pub(crate) struct Formula {
 
 impl Formula {
     /// The score of a text with `words` words and these `frequencies` of the terms.
-    pub(crate) fn score(&self, words: u64, frequencies: &[u32]) -> f64 {
+    pub(crate) fn score(&self, words: u64, frequencies: &[u32], details: MatchDetails) -> f64 {
         let length = words as f64 / self.average_words;
         let damping = SATURATION * (1.0 - LENGTH_WEIGHT + LENGTH_WEIGHT * length);
-        let terms = self.weights.iter().zip(frequencies).map(|(weight, &frequency)| {
+        let MatchDetails { as_typed, in_title, title_words } = details;
+        let (mut score, mut factor) = (0.0, 1.0);
+        for (term, (weight, &frequency)) in self.weights.iter().zip(frequencies).enumerate() {
             let frequency = f64::from(frequency);
-            weight * frequency * (SATURATION + 1.0) / (frequency + damping)
-        });
-        terms.sum()
+            score += weight * frequency * (SATURATION + 1.0) / (frequency + damping);
+            if in_title & (1 << term) != 0 {
+                let share = f64::from(in_title.count_ones()) / f64::from(title_words.max(1));
+                score += weight * (SATURATION + 1.0) * (1.0 + WHOLE_TITLE_REWARD * share.min(1.0));
+            }
+            if as_typed & (1 << term) == 0 {
+                factor *= OTHER_ACCENTS_FACTOR;
+            }
+        }
+        score * factor
     }
 }

@@ -140,7 +140,13 @@ impl<'a> Scan<'a> {
             Some(state) if start.key == key && state.revision == revision => {
                 self.text = state.clone();
             }
-            _ => self.text.begin(revision, self.search.query.terms.len()),
+            _ => {
+                let Search { query, titles, .. } = self.search;
+                self.text.begin(revision, query.terms.len());
+                if let Some(names) = titles {
+                    self.text.add_title(query, &names(key), &mut self.windows);
+                }
+            }
         }
         ControlFlow::Continue(true)
     }
@@ -192,7 +198,7 @@ impl<'a> Scan<'a> {
         let mut place = SortKey { score: 0.0, revision: text.revision, key: key.to_vec() };
         if let Some(last) = &self.search.cursor.last {
             if let (Order::Rank, Some(formula)) = (self.search.order, &self.final_formula) {
-                place.score = formula.score(text.words, &text.frequencies);
+                place.score = formula.score(text.words, &text.frequencies, text.details);
             }
             if self.search.order.compare(&place, last).is_le() {
                 return;
@@ -202,6 +208,7 @@ impl<'a> Scan<'a> {
             place,
             words: text.words,
             frequencies: text.frequencies.as_slice().into(),
+            details: text.details,
             first: text.first.unwrap_or_default(),
             best: text.best,
             first_range: text.match_start..text.match_end,

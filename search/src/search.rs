@@ -5,6 +5,7 @@
 //! results from the texts so far are paged through first, then the results from the remaining
 //! texts.
 
+use crate::any::Names;
 use crate::collector::Order;
 use crate::cursor::{Cursor, CursorError, Position};
 use crate::query::Query;
@@ -22,6 +23,8 @@ pub struct Search {
     pub(crate) order: Order,
     pub(crate) limit: usize,
     pub(crate) cursor: Cursor,
+    /// Present if titles are searched, too.
+    pub(crate) titles: Option<Names>,
 }
 
 /// A page of results.
@@ -57,7 +60,14 @@ impl Search {
     /// is replaced by the nearest valid one.
     pub fn new(query: Query, order: Order, limit: usize) -> Self {
         let cursor = Cursor { query: query.hash, ..Cursor::default() };
-        Self { query, order, limit: limit.clamp(1, LIMIT_MAX), cursor }
+        Self { query, order, limit: limit.clamp(1, LIMIT_MAX), cursor, titles: None }
+    }
+
+    /// Also searches the title of each text, which is the last part of its name. A match there
+    /// counts more than any number of matches in the text. Not for regular expressions.
+    #[must_use]
+    pub fn with_titles(self, names: Names) -> Self {
+        Self { titles: Some(names), ..self }
     }
 
     /// Asks for the page after the one that had this [`Page::next`].

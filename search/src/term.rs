@@ -5,6 +5,7 @@ use std::ops::Range;
 use memchr::memmem;
 use regex_automata::{Input, meta};
 
+use crate::accents;
 use crate::index::Filter;
 use crate::needle::Needle;
 use crate::window::{REACH_BYTES, WINDOW_BYTES, Window};
@@ -39,6 +40,8 @@ pub(crate) struct Phrase {
 #[derive(Debug)]
 pub(crate) struct Word {
     pub(crate) needle: Needle,
+    /// The encoded accents with which it was typed.
+    pub(crate) accents: Vec<u8>,
     /// Words of scripts without spaces have no visible ends, and match anywhere.
     pub(crate) is_spaceless: bool,
 }
@@ -80,6 +83,22 @@ impl Term {
 
     pub(crate) fn is_in(&self, window: &Window<'_>) -> bool {
         self.matches(window).next().is_some()
+    }
+
+    /// Whether one of the matches in a window has the accents that were typed. The window must have
+    /// a match.
+    pub(crate) fn is_as_typed_in(&self, window: &Window<'_>) -> bool {
+        let Self::Phrase(phrase) = self else { return true };
+        if window.is_unfolded() {
+            return phrase.words.iter().all(|word| word.has_accents(&[]));
+        }
+        self.matches(window).any(|found| phrase.is_as_typed_at(window, found.start))
+    }
+
+    /// Whether a word with these accents is as typed, if the term is a single word and matches it.
+    pub(crate) fn has_accents(&self, accents: &[u8]) -> bool {
+        let Self::Phrase(phrase) = self else { return true };
+        phrase.words.iter().all(|word| word.has_accents(accents))
     }
 
     /// Number of matches that begin in a window.
@@ -155,6 +174,17 @@ impl Phrase {
         count
     }
 
+    /// Whether the match that begins at a position has the accents that were typed.
+    fn is_as_typed_at(&self, window: &Window<'_>, mut position: usize) -> bool {
+        let (text, _) = window.words();
+        self.words.iter().all(|word| {
+            let separators = text[position..].iter().take_while(|&&byte| !is_word_byte(byte));
+            let start = position + separators.count();
+            position = start + word.needle.bytes().len();
+            word.has_accents(&window.accents(start..position))
+        })
+    }
+
     /// Where the phrase ends if it begins at a position.
     fn end_at(&self, text: &[u8], start: usize) -> Option<usize> {
         let mut position = start;
@@ -174,6 +204,11 @@ impl Phrase {
 }
 
 impl Word {
+    /// Whether a match has this word's accents, given those of the word in which the match begins.
+    fn has_accents(&self, found: &[u8]) -> bool {
+        self.is_spaceless || accents::of_prefix(found, self.needle.bytes().len()) == self.accents
+    }
+
     fn is_at(&self, text: &[u8], position: usize, may_go_on: bool) -> bool {
         let end = position + self.needle.bytes().len();
         let begins_before = || position > 0 && is_word_byte(text[position - 1]);

@@ -1,8 +1,9 @@
 //! The search state of a text after some of its windows.
 
 use crate::query::Query;
+use crate::rank::MatchDetails;
 use crate::term::Term;
-use crate::window::Window;
+use crate::window::{Window, Windows};
 
 /// Which facts about texts a scan needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub(crate) struct TextState {
     pub(crate) match_start: u64,
     #[prost(uint64, tag = "10")]
     pub(crate) match_end: u64,
+    #[prost(message, required, tag = "11")]
+    pub(crate) details: MatchDetails,
 }
 
 impl TextState {
@@ -58,6 +61,19 @@ impl TextState {
     /// Whether the text matches, as far as it was searched.
     pub(crate) fn is_match(&self) -> bool {
         !self.is_excluded && self.frequencies.iter().all(|&frequency| frequency > 0)
+    }
+
+    /// Adds the title, which is the last part of the text's [name](crate::Names). It precedes the
+    /// first window, and each term counts once.
+    pub(crate) fn add_title(&mut self, query: &Query, name: &str, windows: &mut Windows) {
+        let title = windows.open(name.rsplit('/').next().unwrap_or_default().as_bytes(), 0);
+        self.is_excluded |= query.excluded.iter().any(|term| term.is_in(&title));
+        for (index, term) in query.terms.iter().enumerate().filter(|(_, term)| term.is_in(&title)) {
+            self.frequencies[index] += 1;
+            self.details.as_typed |= u32::from(term.is_as_typed_in(&title)) << index;
+            self.details.in_title |= 1 << index;
+            self.details.title_words = title.count_words() as u32;
+        }
     }
 
     /// Adds the next window.
@@ -86,6 +102,7 @@ impl TextState {
             let in_text = |at: usize| self.position.saturating_add((at - window.core.start) as u64);
             (self.match_start, self.match_end) = (in_text(found.start), in_text(found.end));
         }
+        self.details.as_typed = 1;
         let more = if effort == Effort::Match { 0 } else { matches.count() };
         self.frequencies[0] = self.frequencies[0].saturating_add(1 + more as u32);
         1
@@ -113,6 +130,7 @@ impl TextState {
             if found & (1 << index) != 0 {
                 let matches = if counts { term.count(window) } else { 1 };
                 *frequency = frequency.saturating_add(matches as u32);
+                self.details.as_typed |= u32::from(counts && term.is_as_typed_in(window)) << index;
             }
         }
         if counts || needs_statistics {

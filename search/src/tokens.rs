@@ -33,6 +33,8 @@ pub(crate) enum Kind {
 pub(crate) struct Token<'a> {
     /// In lowercase.
     pub(crate) bytes: &'a [u8],
+    /// The encoded [accents](crate::accents) of a [`Kind::Word`]; empty for other kinds.
+    pub(crate) accents: &'a [u8],
     pub(crate) kind: Kind,
     /// The number of words and [letters](Kind::Letter) in the window, up to this token.
     pub(crate) position: u32,
@@ -40,16 +42,33 @@ pub(crate) struct Token<'a> {
     pub(crate) range: Range<usize>,
 }
 
-/// Calls `visit` for each token that begins in a window that ignores case.
-pub(crate) fn for_each(window: &Window<'_>, visit: impl FnMut(Token<'_>)) {
-    for_each_wanted(window, |_, _| true, visit);
+/// Three pairs of a word's bytes, in lowercase. A missing byte is zero.
+#[derive(Clone, Copy)]
+pub(crate) struct Outline {
+    pub(crate) first: [u8; 2],
+    pub(crate) second: [u8; 2],
+    pub(crate) last: [u8; 2],
 }
 
-/// As [`for_each`], but may skip a word if `is_wanted` rejects its first and its last two bytes.
-/// The compounds that begin with the word are skipped with it.
+impl Outline {
+    #[inline]
+    pub(crate) fn of(word: &[u8]) -> Self {
+        let byte = |at: usize| word.get(at).map_or(0, u8::to_ascii_lowercase);
+        let pair = |at: usize| [byte(at), byte(at + 1)];
+        Self { first: pair(0), second: pair(2), last: pair(word.len().saturating_sub(2)) }
+    }
+}
+
+/// Calls `visit` for each token that begins in a window that ignores case.
+pub(crate) fn for_each(window: &Window<'_>, visit: impl FnMut(Token<'_>)) {
+    for_each_wanted(window, |_| true, visit);
+}
+
+/// As [`for_each`], but may skip a word if `is_wanted` rejects its [`Outline`]. The compounds that
+/// begin with the word are skipped with it.
 pub(crate) fn for_each_wanted(
     window: &Window<'_>,
-    is_wanted: impl Fn(&[u8], &[u8]) -> bool,
+    is_wanted: impl Fn(Outline) -> bool,
     mut visit: impl FnMut(Token<'_>),
 ) {
     let (text, core) = window.words();
@@ -62,14 +81,15 @@ pub(crate) fn for_each_wanted(
             *target = byte.to_ascii_lowercase();
         }
         position.update(|count| count + u32::from(matches!(kind, Kind::Word | Kind::Letter)));
-        visit(Token { bytes: lowercase, kind, position: position.get(), range });
+        let accents = if kind == Kind::Word { window.accents(range.clone()) } else { Vec::new() };
+        visit(Token { bytes: lowercase, accents: &accents, kind, position: position.get(), range });
     };
     let mut start = core.start;
     while start < core.end {
         let end = word_end(text, start);
         let word = &text[start..end];
-        if let Some([head, tail]) = ends_of_simple_word(text, start..end)
-            && !is_wanted(&head, &tail)
+        if let Some(outline) = outline_of_simple_word(text, start..end)
+            && !is_wanted(outline)
         {
             position.update(|count| count + 1);
             start = end + 1;
@@ -112,14 +132,13 @@ pub(crate) fn is_plain(token: &[u8]) -> bool {
     token.iter().all(|&byte| is_word_byte(byte))
 }
 
-/// The first and the last two bytes of a word in lowercase, if it is a whole ASCII word and all its
-/// tokens begin with it.
+/// The outline of a word, if it is a whole ASCII word and all its tokens begin with it.
 #[inline]
-fn ends_of_simple_word(text: &[u8], range: Range<usize>) -> Option<[[u8; 2]; 2]> {
+fn outline_of_simple_word(text: &[u8], range: Range<usize>) -> Option<Outline> {
     let follows_space = text.get(range.start.wrapping_sub(1)).is_some_and(u8::is_ascii_whitespace);
     let is_whole = follows_space && range.end < text.len() && range.len() <= TOKEN_BYTES_MAX;
     let word = Some(&text[range]).filter(|word| is_whole && word.is_ascii())?;
-    Some([word.first_chunk()?, word.last_chunk()?].map(|end| end.map(|b| b.to_ascii_lowercase())))
+    (word.len() > 1).then(|| Outline::of(word))
 }
 
 fn word_end(text: &[u8], start: usize) -> usize {
@@ -177,11 +196,12 @@ mod tests {
 
     #[test]
     fn skipped_words_change_no_other_token_or_position() {
-        let text = "One two.three --Force a.b c++ #to xy_to 東京 to\tTotal (two) x zoé onto last";
-        let window = Window::unfolded(text.as_bytes());
+        let text = "One two.three --Force a.b c++ #to xy_to 東京 to\tTotal (two) x zoж onto last";
+        let folded = crate::fold::FoldedText::of(text, crate::Case::Ignore);
+        let window = Window::of_folded(&folded);
         let tokens = |skips: bool| {
             let mut tokens = Vec::new();
-            let is_wanted = |head: &[u8], tail: &[u8]| !skips || head == b"to" || tail == b"to";
+            let is_wanted = |word: Outline| !skips || word.first == *b"to" || word.last == *b"to";
             for_each_wanted(&window, is_wanted, |token| {
                 tokens.push((String::from_utf8_lossy(token.bytes).into_owned(), token.position));
             });

@@ -131,9 +131,21 @@ impl Windows {
 }
 
 impl<'a> Window<'a> {
-    /// A window for a whole text that needs no folding.
-    pub(crate) fn unfolded(text: &'a [u8]) -> Self {
-        Self { text, core: 0..text.len(), end: text.len(), folded: None }
+    /// A window for a whole text that is folded already.
+    pub(crate) fn of_folded(folded: &'a FoldedText) -> Self {
+        let text = folded.bytes();
+        Self { text, core: 0..text.len(), end: text.len(), folded: Some(folded) }
+    }
+
+    /// The encoded [accents](crate::accents) of a word, given as a range of [`Window::words`].
+    #[inline]
+    pub(crate) fn accents(&self, word: Range<usize>) -> Vec<u8> {
+        self.folded.map_or_else(Vec::new, |folded| folded.accents.of(word))
+    }
+
+    /// Whether the window is ASCII, or is not searched for words.
+    pub(crate) fn is_unfolded(&self) -> bool {
+        self.folded.is_none()
     }
 
     pub(crate) fn is_last(&self) -> bool {

@@ -26,7 +26,7 @@ const PLAIN: &str = "\x1b[0m";
 /// Arguments of `ranch search`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  ranch search new leader                  scrolls with both words
+  ranch search new leader                  scrolls with both words in their text or title
   ranch search --any 'who is the leader?'  scrolls with any of the words, best first
   ranch search '\"new leader\" -follower'    a phrase, and a word that must not occur
   ranch search 'elect*' --in notes/        words that begin with elect, below a path
@@ -45,6 +45,9 @@ pub struct SearchArgs {
     /// Search for a regular expression.
     #[arg(long)]
     regex: bool,
+    /// Search only the texts, and not the titles (the last parts of the paths).
+    #[arg(long, conflicts_with = "any")]
+    no_titles: bool,
     /// Distinguish case and accents.
     #[arg(long)]
     case: bool,
@@ -80,7 +83,7 @@ enum Order {
     Newest,
 }
 
-/// Prints scrolls whose texts match, page by page.
+/// Prints scrolls whose texts or titles match, page by page.
 pub async fn run(args: SearchArgs) -> Result<(), CliError> {
     let SearchArgs { url, key, phext, .. } = args;
     let client = phext_client(ClientArgs { url, key, phext })?;
@@ -104,7 +107,11 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
             client.search_any(&query, &pairs).await?
         } else {
             pairs.push((if args.regex { "re" } else { "q" }, &query));
-            client.search(&pairs).await?
+            if args.regex || args.no_titles {
+                client.search(&pairs).await?
+            } else {
+                client.search_with_titles(&pairs).await?
+            }
         };
         if page.results.is_empty() && page.next.is_some() {
             without_results += 1;

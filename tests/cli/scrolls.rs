@@ -27,6 +27,8 @@ async fn scrolls_from_the_shell() {
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "hay", "the file is not replaced");
     assert_eq!(stdout(&run(&["list", "2.1", "--phext", "farm"]).await), "");
     assert_eq!(stdout(&run(&["search", "HAY"]).await), "farm notes/todo: hay\n");
+    assert_eq!(stdout(&run(&["search", "todo", "hay"]).await), "farm notes/todo: hay\n");
+    assert_eq!(stdout(&run(&["search", "todo", "--no-titles"]).await), "");
     let nothing = run(&["search", "Where is the hay?"]).await;
     assert!(String::from_utf8_lossy(&nothing.stderr).contains("try --any"));
     for question in ["Where is the hay?", &"hay ".repeat(1_000)] {

@@ -77,6 +77,11 @@ pub async fn respond<S: Shards>(
         let expected = "false, unless match is all";
         return Err(ApiError::BadParameter { field: "case", expected });
     }
+    let titles = call.query.flag("titles")?;
+    if titles && !matches!(query, Query::Words(_)) {
+        let expected = "false, unless q is given and match is all";
+        return Err(ApiError::BadParameter { field: "titles", expected });
+    }
     let phext = match call.query.get("p") {
         Some(_) => scrolls::phext(call.query)?,
         None => String::new(),
@@ -108,6 +113,7 @@ pub async fn respond<S: Shards>(
         language: call.query.get("language").unwrap_or_default().to_owned(),
         prefix: call.query.flag("prefix")?,
         field: call.query.get("field").unwrap_or_default().to_owned(),
+        titles,
     };
     let (found, applied) = find(call, caller, request).await?;
     let results =
@@ -206,6 +212,8 @@ fn for_cluster<S: Shards>(
     if !request.field.is_empty() {
         require("a search in a field")?;
     }
+    // All pages must be ranked alike, whichever node searches.
+    request.titles &= call.app.shards.directory().read().allows(Feature::TitleSearch);
     let words = |text: String| Query::Words(if request.prefix { with_prefix(&text) } else { text });
     request.query = match request.query {
         Some(Query::Words(text)) => Some(words(text)),
@@ -263,6 +271,7 @@ const PARAMETERS: &[Parameter] = &[
     parameter("match", MATCH, "All words, any word of plain text, or first all and then any."),
     parameter("language", describe::STRING, "For stems and stop words; the tenant's if absent."),
     parameter("prefix", describe::FLAG, "The last word may be incomplete."),
+    parameter("titles", describe::FLAG, "With `match=all`, words may also be in the file name."),
     parameter("re", describe::STRING, "A regular expression, instead of `q`."),
     parameter("case", describe::FLAG, "Distinguish case and accents."),
     parameter("in", describe::STRING, "A pattern: `1.5.*/3.7.3/*`, `notes/`, `**/*.md`."),

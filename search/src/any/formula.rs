@@ -1,4 +1,4 @@
-//! The score of a text by the frequencies of terms: BM25, with names and a reward for all words.
+//! The score of a text by the frequencies of terms: BM25, with names and rewards for all words.
 //!
 //! `scripts/measure/relevance.py` shows the effect of the constants.
 
@@ -17,6 +17,9 @@ const CORRECTION_WEIGHT: f64 = 0.5;
 /// Score factor for a text that has every word of the question, not counting words that occur in no
 /// text.
 const ALL_WORDS_REWARD: f64 = 2.0;
+/// The reward for a text that has all these words as they were typed, relative to the weights of
+/// all terms. It exceeds the score of any other text, including its rewards for proximity.
+const AS_TYPED_REWARD: f64 = 20.0;
 
 /// How often a text has a term, in units of [`EXACT_FORM`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub(crate) struct Frequency {
     pub(crate) text: u32,
     /// The best match in the name.
     pub(crate) name: u32,
+    /// Whether one of the matches is an exact form.
+    is_as_typed: bool,
 }
 
 /// A sparse vector of frequencies, indexed by term or by text.
@@ -45,6 +50,7 @@ impl Frequencies {
         if *frequency == Frequency::default() {
             self.found.push(item);
         }
+        frequency.is_as_typed |= amount == EXACT_FORM;
         if is_name {
             frequency.name = frequency.name.max(amount);
         } else {
@@ -105,6 +111,9 @@ pub(crate) struct Formula {
     pub(crate) roles: Vec<Role>,
     /// The slots of all terms except stop words.
     pub(crate) words: Slots,
+    /// The slots that a text must have as typed to get `as_typed_reward`.
+    required: Slots,
+    as_typed_reward: f64,
     damping_per_word: f64,
 }
 
@@ -114,6 +123,7 @@ pub(crate) struct Formula {
 pub(crate) struct Sum {
     score: f64,
     pub(crate) slots: Slots,
+    as_typed: Slots,
 }
 
 impl Formula {
@@ -127,14 +137,18 @@ impl Formula {
             };
             factor * ((texts + 1.0) / (with_term as f64 + 0.5)).ln()
         };
-        let weights =
+        let weights: Vec<_> =
             statistics.terms.iter().zip(&statistics.texts_with_term).map(weight).collect();
         let roles: Vec<_> = statistics.terms.iter().map(|&term| question.role(term)).collect();
         let is_word = roles.iter().map(|role| *role != Role::StopWord);
         let words = is_word.rev().fold(0, |slots, is_word| (slots << 1) | Slots::from(is_word));
         let average_words = statistics.words as f64 / texts.max(1.0);
         let damping_per_word = SATURATION * LENGTH_WEIGHT / (average_words + LENGTH_OFFSET);
-        Self { statistics, weights, roles, words, damping_per_word }
+        // A question may consist of stop words.
+        let required =
+            if words == 0 { roles.iter().fold(0, |slots, _| (slots << 1) | 1) } else { words };
+        let as_typed_reward = AS_TYPED_REWARD * weights.iter().sum::<f64>();
+        Self { statistics, weights, roles, words, required, as_typed_reward, damping_per_word }
     }
 
     /// The slot of a term; `None` if the term is not used for ranking.
@@ -157,6 +171,7 @@ impl Formula {
         }
         sum.score += self.weights[slot] * score;
         sum.slots |= 1 << slot;
+        sum.as_typed |= Slots::from(frequency.is_as_typed) << slot;
     }
 
     /// The sum for a text with these frequencies, which are sorted by their terms.
@@ -172,6 +187,8 @@ impl Formula {
 
     pub(crate) fn score(&self, sum: Sum) -> f64 {
         let has_all = self.words != 0 && sum.slots & self.words == self.words;
-        if has_all { sum.score * ALL_WORDS_REWARD } else { sum.score }
+        let score = if has_all { sum.score * ALL_WORDS_REWARD } else { sum.score };
+        let is_as_typed = sum.as_typed & self.required == self.required;
+        if is_as_typed { score + self.as_typed_reward } else { score }
     }
 }

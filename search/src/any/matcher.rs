@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::formula::Statistics;
 use super::question::{Question, TermId};
-use crate::tokens::{self, Token};
+use crate::tokens::{self, Outline, Token};
 use crate::window::Window;
 
 /// Maximum tokens that are remembered. They take about 2 MB.
@@ -41,32 +41,41 @@ impl<'a> Matcher<'a> {
     /// Calls `visit` for each occurrence in a window that ignores case, in the order of the text.
     pub(super) fn for_each(&mut self, window: &Window<'_>, mut visit: impl FnMut(Occurrence)) {
         let Self { question, finds_corrections, known } = self;
-        let may_match = |head: &[u8], tail: &[u8]| {
-            question.may_begin_with(head) || (*finds_corrections && question.may_end_with(tail))
-        };
-        tokens::for_each_wanted(window, may_match, |Token { bytes, position, range, .. }| {
-            let is_candidate = if *finds_corrections {
-                question.may_match(bytes)
+        let may_match = |word: Outline| {
+            if *finds_corrections {
+                question.may_match(word)
             } else {
-                question.may_be_form(bytes)
-            };
-            if !is_candidate {
-                return;
+                question.may_begin_with(&word.first)
             }
-            let mut visit_all = |terms: &[(TermId, u32)]| {
-                for &(term, amount) in terms {
-                    visit(Occurrence { term, amount, position, range: range.clone() });
+        };
+        tokens::for_each_wanted(
+            window,
+            may_match,
+            |Token { bytes, accents, position, range, .. }| {
+                let is_candidate = if *finds_corrections {
+                    question.may_match(Outline::of(bytes))
+                } else {
+                    question.may_be_form(bytes)
+                };
+                if !is_candidate {
+                    return;
                 }
-            };
-            if let Some(terms) = known.get(bytes) {
-                return visit_all(terms);
-            }
-            let terms = [question.forms(bytes), question.corrections(bytes)].concat();
-            visit_all(&terms);
-            if known.len() == KNOWN_MAX {
-                known.clear();
-            }
-            known.insert(bytes.to_vec(), terms);
-        });
+                let mut visit_all = |terms: &[(TermId, u32)]| {
+                    for &form in terms {
+                        let (term, amount) = question.with_accents(form, bytes, accents);
+                        visit(Occurrence { term, amount, position, range: range.clone() });
+                    }
+                };
+                if let Some(terms) = known.get(bytes) {
+                    return visit_all(terms);
+                }
+                let terms = [question.forms(bytes), question.corrections(bytes)].concat();
+                visit_all(&terms);
+                if known.len() == KNOWN_MAX {
+                    known.clear();
+                }
+                known.insert(bytes.to_vec(), terms);
+            },
+        );
     }
 }

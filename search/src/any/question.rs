@@ -1,26 +1,31 @@
 //! The terms of a question, and the tokens that match them.
 //!
 //! Each distinct word has two terms: the word with its forms, and the words that differ from it by
-//! one typing error. The second term is used only if the first occurs in no text.
+//! one typing error, with their forms. The second term is used only if the first occurs in no text.
 
+use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
+use super::typos::{corrections_towards, is_one_error};
 use crate::chars::{Case, is_hangul};
-use crate::fold::{Cuts, FoldedText};
+use crate::fold::FoldedText;
+use crate::index::PAST_MARKS;
 use crate::language::Language;
-use crate::tokens::{self, Kind, Token};
+use crate::tokens::{self, Kind, Outline, Token};
 use crate::window::Window;
 
 /// Maximum terms that rank texts. A longer question keeps its rarest words.
 pub(crate) const TERMS_MAX: usize = 64;
 /// Amount that an exact occurrence of a word adds to a frequency.
 pub(crate) const EXACT_FORM: u32 = 5;
-/// Amount that an occurrence of an inflected form of the word adds to a frequency.
+/// Amount that an occurrence of an inflected form, or with other accents, adds to a frequency.
 const OTHER_FORM: u32 = 4;
 /// Minimum length of a word whose typing errors are corrected, in characters. Shorter words have
 /// too many similar words.
 const TYPO_CHARS_MIN: usize = 4;
+/// As [`TYPO_CHARS_MIN`], for the other forms of the corrected word.
+const TYPO_FORM_CHARS_MIN: usize = 5;
 
 /// The id of a term: twice the number of its word, plus one for the term of the word's corrections.
 pub(crate) type TermId = u32;
@@ -42,6 +47,9 @@ pub(crate) struct Question {
     roles: Vec<Role>,
     /// The numbers of words, by their tokens in the question.
     exact: HashMap<Vec<u8>, u32>,
+    /// The tokens of the question, each followed by its accents.
+    typed: HashSet<Vec<u8>>,
+    has_accents: bool,
     stems: HashMap<String, u32>,
     /// Words that match as prefixes.
     beginnings: HashMap<String, u32>,
@@ -50,8 +58,9 @@ pub(crate) struct Question {
     neighbours: HashSet<(u32, u32)>,
     /// The tokens that can match without a correction: sorted, and without overlap.
     ranges: Vec<Range<Vec<u8>>>,
-    /// The first or the last two bytes of every token that can match are in these sets.
+    /// A pair of the [`Outline`] of every token that can match is in its set.
     heads: BytePairs,
+    seconds: BytePairs,
     tails: BytePairs,
     /// Identifies the question in cursors.
     pub(crate) hash: u64,
@@ -69,21 +78,25 @@ impl Question {
             stop_words: language.stop_words().collect(),
             roles: Vec::new(),
             exact: HashMap::new(),
+            typed: HashSet::new(),
+            has_accents: false,
             stems: HashMap::new(),
             beginnings: HashMap::new(),
             correctable: Vec::new(),
             neighbours: HashSet::new(),
             ranges: Vec::new(),
             heads: BytePairs::new(),
+            seconds: BytePairs::new(),
             tails: BytePairs::new(),
             hash: xxhash_rust::xxh3::xxh3_64(identity.as_bytes()),
         };
-        let mut folded = FoldedText::new(Case::Ignore, false);
-        folded.fold(text.as_bytes(), &Cuts { start: 0, core: 0..text.len(), end: text.len() });
+        let folded = FoldedText::of(text, Case::Ignore);
         let (bytes, mut previous) = (folded.bytes(), None);
         tokens::for_each(
-            &Window::unfolded(bytes),
-            |Token { bytes: token, kind, range, .. }| {
+            &Window::of_folded(&folded),
+            |Token { bytes: token, accents, kind, range, .. }| {
+                question.typed.insert([token, accents].concat());
+                question.has_accents |= !accents.is_empty();
                 let is_incomplete = is_prefix && range.end == bytes.len();
                 let is_letter_at = |at| bytes.get(at).is_some_and(|byte: &u8| !byte.is_ascii());
                 let is_alone =
@@ -140,20 +153,16 @@ impl Question {
 
     /// A quick test that excludes most of the tokens that match no term.
     #[inline]
-    pub(crate) fn may_match(&self, token: &[u8]) -> bool {
-        self.may_begin_with(token) || self.may_end_with(&token[token.len().saturating_sub(2)..])
+    pub(crate) fn may_match(&self, token: Outline) -> bool {
+        self.heads.contains(&token.first)
+            || self.seconds.contains(&token.second)
+            || self.tails.contains(&token.last)
     }
 
     /// Whether a matching token can have the same first two bytes as `head`.
     #[inline]
     pub(crate) fn may_begin_with(&self, head: &[u8]) -> bool {
         self.heads.contains(head)
-    }
-
-    /// Whether a correction that begins differently from its word can end with these two bytes.
-    #[inline]
-    pub(crate) fn may_end_with(&self, tail: &[u8]) -> bool {
-        self.tails.contains(tail)
     }
 
     /// Whether a token is in one of the [`Question::ranges`].
@@ -184,15 +193,41 @@ impl Question {
         forms
     }
 
-    /// As [`Question::forms`], for the words of which a token is a correction.
+    /// Lowers the amount of an exact form if the token's accents are not those that were typed.
+    #[inline]
+    pub(crate) fn with_accents(
+        &self,
+        (term, amount): (TermId, u32),
+        token: &[u8],
+        accents: &[u8],
+    ) -> (TermId, u32) {
+        let may_differ =
+            amount == EXACT_FORM && term % 2 == 0 && (self.has_accents || !accents.is_empty());
+        let differs = may_differ && !self.typed.contains(&[token, accents].concat());
+        (term, if differs { OTHER_FORM } else { amount })
+    }
+
+    /// As [`Question::forms`], for the words of which a token is a correction, or a form of one.
     pub(crate) fn corrections(&self, token: &[u8]) -> Vec<(TermId, u32)> {
-        let Some(text) = self.may_match(token).then(|| plain_text(token)).flatten() else {
+        let Some(text) = self.may_match(Outline::of(token)).then(|| plain_text(token)).flatten()
+        else {
             return Vec::new();
         };
-        let is_correction =
-            |word: &str| is_one_error(word, text) && !self.stop_words.contains(text);
-        let words = self.correctable.iter().filter(|(word, _)| is_correction(word));
-        words.map(|(_, word)| (2 * word + 1, EXACT_FORM)).collect()
+        let stem = LazyCell::new(|| self.language.stem(text));
+        let amount = |word: &str| {
+            if is_one_error(word, text) {
+                return Some(EXACT_FORM);
+            }
+            let is_form = |corrected: &String| self.language.stem(corrected) == *stem;
+            let has_forms =
+                self.language.has_stems() && word.chars().count() >= TYPO_FORM_CHARS_MIN;
+            (has_forms && corrections_towards(word, text).iter().any(is_form)).then_some(OTHER_FORM)
+        };
+        let found = self
+            .correctable
+            .iter()
+            .filter_map(|(word, number)| Some((2 * number + 1, amount(word)?)));
+        found.filter(|_| !self.stop_words.contains(text)).collect()
     }
 
     /// Adds a token that matches only itself. Returns the number of its word.
@@ -201,9 +236,8 @@ impl Question {
         let word = *self.exact.entry(token.to_vec()).or_insert(next);
         if word == next {
             self.roles.push(role);
-            // The range includes the token followed by a zero byte, which is how an index stores
-            // tokens of names.
-            self.add_range(token, 1);
+            // The range includes the entries that an index has for names and accents.
+            self.add_range(token, PAST_MARKS);
         }
         word
     }
@@ -227,7 +261,7 @@ impl Question {
         let stem = self.language.stem(text);
         if let Some(&word) = self.stems.get(&*stem) {
             self.exact.insert(text.into(), word);
-            self.add_range(text.as_bytes(), 1);
+            self.add_range(text.as_bytes(), PAST_MARKS);
             return word;
         }
         let word = self.add_token(text.as_bytes(), Role::Word);
@@ -272,30 +306,17 @@ impl Question {
             self.correctable.clear();
         }
         // A single typing error leaves the first two or the last two letters intact, unless it
-        // swaps the middle two of four letters.
+        // swaps the middle two of four letters. Another form has other last letters, so there the
+        // bytes that follow the error count. The error may shift them by a letter.
         for (word, _) in &self.correctable {
             let bytes = word.as_bytes();
             self.heads.insert(&[bytes[0], bytes[2]]);
             self.tails.insert(&bytes[bytes.len() - 2..]);
+            let shifted = if word.is_ascii() { [1, 2, 3] } else { [0, 2, 4] };
+            for at in shifted {
+                self.seconds.insert(&bytes[at..]);
+            }
         }
-    }
-}
-
-/// Whether one letter is added, missing or wrong, or two are swapped. An edit distance would take
-/// quadratic time.
-fn is_one_error(one: &str, other: &str) -> bool {
-    let same = |(one, other): (char, char)| (one == other).then_some(one.len_utf8());
-    let start: usize = one.chars().zip(other.chars()).map_while(same).sum();
-    let (one, other) = (&one[start..], &other[start..]);
-    let end: usize = one.chars().rev().zip(other.chars().rev()).map_while(same).sum();
-    let rest = |word: &str| {
-        let mut letters = word[..word.len() - end].chars();
-        [letters.next(), letters.next(), letters.next()]
-    };
-    match (rest(one), rest(other)) {
-        ([first, None, _], [other_first, None, _]) => first != other_first,
-        ([first, second, None], swapped) => swapped == [second, first, None],
-        _ => false,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use super::entry::Entry;
 use super::segment::{self, Block, Segment, Storage, TextInfo};
 use crate::chars::Case;
 use crate::tokens::{self, Token};
@@ -10,8 +11,6 @@ use crate::window::{Piece, Windows};
 
 /// The ways in which queries fold texts. The number of words differs between them.
 pub(super) const FOLDINGS: [Option<Case>; 3] = [Some(Case::Ignore), Some(Case::Match), None];
-/// Byte that is appended to the tokens of names.
-pub(super) const NAME_MARK: u8 = 0;
 /// Maximum texts in a segment. A search has a counter for each text and term.
 const TEXTS_MAX: usize = 1 << 16;
 /// Memory of a token besides its bytes and postings, in bytes.
@@ -32,6 +31,8 @@ pub struct SegmentBuilder {
 struct Dictionary {
     tokens: HashMap<Box<[u8]>, Postings>,
     memory_bytes: usize,
+    /// Buffer for an [`Entry`].
+    entry: Vec<u8>,
 }
 
 /// The texts that have a token. The count of the last text may still grow.
@@ -81,12 +82,8 @@ impl SegmentBuilder {
         mut read: impl FnMut(Range<u64>) -> Result<T, E>,
     ) -> Result<(), E> {
         let number = self.texts.len() as u32;
-        tokens::for_each(
-            &self.windows[0].open(name.as_bytes(), 0),
-            |Token { bytes: token, .. }| {
-                self.dictionary.add(&[token, &[NAME_MARK]].concat(), number);
-            },
-        );
+        let name = self.windows[0].open(name.as_bytes(), 0);
+        tokens::for_each(&name, |token| self.dictionary.add(&token, true, number));
         let start = self.keys.len() as u32;
         self.keys.extend_from_slice(key);
         let key = start..self.keys.len() as u32;
@@ -108,7 +105,9 @@ impl SegmentBuilder {
         while let Some(position) = piece.window_at(info.bytes.into()) {
             let window = ignoring_case.open(piece.text, position);
             if self.dictionary.memory_bytes < 2 * self.full_bytes {
-                tokens::for_each(&window, |token| self.dictionary.add(token.bytes, number as u32));
+                tokens::for_each(&window, |token| {
+                    self.dictionary.add(&token, false, number as u32);
+                });
             } else if self.incomplete.last() != Some(&number) {
                 self.incomplete.push(number);
             }
@@ -144,7 +143,9 @@ impl SegmentBuilder {
 }
 
 impl Dictionary {
-    fn add(&mut self, token: &[u8], text: u32) {
+    fn add(&mut self, token: &Token<'_>, is_name: bool, text: u32) {
+        Entry::encode(token, is_name, &mut self.entry);
+        let token = &self.entry[..];
         let Some(postings) = self.tokens.get_mut(token) else {
             self.memory_bytes += TOKEN_COST + token.len();
             let postings = Postings { encoded: Vec::new(), text, gap: text, count: 1 };

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::builder::NAME_MARK;
+use super::entry::Entry;
 use super::member::Totals;
 use super::segment::{PostingList, Segment};
 use super::{Index, IndexError, Scope};
@@ -87,7 +87,10 @@ impl Reader<'_> {
         parts: &mut [Part<'_>],
     ) -> Result<Shortlist<'a>, Stop> {
         let question = &search.question;
-        self.look_up(parts, question.ranges(), |token| question.forms(token))?;
+        self.look_up(parts, question.ranges(), |Entry { token, accents, .. }| {
+            let forms = question.forms(token).into_iter();
+            forms.map(|form| question.with_accents(form, token, accents)).collect()
+        })?;
         let statistics = if let Some(known) = &search.cursor.statistics {
             let corrected = known.terms.iter().filter(|term| *term % 2 == 1).map(|term| term - 1);
             self.look_up_corrections(parts, question, &corrected.collect::<Vec<_>>())?;
@@ -172,8 +175,8 @@ impl Reader<'_> {
         if words.is_empty() {
             return Ok(());
         }
-        self.look_up(parts, &[Vec::new()..vec![u8::MAX]], |token| {
-            let mut terms = question.corrections(token);
+        self.look_up(parts, &[Vec::new()..vec![u8::MAX]], |entry| {
+            let mut terms = question.corrections(entry.token);
             terms.retain(|(term, _)| words.contains(&(term - 1)));
             terms
         })
@@ -184,15 +187,15 @@ impl Reader<'_> {
         &self,
         parts: &mut [Part<'_>],
         ranges: &[Range<Vec<u8>>],
-        terms_of: impl Fn(&[u8]) -> Vec<(TermId, u32)>,
+        terms_of: impl Fn(Entry<'_>) -> Vec<(TermId, u32)>,
     ) -> Result<(), Stop> {
         for Part { segment, tokens, .. } in parts {
             for block in segment.blocks_of(ranges) {
                 self.check_time()?;
-                segment.for_each_token(block, |token, postings| {
-                    let name = token.strip_suffix(&[NAME_MARK]);
-                    for (term, amount) in terms_of(name.unwrap_or(token)) {
-                        tokens.push(Token { term, amount, is_name: name.is_some(), postings });
+                segment.for_each_token(block, |entry, postings| {
+                    let entry = Entry::decode(entry);
+                    for (term, amount) in terms_of(entry) {
+                        tokens.push(Token { term, amount, is_name: entry.is_name, postings });
                     }
                 })?;
             }

@@ -17,6 +17,7 @@ use std::ops::Range;
 use memchr::memmem::Finder;
 
 use super::IndexError;
+use super::entry::Entry;
 use super::filter::Tokens;
 use crate::tokens::is_plain;
 
@@ -85,13 +86,14 @@ impl Segment {
         &self.keys[text.key.start as usize..text.key.end as usize]
     }
 
-    /// How often each text has one of these tokens. Subtracts the bytes read from `budget`, and
-    /// returns `None` when the budget is used up.
-    pub(super) fn count(
+    /// Calls `visit` with each entry of these tokens. Subtracts the bytes of the dictionary and the
+    /// postings from `budget`, and returns false if that is used up before the end.
+    pub(super) fn find(
         &self,
         tokens: &Tokens,
         budget: &mut usize,
-    ) -> Result<Option<Vec<u32>>, IndexError> {
+        mut visit: impl FnMut(Entry<'_>, PostingList),
+    ) -> Result<bool, IndexError> {
         let (Tokens::Equal(wanted) | Tokens::StartingWith(wanted) | Tokens::Containing(wanted)) =
             tokens;
         let finder = Finder::new(wanted);
@@ -104,33 +106,29 @@ impl Segment {
             &self.blocks[..]
         } else {
             let next = self.blocks.partition_point(|block| *block.first_token <= **wanted);
-            let more = self.blocks[next..].partition_point(|block| is_wanted(&block.first_token));
+            let more = self.blocks[next..]
+                .partition_point(|block| is_wanted(Entry::decode(&block.first_token).token));
             &self.blocks[next.saturating_sub(1)..next + more]
         };
-        let mut counts = vec![0; self.texts.len()];
         for block in blocks {
             if *budget == 0 {
-                return Ok(None);
+                return Ok(false);
             }
             *budget = budget.saturating_sub(block.range.len() + READ_COST);
             let entries = self.read(block.range.clone(), block.checksum)?;
             if finder.find(&entries).is_none() {
                 continue;
             }
-            let mut lists = Vec::new();
-            // Skips the tokens of names, which queries do not search, and compounds, whose words
-            // are tokens too.
-            decode_block(block, &entries, |token, list| {
-                if is_wanted(token) && (is_plain(token) || token == wanted) {
-                    lists.push(list);
+            // Skips compounds, whose words are tokens too.
+            decode_block(block, &entries, |entry, list| {
+                let entry = Entry::decode(entry);
+                if is_wanted(entry.token) && (is_plain(entry.token) || entry.token == wanted) {
+                    *budget = budget.saturating_sub(list.length + READ_COST);
+                    visit(entry, list);
                 }
             })?;
-            for list in lists {
-                *budget = budget.saturating_sub(list.length + READ_COST);
-                self.for_each_posting(&list, |text, count| counts[text] += count)?;
-            }
         }
-        Ok(Some(counts))
+        Ok(true)
     }
 
     /// The blocks that may have tokens in these sorted ranges.

@@ -5,17 +5,16 @@
 //! match, and all other texts are selected.
 
 use super::builder::FOLDINGS;
+use super::lookup::{Counts, Lookup, Titles, UNKNOWN};
 use super::member::Member;
 use super::segment::{Segment, TextInfo};
 use super::{Filter, Index, IndexError};
 use crate::collector::UNRANKED_MAX;
-use crate::rank::Statistics;
+use crate::rank::{MatchDetails, Statistics};
 use crate::scan::Scan;
 use crate::search::Search;
 use crate::text_state::Effort;
 
-/// Stands for the number of matches if the index cannot tell it.
-const UNKNOWN: u32 = u32::MAX;
 /// Maximum bytes of the index that a search reads. Later lookups exclude no text.
 const READ_BYTES_MAX: usize = 64 << 20;
 /// Maximum memory for the candidates of a search, in bytes.
@@ -54,6 +53,7 @@ struct Candidate<'a> {
     segment: &'a Segment,
     text: &'a TextInfo,
     frequencies_at: usize,
+    details: MatchDetails,
     score: f64,
 }
 
@@ -155,11 +155,14 @@ impl<'a> Selection<'a> {
             is_page: true,
         };
         let terms = query.terms.iter().chain(&query.excluded);
-        let filters: Vec<_> = terms.map(|term| Filter::of_term(term, query.case)).collect();
+        let filters: Vec<_> = terms.map(|term| (term, Filter::of_term(term, query.case))).collect();
         let mut budget = READ_BYTES_MAX;
         for member in &index.members {
-            let counts = filters.iter().map(|filter| count(&member.segment, filter, &mut budget));
-            selection.add(member, &counts.collect::<Result<Vec<_>, _>>()?, end);
+            let mut lookup = Lookup::new(&member.segment, search, &mut budget);
+            let counts = filters.iter().map(|(term, filter)| lookup.count(term, filter));
+            let mut counts = counts.collect::<Result<Vec<_>, _>>()?;
+            let titles = lookup.add_titles(&mut counts);
+            selection.add(member, &counts, &titles, end);
             let bytes = size_of_val(&*selection.candidates) + size_of_val(&*selection.frequencies);
             if bytes > CANDIDATES_BYTES_MAX {
                 return Ok(None);
@@ -169,14 +172,16 @@ impl<'a> Selection<'a> {
     }
 
     /// Adds the texts of a segment, given the matches of each term and then of each exclusion.
-    fn add(&mut self, member: &'a Member, counts: &[Vec<u32>], end: Option<&[u8]>) {
+    fn add(&mut self, member: &'a Member, counts: &[Counts], titles: &Titles, end: Option<&[u8]>) {
         let (in_scope, totals) = member.in_scope(self.scope, self.search.start(), end);
         self.statistics.texts += totals.texts;
         self.statistics.words += totals.words[self.folding];
         let (terms, excluded) = counts.split_at(self.search.query.terms.len());
         // These loops have no branches, so the compiler turns them into vector instructions.
         let mut is_selected = in_scope.to_vec();
-        for (counts, texts) in terms.iter().zip(&mut self.statistics.texts_with_term) {
+        for (Counts { matches: counts, .. }, texts) in
+            terms.iter().zip(&mut self.statistics.texts_with_term)
+        {
             let found =
                 counts.iter().zip(&*in_scope).map(|(&count, &is_in)| u32::from(is_in).min(count));
             *texts += u64::from(found.sum::<u32>());
@@ -184,14 +189,15 @@ impl<'a> Selection<'a> {
                 *is_selected &= count > 0;
             }
         }
-        for counts in excluded {
+        for Counts { matches: counts, .. } in excluded {
             for (is_selected, &count) in is_selected.iter_mut().zip(counts) {
                 *is_selected &= matches!(count, 0 | UNKNOWN);
             }
         }
         // The weight of a term depends on all texts that have it, also on those that do not match.
         let needs_statistics = self.search.effort() == Effort::Statistics;
-        for counts in terms.iter().filter(|counts| needs_statistics && counts.contains(&UNKNOWN)) {
+        let matches = terms.iter().map(|counts| &counts.matches);
+        for counts in matches.filter(|counts| needs_statistics && counts.contains(&UNKNOWN)) {
             for ((selected, &count), &is_in) in is_selected.iter_mut().zip(counts).zip(&*in_scope) {
                 *selected |= is_in && count == UNKNOWN;
             }
@@ -199,9 +205,13 @@ impl<'a> Selection<'a> {
         let segment = &*member.segment;
         for (number, _) in is_selected.iter().enumerate().filter(|(_, is_selected)| **is_selected) {
             let (text, frequencies_at) = (&segment.texts[number], self.frequencies.len());
-            self.candidates.push(Candidate { segment, text, frequencies_at, score: 0.0 });
-            self.frequencies.extend(terms.iter().map(|counts| counts[number]));
-            self.is_page &= counts.iter().all(|counts| counts[number] != UNKNOWN);
+            let mut details = titles.get(&number).copied().unwrap_or_default();
+            for (term, counts) in terms.iter().enumerate() {
+                details.as_typed |= u32::from(counts.is_as_typed(number)) << term;
+            }
+            self.candidates.push(Candidate { segment, text, frequencies_at, details, score: 0.0 });
+            self.frequencies.extend(terms.iter().map(|counts| counts.matches[number]));
+            self.is_page &= counts.iter().all(|counts| counts.matches[number] != UNKNOWN);
         }
     }
 
@@ -212,9 +222,9 @@ impl<'a> Selection<'a> {
             let mut statistics = self.statistics.clone();
             statistics.add(&cursor.statistics);
             let formula = self.search.final_formula().unwrap_or_else(|| statistics.formula());
-            for Candidate { text, frequencies_at, score, .. } in &mut self.candidates {
+            for Candidate { text, frequencies_at, details, score, .. } in &mut self.candidates {
                 let words = text.words[self.folding].into();
-                *score = formula.score(words, &self.frequencies[*frequencies_at..]);
+                *score = formula.score(words, &self.frequencies[*frequencies_at..], *details);
             }
         }
         if let Some(last) = &cursor.last {
@@ -233,28 +243,4 @@ impl<'a> Selection<'a> {
         }
         fits
     }
-}
-
-/// The number of matches in each text of a segment, or [`UNKNOWN`].
-fn count(segment: &Segment, filter: &Filter, budget: &mut usize) -> Result<Vec<u32>, IndexError> {
-    let (filters, needs_all) = match filter {
-        Filter::All(filters) => (filters, true),
-        Filter::Any(filters) => (filters, false),
-        Filter::Tokens(tokens) => {
-            let counts = segment.count(tokens, budget)?;
-            let mut counts = counts.unwrap_or_else(|| vec![UNKNOWN; segment.texts.len()]);
-            for &number in &segment.incomplete {
-                counts[number] = UNKNOWN;
-            }
-            return Ok(counts);
-        }
-    };
-    let mut counts = vec![if needs_all { UNKNOWN } else { 0 }; segment.texts.len()];
-    for filter in filters {
-        for (total, count) in counts.iter_mut().zip(count(segment, filter, budget)?) {
-            let count = if count > 0 { UNKNOWN } else { 0 };
-            *total = if needs_all { count.min(*total) } else { count.max(*total) };
-        }
-    }
-    Ok(counts)
 }

@@ -51,7 +51,7 @@ pub fn index_of(texts: &Texts, full_bytes: usize) -> Index {
     index
 }
 
-fn indexed_page(
+pub fn indexed_page(
     search: &Search,
     index: &Index,
     texts: &Texts,
@@ -81,11 +81,13 @@ fn compare(random: &mut Rng, index: &Index, texts: &Texts) -> usize {
         random.choice([Order::Rank, Order::Rank, Order::Coordinate, Order::Newest]).unwrap();
     let scope: Scope<'_> = &|_, revision| revision % 3 > 0;
     let scope = random.bool().then_some(scope);
+    let has_titles = kind > 0 && random.bool();
     let mut within = texts.clone();
     within.retain(|key, (revision, _)| scope.is_none_or(|scope| scope(key, *revision)));
     let (mut found, mut next) = (0, None::<String>);
     while let Ok(query) = query() {
         let search = Search::new(query, order, random.usize(1..12));
+        let search = if has_titles { search.with_titles(name) } else { search };
         let search = next.iter().fold(search, |search, next| search.after(next).unwrap());
         let expected = page(&search, &within, &|| true);
         let indexed = indexed_page(&search, index, texts, scope, &|| true);
@@ -112,6 +114,9 @@ fn pages_are_those_of_a_scan_while_texts_change() {
             index.remove(&key);
             texts.remove(&key);
             if random.u8(..8) > 0 {
+                let path =
+                    format!("{revision}{}/{}", odd_text(&mut random, 2), odd_text(&mut random, 4));
+                let key = path.into_bytes();
                 texts.insert(key.clone(), (revision, odd_text(&mut random, 80)));
                 add(&mut index, &texts, &[&key], full_bytes);
             }

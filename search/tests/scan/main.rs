@@ -7,6 +7,7 @@ mod index;
 mod languages;
 mod questions;
 mod reference;
+mod spelling;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -88,14 +89,17 @@ fn texts(random: &mut Rng, number: usize) -> Texts {
 }
 
 /// A query with what it means: terms and exclusions, and which of them are prefixes.
+#[derive(Default)]
 struct SearchRequest {
     query: String,
     terms: Vec<(Vec<Token>, bool)>,
     excluded: Vec<(Vec<Token>, bool)>,
+    /// The terms with visible accents.
+    typed: Vec<(Vec<Token>, bool)>,
 }
 
 fn asked(random: &mut Rng, case: Case) -> SearchRequest {
-    let mut asked = SearchRequest { query: String::new(), terms: Vec::new(), excluded: Vec::new() };
+    let mut asked = SearchRequest::default();
     while asked.terms.is_empty() || random.bool() {
         let words = random.usize(1..3);
         let words =
@@ -110,6 +114,10 @@ fn asked(random: &mut Rng, case: Case) -> SearchRequest {
         asked.query.extend([sign, "\"", &words, "\"", star, " "]);
         let target = if is_excluded { &mut asked.excluded } else { &mut asked.terms };
         target.push((tokens, is_prefix));
+        if !is_excluded && case == Case::Ignore {
+            let typed = reference::tokens(&reference::with_visible_accents(&words), true);
+            asked.typed.push((typed, is_prefix));
+        }
     }
     asked
 }
@@ -193,7 +201,12 @@ fn results_are_those_of_the_simple_search() {
                 frequencies.iter().all(|&count| count > 0)
                     && counts(&asked.excluded, text).iter().all(|&count| count == 0)
             })
-            .map(|(((key, _), _), score)| (&***key, score))
+            .map(|(((key, _), _), score)| {
+                let text =
+                    reference::tokens(&reference::with_visible_accents(&texts[*key].1), true);
+                let missing = counts(&asked.typed, &text).into_iter().filter(|&count| count == 0);
+                (&***key, missing.fold(score, |score, _| score * 1e-6))
+            })
             .collect();
         expected.sort_by(|one, other| other.1.total_cmp(&one.1).then(one.0.cmp(other.0)));
 
@@ -202,9 +215,9 @@ fn results_are_those_of_the_simple_search() {
         let context = format!("seed {seed}, {case:?}, {}", asked.query);
         assert_eq!(page.hits.len(), expected.len(), "{context}");
         for (hit, (_, score)) in page.hits.iter().zip(&expected) {
-            assert!((hit.score - score).abs() < 1e-9, "{context}: {} {score}", hit.score);
+            assert!((hit.score / score - 1.0).abs() < 1e-9, "{context}: {} {score}", hit.score);
             let (_, expected) = expected.iter().find(|(key, _)| *key == hit.key).unwrap();
-            assert!((hit.score - expected).abs() < 1e-9, "{context}");
+            assert!((hit.score / expected - 1.0).abs() < 1e-9, "{context}");
             check_excerpt(hit, &texts);
         }
         assert!(page.is_complete && page.next.is_none());

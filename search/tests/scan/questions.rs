@@ -127,6 +127,27 @@ fn only_words_that_occur_nowhere_are_corrected() {
 }
 
 #[test]
+fn a_corrected_word_is_found_in_other_forms() {
+    for (language, form, typos) in [
+        ("en", "restaurants", &["restuarant", "erstaurant", "estaurant", "restauratn"][..]),
+        ("en", "passwords", &["pasword", "bassword", "ppassword", "pssword", "passwrod"]),
+        ("en", "invoice", &["invioces", "nivoices", "invoicces", "imvoicing"]),
+        ("en", "booked", &["bokking", "bookign", "bookinng"]),
+        ("de", "Rechnungen", &["Rechnnug", "Rehcnung"]),
+        ("ru", "лошади", &["лшоадь", "кошадь", "ошадью"]),
+    ] {
+        let text = format!("x {form} y");
+        let texts = notes(&[("n1", "other words"), ("n2", &text)]);
+        for typo in typos {
+            let request = Request { language: Language::parse(language).unwrap(), ..request(typo) };
+            assert_eq!(found(&request, &texts), ["n2"], "{typo}");
+        }
+    }
+    let texts = notes(&[("n1", "receipts receipts"), ("n2", "a receipt")]);
+    assert_eq!(found(&request("reciept"), &texts), ["n2", "n1"]);
+}
+
+#[test]
 fn the_last_word_may_be_incomplete() {
     let texts = notes(&[("n1", "vaccination"), ("n2", "ponies")]);
     for mode in [Mode::Any, Mode::Auto] {

@@ -50,6 +50,21 @@ pub fn tokens(text: &str, ignore_case: bool) -> Vec<Token> {
     tokens
 }
 
+/// The text with a letter of its own before each letter that has an accent, so that words with
+/// other accents have other tokens.
+pub fn with_visible_accents(text: &str) -> String {
+    let mut visible = Vec::new();
+    for c in text.replace('é', "e\u{301}").replace('Ё', "ʕЕ").replace('ß', "ʖss").chars() {
+        let is_letter = |last: &char| last.is_alphanumeric() && !is_spaceless(*last);
+        if c == '\u{301}' && visible.last().is_some_and(is_letter) {
+            visible.insert(visible.len() - 1, 'ʔ');
+        } else {
+            visible.push(c);
+        }
+    }
+    visible.into_iter().collect()
+}
+
 /// Length of a text in words.
 pub fn words(tokens: &[Token]) -> usize {
     let letters = |text: &str| text.chars().filter(|&c| !is_combining_mark(c)).count();

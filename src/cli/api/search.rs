@@ -41,6 +41,19 @@ impl PhextClient {
         self.http.ask_json(&call).await
     }
 
+    /// As [`PhextClient::search`], and includes titles unless the router is too old for that.
+    pub async fn search_with_titles(
+        &self,
+        pairs: &[(&str, &str)],
+    ) -> Result<SearchPage, ClientError> {
+        match self.search(&[pairs, &[("titles", "true")]].concat()).await {
+            Err(ClientError::Refused { detail, .. }) if detail.contains("parameter \"titles\"") => {
+                self.search(pairs).await
+            }
+            page => page,
+        }
+    }
+
     /// Searches for any word of a text.
     pub async fn search_any(
         &self,

@@ -103,6 +103,9 @@ pub(crate) fn search(
 fn plan(request: &SearchScrolls) -> Result<Plan, ReadError> {
     let case = if request.match_case { Case::Match } else { Case::Ignore };
     let (text, mode) = match &request.query {
+        Some(search_scrolls::Query::Words(text)) if request.titles => {
+            (text, Mode::AllWithTitles(case))
+        }
         Some(search_scrolls::Query::Words(text)) => (text, Mode::All(case)),
         Some(search_scrolls::Query::Regex(text)) => (text, Mode::Regex(case)),
         Some(search_scrolls::Query::Any(text)) => (text, Mode::Any),
