@@ -27,8 +27,10 @@ pub(crate) use key::{
 pub use named::NamedCoordinate;
 pub use parse::BoundedText;
 pub(crate) use parse::{is_arm_separator, unescape};
-pub use path::{PATH_BYTES_MAX, PathCoordinate, PathError, WORD_BYTES_MAX, WORDS_MAX};
-pub(crate) use path::{check as check_path, looks_numeric, normalized as normalized_path};
+pub use path::{PATH_BYTES_MAX, PATH_MARK, PathCoordinate, PathError, WORD_BYTES_MAX, WORDS_MAX};
+pub(crate) use path::{
+    check as check_path, composed, looks_numeric, normalized as normalized_path,
+};
 
 use crate::keys::KeyError;
 
@@ -53,6 +55,7 @@ pub enum Coordinate {
     .fault.as_ref().map(|fault| format!("{fault}; ")).unwrap_or_default(),
     parse::nearest(given)
         .map(|meant| format!("; did you mean {}?", Coordinate::Numeric(meant)))
+        .or_else(|| (fault.is_none() && given.is_numeric_path()).then(|| "; a path of numbers begins with ./".into()))
         .unwrap_or_default()
 )]
 pub struct CoordinateError {
@@ -67,18 +70,24 @@ impl CoordinateError {
     pub fn new(text: &str) -> Self {
         Self { given: BoundedText::new(text), fault: None }
     }
+
+    /// An error for a path that the cluster can only store after an upgrade.
+    #[must_use]
+    pub fn too_new(path: &Coordinate) -> Self {
+        Self { given: BoundedText::new(&path.to_string()), fault: Some(PathError::TooNew) }
+    }
 }
 
 impl Coordinate {
     /// The first coordinate of every phext, `1.1.1/1.1.1/1.1.1`.
     pub const ORIGIN: Self = Self::Numeric([1; 9]);
 
-    /// Parses a coordinate in any of its spellings.
+    /// Parses an address in any of its spellings.
     ///
-    /// In numeric coordinates, and in named coordinates whose first arm has three components, `/`
-    /// or `;` separate the arms, possibly percent-encoded. Whitespace around components and leading
-    /// zeros are ignored. Any other text is a path. It is kept as it is, except that it is
-    /// normalized to Unicode NFC and loses one leading `/`.
+    /// A coordinate has three arms, of which the first has three components and the third has three
+    /// numbers. `/` or `;` separate them, possibly percent-encoded. Any other text is a path, and
+    /// so is any text after [`PATH_MARK`]. A path is kept as it is, except that it is normalized to
+    /// Unicode NFC and loses one leading `/`.
     ///
     /// # Errors
     /// If the text is neither. The error quotes the text, shortened if necessary, and names the
@@ -88,12 +97,52 @@ impl Coordinate {
             .map_err(|fault| CoordinateError { given: BoundedText::new(text), fault })
     }
 
+    /// The address of a path, even if the text looks like a coordinate.
+    pub fn of_path(path: &str) -> Result<Self, PathError> {
+        let path = path::composed(path);
+        path::check(&path)?;
+        Ok(parse::literal(&path))
+    }
+
+    /// The coordinate at which versions before `Feature::LiteralPaths` stored this coordinate's
+    /// scroll. `None` for a path that they refused or could not express.
+    #[must_use]
+    pub fn to_padded(&self) -> Option<Self> {
+        let Self::Path(path) = self else { return Some(self.clone()) };
+        if path.needs_mark() || looks_numeric(&unescape(path.as_str())) {
+            return None;
+        }
+        let padded = parse::legacy(path.as_str()).filter(NamedCoordinate::may_be_padded);
+        Some(padded.map_or_else(|| self.clone(), Self::Named))
+    }
+
+    /// Whether a valid key encodes a path that versions before `Feature::LiteralPaths` cannot read,
+    /// because they take the path for a named coordinate.
+    #[must_use]
+    pub fn is_literal_key(key: &[u8]) -> bool {
+        if !Self::is_path_key(key) {
+            return false;
+        }
+        let Ok(Self::Path(path)) = Self::from_key(key) else { return false };
+        parse::legacy(path.as_str()).is_some_and(|named| path.needs_mark() || named.may_be_padded())
+    }
+
+    /// Whether versions before `Feature::LiteralPaths` stored several paths under this key, such as
+    /// `v1.2.3/logs/app.log` and `v1.2.3/logs/app.log.1`.
+    #[must_use]
+    pub fn is_padded_key(key: &[u8]) -> bool {
+        key.first() == Some(&CLASS_NAMED)
+            && !key.starts_with(&PATH_ROOT)
+            && matches!(Self::from_key(key), Ok(Self::Named(named)) if named.may_be_padded())
+    }
+
     /// The coordinate at which versions before `Feature::ExactPaths` stored this coordinate's
     /// scroll. Those versions stored different paths at one coordinate, such as `issue/7`,
     /// `issue/07` and `issue/7/1`. `None` for a path that they refused.
     #[must_use]
     pub fn to_legacy(&self) -> Option<Self> {
         match self {
+            Self::Path(path) if path.needs_mark() => None,
             Self::Path(path) => parse::legacy(path.as_str()).map(Self::Named),
             Self::Numeric(_) | Self::Named(_) => Some(self.clone()),
         }
@@ -132,7 +181,7 @@ impl Coordinate {
         if key::printed_bytes_max(key) <= limit {
             return 0;
         }
-        Self::from_key(key).map_or(0, |at| at.to_string().len().saturating_sub(limit))
+        Self::from_key(key).map_or(0, |at| at.name().len().saturating_sub(limit))
     }
 
     /// The prefix of a numeric coordinate's key that encodes the first `components`. A key has this
@@ -142,7 +191,13 @@ impl Coordinate {
         key::numeric_start(key, components)
     }
 
-    /// The path as it was written, if this coordinate represents one.
+    /// The printed form without [`PATH_MARK`]. A path and a coordinate can have the same name.
+    #[must_use]
+    pub fn name(&self) -> Cow<'_, str> {
+        self.path().unwrap_or_else(|| self.to_string().into())
+    }
+
+    /// The path without [`PATH_MARK`], if this coordinate represents one.
     #[must_use]
     pub fn path(&self) -> Option<Cow<'_, str>> {
         match self {

@@ -1,54 +1,53 @@
-//! Patterns, which select coordinates for lists, searches and watches.
+//! Patterns, which select scrolls for lists, searches, watches, scopes and all operations on many
+//! scrolls.
 //!
-//! A pattern is read in two ways at once:
+//! Each scroll is either at a path or at a coordinate, and a pattern has a reading for each kind:
 //!
-//! - As arms of numeric and named coordinates, such as `1.5.*/3.7.3/*`. `*` matches any component.
-//!   Components may be omitted at the end of an arm, and arms at the end of the pattern.
-//! - As words of a path. `notes/todo` matches that path and everything below it. `notes/` and
+//! - Words select paths. `notes/todo` matches that path and everything below it. `notes/` and
 //!   `notes/*` only match what is below. Within a word, `*` matches any characters, as in `*.md`.
 //!   The word `**` matches any number of words.
+//! - Arms select coordinates, as in `1.5.*/3.7.3/*`. `*` matches any component. Components may be
+//!   omitted at the end of an arm, unless the pattern ends with a slash.
+//!
+//! A text such as `1.2` has both readings. `./1.2` and `/1.2` only have words, the former without
+//! wildcards, and `1.2;` only has arms.
 //!
 //! [`Pattern::key_ranges`] returns the ranges of keys that contain all matches. They may contain
 //! other keys, so callers must also check [`Pattern::matches`].
 
-mod words;
+pub(crate) mod arms;
+pub(crate) mod words;
 
 use std::fmt;
-use std::str::FromStr;
 
+use crate::compat::OldPattern;
 use crate::coordinate::{
-    self, BoundedText, CLASS_NAMED, CLASS_NUMERIC, COMPONENTS_MAX, Component, Coordinate,
-    is_arm_separator, unescape,
+    self, BoundedText, CLASS_NAMED, CLASS_NUMERIC, Component, Coordinate, PATH_MARK, unescape,
 };
+use arms::{Arms, Part};
 use words::Word;
+
+/// Precedes a pattern or prefix in messages and records if it has the meaning of
+/// `Feature::LiteralPaths`. Earlier versions reject the character, so they cannot misread the text.
+pub(crate) const WIRE_MARK: char = '\u{5}';
 
 /// Inclusive lower and exclusive upper bound of a range of encoded coordinates. Without an upper
 /// bound, the range includes all keys from the lower one on.
 pub type KeyRange = (Vec<u8>, Option<Vec<u8>>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Pattern {
-    /// The original text. Empty for [`Pattern::ALL`].
-    text: String,
-    /// The pattern as versions before `Feature::ExactPaths` read it, if those versions accept it.
-    form: Option<Form>,
-    /// The words with which matching paths begin, if the text can be read as a path.
-    words: Option<Vec<Word>>,
-}
+pub struct Pattern(Form);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Form {
-    /// The beginnings of up to three arms.
-    Arms(Vec<Vec<Part>>),
-    /// The words of a path. They are the beginning of the second arm, after the first arm `1.1`.
-    Path(Vec<Part>),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Part {
-    /// `*`, which matches any component.
-    Any,
-    One(Component),
+    All,
+    /// At least one of the readings is present.
+    Readings {
+        text: String,
+        words: Option<Vec<Word>>,
+        arms: Option<Arms>,
+    },
+    Old(OldPattern),
 }
 
 /// A text that is not a pattern.
@@ -70,323 +69,212 @@ impl PatternError {
 }
 
 impl Pattern {
-    /// Matches every coordinate. Printed as `*`.
-    pub const ALL: Self = Self { text: String::new(), form: None, words: None };
+    /// Matches every scroll. Printed as `*`.
+    pub const ALL: Self = Self(Form::All);
 
-    /// Parses a pattern. An empty text and `*` match everything.
-    ///
-    /// # Errors
-    /// If the text is neither the beginning of a coordinate nor a path.
+    /// Parses the text of a user. An empty text and `*` match everything.
     pub fn parse(text: &str) -> Result<Self, PatternError> {
-        let form = form(&unescape(text));
-        if matches!(&form, Some(Form::Arms(arms)) if arms.is_empty()) {
+        if matches!(text.trim_ascii(), "" | "*") {
             return Ok(Self::ALL);
         }
-        let words = words::parse(text, form.is_some());
-        if form.is_none() && words.is_none() {
+        Self::read(text, true)
+    }
+
+    /// Parses the text of a user for a cluster without `Feature::LiteralPaths`.
+    pub fn parse_old(text: &str) -> Result<Self, PatternError> {
+        match text.strip_prefix(PATH_MARK) {
+            Some(path) if path.contains('*') => Err(PatternError::new(text)),
+            Some(path) => Self::old(&format!("/{path}")),
+            None => Self::old(text),
+        }
+    }
+
+    /// Parses the result of [`Pattern::to_wire`] of any version.
+    pub fn from_wire(text: &str) -> Result<Self, PatternError> {
+        text.strip_prefix(WIRE_MARK).map_or_else(|| Self::old(text), Self::parse)
+    }
+
+    /// The text for messages and records, which also says what version of the rules applies.
+    #[must_use]
+    pub fn to_wire(&self) -> String {
+        match &self.0 {
+            Form::Readings { text, .. } => format!("{WIRE_MARK}{text}"),
+            Form::All | Form::Old(_) => self.to_string(),
+        }
+    }
+
+    fn old(text: &str) -> Result<Self, PatternError> {
+        if OldPattern::is_all(text) {
+            return Ok(Self::ALL);
+        }
+        OldPattern::parse(text).map(Form::Old).map(Self).ok_or_else(|| PatternError::new(text))
+    }
+
+    /// Finds the readings of a text. Without `has_wildcards`, `*` is a character.
+    pub(crate) fn read(text: &str, has_wildcards: bool) -> Result<Self, PatternError> {
+        let (words, arms) = if let Some(path) = text.strip_prefix(PATH_MARK) {
+            (words::parse_literal(&coordinate::composed(path)), None)
+        } else {
+            let arms = read_arms(text).filter(|_| has_wildcards || !text.contains('*'));
+            (read_words(text, arms.is_some(), has_wildcards), arms)
+        };
+        if words.is_none() && arms.is_none() {
             return Err(PatternError::new(text));
         }
-        Ok(Self { text: text.to_owned(), form, words })
+        Ok(Self(Form::Readings { text: text.to_owned(), words, arms }))
     }
 
     /// Whether versions before `Feature::ExactPaths` accept this pattern.
     #[must_use]
     pub fn is_legacy_syntax(&self) -> bool {
-        self.form.is_some() || *self == Self::ALL
+        *self == Self::ALL || self.as_old().is_some_and(OldPattern::is_legacy_syntax)
     }
 
-    /// Whether the pattern is useless without `Feature::Wildcards`. Earlier versions read `*` only
-    /// as a whole word or component. So `agent.*` is a useful pattern in those versions, but `*.md`
-    /// is not.
+    /// Whether a pattern from [`Pattern::parse_old`] is useless without `Feature::Wildcards`.
     #[must_use]
     pub fn needs_wildcards(&self) -> bool {
-        let is_extension = self.text.rsplit('/').next().is_some_and(|last| last.starts_with("*."));
-        (self.form.is_none() || is_extension) && self.words.iter().flatten().any(Word::is_wildcard)
+        self.as_old().is_some_and(OldPattern::needs_wildcards)
     }
 
-    /// Whether the pattern matches `coordinate`.
+    pub(crate) fn as_old(&self) -> Option<&OldPattern> {
+        if let Form::Old(old) = &self.0 { Some(old) } else { None }
+    }
+
+    /// Whether the text can mean both paths and coordinates.
+    #[must_use]
+    pub fn has_two_readings(&self) -> bool {
+        matches!(self.0, Form::Readings { words: Some(_), arms: Some(_), .. })
+    }
+
+    pub(crate) fn has_only_arms(&self) -> bool {
+        matches!(self.0, Form::Readings { words: None, .. })
+    }
+
     #[must_use]
     pub fn matches(&self, coordinate: &Coordinate) -> bool {
-        let by_arms = match &self.form {
-            Some(Form::Arms(arms)) => {
-                (coordinate.path().is_none() || self.can_match_arms_of_paths(arms))
-                    && arms_match(arms, coordinate)
-            }
-            _ => *self == Self::ALL,
-        };
-        let by_words = |words| coordinate.path().is_some_and(|path| words::begin(words, &path));
-        by_arms || self.words.as_deref().is_some_and(by_words)
+        match &self.0 {
+            Form::All => true,
+            Form::Old(old) => old.matches(coordinate),
+            Form::Readings { text, words, arms } => match coordinate.path() {
+                Some(path) => words.as_deref().is_some_and(|words| words::begin(words, &path)),
+                None => arms.as_ref().is_some_and(|arms| {
+                    arms.begin(coordinate) && (!text.ends_with('/') || arms.are_whole(coordinate))
+                }),
+            },
+        }
     }
 
-    /// Whether the pattern matches `coordinate` only in a way that the user may not have intended.
-    /// Deletions skip such scrolls. Examples: `1` and `1.1` match all paths, the folder `7/`
-    /// matches library 7, and `example.com` matches the named coordinate
-    /// `example.com.au/inbox/todo`.
+    /// Whether a list has a scroll that deletions, restores and scopes leave out. This only happens
+    /// without `Feature::LiteralPaths`.
     #[must_use]
     pub fn matches_by_accident(&self, coordinate: &Coordinate) -> bool {
-        self.matches(coordinate) && !self.matches_strictly(coordinate)
+        self.as_old()
+            .is_some_and(|old| old.matches(coordinate) && !old.matches_strictly(coordinate))
     }
 
-    /// As [`Pattern::matches`], without the matches that come from reading a path as arms, or arms
-    /// as a path. `example.com/` does not match `example.com.au/a/b`, and `1` matches no path.
-    #[must_use]
-    pub fn matches_strictly(&self, coordinate: &Coordinate) -> bool {
-        if let Some(path) = coordinate.path() {
-            return *self == Self::ALL
-                || self.words.as_deref().is_some_and(|words| words::begin(words, &path));
-        }
-        let Some(Form::Arms(arms)) = &self.form else { return *self == Self::ALL };
-        let has_name =
-            arms.iter().flatten().any(|part| matches!(part, Part::One(Component::Name(_))));
-        let is_folder = self.text.ends_with('/');
-        let is_whole = |(index, parts): (usize, &Vec<Part>)| match coordinate {
-            _ if parts.last() == Some(&Part::Any) => true,
-            Coordinate::Named(named) => {
-                let omitted = named.arms()[index].get(parts.len()..).unwrap_or_default();
-                // All arms but the first are padded.
-                omitted.iter().all(|component| index > 0 && *component == Component::Number(1))
-            }
-            _ => parts.len() == 3,
-        };
-        arms_match(arms, coordinate)
-            && (!(has_name || is_folder) || arms.iter().enumerate().all(is_whole))
-    }
-
-    /// Whether some coordinate may match both patterns. `false` guarantees that none does.
-    #[must_use]
-    pub fn may_overlap(&self, other: &Self) -> bool {
-        let is_common = |one: &[Part], other: &[Part]| {
-            let mut pairs = one.iter().zip(other);
-            pairs.all(|(one, other)| one == other || *one == Part::Any || *other == Part::Any)
-        };
-        let has_paths_by_arms = |pattern: &Self| match &pattern.form {
-            Some(Form::Arms(arms)) => {
-                let root = PATH_ROOT.map(Part::One);
-                pattern.can_match_arms_of_paths(arms)
-                    && arms.first().is_none_or(|arm| arm.len() <= 2 && is_common(arm, &root))
-            }
-            _ => *pattern == Self::ALL,
-        };
-        let by_arms = match (&self.form, &other.form) {
-            (Some(Form::Arms(one)), Some(Form::Arms(other))) => {
-                one.iter().zip(other).all(|(one, other)| is_common(one, other))
-            }
-            _ => *self == Self::ALL || *other == Self::ALL,
-        };
-        let by_words = match (&self.words, &other.words) {
-            (Some(one), Some(other)) => words::may_overlap(one, other),
-            _ => false,
-        };
-        by_arms
-            || by_words
-            || (has_paths_by_arms(self) && other.words.is_some())
-            || (has_paths_by_arms(other) && self.words.is_some())
-    }
-
-    /// Whether the pattern's arms can match coordinates that represent paths, whose first arm is
-    /// `1.1`. This is the case for `1`, `1.1` and `1.1/notes`, but not for `1/notes`, which is a
-    /// path itself.
-    fn can_match_arms_of_paths(&self, arms: &[Vec<Part>]) -> bool {
-        match arms {
-            [] => true,
-            [_] => !self.text.ends_with('/'),
-            [root, ..] => *root == PATH_ROOT.map(Part::One),
-        }
-    }
-
-    /// Whether the pattern matches a scroll that was stored before `Feature::ExactPaths`. At that
-    /// time, `log/07` and `log/7` were one path, so patterns for either must match.
+    /// Whether the pattern matches any of the paths that earlier versions stored at a coordinate.
+    /// For example, they stored `log/07` at `log/7`.
     #[must_use]
     pub fn matches_legacy(&self, coordinate: &Coordinate) -> bool {
-        let by_words = match (&self.form, coordinate) {
-            (Some(Form::Path(parts)), Coordinate::Named(named)) => {
-                // A trailing slash requires at least one further word.
-                let further_words = usize::from(self.text.ends_with('/'));
-                named.path_words().is_some_and(|words| {
-                    is_prefix(parts, words, Part::matches)
-                        && parts.len() + further_words <= words.len()
-                })
+        match (&self.0, coordinate) {
+            (Form::Old(old), _) => old.matches_legacy(coordinate),
+            (Form::Readings { words: Some(words), .. }, Coordinate::Named(named)) => {
+                words::begin_shared(words, named) || self.matches(coordinate)
             }
-            _ => false,
-        };
-        by_words || self.matches(coordinate)
+            _ => self.matches(coordinate),
+        }
     }
 
-    /// The smallest single range that contains all matches.
-    ///
-    /// If a pattern matches numeric and named coordinates, this range includes everything in
-    /// between. [`Pattern::key_ranges`] is more precise.
+    /// Whether some scroll may match both patterns. `false` guarantees that none does.
     #[must_use]
-    pub fn key_range(&self) -> KeyRange {
-        if *self == Self::ALL {
-            return (Vec::new(), None);
+    pub fn may_overlap(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Form::Old(one), Form::Old(other)) => one.may_overlap(other),
+            (
+                Form::Readings { words, arms, .. },
+                Form::Readings { words: other_words, arms: other_arms, .. },
+            ) => {
+                let words = words.as_ref().zip(other_words.as_ref());
+                let arms = arms.as_ref().zip(other_arms.as_ref());
+                words.is_some_and(|(one, other)| words::may_overlap(one, other))
+                    || arms.is_some_and(|(one, other)| one.may_overlap(other))
+            }
+            _ => true,
         }
-        let mut ranges = self.key_ranges().into_iter();
-        // `key_ranges` returns at least one range. If it did not, an empty range would be correct.
-        let (low, high) = ranges.next().unwrap_or((Vec::new(), Some(Vec::new())));
-        (low, ranges.last().map_or(high, |(_, high)| high))
     }
 
     /// The ranges that contain all matches, in key order and without overlap.
     #[must_use]
     pub fn key_ranges(&self) -> Vec<KeyRange> {
-        if *self == Self::ALL {
-            let all = [CLASS_NUMERIC, CLASS_NAMED].map(|class| vec![class]);
-            return all.map(|prefix| (prefix.clone(), successor(prefix))).into();
-        }
-        let by_form = self
-            .form
-            .iter()
-            .flat_map(|form| numeric_prefix(form).into_iter().chain([named_prefix(form)]));
-        let mut prefixes: Vec<_> = by_form.chain(self.path_prefixes()).collect();
+        let mut prefixes = match &self.0 {
+            Form::All => vec![vec![CLASS_NUMERIC], vec![CLASS_NAMED]],
+            Form::Old(old) => old.key_prefixes(),
+            Form::Readings { words, arms, .. } => {
+                let of_paths = words.as_deref().into_iter().flat_map(words::key_prefixes);
+                of_paths.chain(arms.iter().flat_map(Arms::key_prefixes)).collect()
+            }
+        };
         // After sorting, a prefix precedes all longer ones whose ranges it includes.
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, first| later.starts_with(first));
         prefixes.into_iter().map(|prefix| (prefix.clone(), successor(prefix))).collect()
     }
-
-    /// The prefixes of the keys of all paths that match the words.
-    fn path_prefixes(&self) -> Vec<Vec<u8>> {
-        let Some(words) = &self.words else { return Vec::new() };
-        let Some(Word::Literal(first)) = words.first() else { return vec![vec![CLASS_NAMED]] };
-        let mut below = coordinate::PATH_ROOT.to_vec();
-        for word in words.iter().map_while(Word::literal) {
-            // Leading zeros are encoded after the number, and scrolls of earlier versions were
-            // stored without them.
-            if coordinate::encode_word_start(word, &mut below) > 0 {
-                break;
-            }
-        }
-        // A path that looks like a named coordinate is stored as one.
-        let arm: Option<Vec<_>> = first.split('.').map(Component::parse).collect();
-        let in_arms = arm.map(|arm| {
-            let mut prefix = vec![CLASS_NAMED];
-            for component in &arm {
-                coordinate::encode_component(component, &mut prefix);
-            }
-            coordinate::encode_arm_end(&mut prefix);
-            prefix
-        });
-        in_arms.into_iter().chain([below]).collect()
-    }
 }
 
-/// Whether each arm of `coordinate` begins with the parts of the same arm in `arms`.
-fn arms_match(arms: &[Vec<Part>], coordinate: &Coordinate) -> bool {
-    match coordinate {
-        Coordinate::Numeric(components) => arms
-            .iter()
-            .zip(components.chunks_exact(3))
-            .all(|(parts, arm)| is_prefix(parts, arm, |part, &n| part.matches_number(n))),
-        Coordinate::Named(named) => {
-            arms.iter().zip(named.arms()).all(|(parts, arm)| is_prefix(parts, arm, Part::matches))
-        }
-        // The first arm of a path is 1.1. It has no other arms, so only `*` matches there.
-        Coordinate::Path(_) => match arms {
-            [] => true,
-            [root, rest @ ..] => {
-                is_prefix(root, &PATH_ROOT, Part::matches)
-                    && rest.iter().flatten().all(|part| *part == Part::Any)
-            }
-        },
-    }
+/// Whether a pattern or prefix from a message or record needs `Feature::LiteralPaths`.
+#[must_use]
+pub fn is_literal(wire: &str) -> bool {
+    wire.starts_with(WIRE_MARK)
 }
 
-/// The common key prefix of all numeric matches; `None` if no numeric coordinate can match.
-fn numeric_prefix(form: &Form) -> Option<Vec<u8>> {
-    let Form::Arms(arms) = form else { return None };
-    if arms.iter().any(|arm| arm.len() > 3) {
+/// A pattern or prefix from a message or record, as the user gave it.
+#[must_use]
+pub fn as_given(wire: &str) -> &str {
+    wire.trim_start_matches(|character: char| character <= WIRE_MARK)
+}
+
+/// For a text with two readings, the texts that only select its paths, and only its coordinates.
+#[must_use]
+pub fn unambiguous(text: &str) -> [String; 2] {
+    let mark = if text.contains('*') { "/" } else { PATH_MARK };
+    [format!("{mark}{text}"), format!("{text};")]
+}
+
+/// The reading as arms. A text whose first word is a single name has none, unless it ends with `;`.
+fn read_arms(given: &str) -> Option<Arms> {
+    let text = unescape(given);
+    if text.matches('*').count() != given.matches('*').count() {
+        // `%2A` is not a wildcard.
         return None;
     }
-    let mut prefix = vec![CLASS_NUMERIC];
-    let mut literal = true;
-    for arm in arms {
-        for part in arm {
-            match part {
-                Part::One(Component::Name(_)) => return None,
-                Part::One(Component::Number(number)) if literal => {
-                    coordinate::encode_number(*number, &mut prefix);
-                }
-                Part::One(Component::Number(_)) => {}
-                Part::Any => literal = false,
-            }
-        }
-        literal &= arm.len() == 3;
-    }
-    Some(prefix)
-}
-
-/// The common key prefix of all named matches. An arm may continue after the given components, so
-/// only the first arm contributes to the prefix.
-fn named_prefix(form: &Form) -> Vec<u8> {
-    let (mut prefix, parts) = match form {
-        Form::Arms(arms) => (vec![CLASS_NAMED], arms.first().map_or(&[][..], Vec::as_slice)),
-        Form::Path(parts) => (coordinate::PATH_ROOT.to_vec(), parts.as_slice()),
-    };
-    for part in parts {
-        let Part::One(component) = part else { break };
-        coordinate::encode_component(component, &mut prefix);
-    }
-    prefix
-}
-
-/// The first arm of every path.
-const PATH_ROOT: [Component; 2] = [Component::Number(1), Component::Number(1)];
-
-impl Part {
-    fn parse(text: &str) -> Option<Self> {
-        if text.trim_ascii() == "*" {
-            return Some(Self::Any);
-        }
-        Component::parse(text).map(Self::One)
-    }
-
-    fn matches(&self, component: &Component) -> bool {
-        match self {
-            Self::Any => true,
-            Self::One(one) => one == component,
-        }
-    }
-
-    fn matches_number(&self, number: u32) -> bool {
-        match self {
-            Self::Any => true,
-            Self::One(one) => *one == Component::Number(number),
-        }
-    }
-}
-
-/// Whether the first components of `arm` match `parts`.
-fn is_prefix<C>(parts: &[Part], arm: &[C], matches: impl Fn(&Part, &C) -> bool) -> bool {
-    parts.len() <= arm.len() && parts.iter().zip(arm).all(|(part, c)| matches(part, c))
-}
-
-/// Parses a pattern like versions before `Feature::ExactPaths`. A text without dots that begins
-/// with a name is a path. In any other text, `/` or `;` separate arms, and one trailing separator
-/// is ignored. [`Pattern::ALL`] has no arms.
-fn form(text: &str) -> Option<Form> {
     let text = text.trim_ascii();
-    if text.is_empty() || text == "*" {
-        return Some(Form::Arms(Vec::new()));
-    }
-    let text = text.strip_suffix(is_arm_separator).unwrap_or(text);
-    let is_path = !text.contains('.')
-        && Part::parse(text.split(is_arm_separator).next()?)
-            .is_some_and(|first| matches!(first, Part::One(Component::Name(_))));
-    if is_path {
-        return parts(text.split(is_arm_separator)).map(Form::Path);
-    }
-    let arms = text.split(is_arm_separator).take(4).map(|arm| parts(arm.split('.')));
-    let arms: Vec<_> = arms.collect::<Option<_>>()?;
-    if matches!(arms.as_slice(), [only] if *only == [Part::Any]) {
-        return Some(Form::Arms(Vec::new()));
-    }
-    (arms.len() <= 3).then_some(Form::Arms(arms))
+    let explicit = text.strip_suffix(';');
+    let text = explicit.unwrap_or(text);
+    let arms = Arms::parse(text.strip_suffix('/').unwrap_or(text))?;
+    let is_name = matches!(arms.0[0][..], [Part::One(Component::Name(_))]);
+    (explicit.is_some() || !is_name).then_some(arms)
 }
 
-fn parts<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Vec<Part>> {
-    let parts: Vec<_> = texts.take(COMPONENTS_MAX + 1).map(Part::parse).collect::<Option<_>>()?;
-    (parts.len() <= COMPONENTS_MAX).then_some(parts)
+/// The reading as words. `is_arms` says whether the text also has the other reading.
+fn read_words(text: &str, is_arms: bool, has_wildcards: bool) -> Option<Vec<Word>> {
+    if is_arms && text.ends_with(';') {
+        return None;
+    }
+    // `1.1/notes.todo.1/1.1.1` is another spelling of `notes/todo`.
+    let address = Coordinate::parse(text).ok();
+    let path = address.as_ref().and_then(Coordinate::path);
+    let path = path.unwrap_or_else(|| coordinate::normalized_path(text));
+    let is_numeric = coordinate::looks_numeric(&path) && !text.starts_with('/');
+    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    // `1.0` is a folder, but `1.1.1/1.1.0` is a mistyped coordinate.
+    let has_arms = path.split('/').filter(|word| word.contains('.')).count() > 1;
+    let is_version = !has_arms && path.split(['/', '.']).all(is_number);
+    if is_numeric && !is_arms && !is_version && !words::is_folder_or_beginning(&path) {
+        return None;
+    }
+    // In `*.2`, the star stands for a component of an arm, not for characters of a word.
+    let has_globs = !(is_numeric && is_arms);
+    if has_wildcards { words::parse(&path, has_globs) } else { words::parse_literal(&path) }
 }
 
 /// The smallest key that is greater than all keys that begin with `prefix`.
@@ -402,14 +290,9 @@ fn successor(mut prefix: Vec<u8>) -> Option<Vec<u8>> {
 
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.text.is_empty() { "*" } else { &self.text })
-    }
-}
-
-impl FromStr for Pattern {
-    type Err = PatternError;
-
-    fn from_str(text: &str) -> Result<Self, PatternError> {
-        Self::parse(text)
+        f.write_str(match &self.0 {
+            Form::All => "*",
+            Form::Readings { text, .. } | Form::Old(OldPattern { text, .. }) => text,
+        })
     }
 }

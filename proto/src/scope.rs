@@ -1,19 +1,26 @@
 //! Scopes: the scrolls of a tenant that a key may read and write.
 //!
-//! A rule selects the scrolls that a list request with the same phext and pattern returns, with two
-//! exceptions. The pattern must match strictly ([`Pattern::matches_strictly`]). And a rule never
-//! selects a scroll merely because versions before `Feature::ExactPaths` stored a matching path at
+//! A rule selects the scrolls that a list request with the same phext and pattern returns, with one
+//! exception. It never selects a scroll merely because an earlier version stored a matching path at
 //! its coordinate.
+//!
+//! A rule from before `Feature::LiteralPaths` must not gain access through that feature. It selects
+//! only what both meanings of its pattern select.
 
 use std::sync::Arc;
 
+use crate::compat::OldPattern;
 use crate::coordinate::Coordinate;
-use crate::pattern::{KeyRange, Pattern, PatternError};
+use crate::pattern::{self, KeyRange, Pattern, PatternError};
 use crate::schema::scope_rule::Access;
 use crate::schema::{Change, KeyRecord, RangeOp, Role, ScopeRule};
 
 /// Maximum rules of a scope. They are parsed for every request.
 pub const RULES_MAX: usize = 64;
+/// Precedes the pattern of an [upgraded](ScopeRule::upgrade) rule. Earlier versions reject it.
+const UPGRADED_MARK: char = '\u{4}';
+/// A pattern that matches nothing, because the first arm of a coordinate has three components.
+const NO_COORDINATE: &str = "1.1.1.1;";
 
 /// A set of scrolls; cheap to clone.
 #[derive(Clone, Debug)]
@@ -27,6 +34,60 @@ struct Rule {
     /// Empty for all phexts.
     phext: String,
     pattern: Pattern,
+    /// The earlier meaning of an [upgraded](ScopeRule::upgrade) rule.
+    old: Option<Pattern>,
+}
+
+impl ScopeRule {
+    /// Adapts a rule of a key to a cluster with `Feature::LiteralPaths`, for requests to shards.
+    pub fn upgrade(&mut self) {
+        if !self.pattern.is_empty() && !self.is_literal() {
+            self.pattern.insert(0, UPGRADED_MARK);
+        }
+    }
+
+    /// Whether the pattern needs `Feature::LiteralPaths`.
+    pub fn is_literal(&self) -> bool {
+        pattern::is_literal(&self.pattern)
+    }
+
+    /// Whether the rule is older than `Feature::LiteralPaths`, and a new rule with the same text
+    /// would select other scrolls or be rejected.
+    pub fn changes_meaning(&self) -> bool {
+        if self.is_literal() || self.pattern == "*" {
+            return false;
+        }
+        if self.pattern.is_empty() {
+            return self.phext.is_empty();
+        }
+        let pattern = Pattern::from_wire(&self.pattern).ok();
+        !pattern.as_ref().and_then(Pattern::as_old).is_some_and(OldPattern::keeps_meaning)
+    }
+}
+
+impl Rule {
+    fn new(rule: &ScopeRule) -> Result<Self, PatternError> {
+        let (pattern, old) = match rule.pattern.strip_prefix(UPGRADED_MARK) {
+            Some(text) => {
+                let old = Pattern::from_wire(text)?;
+                // A text that is no longer valid selects nothing.
+                let nothing = || Pattern::parse(NO_COORDINATE);
+                (Pattern::parse(text).or_else(|_| nothing())?, Some(old))
+            }
+            None => (Pattern::from_wire(&rule.pattern)?, None),
+        };
+        Ok(Self { phext: rule.phext.clone(), pattern, old })
+    }
+
+    fn selects(&self, at: &Coordinate) -> bool {
+        let strictly = |pattern: &Pattern, at: &Coordinate| {
+            pattern.matches(at) && !pattern.matches_by_accident(at)
+        };
+        let Some(old) = &self.old else { return strictly(&self.pattern, at) };
+        // Earlier versions decided by the coordinate at which they stored a path.
+        self.pattern.matches_legacy(at)
+            && at.to_padded().as_ref().is_none_or(|at| strictly(old, at))
+    }
 }
 
 impl KeyRecord {
@@ -68,9 +129,7 @@ impl Scope {
 
     /// The scrolls that any of the rules selects; none without rules.
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a ScopeRule>) -> Result<Self, PatternError> {
-        let rules = rules.into_iter().map(|rule| {
-            Ok(Rule { phext: rule.phext.clone(), pattern: Pattern::parse(&rule.pattern)? })
-        });
+        let rules = rules.into_iter().map(Rule::new);
         Ok(Self { rules: Some(rules.collect::<Result<_, PatternError>>()?) })
     }
 
@@ -89,12 +148,12 @@ impl Scope {
             return true;
         }
         let Ok(coordinate) = Coordinate::from_key(coordinate) else { return false };
-        self.patterns(phext).any(|pattern| pattern.matches_strictly(&coordinate))
+        self.rules(phext).any(|rule| rule.selects(&coordinate))
     }
 
     /// Whether all scrolls of a phext are in the scope.
     pub fn contains_phext(&self, phext: &str) -> bool {
-        self.is_all() || self.patterns(phext).any(|pattern| *pattern == Pattern::ALL)
+        self.is_all() || self.rules(phext).any(|rule| rule.pattern == Pattern::ALL)
     }
 
     /// Whether a path may lead to a scroll outside the scope, because earlier versions stored
@@ -119,7 +178,8 @@ impl Scope {
         if self.contains_phext(phext) {
             return ranges;
         }
-        let mut own: Vec<_> = self.patterns(phext).flat_map(Pattern::key_ranges).collect();
+        let mut own: Vec<_> =
+            self.rules(phext).flat_map(|rule| rule.pattern.key_ranges()).collect();
         // Each range has all keys with a prefix, so two ranges are either nested or disjoint.
         own.sort_unstable();
         own.dedup_by(|later, first| later.0.starts_with(&first.0));
@@ -128,10 +188,9 @@ impl Scope {
         common.flatten().collect()
     }
 
-    fn patterns(&self, phext: &str) -> impl Iterator<Item = &Pattern> {
+    fn rules(&self, phext: &str) -> impl Iterator<Item = &Rule> {
         let rules = self.rules.as_deref().unwrap_or_default().iter();
-        let rules = rules.filter(move |rule| rule.phext.is_empty() || rule.phext == phext);
-        rules.map(|rule| &rule.pattern)
+        rules.filter(move |rule| rule.phext.is_empty() || rule.phext == phext)
     }
 }
 

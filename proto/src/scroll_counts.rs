@@ -1,7 +1,7 @@
 //! Counts scrolls by the beginning of their coordinates: numeric ones by their first components,
 //! all others by the next folder below a prefix.
 
-use crate::coordinate::{Coordinate, normalized_path};
+use crate::coordinate::{Coordinate, PATH_MARK, normalized_path};
 use crate::keys::KeyError;
 use crate::pattern::Pattern;
 use crate::schema::ScrollCount;
@@ -44,8 +44,9 @@ impl ScrollCounter {
     #[must_use]
     pub fn new(pattern: &Pattern, components: u32) -> Self {
         let pattern = pattern.to_string();
-        let prefix = normalized_path(&pattern);
-        let prefix = prefix.strip_suffix(ANY_WORD).unwrap_or(&prefix);
+        let literal = pattern.strip_prefix(PATH_MARK);
+        let prefix = normalized_path(literal.unwrap_or(&pattern));
+        let prefix = prefix.strip_suffix(ANY_WORD).filter(|_| literal.is_none()).unwrap_or(&prefix);
         let prefix = prefix.strip_suffix('/').unwrap_or(prefix);
         let words = prefix.split('/').filter(|word| !word.is_empty());
         Self {
@@ -92,13 +93,13 @@ impl ScrollCounter {
         }
         let coordinate = Coordinate::from_key(key)?;
         self.current = Coordinate::numeric_key_start(key, self.components).map(<[u8]>::to_vec);
-        let text = coordinate.to_string();
+        let text = coordinate.name();
         let (name, folder) = if coordinate.is_numeric() {
             let mut ends = text.match_indices(['.', '/']).map(|(end, _)| end);
             let end = ends.nth(self.components - 1).unwrap_or(text.len());
             (text[..end].to_owned(), false)
         } else {
-            self.below_prefix(text)
+            self.folder_of(&text).map_or_else(|| (coordinate.to_string(), false), |it| (it, true))
         };
         if self.counts.last().is_none_or(|count| count.name != name) {
             self.begin(name, folder);
@@ -106,8 +107,8 @@ impl ScrollCounter {
         Ok(())
     }
 
-    /// The words of a path up to the first one after the prefix, and whether others follow.
-    fn below_prefix(&self, path: String) -> (String, bool) {
+    /// The words of a path up to the first one after the prefix, if others follow.
+    fn folder_of(&self, path: &str) -> Option<String> {
         let mut prefix = self.prefix.iter();
         let mut end = 0;
         for word in path.split('/') {
@@ -116,10 +117,7 @@ impl ScrollCounter {
                 break;
             }
         }
-        match path.get(..end) {
-            Some(folder) => (folder.to_owned(), true),
-            None => (path, false),
-        }
+        path.get(..end).map(str::to_owned)
     }
 
     fn begin(&mut self, name: String, folder: bool) {

@@ -116,6 +116,9 @@ pub enum Feature {
     Recovery,
     /// Shards measure phexts and tell their versions.
     PhextSizes,
+    /// A path that resembles a coordinate is stored as it is written. Patterns and prefixes select
+    /// either paths by whole words, or coordinates by components.
+    LiteralPaths,
 }
 
 impl Feature {
@@ -149,7 +152,8 @@ impl Feature {
             | Self::PhextSizes
             | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,
-            Self::ConfirmedTime
+            Self::LiteralPaths
+            | Self::ConfirmedTime
             | Self::KeptPrefixes
             | Self::TitleSearch
             | Self::CompleteRestores

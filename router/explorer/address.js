@@ -15,17 +15,55 @@ export const DIMENSIONS = [
 export const ORIGIN = '1.1.1/1.1.1/1.1.1';
 const COMPONENT_MAX = 4_294_967_295;
 
-/** @param {string} text */
-export const encode = text => text.split('/').map(encodeURIComponent).join('/');
+/** Makes the text after it a literal path. */
+const MARK = './';
+/** The beginning of a named coordinate, and a whole coordinate of either kind. */
+const FIRST_ARM = /^[\w-]+(\.[\w-]+){2}\//;
+const ARMS = /^[\w-]+(\.[\w-]+){2}[/;][\w.-]+[/;][1-9]\d*(\.[1-9]\d*){2}$/;
+
+/** An address without its mark. @param {string} address */
+export const unmarked = address =>
+	address.startsWith(MARK) ? address.slice(MARK.length) : address;
+
+/** The slash of a mark is encoded, because URLs would lose the mark. @param {string} text */
+export const encode = text =>
+	(text.startsWith(MARK) ? '.%2F' : '') +
+	unmarked(text).split('/').map(encodeURIComponent).join('/');
+
+/** The text that the server takes for exactly this path or folder. @param {string} path */
+export const literal = path =>
+	!path || (/^[A-Za-z_][^./;%]*(\/|$)/.test(path) && !/[*;]/.test(path))
+		? path
+		: MARK + unmarked(path);
+
+/** The address of a path, with a mark if it needs one. @param {string} path */
+export function addressOf(path) {
+	const isNumeric = /^[\d./;,]*\d[\d./;,]*$/.test(path) && !/^\d{4,}(\/\d+)+$/.test(path);
+	return (isNumeric && !path.endsWith('/')) || ARMS.test(path) ? MARK + path : path;
+}
+
+/**
+ * The pattern for an address or a prefix. Named coordinates are shown in folders, too, so a folder
+ * that may have some gets no mark. The server refuses to change both kinds at once.
+ * @param {string} address
+ */
+export function selector(address) {
+	const mayBeNamed = address.endsWith('/') ? FIRST_ARM.test(address) : ARMS.test(address);
+	const isArms = mayBeNamed || (!address.endsWith('/') && numbers(address));
+	return isArms && !address.includes('*') ? address : literal(address);
+}
 
 /**
  * The folder of a path or of another folder, with its slash; '' at the top.
- * @param {string} path
+ * @param {string} address
  */
-export const folderOf = path => path.slice(0, path.lastIndexOf('/', path.length - 2) + 1);
+export function folderOf(address) {
+	const path = unmarked(address);
+	return path.slice(0, path.lastIndexOf('/', path.length - 2) + 1);
+}
 
 /** @param {string} path */
-export const nameOf = path => path.slice(folderOf(path).length).replace(/\/$/, '');
+export const nameOf = path => unmarked(path).slice(folderOf(path).length).replace(/\/$/, '');
 
 /** The name of a note without `.md`, or a coordinate. @param {string} address */
 export const titleOf = address =>
@@ -67,7 +105,7 @@ export function ancestors(address) {
 		for (let i = 3; i < all.length; i += 3) found.push(show(all.slice(0, i)));
 		return found;
 	}
-	const words = address.replace(/\/$/, '').split('/');
+	const words = unmarked(address).replace(/\/$/, '').split('/');
 	for (let i = 1; i < words.length; i += 1) found.push(`${words.slice(0, i).join('/')}/`);
 	return found;
 }

@@ -1,7 +1,7 @@
 // What a phext contains, loaded level by level: each level lists the groups below a prefix with
 // their numbers of scrolls. The cubes, the tree and all moves read the same levels.
 
-import {ancestors, compare, coordinate, encode, numbers, show} from './address.js';
+import {ancestors, compare, coordinate, encode, numbers, show, selector} from './address.js';
 
 /** Groups in the first request for a level, which a large phext answers at once, and in others. */
 const FIRST = 200;
@@ -112,7 +112,7 @@ export class Contents {
 	 */
 	#page(prefix, group, after, limit = PAGE) {
 		const params = {p: this.p, group, limit, after};
-		return this.#client.json(`list${prefix && `/${encode(prefix)}`}`, {params});
+		return this.#client.json(`list${prefix && `/${encode(selector(prefix))}`}`, {params});
 	}
 
 	/** @param {string} prefix */
@@ -222,7 +222,7 @@ export class Contents {
 	 * @returns {Promise<string | null>}
 	 */
 	async first(prefix) {
-		const path = `list${prefix && `/${encode(prefix)}`}`;
+		const path = `list${prefix && `/${encode(selector(prefix))}`}`;
 		const {results} = await this.#client.json(path, {params: {p: this.p, limit: 1}});
 		return results[0]?.coordinate ?? null;
 	}

@@ -1,6 +1,16 @@
 // What the user does with notes and folders: create, rename, move, delete, and bring back.
 
-import {coordinate, encode, folderOf, nameOf, numbers, titleOf} from './address.js';
+import {
+	coordinate,
+	encode,
+	folderOf,
+	nameOf,
+	numbers,
+	titleOf,
+	addressOf,
+	selector,
+	unmarked
+} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {button, bytes, count, h, note, plural, replace, time} from './dom.js';
@@ -99,11 +109,7 @@ export class Files {
 	 * @param {string} folder
 	 */
 	#below(verb, folder) {
-		if (!folder.includes('*')) return `${verb}/${encode(folder) || '*'}`;
-		throw new Refusal(
-			400,
-			'A * in the name would also match other folders. Rename the folder first.'
-		);
+		return `${verb}/${encode(selector(folder)) || '*'}`;
 	}
 
 	/** @param {string} folder */
@@ -114,7 +120,9 @@ export class Files {
 			fields: [{name: 'name', label: 'Name', required: true, hint}],
 			action: 'Create',
 			run: async ({name = ''}) => {
-				const address = coordinate(name) ? name : withEnding(folder + name.replace(/^\/+/, ''));
+				const address = coordinate(name)
+					? name
+					: addressOf(withEnding(folder + name.replace(/^\/+/, '')));
 				const options = {params: {p: this.#p}};
 				try {
 					await (await this.#app.client.request(`read/${encode(address)}`, options)).body?.cancel();
@@ -138,7 +146,7 @@ export class Files {
 		};
 		this.#move('Rename', from, field, name => {
 			const path = folderOf(from) + name.replace(/^\/+|\/+$/g, '');
-			return path.endsWith(ending) ? path : path + ending;
+			return addressOf(path.endsWith(ending) ? path : path + ending);
 		});
 	}
 
@@ -156,7 +164,9 @@ export class Files {
 			hint,
 			suggestions: this.#app.names(this.#p).folders()
 		};
-		this.#move('Move', from, field, folder => asFolder(folder) + from.slice(folderOf(from).length));
+		this.#move('Move', from, field, folder =>
+			addressOf(asFolder(folder) + unmarked(from).slice(folderOf(from).length))
+		);
 	}
 
 	/**
@@ -175,10 +185,11 @@ export class Files {
 			run: async ({to: typed = ''}, progress) => {
 				const to = target(typed);
 				if (to === from) return;
-				if (!isFolder(from) && (await this.#range('POST', 'move', {from, to})).total > 1) {
+				const names = {from: selector(from), to: selector(to)};
+				if (!isFolder(from) && (await this.#range('POST', 'move', names)).total > 1) {
 					throw new Refusal(409, `The folder ${from}/ would move, too. Rename it first.`);
 				}
-				const {scrolls} = await this.#range('POST', 'move', {from, to}, progress);
+				const {scrolls} = await this.#range('POST', 'move', names, progress);
 				this.#app.say(`Moved ${scrolls === 1 ? from : plural(scrolls, 'note')} to ${to}`);
 				return () => this.#app.moved(this.#p, from, to);
 			}
@@ -191,7 +202,8 @@ export class Files {
 			.unsaved()
 			.some(
 				({draft: {p, address: other}}) =>
-					p === this.#p && (isFolder(address) ? other.startsWith(address) : other === address)
+					p === this.#p &&
+					(isFolder(address) ? unmarked(other).startsWith(address) : other === address)
 			);
 		if (has) this.#app.say('Save or discard your changes first.');
 		return has;
@@ -251,7 +263,9 @@ export class Files {
 		/** @type {(after: string, more?: HTMLElement) => Promise<void>} */
 		const load = async (after, more) => {
 			const params = {p: this.#p, deleted: true, limit: DELETED_PAGE, after};
-			const {results, next} = await this.#app.client.json(`list/${encode(folder)}`, {params});
+			const {results, next} = await this.#app.client.json(`list/${encode(selector(folder))}`, {
+				params
+			});
 			more?.parentElement?.remove();
 			for (const {coordinate: address, size, revision, modified} of results) {
 				const status = h('span', {role: 'status'}, `${bytes(size)}, deleted `, time(modified));
@@ -308,7 +322,9 @@ export class Files {
 				);
 				const moment = /^\d{4}-/.test(typed) && local.getTime() ? local.toISOString() : typed;
 				const params = {p: this.#p, at: moment, limit: 1};
-				const listing = await this.#app.client.request(`list/${encode(folder)}`, {params});
+				const listing = await this.#app.client.request(`list/${encode(selector(folder))}`, {
+					params
+				});
 				const revision = listing.headers.get('x-ranch-revision') ?? moment;
 				const {changes, total, ...counts} = await this.#range('POST', path(), {
 					recursive: true,

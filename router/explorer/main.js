@@ -1,6 +1,6 @@
 // Puts the page together: the header, the view that the address bar names, and the keyboard.
 
-import {numbers, titleOf} from './address.js';
+import {numbers, titleOf, addressOf, unmarked} from './address.js';
 import {Client} from './client.js';
 import {ClusterView} from './cluster.js';
 import * as dialogs from './dialogs.js';
@@ -77,9 +77,10 @@ const app = {
 	},
 	moved: (p, from, to) => {
 		const {address} = route;
-		const isBelow = address.startsWith(numbers(from) ? `${from}/` : from.replace(/([^/])$/, '$1/'));
+		const name = unmarked(address);
+		const isBelow = name.startsWith(numbers(from) ? `${from}/` : from.replace(/([^/])$/, '$1/'));
 		if (route.p === p && (address === from || isBelow))
-			go({p, address: to + address.slice(from.length)}, 'replace');
+			go({p, address: address === from ? to : addressOf(to + name.slice(from.length))}, 'replace');
 	},
 	watch: new Watch(client, change => {
 		live.dataset.state = app.watch.state;

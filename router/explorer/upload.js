@@ -1,6 +1,6 @@
 // Uploads files and folders that the user chooses or drops. Only texts can become scrolls.
 
-import {encode} from './address.js';
+import {encode, literal, unmarked} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {bytes, count, h, plural} from './dom.js';
@@ -125,7 +125,7 @@ async function send({client}, p, files, overwrite, skipped) {
 				ops.push({
 					op: 'write',
 					p,
-					c,
+					c: literal(c),
 					text: decoder.decode(await file.arrayBuffer()),
 					if_rev: overwrite ? undefined : 0
 				});
@@ -134,7 +134,8 @@ async function send({client}, p, files, overwrite, skipped) {
 		}
 	}
 	/** @type {(c: string, status: number, error: string) => unknown} */
-	const skip = (c, status, error) => skipped.set(c, status === 412 ? 'already exists' : error);
+	const skip = (c, status, error) =>
+		skipped.set(unmarked(c), status === 412 ? 'already exists' : error);
 	const [first] = ops;
 	if (first && first.text.length > BATCH_BYTES) {
 		const headers = overwrite ? undefined : {'If-None-Match': '*'};

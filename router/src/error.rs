@@ -215,6 +215,11 @@ pub enum ApiError {
     NoPattern,
     #[error("no scroll at or below {from:?}")]
     NoSource { from: String },
+    #[error(
+        "{from:?} selects both paths and coordinates; nothing was changed. Use {paths:?} for the \
+         paths, or {coordinates:?} for the coordinates"
+    )]
+    Ambiguous { from: String, paths: String, coordinates: String },
     #[error("cannot move or copy {from:?} into itself, to {to:?}; nothing was changed")]
     IntoItself { from: String, to: String },
     #[error(

@@ -10,6 +10,7 @@ mod search;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use ranch_proto::api_key::Secret;
+use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::{Coordinate, Pattern};
 use serde::{Deserialize, Serialize};
 
@@ -210,8 +211,12 @@ impl PhextClient {
 /// Path of an endpoint that takes a coordinate or a pattern, which may contain any character.
 fn resource(endpoint: &str, at: &impl ToString) -> String {
     let words = at.to_string();
+    // Proxies remove a leading `./` and merge slashes, unless the slash is encoded.
+    let marks = [(PATH_MARK, ".%2F"), ("/", "%2F")];
+    let marked = marks.into_iter().find_map(|(mark, code)| Some((code, words.strip_prefix(mark)?)));
+    let (mark, words) = marked.unwrap_or(("", &words));
     let words: Vec<_> = words.split('/').map(percent_encode).collect();
-    format!("{endpoint}/{}", words.join("/"))
+    format!("{endpoint}/{mark}{}", words.join("/"))
 }
 
 /// Path of a scroll endpoint with its query.

@@ -23,7 +23,9 @@ const USAGE: u8 = 2;
   ranch mv notes/todo notes/done       a scroll, and everything below it
   ranch mv notes/todo archive/         into a folder
   ranch cp notes/ archive/2026/        the contents of a folder
-  ranch mv 2.1 7.7                     all coordinates that begin with 2.1
+  ranch mv todo.md archive             into the folder `archive`, if it exists
+  ranch mv 2.1 7.7                     the folder 2.1, or all coordinates that begin with 2.1
+  ranch mv ./2.1 ./7.7                 only the folder
   ranch mv / / --phext a --to-phext b  a whole phext")]
 pub struct TransferArgs {
     /// Scroll, folder, or prefix of coordinates; `/` for the whole phext.

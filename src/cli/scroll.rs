@@ -231,7 +231,7 @@ pub async fn delete(args: DeleteArgs) -> Result<(), CliError> {
 
 /// Whether there are scrolls below a path without `*`.
 async fn is_folder(client: &PhextClient, path: &str) -> Result<bool, CliError> {
-    let Ok(below) = Pattern::parse(&format!("{path}/")) else { return Ok(false) };
+    let Ok(below) = Pattern::parse(&format!("/{path}/")) else { return Ok(false) };
     Ok(!client.list(&below, &Page { limit: 1, ..Page::default() }).await?.is_empty())
 }
 

@@ -5,11 +5,13 @@
 //! Files and folders whose names begin with a dot are never touched: programs keep their own data
 //! there.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use ranch_proto::Coordinate;
+use ranch_proto::coordinate::PATH_MARK;
 use unicode_normalization::UnicodeNormalization;
 
 /// File in which an export records what it has written to a folder.
@@ -19,6 +21,16 @@ const LOST_AND_FOUND: &str = "lost+found";
 /// Extensions of text documents. A folder without phexts is imported if it has such a file.
 const DOCUMENTS: [&str; 8] = ["md", "markdown", "mdx", "txt", "text", "rst", "org", "adoc"];
 
+/// The contents of [`DIGESTS_FILE`]: the digest of each file's text. The name of a file has
+/// [`PATH_MARK`] if the address of its scroll has it.
+pub type Digests = BTreeMap<String, String>;
+
+/// The record of the exports to a folder; empty if it is missing or damaged.
+pub fn read_digests(folder: &Path) -> Digests {
+    serde_json::from_slice(&fs::read(folder.join(DIGESTS_FILE)).unwrap_or_default())
+        .unwrap_or_default()
+}
+
 /// The scrolls that belong to a folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scope {
@@ -26,14 +38,36 @@ pub struct Scope {
     below: String,
     /// Whether files of any name belong to the folder, not only documents.
     any_name: bool,
+    /// Whether `below` was given with `./`, which excludes coordinates.
+    is_marked: bool,
+    /// Files that an export has written for scrolls at coordinates. All other files are paths.
+    coordinates: BTreeSet<String>,
 }
 
 impl Scope {
     /// Scrolls below the path `below`, or all scrolls if it is empty.
     pub fn new(below: &str, any_name: bool) -> Self {
-        let below = normalized(below.trim_matches('/'));
+        let marked = below.strip_prefix(PATH_MARK);
+        let below = normalized(marked.unwrap_or(below).trim_matches('/'));
         let slash = if below.is_empty() { "" } else { "/" };
-        Self { below: format!("{below}{slash}"), any_name }
+        Self {
+            below: format!("{below}{slash}"),
+            any_name,
+            is_marked: marked.is_some(),
+            ..Self::default()
+        }
+    }
+
+    /// Learns from the record of an export which files stand for coordinates.
+    pub fn with_exported(self, digests: &Digests) -> Self {
+        let is_coordinate = |file: &&String| {
+            !self.is_marked && self.parse(file).is_some_and(|at| at.path().is_none())
+        };
+        Self { coordinates: digests.keys().filter(is_coordinate).cloned().collect(), ..self }
+    }
+
+    fn parse(&self, file: &str) -> Option<Coordinate> {
+        Coordinate::parse(&format!("{}{file}", self.below)).ok()
     }
 
     /// Whether a file of this name belongs to the folder.
@@ -43,20 +77,24 @@ impl Scope {
 
     /// The coordinate of a file, by its path within the folder.
     pub fn coordinate(&self, file: &str) -> Result<Coordinate, String> {
-        Coordinate::parse(&format!("{}{file}", self.below)).map_err(|error| error.to_string())
+        if let Some(at) = self.coordinates.get(file).and_then(|file| self.parse(file)) {
+            return Ok(at);
+        }
+        let path = format!("{}{file}", self.below);
+        Coordinate::of_path(&path).map_err(|error| format!("malformed path: {error}"))
     }
 
     /// The path within the folder of the file for a scroll; `None` if the scroll does not belong to
     /// the folder.
     pub fn file_of(&self, at: &Coordinate) -> Option<String> {
-        let at = at.to_string();
-        let file = at.strip_prefix(&self.below)?;
+        let name = if self.is_marked { at.path()? } else { at.name() };
+        let file = name.strip_prefix(&self.below)?;
         self.has_file(file).then(|| file.to_owned())
     }
 
     /// Whether scrolls at numeric coordinates can belong to the folder.
     pub fn has_numeric(&self) -> bool {
-        self.any_name && self.below.is_empty()
+        self.any_name && self.below.is_empty() && !self.is_marked
     }
 }
 
@@ -128,7 +166,12 @@ mod tests {
         for path in ["todo", "2026/a b.md", "1.1.1/1.1.1/1.1.2"] {
             assert_eq!(all.file_of(&all.coordinate(path).unwrap()).unwrap(), path);
         }
-        assert!(all.coordinate("5").unwrap_err().contains("malformed"));
+        assert_eq!(all.coordinate("5").unwrap(), at("./5"));
+        let digests =
+            ["1.1.1/1.1.1/1.1.1", "./2.2.2/2.2.2/2.2.2"].map(|file| (file.into(), String::new()));
+        let all = all.with_exported(&digests.into());
+        assert!(all.coordinate("1.1.1/1.1.1/1.1.1").unwrap().is_numeric());
+        assert_eq!(all.coordinate("2.2.2/2.2.2/2.2.2").unwrap(), at("./2.2.2/2.2.2/2.2.2"));
         assert!(is_document("A.MD") && !is_document("keys.toml") && !is_document("md"));
     }
 

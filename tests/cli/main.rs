@@ -12,6 +12,7 @@ mod folders;
 mod formats;
 mod locks;
 mod migration;
+mod paths;
 mod phexts;
 mod readme;
 mod refusals;

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ranch_client import canonical
+from ranch_client import canonical, literal
 from ranch_client._paths import encode
 
 VECTORS = Path(__file__).parents[2] / "vectors.json"
@@ -23,6 +23,16 @@ def test_vectors() -> None:
                 canonical(given)
         else:
             assert (canonical(given), encode(given)) == (vector["canonical"], vector["url"])
+
+
+def test_names_are_literal() -> None:
+    names = ("notes/a.md", "a*/", "1.2/", "v1.2", "%2A")
+    assert list(map(literal, names)) == ["notes/a.md", "./a*/", "./1.2/", "./v1.2", "./%2A"]
+    assert (encode("./a*/"), encode("/1.2.*"), encode("/notes/")) == (
+        ".%2Fa*/",
+        "%2F1.2.*",
+        "notes/",
+    )
 
 
 def test_no_path_leads_to_another_endpoint() -> None:

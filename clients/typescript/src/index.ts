@@ -13,7 +13,7 @@ export {
 } from './errors.js';
 export type { Key, KeyOptions, Rule } from './keys.js';
 export type { Lock, LockOptions } from './lock.js';
-export { canonical } from './paths.js';
+export { canonical, literal } from './paths.js';
 export type {
   At,
   Cause,

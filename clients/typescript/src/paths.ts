@@ -11,6 +11,10 @@ const PATH_BYTES_MAX = 1024;
 const ARM_SEPARATOR = /[/;]/;
 const ESCAPE = /%(2F|3B|2E|2A|20)/gi;
 const NAME = /^[A-Za-z0-9_][A-Za-z0-9_-]{0,63}$/;
+const MARK = './';
+const DATE = /^\/?\d{4,}(\/\d+)+$/;
+/** A first word with which no pattern of coordinates begins. */
+const PLAIN = /^[A-Za-z_][^./;%]*(\/|$)/;
 const NUMBER = /^\d+$/;
 const BLANKS = /^[ \t\n\f\r]+|[ \t\n\f\r]+$/g;
 const WHITE_SPACE = /^\p{White_Space}+|\p{White_Space}+$/gu;
@@ -21,14 +25,26 @@ const NUMERIC = /^(?:\p{N}|[./;,\\+*]|\p{White_Space}|(?<!\p{N})-)*$/u;
  * their way: the request would go to another endpoint.
  */
 export function encode(path: string): string {
-  const words = path.replace(/^\//, '').split('/');
+  const given = [MARK, '/'].find((mark) => path.startsWith(mark)) ?? '';
+  const rest = path.slice(given.length);
+  // The slash of a mark is encoded, because URLs would lose the mark.
+  const mark = given === '/' && literal(rest) === rest ? '' : encodeURIComponent(given);
+  const words = rest.split('/');
   if (words.length === 1 && !words[0]) throw new TypeError(`malformed path "${path}": it is empty`);
   for (const word of words) {
     if (word === '.' || word === '..') {
       throw new TypeError(`malformed path "${path}": "${word}" stands for a folder, not a name`);
     }
   }
-  return words.map(encodeURIComponent).join('/');
+  return mark + words.map(encodeURIComponent).join('/');
+}
+
+/**
+ * The address or pattern that means exactly this path or folder. Use it for names that come from
+ * users or files: `a*`, `1.2` and `5` get the prefix `./`.
+ */
+export function literal(name: string): string {
+  return PLAIN.test(name) && !/[*;]/.test(name) ? name : MARK + name;
 }
 
 /**
@@ -37,17 +53,26 @@ export function encode(path: string): string {
  * `issue/07` do not. Throws a `TypeError` for a text that is no address.
  */
 export function canonical(path: string): string {
-  const unescaped = decoded(path);
-  const numbers = numeric(unescaped);
+  if (path.startsWith(MARK)) {
+    const text = path.slice(MARK.length).normalize('NFC');
+    check(path, text);
+    const [printed, isCoordinate] = named(text) ?? [text, false];
+    return printed === text && !isCoordinate && !isMalformed(decoded(text)) ? text : MARK + text;
+  }
+  const numbers = numeric(decoded(path));
   if (numbers) return numbers;
-  const hasName = unescaped
-    .split('/')
-    .some((word) => !['', '.', '..'].includes(word.replace(WHITE_SPACE, '')));
-  if (!hasName || (NUMERIC.test(unescaped) && /\p{N}/u.test(unescaped))) throw malformed(path);
+  if (isMalformed(decoded(path))) throw malformed(path);
   const text = path.replace(/^\//, '').normalize('NFC');
-  const printed = named(text);
-  if (printed === null) check(path, text);
-  return printed ?? text;
+  const found = named(text);
+  if (found === null) check(path, text);
+  return found?.[0] ?? text;
+}
+
+/** Whether a text is blank, or was probably meant as a numeric coordinate. */
+function isMalformed(text: string): boolean {
+  const words = text.split('/').map((word) => word.replace(WHITE_SPACE, ''));
+  if (words.every((word) => ['', '.', '..'].includes(word))) return true;
+  return NUMERIC.test(text) && /\p{N}/u.test(text) && !DATE.test(text);
 }
 
 function malformed(path: string, fault = ''): TypeError {
@@ -83,8 +108,11 @@ function numeric(text: string): string | null {
   return arms.length === 3 && isNumeric ? arms.map((arm) => arm?.join('.')).join('/') : null;
 }
 
-/** How a named coordinate is printed; null if the text is a path of its own. */
-function named(text: string): string | null {
+/**
+ * How named arms are printed, and whether they are a coordinate and not a path; null if the text is
+ * a path of its own.
+ */
+function named(text: string): [string, boolean] | null {
   const unescaped = decoded(text);
   const parts = unescaped.split(ARM_SEPARATOR);
   let arms: (string[] | null)[];
@@ -101,14 +129,18 @@ function named(text: string): string | null {
   if ([...root, ...words, ...end].every((part) => NUMBER.test(part))) return null;
   for (const arm of [words, end]) while (arm.length < 3) arm.push('1');
   const inArms = [root, words, end].map((arm) => arm.join('.')).join('/');
-  if (root.length === 3) return inArms;
+  if (root.length === 3) {
+    const isCoordinate = end.length === 3 && end.every((part) => NUMBER.test(part));
+    const isShort = isCoordinate && parts[2]?.replace(/[ \t\n\f\r]+$/, '') === end.join('.');
+    return isShort || parts.join('/') === inArms ? [inArms, isCoordinate] : null;
+  }
   let printed = inArms;
   const isPath = root.join('.') === '1.1' && end.join('.') === '1.1.1';
   if (isPath && !NUMBER.test(words[0] ?? '')) {
     const isPadded = words.length === 3 && words[2] === '1';
     printed = (isPadded ? words.slice(0, 2) : words).join('/');
   }
-  return text === printed || text === inArms ? printed : null;
+  return text === printed || text === inArms ? [printed, false] : null;
 }
 
 function check(path: string, text: string): void {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
-import { canonical, Ranch } from 'ranch-client';
+import { canonical, literal, Ranch } from 'ranch-client';
 import { serve } from './server.js';
 
 interface Vector {
@@ -22,6 +22,11 @@ test('addresses have the form of the server', () => {
     if (expected.error) assert.throws(() => canonical(given), /malformed/, given);
     else assert.equal(canonical(given), expected.canonical);
   }
+});
+
+test('names are literal', () => {
+  const names = ['notes/a.md', 'a*/', '1.2/', 'v1.2', '%2A'];
+  assert.deepEqual(names.map(literal), ['notes/a.md', './a*/', './1.2/', './v1.2', './%2A']);
 });
 
 test('addresses survive URLs', async () => {

@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 
 use ranch_net::link::expiry;
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
+use ranch_proto::pattern::is_literal;
 use ranch_proto::schema::{
     Command, GroupStatus, JoinNode, MembersReply, MetaCommand, MetaResult, MetaStatus,
     NodeStatusReply, Op, PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows,
     meta_command, op, read_request, reply, request,
 };
 use ranch_proto::value::SCROLL_MAX;
-use ranch_proto::versions::{Feature, SupportedVersions};
+use ranch_proto::versions::{ClusterVersion, Feature, SupportedVersions};
 use ranch_proto::{Coordinate, GroupId, NodeId, ReplicaId, ShardError};
 use ranch_raft::ShardGroup;
 
@@ -326,9 +327,7 @@ impl RequestHandler {
             // The purged tenant's last calls must not count for the next tenant with this id.
             self.calls.shard(group).remove(&command.tenant);
         }
-        if !context.feed.version().allows(Feature::ExactPaths)
-            && command.ops.iter().any(|op| Coordinate::is_path_key(&op.coordinate))
-        {
+        if needs_later_version(&command, context.feed.version()) {
             // The router has received the new cluster version before this node.
             return Err(ShardError::unavailable("this node cannot store the path yet"));
         }
@@ -539,4 +538,13 @@ const fn places_tenant(command: &MetaCommand) -> bool {
         command.action,
         Some(Action::AddTenant(_) | Action::RestoreTenant(_) | Action::MoveTenant(_))
     )
+}
+
+/// Whether a command has paths that this cluster version cannot store or select.
+fn needs_later_version(command: &Command, version: &ClusterVersion) -> bool {
+    let has_key = |is_new: fn(&[u8]) -> bool| command.ops.iter().any(|op| is_new(&op.coordinate));
+    let has_range = command.range.as_ref().is_some_and(|range| is_literal(&range.from));
+    (!version.allows(Feature::ExactPaths) && has_key(Coordinate::is_path_key))
+        || (!version.allows(Feature::LiteralPaths)
+            && (has_range || has_key(Coordinate::is_literal_key)))
 }

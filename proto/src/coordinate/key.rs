@@ -17,7 +17,7 @@
 //! the number, so that `07` sorts after `7`.
 
 use super::component::{COMPONENTS_MAX, Component, is_name, number};
-use super::path::{self, PathCoordinate};
+use super::path;
 use super::{Coordinate, NamedCoordinate, parse};
 use crate::keys::KeyError;
 
@@ -125,7 +125,7 @@ pub(crate) fn encode_number(number: u32, key: &mut Vec<u8>) {
     key.extend_from_slice(&bytes[zeros.min(3)..]);
 }
 
-/// Whether a valid key encodes a [`PathCoordinate`].
+/// Whether a valid key encodes a [`Coordinate::Path`].
 pub(super) fn is_of_path(key: &[u8]) -> bool {
     key.first() == Some(&CLASS_NAMED) && key.last() == Some(&PATH_END)
 }
@@ -214,12 +214,9 @@ fn decode_path(mut words: &[u8], key: &[u8]) -> Result<Coordinate, KeyError> {
         }
     }
     path::check(&path).map_err(|_| fault("invalid path"))?;
-    if parse::named(&path).is_some() {
-        return Err(fault("a path that has a named coordinate"));
-    }
-    let coordinate = Coordinate::Path(PathCoordinate::new(&path));
+    let coordinate = parse::literal(&path);
     let same = coordinate.to_key() == key;
-    same.then_some(coordinate).ok_or_else(|| fault("a word that is not in its shortest form"))
+    same.then_some(coordinate).ok_or_else(|| fault("a path that has another key"))
 }
 
 fn decode_arm(rest: &mut &[u8]) -> Result<Vec<Component>, KeyError> {

@@ -66,10 +66,40 @@ impl NamedCoordinate {
         })
     }
 
-    /// Whether the printed form reads as a path. It does unless the first arm has three components:
-    /// `notes/todo` is a path, and so is `releases/1.2.3/all.notes.txt`.
-    pub(super) fn is_path(&self) -> bool {
-        self.arms[0].len() != PADDED_LEN
+    /// Whether the printed form is a path: `notes/todo` is one, and so is `v1.2.3/a.b.c/app.log.1`.
+    pub(crate) fn is_path(&self) -> bool {
+        let end = &self.arms[2];
+        !self.may_be_padded() || end.len() != PADDED_LEN || end.iter().any(Component::is_name)
+    }
+
+    /// Whether the first arm has three components. Versions before `Feature::LiteralPaths` stored
+    /// all texts at such a coordinate that differ from it only by padding and leading zeros.
+    pub(crate) fn may_be_padded(&self) -> bool {
+        self.arms[0].len() == PADDED_LEN
+    }
+
+    /// The paths that differ from this coordinate only by omitted padding, shortest first.
+    pub(crate) fn unpadded(&self) -> Vec<String> {
+        let spellings = |arm: &[Component]| {
+            let is_padding = |rest: &[Component]| rest.iter().all(|it| *it == Component::Number(1));
+            let omits_padding = |&kept: &usize| arm.len() == PADDED_LEN && is_padding(&arm[kept..]);
+            let lengths = (1..PADDED_LEN).filter(omits_padding).chain([arm.len()]);
+            lengths.map(|kept| joined(&arm[..kept], ".")).collect::<Vec<_>>()
+        };
+        let (first, ends) = (&joined(&self.arms[0], "."), &spellings(&self.arms[2]));
+        let paths = |middle: String| ends.iter().map(move |end| format!("{first}/{middle}/{end}"));
+        spellings(&self.arms[1]).into_iter().flat_map(paths).collect()
+    }
+
+    /// Whether versions before `Feature::LiteralPaths` read a word as the arm with this index.
+    pub(crate) fn has_arm(&self, index: usize, word: &str) -> bool {
+        let given: Option<Vec<_>> = word.split('.').map(Component::parse).collect();
+        given.is_some_and(|mut given| {
+            if index > 0 && given.len() < PADDED_LEN {
+                given.resize(PADDED_LEN, Component::Number(1));
+            }
+            given == self.arms[index]
+        })
     }
 
     /// The three arms as text, even if they represent a path.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use super::component::{COMPONENTS_MAX, Component, number};
-use super::path::{self, PathCoordinate, PathError};
+use super::path::{self, PATH_MARK, PathCoordinate, PathError};
 use super::{Coordinate, NamedCoordinate};
 
 /// The percent-encodings that are decoded. No other character of a coordinate needs one.
@@ -26,6 +26,11 @@ impl BoundedText {
             kept.push('…');
         }
         Self(kept)
+    }
+
+    /// Whether the text is a valid path after [`PATH_MARK`], and consists of numbers.
+    pub(super) fn is_numeric_path(&self) -> bool {
+        path::looks_numeric(&self.0) && path::check(&self.0).is_ok()
     }
 }
 
@@ -62,22 +67,57 @@ pub(crate) fn unescape(text: &str) -> Cow<'_, str> {
     Cow::Owned(decoded)
 }
 
-/// Parses a coordinate. The error is `None` if the text does not look like a path either.
+/// Parses an address. The error is `None` if the text does not look like a path either.
 pub(super) fn coordinate(text: &str) -> Result<Coordinate, Option<PathError>> {
+    if let Some(path) = text.strip_prefix(PATH_MARK) {
+        return Ok(Coordinate::of_path(path)?);
+    }
     let unescaped = unescape(text);
     if let Some(components) = numeric(&unescaped) {
         return Ok(Coordinate::Numeric(components));
     }
-    let has_name = unescaped.split('/').any(|word| !matches!(word.trim(), "" | "." | ".."));
-    if !has_name || path::looks_numeric(&unescaped) {
+    if is_malformed(&unescaped) {
         return Err(None);
     }
     let path = path::normalized(text);
-    if let Some(named) = named(&path) {
+    if let Some(named) = legacy(&path).filter(|named| spells(&path, named)) {
         return Ok(Coordinate::Named(named));
     }
     path::check(&path)?;
-    Ok(Coordinate::Path(PathCoordinate::new(&path)))
+    Ok(Coordinate::Path(PathCoordinate::new(&path, false)))
+}
+
+/// The address of a valid, normalized path.
+pub(super) fn literal(path: &str) -> Coordinate {
+    let named = legacy(path).filter(|named| spells(path, named));
+    match named {
+        Some(named) if named.is_path() && named.to_string() == path => Coordinate::Named(named),
+        _ => {
+            let needs_mark = named.is_some() || is_malformed(&unescape(path));
+            Coordinate::Path(PathCoordinate::new(path, needs_mark))
+        }
+    }
+}
+
+/// Whether a text that is not a numeric coordinate is rejected, because it is blank or was probably
+/// meant as one. Folders of dates, such as `2026/12/17`, are a path.
+fn is_malformed(text: &str) -> bool {
+    let is_number = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit());
+    let words = text.strip_prefix('/').unwrap_or(text);
+    let is_date = words.find('/').is_some_and(|year| year >= 4) && words.split('/').all(is_number);
+    text.split('/').all(|word| matches!(word.trim(), "" | "." | ".."))
+        || (path::looks_numeric(text) && !is_date)
+}
+
+/// Whether a text stands for the named coordinate that [`legacy`] makes of it. A coordinate that
+/// ends with three numbers may omit its padding. Any other one must be written in full.
+fn spells(text: &str, named: &NamedCoordinate) -> bool {
+    if !named.may_be_padded() {
+        return named.to_string() == text || named.in_arms() == text;
+    }
+    let (given, full) = (unescape(text).replace(';', "/"), named.in_arms());
+    let has_same_end = given.trim_ascii_end().rsplit('/').next() == full.rsplit('/').next();
+    given == full || (!named.is_path() && has_same_end)
 }
 
 /// The numeric coordinate that a malformed text probably means: its first components, with 1 for
@@ -97,14 +137,6 @@ pub(super) fn nearest(malformed: &BoundedText) -> Option<[u32; 9]> {
         }
     }
     numeric(&text).is_none().then_some(components)
-}
-
-/// The named coordinate that a text represents. If the first arm has three components, every
-/// spelling is accepted. Otherwise, the text must be exactly what the coordinate is printed as, in
-/// arms or as a path.
-pub(super) fn named(text: &str) -> Option<NamedCoordinate> {
-    legacy(text)
-        .filter(|named| !named.is_path() || named.to_string() == text || named.in_arms() == text)
 }
 
 /// Parses a named coordinate or a path like versions before `Feature::ExactPaths`: pads short arms

@@ -13,6 +13,8 @@ use unicode_normalization::UnicodeNormalization;
 
 use super::parse::BoundedText;
 
+/// Makes the text after it a literal path, in addresses, patterns and prefixes.
+pub const PATH_MARK: &str = "./";
 /// Maximum words of a path.
 pub const WORDS_MAX: usize = 32;
 /// Maximum bytes of a word.
@@ -22,25 +24,36 @@ pub const PATH_BYTES_MAX: usize = 1024;
 
 /// A path that no named coordinate represents. Sorts among named coordinates, word by word.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct PathCoordinate(Box<str>);
+pub struct PathCoordinate {
+    text: Box<str>,
+    /// Whether the text is only read as this path after [`PATH_MARK`].
+    needs_mark: bool,
+}
 
 impl PathCoordinate {
     /// The caller must have checked `text` with [`check`], and must know that no named coordinate
     /// represents it.
-    pub(super) fn new(text: &str) -> Self {
-        Self(text.into())
+    pub(super) fn new(text: &str, needs_mark: bool) -> Self {
+        Self { text: text.into(), needs_mark }
     }
 
-    /// The path as it was written.
+    pub(super) fn needs_mark(&self) -> bool {
+        self.needs_mark
+    }
+
+    /// The path without [`PATH_MARK`].
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
     }
 }
 
 impl fmt::Display for PathCoordinate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        if self.needs_mark {
+            f.write_str(PATH_MARK)?;
+        }
+        f.write_str(&self.text)
     }
 }
 
@@ -72,11 +85,17 @@ pub enum PathError {
     /// The path is too long.
     #[error("it is longer than {PATH_BYTES_MAX} bytes")]
     Long,
+    #[error("the cluster can store this path only after all nodes are upgraded")]
+    TooNew,
 }
 
 /// Normalizes a path to Unicode NFC and removes a leading slash.
 pub(crate) fn normalized(text: &str) -> Cow<'_, str> {
-    let text = text.strip_prefix('/').unwrap_or(text);
+    composed(text.strip_prefix('/').unwrap_or(text))
+}
+
+/// Normalizes a text to Unicode NFC.
+pub(crate) fn composed(text: &str) -> Cow<'_, str> {
     if text.is_ascii() { Cow::Borrowed(text) } else { Cow::Owned(text.nfc().collect()) }
 }
 

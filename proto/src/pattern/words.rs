@@ -1,9 +1,9 @@
 //! A pattern as the words of a path, with wildcards.
 
-use crate::coordinate;
+use crate::coordinate::{self, CLASS_NAMED, Component, NamedCoordinate};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Word {
+pub(crate) enum Word {
     Literal(Box<str>),
     /// `*`, which matches any word.
     Any,
@@ -14,12 +14,12 @@ pub(super) enum Word {
 }
 
 impl Word {
-    pub(super) fn literal(&self) -> Option<&str> {
+    pub(crate) fn literal(&self) -> Option<&str> {
         if let Self::Literal(word) = self { Some(word) } else { None }
     }
 
     /// Whether versions before `Feature::Wildcards` take this wildcard literally.
-    pub(super) fn is_wildcard(&self) -> bool {
+    pub(crate) fn is_wildcard(&self) -> bool {
         matches!(self, Self::Glob(_) | Self::Folders)
     }
 
@@ -32,20 +32,10 @@ impl Word {
     }
 }
 
-/// Parses the words of a path. `is_arms` says whether the text is also valid as arms. If not, a
-/// text of numbers only is rejected, unless it clearly names a folder or the beginning of a word.
-pub(super) fn parse(text: &str, is_arms: bool) -> Option<Vec<Word>> {
-    let text = coordinate::normalized_path(text);
-    let is_numeric = coordinate::looks_numeric(&text);
-    let is_folder = text.ends_with('/') || text.ends_with("/*");
-    let is_beginning = text.ends_with('*') && !text.contains('.');
-    if is_numeric && !is_folder && !is_arms && !is_beginning {
-        return None;
-    }
-    let path = if text.ends_with('/') { format!("{text}*") } else { text.into_owned() };
+/// Parses the words of a normalized path. Without `has_globs`, `*` within a word is a character.
+pub(crate) fn parse(text: &str, has_globs: bool) -> Option<Vec<Word>> {
+    let path = if text.ends_with('/') { format!("{text}*") } else { text.to_owned() };
     coordinate::check_path(&path).ok()?;
-    // In `*.2`, the star stands for a component of an arm, not for characters of a word.
-    let has_globs = !(is_numeric && is_arms);
     let word = |word: &str| match word {
         "*" => Word::Any,
         "**" => Word::Folders,
@@ -60,8 +50,66 @@ pub(super) fn parse(text: &str, is_arms: bool) -> Option<Vec<Word>> {
     Some(words)
 }
 
+/// Parses the words of a normalized path that has no wildcards.
+pub(crate) fn parse_literal(text: &str) -> Option<Vec<Word>> {
+    let folder = text.strip_suffix('/');
+    let path = folder.unwrap_or(text);
+    coordinate::check_path(path).ok()?;
+    let words = path.split('/').map(|word| Word::Literal(word.into()));
+    Some(words.chain(folder.map(|_| Word::Any)).collect())
+}
+
+/// Whether a text of numbers clearly names a folder or the beginning of a word.
+pub(crate) fn is_folder_or_beginning(text: &str) -> bool {
+    text.ends_with('/') || text.ends_with("/*") || (text.ends_with('*') && !text.contains('.'))
+}
+
+/// The prefixes of the keys of all paths that begin with these words.
+pub(crate) fn key_prefixes(words: &[Word]) -> Vec<Vec<u8>> {
+    let Some(Word::Literal(first)) = words.first() else { return vec![vec![CLASS_NAMED]] };
+    let mut below = coordinate::PATH_ROOT.to_vec();
+    for word in words.iter().map_while(Word::literal) {
+        // Leading zeros are encoded after the number, and scrolls of earlier versions were
+        // stored without them.
+        if coordinate::encode_word_start(word, &mut below) > 0 {
+            break;
+        }
+    }
+    // A path that looks like a named coordinate is stored as one.
+    let arm: Option<Vec<_>> = first.split('.').map(Component::parse).collect();
+    let in_arms = arm.map(|arm| {
+        let mut prefix = vec![CLASS_NAMED];
+        for component in &arm {
+            coordinate::encode_component(component, &mut prefix);
+        }
+        coordinate::encode_arm_end(&mut prefix);
+        prefix
+    });
+    in_arms.into_iter().chain([below]).collect()
+}
+
+/// Whether one of the paths that earlier versions stored at a coordinate begins with these words.
+pub(crate) fn begin_shared(words: &[Word], named: &NamedCoordinate) -> bool {
+    if let Some(stored) = named.path_words() {
+        let is_same = |(word, stored): (&Word, &Component)| match word {
+            Word::Literal(word) => Component::parse(word).as_ref() == Some(stored),
+            other => *other == Word::Any,
+        };
+        return words.len() <= stored.len() && words.iter().zip(stored).all(is_same);
+    }
+    if !named.may_be_padded() || !named.is_path() {
+        return false;
+    }
+    let is_arm = |(index, word): (usize, &Word)| match word {
+        Word::Literal(word) => named.has_arm(index, word),
+        other => *other == Word::Any,
+    };
+    named.unpadded().iter().any(|path| begin(words, path))
+        || (words.len() <= 3 && words.iter().enumerate().all(is_arm))
+}
+
 /// Whether a path begins with these words.
-pub(super) fn begin(words: &[Word], path: &str) -> bool {
+pub(crate) fn begin(words: &[Word], path: &str) -> bool {
     let mut rest = path.split('/');
     // Taking the earliest match of each run of words leaves the most words for the later runs.
     for (index, run) in words.split(|word| *word == Word::Folders).enumerate() {
@@ -80,7 +128,7 @@ pub(super) fn begin(words: &[Word], path: &str) -> bool {
 }
 
 /// Whether a path may begin with both lists of words.
-pub(super) fn may_overlap(one: &[Word], other: &[Word]) -> bool {
+pub(crate) fn may_overlap(one: &[Word], other: &[Word]) -> bool {
     let pairs = one.iter().zip(other);
     let mut aligned =
         pairs.take_while(|pair| !matches!(pair, (Word::Folders, _) | (_, Word::Folders)));

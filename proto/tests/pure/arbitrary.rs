@@ -67,7 +67,20 @@ pub fn path_text() -> impl Strategy<Value = String> {
 pub fn coordinate() -> impl Strategy<Value = Coordinate> {
     prop_oneof![
         numeric().prop_map(Coordinate::Numeric),
-        named_text().prop_filter_map("too long", |text| Coordinate::parse(&text).ok()),
+        named_text().prop_filter_map("too long", |text| Coordinate::parse(&text).ok()?.to_padded()),
         path_text().prop_map(|text| Coordinate::parse(&text).unwrap()),
     ]
+}
+
+/// A path whose words resemble the arms of coordinates.
+pub fn numeric_like_path() -> impl Strategy<Value = String> {
+    let words =
+        ["1", "01", "1.1", "1.2", "1.1.1", "1.1.01", "a", "a.1", "a.1.1", "a.b", "a;1", "*"];
+    vec(proptest::sample::select(words.to_vec()), 1..=4).prop_map(|words| words.join("/"))
+}
+
+/// A pattern for such paths.
+pub fn numeric_like_text() -> impl Strategy<Value = String> {
+    let ends = proptest::sample::select(vec!["", "", "/", "*", ".*", "/**"]);
+    (numeric_like_path(), ends).prop_map(|(path, end)| path + end)
 }

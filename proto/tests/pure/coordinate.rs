@@ -28,10 +28,10 @@ fn spellings_of_one_numeric_coordinate() {
 fn spellings_of_named_coordinates() {
     for (text, expected) in [
         ("test-agent.1.1/test.multi.item1/1.1.1", "test-agent.1.1/test.multi.item1/1.1.1"),
-        (" test-agent . 01.1; test%2Fx.1.1", "test-agent.1.1/test.1.1/x.1.1"),
-        ("agent.1.1/x.1/1", "agent.1.1/x.1.1/1.1.1"),
+        (" test-agent . 01.1; test%2F2.1.1", "test-agent.1.1/test.1.1/2.1.1"),
+        ("agent.1.1/x.1/1.1.1", "agent.1.1/x.1.1/1.1.1"),
         ("1.1.1/1.1.1/1.1.x", "1.1.1/1.1.1/1.1.x"),
-        ("1.1.1/1.1.1.1/a", "1.1.1/1.1.1.1/a.1.1"),
+        ("1.1.1;1.1.1.1;a.1.1", "1.1.1/1.1.1.1/a.1.1"),
         // Printed forms of other coordinates, at which earlier versions may have stored scrolls.
         ("agent/x.1.1/1.1.1", "agent/x.1.1/1.1.1"),
         ("1.2.3.4/1.1.1/a.1.1", "1.2.3.4/1.1.1/a.1.1"),

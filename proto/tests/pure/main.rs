@@ -8,6 +8,8 @@ mod coordinate;
 #[cfg(test)]
 mod keys;
 #[cfg(test)]
+mod old_pattern;
+#[cfg(test)]
 mod path;
 #[cfg(test)]
 mod pattern;
@@ -15,6 +17,8 @@ mod pattern;
 mod phext;
 #[cfg(test)]
 mod placement;
+#[cfg(test)]
+mod rename;
 #[cfg(test)]
 mod replan;
 mod replan_loads;

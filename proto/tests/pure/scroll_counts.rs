@@ -71,12 +71,8 @@ fn by_components_and_top_level_folders() {
 fn below_a_prefix() {
     for (pattern, components, expected) in [
         ("1.1.1", 6, &["1.1.1/1.1.1 2", "1.1.1/2.1.300 1"][..]),
-        // Paths are stored below `1.1`, so this pattern has always matched them.
-        (
-            "1.1",
-            3,
-            &["1.1.1 3", "1.1.128 1", "7/ 1", "07/ 1", "README.md 1", "notes 1", "notes/ 3"],
-        ),
+        ("1.1", 3, &["1.1.1 3", "1.1.128 1"]),
+        ("./notes/", 3, &["notes/2026/ 2", "notes/todo 1"]),
         ("1.1.1", 4, &["1.1.1/1 2", "1.1.1/2 1"]),
         ("2", 1, &["2 1"]),
         ("1.1.1/1.1.1", 9, &["1.1.1/1.1.1/1.1.1 1", "1.1.1/1.1.1/1.1.200 1"]),

@@ -59,7 +59,7 @@ pub async fn respond<S: Shards>(
     let checker = Checker {
         phext: call.query.get("p").map(str::to_owned),
         text_max: call.app.options.scroll_max_bytes,
-        exact_paths: scrolls::has_exact_paths(call),
+        paths: scrolls::PathRules::of(call),
         expiry: expiry::check_version(call),
         may_write: caller.may_write,
         permissions: call.app.forward.permissions(caller.shard)?,
@@ -95,7 +95,7 @@ struct Checker {
     /// Default phext for operations that do not name one.
     phext: Option<String>,
     text_max: u64,
-    exact_paths: bool,
+    paths: scrolls::PathRules,
     /// Whether the cluster supports expiry.
     expiry: Result<(), ApiError>,
     may_write: bool,
@@ -142,7 +142,7 @@ impl Checker {
         let phext = phext.map(PhextName::parse).transpose()?;
         let missing = |field| ApiError::BadParameter { field, expected: "given" };
         let coordinate = Coordinate::parse(&given.c.ok_or_else(|| missing("c"))?)?;
-        let coordinate = scrolls::stored(coordinate, self.exact_paths)?;
+        let coordinate = scrolls::stored(coordinate, self.paths)?;
         let text = match given.kind {
             Kind::Write | Kind::Append => given.text.ok_or_else(|| missing("text"))?,
             _ if given.text.is_some() => {

@@ -162,7 +162,7 @@ pub async fn list<S: Shards>(
 ) -> Result<VersionsReply, ApiError> {
     check_version(call, "history")?;
     let limit = if limit == 0 { VERSIONS_MAX as u32 } else { limit };
-    let (phext, coordinate) = (address.phext.clone(), address.coordinate.to_key().into());
+    let (phext, coordinate) = (address.phext.clone(), address.key(call)?);
     let list = ListVersions { phext, coordinate, before, limit, moves_until: Some(u64::MAX) };
     moves::page(call, caller, list).await
 }
@@ -288,7 +288,7 @@ async fn part_at<S: Shards>(
     part: u32,
 ) -> Result<Part, ApiError> {
     check_version(call, "at")?;
-    let (phext, coordinate) = (address.phext.clone(), address.coordinate.to_key().into());
+    let (phext, coordinate) = (address.phext.clone(), address.key(call)?);
     let get = GetVersion { phext, coordinate, at: Some(at), part };
     let kind = read_request::Kind::Version(get);
     let Some(read_reply::Kind::Version(reply)) = ask(call, caller, kind).await? else {

@@ -24,9 +24,9 @@ pub async fn respond<S: Shards>(
     prefix: &str,
 ) -> Result<Response, ApiError> {
     let pattern = scrolls::pattern(call, prefix)?;
-    let exact_paths = scrolls::has_exact_paths(call);
+    let paths = scrolls::PathRules::of(call);
     let after = call.query.get("after").map(Coordinate::parse).transpose()?;
-    let after = after.map(|after| scrolls::stored(after, exact_paths)).transpose()?;
+    let after = after.map(|after| scrolls::stored(after, paths)).transpose()?;
     let deleted = call.query.flag("deleted")?;
     if call.query.get("group").is_some() {
         if deleted {
@@ -41,7 +41,7 @@ pub async fn respond<S: Shards>(
     let scan = ScanScrolls {
         phext: scrolls::phext(call.query)?,
         after: after.map(|coordinate| coordinate.to_key()).unwrap_or_default().into(),
-        pattern: pattern.to_string(),
+        pattern: pattern.to_wire(),
         deleted,
         ..ScanScrolls::default()
     };

@@ -91,18 +91,23 @@ impl<S: Shards> Pages<S> {
         if scan.max_bytes == 0 {
             scan.max_bytes = PAGE_BYTES;
         }
-        scan.limit = self.left.map_or(0, |left| u32::try_from(left).unwrap_or(u32::MAX));
-        let (Some(read_reply::Kind::Scan(page)), applied) =
+        // A page of the shard can end at scrolls outside the scope of the key. For such a key, only
+        // one more scroll proves that the list continues.
+        let extra = u64::from(self.source.is_scoped());
+        let wanted = self.left.map(|left| left.saturating_add(extra));
+        scan.limit = wanted.map_or(0, |wanted| u32::try_from(wanted).unwrap_or(u32::MAX));
+        let (Some(read_reply::Kind::Scan(mut page)), applied) =
             self.source.ask(read_request::Kind::Scan(scan)).await?
         else {
             return Err(ForwardError::InvalidReply);
         };
+        let done = wanted.is_some_and(|wanted| page.scrolls.len() as u64 >= wanted);
         if let Some(left) = &mut self.left {
-            *left = left.saturating_sub(page.scrolls.len() as u64);
+            page.scrolls.truncate(usize::try_from(*left).unwrap_or(usize::MAX));
+            *left -= page.scrolls.len() as u64;
         }
-        let done = self.left == Some(0);
         self.ended = !page.more || done;
-        self.cut = page.more && done;
+        self.cut = done && (page.more || extra > 0);
         // A page that makes no progress would cause an endless loop.
         if page.more && page.next_after <= self.scan.after {
             return Err(ForwardError::InvalidReply);

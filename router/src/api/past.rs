@@ -13,7 +13,7 @@ use ranch_proto::schema::{
     Difference, ListDifferences, ResolveMoment, VersionInfo, read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
-use ranch_proto::{Coordinate, Pattern, Shards};
+use ranch_proto::{Coordinate, Shards};
 
 use crate::api::describe::{
     HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json, operation, query,
@@ -75,7 +75,7 @@ pub async fn diff<S: Shards>(
     pattern: &str,
 ) -> Result<Response, ApiError> {
     scrolls::require(call, Feature::Ranges, "diff")?;
-    let (phext, pattern) = (phext_or_all(call.query)?, Pattern::parse(pattern)?.to_string());
+    let (phext, pattern) = (phext_or_all(call.query)?, scrolls::pattern(call, pattern)?.to_wire());
     let at = history::moment("at", call.query.get("at").unwrap_or_default())?;
     let until = call.query.get("until").map(|until| history::moment("until", until)).transpose()?;
     let limit = call.query.number("limit")?.unwrap_or(DIFFERENCES_MAX).min(DIFFERENCES_MAX);
@@ -86,23 +86,38 @@ pub async fn diff<S: Shards>(
     let at = source.resolve(at).await?.ok_or(ForwardError::HistoryDropped)?;
     let until = source.resolve(until.unwrap_or(At::Revision(u64::MAX))).await?;
     let until = until.ok_or(ForwardError::HistoryDropped)?;
-    let mut list = ListDifferences { phext, pattern, at, until, after, limit: limit as u32 };
-    let mut page = Differences { at, until, ..Differences::default() };
-    // A shard may return an empty page although more pages follow.
-    while limit > 0 && page.results.is_empty() {
-        let (Some(read_reply::Kind::Differences(found)), _) =
+    let list = ListDifferences { phext, pattern, at, until, after, limit: 0 };
+    let mut found = differences(&source, list, limit as usize).await?;
+    let is_cut = found.len() as u64 > limit;
+    found.truncate(limit as usize);
+    let cursor = |last: &Difference| [last.phext.as_bytes(), &[0], &last.coordinate].concat();
+    let next = found.last().filter(|_| is_cut).map(|last| URL_SAFE_NO_PAD.encode(cursor(last)));
+    let results = found.into_iter().map(described).collect::<Result<_, _>>()?;
+    Ok(response::json(StatusCode::OK, &Differences { at, until, results, next }))
+}
+
+/// Up to `limit` differences, and one more if there is one. A page of the shard can end early at
+/// scrolls outside the scope of the key, which the response must not reveal.
+async fn differences<S: Shards>(
+    source: &Source<S>,
+    mut list: ListDifferences,
+    limit: usize,
+) -> Result<Vec<Difference>, ApiError> {
+    let mut found = Vec::new();
+    while limit > 0 && found.len() <= limit {
+        list.limit = (limit + 1 - found.len()) as u32;
+        let (Some(read_reply::Kind::Differences(page)), _) =
             source.ask(read_request::Kind::Differences(list.clone())).await?
         else {
             return Err(ApiError::InvalidReply);
         };
-        page.results = found.differences.into_iter().map(described).collect::<Result<_, _>>()?;
-        page.next = (!found.next.is_empty()).then(|| URL_SAFE_NO_PAD.encode(&found.next));
-        if page.next.is_none() {
+        found.extend(page.differences);
+        if page.next.is_empty() {
             break;
         }
-        list.after = found.next;
+        list.after = page.next;
     }
-    Ok(response::json(StatusCode::OK, &page))
+    Ok(found)
 }
 
 fn described(scroll: Difference) -> Result<ScrollDifference, ForwardError> {

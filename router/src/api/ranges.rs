@@ -44,7 +44,7 @@ pub async fn transfer<S: Shards>(
         return Err(ApiError::BadParameter { field: "to", expected });
     }
     let overwrite = call.query.flag("overwrite")?;
-    let operation = Operation::transfer(transfer, (phext, from), (to_phext, to), overwrite)?;
+    let operation = Operation::transfer(call, transfer, (phext, from), (to_phext, to), overwrite)?;
     respond(call, caller, operation).await
 }
 
@@ -54,7 +54,7 @@ pub async fn delete<S: Shards>(
     caller: &Caller,
     pattern: &str,
 ) -> Result<Response, ApiError> {
-    respond(call, caller, Operation::delete(scrolls::phext(call.query)?, pattern)?).await
+    respond(call, caller, Operation::delete(call, scrolls::phext(call.query)?, pattern)?).await
 }
 
 /// `restore/{pattern}?recursive=true`.
@@ -65,7 +65,7 @@ pub async fn restore<S: Shards>(
 ) -> Result<Response, ApiError> {
     let (phext, at) = (past::phext_or_all(call.query)?, call.query.get("at").unwrap_or_default());
     let skip_lost = call.query.flag("skip_lost")?;
-    respond(call, caller, Operation::restore(phext, pattern, at, skip_lost)?).await
+    respond(call, caller, Operation::restore(call, phext, pattern, at, skip_lost)?).await
 }
 
 /// `DELETE history/{c}`.
@@ -74,7 +74,8 @@ pub async fn erase_history<S: Shards>(
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    respond(call, caller, Operation::erase_history(address)).await
+    let coordinate = scrolls::stored(address.coordinate, scrolls::PathRules::of(call))?;
+    respond(call, caller, Operation::erase_history(address.phext, &coordinate)).await
 }
 
 /// Whether a deletion or restore is recursive. If it is not, parameters such as `dry_run` are

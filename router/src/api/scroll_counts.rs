@@ -76,7 +76,7 @@ pub async fn respond<S: Shards>(
     let request = CountScrolls {
         phext: scrolls::phext(call.query)?,
         after: after.into(),
-        pattern: pattern.to_string(),
+        pattern: pattern.to_wire(),
         components,
         limit: 0,
     };
@@ -196,7 +196,8 @@ impl<S: Shards> Source<S> {
         else {
             return Err(ForwardError::InvalidReply);
         };
-        let pattern = Pattern::parse(&request.pattern).map_err(|_| ForwardError::InvalidReply)?;
+        let pattern =
+            Pattern::from_wire(&request.pattern).map_err(|_| ForwardError::InvalidReply)?;
         let mut counter = ScrollCounter::new(&pattern, request.components);
         for scroll in &page.scrolls {
             let Scroll { length, revision, modified_ms, .. } = *scroll;

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::header::{HeaderName, HeaderValue};
-use ranch_proto::coordinate::CoordinateError;
+use ranch_proto::coordinate::{CoordinateError, PATH_MARK};
 use ranch_proto::pattern::PatternError;
 use ranch_proto::phext::{PhextName, is_delimiter};
 use ranch_proto::schema::{
@@ -57,6 +57,11 @@ pub fn phext(query: &Query<'_>) -> Result<String, ApiError> {
 }
 
 impl ScrollAddress {
+    /// The encoded coordinate under which this cluster stores the scroll.
+    pub fn key<S: Shards>(&self, call: &Call<'_, S>) -> Result<Bytes, CoordinateError> {
+        Ok(stored(self.coordinate.clone(), PathRules::of(call))?.to_key().into())
+    }
+
     /// The scroll at `p` and `c`. Without `c`, at the origin.
     pub fn of_query(query: &Query<'_>) -> Result<Self, ApiError> {
         let coordinate =
@@ -65,9 +70,27 @@ impl ScrollAddress {
     }
 }
 
-/// Whether each path has a scroll of its own, which all nodes must support.
-pub fn has_exact_paths<S: Shards>(call: &Call<'_, S>) -> bool {
-    call.app.shards.directory().read().allows(Feature::ExactPaths)
+/// How the cluster stores and selects paths, which all nodes must agree on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathRules {
+    /// Before `Feature::ExactPaths`.
+    Shared,
+    /// Before `Feature::LiteralPaths`.
+    Padded,
+    Literal,
+}
+
+impl PathRules {
+    pub fn of<S: Shards>(call: &Call<'_, S>) -> Self {
+        let directory = call.app.shards.directory().read();
+        if directory.allows(Feature::LiteralPaths) {
+            Self::Literal
+        } else if directory.allows(Feature::ExactPaths) {
+            Self::Padded
+        } else {
+            Self::Shared
+        }
+    }
 }
 
 /// Rejects a request for `what` until all nodes support its feature.
@@ -88,32 +111,36 @@ pub fn require<S: Shards>(
     Err(ApiError::NotNow { reason })
 }
 
-/// Parses a pattern that all nodes understand.
+/// Parses a pattern with the meaning that it has in this cluster.
 pub fn pattern<S: Shards>(call: &Call<'_, S>, text: &str) -> Result<Pattern, ApiError> {
-    let pattern = Pattern::parse(text)?;
-    if !has_exact_paths(call) && !pattern.is_legacy_syntax() {
+    let paths = PathRules::of(call);
+    if paths == PathRules::Literal {
+        return Ok(Pattern::parse(text)?);
+    }
+    let pattern = Pattern::parse_old(text);
+    if pattern.is_err() && text.starts_with(PATH_MARK) && Pattern::parse(text).is_ok() {
+        require(call, Feature::LiteralPaths, "this literal path")?;
+    }
+    let pattern = pattern?;
+    if pattern.needs_wildcards() {
+        // Older nodes would silently find nothing.
+        require(call, Feature::Wildcards, "a pattern with wildcards")?;
+    }
+    if paths == PathRules::Shared && !pattern.is_legacy_syntax() {
         return Err(PatternError::new(text).into());
     }
-    check_wildcards(call, &pattern)?;
     Ok(pattern)
 }
 
-/// Rejects a pattern for which older nodes would silently find nothing.
-pub fn check_wildcards<S: Shards>(call: &Call<'_, S>, pattern: &Pattern) -> Result<(), ApiError> {
-    if pattern.needs_wildcards() {
-        require(call, Feature::Wildcards, "a pattern with wildcards")?;
-    }
-    Ok(())
-}
-
-/// The coordinate under which a scroll is stored. Until the cluster has exact paths, this is the
+/// The coordinate under which a scroll is stored. Until the cluster is upgraded, this is the
 /// coordinate that earlier versions use, and the paths that they reject are rejected here, too.
-pub fn stored(coordinate: Coordinate, exact_paths: bool) -> Result<Coordinate, CoordinateError> {
-    if exact_paths {
-        return Ok(coordinate);
-    }
-    let before = coordinate.to_legacy();
-    before.ok_or_else(|| CoordinateError::new(&coordinate.to_string()))
+pub fn stored(coordinate: Coordinate, paths: PathRules) -> Result<Coordinate, CoordinateError> {
+    let before = match paths {
+        PathRules::Literal => return Ok(coordinate),
+        PathRules::Padded => coordinate.to_padded(),
+        PathRules::Shared => coordinate.to_legacy(),
+    };
+    before.ok_or_else(|| CoordinateError::too_new(&coordinate))
 }
 
 /// Whether any replica may serve a read.
@@ -141,7 +168,7 @@ pub async fn read<S: Shards>(
     address: ScrollAddress,
 ) -> Result<ScrollRead, ApiError> {
     let stale = is_stale(call.query)?;
-    let coordinate = stored(address.coordinate, has_exact_paths(call))?.to_key().into();
+    let coordinate = stored(address.coordinate, PathRules::of(call))?.to_key().into();
     let get = GetScroll { phext: address.phext, coordinate };
     let kind = Some(read_request::Kind::Get(get));
     let request =
@@ -230,7 +257,7 @@ pub async fn change_from<S: Shards>(
     sentence: impl FnOnce(u64) -> String,
 ) -> Result<Response, ApiError> {
     let kind = if kind == Kind::Write && text.is_empty() { Kind::Delete } else { kind };
-    let coordinate = stored(address.coordinate, has_exact_paths(call))?;
+    let coordinate = stored(address.coordinate, PathRules::of(call))?;
     let mut revisions = preconditions::for_write(call.headers)?;
     revisions.reverse();
     let Lifetime { ttl_ms, keeps_expiry } = Lifetime::of_query(call)?;

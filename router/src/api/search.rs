@@ -10,7 +10,7 @@ use ranch_proto::schema::{
     SearchHit, SearchOrder, SearchReply, SearchScrolls, read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
-use ranch_proto::{Coordinate, Pattern, Shards};
+use ranch_proto::{Coordinate, Shards};
 use ranch_search::{
     Case, LIMIT_MAX, Language, Mode, Order, Plan, QUERY_BYTES_MAX, QUESTION_BYTES_MAX, Request,
     with_prefix,
@@ -207,8 +207,11 @@ fn for_cluster<S: Shards>(
     mut request: SearchScrolls,
 ) -> Result<SearchScrolls, ApiError> {
     let require = |what| scrolls::require(call, Feature::Questions, what);
-    let pattern = Pattern::parse(&request.pattern).map_err(|error| invalid("in", &error))?;
-    scrolls::check_wildcards(call, &pattern)?;
+    let pattern = scrolls::pattern(call, &request.pattern).map_err(|error| match error {
+        ApiError::Pattern(error) => invalid("in", &error),
+        other => other,
+    })?;
+    request.pattern = pattern.to_wire();
     if !request.field.is_empty() {
         require("a search in a field")?;
     }

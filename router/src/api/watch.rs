@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream;
 use http::header::HeaderName;
+use ranch_proto::Shards;
 use ranch_proto::schema::ListChanges;
 use ranch_proto::versions::Feature;
-use ranch_proto::{Pattern, Shards};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
@@ -46,10 +46,11 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<R
         return Err(ApiError::BadParameter { field: "wait", expected });
     }
     let expected = "the beginning of a coordinate or path, like 1.5.*/3.7.3, 2.1 or notes/";
-    let pattern = call.query.get("in").map(Pattern::parse).transpose();
-    let pattern = pattern.map_err(|_| ApiError::BadParameter { field: "in", expected })?;
-    let pattern = pattern.unwrap_or(Pattern::ALL);
-    scrolls::check_wildcards(call, &pattern)?;
+    let pattern = scrolls::pattern(call, call.query.get("in").unwrap_or_default());
+    let pattern = pattern.map_err(|error| match error {
+        ApiError::Pattern(_) => ApiError::BadParameter { field: "in", expected },
+        other => other,
+    })?;
     let phext = match call.query.get("p") {
         Some(_) => scrolls::phext(call.query)?,
         None => String::new(),
@@ -57,7 +58,7 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>, caller: &Caller) -> Result<R
     let from = cursor(call)?;
     let list = ListChanges {
         phext,
-        pattern: pattern.to_string(),
+        pattern: pattern.to_wire(),
         texts: call.query.flag("texts")?,
         every: call.query.flag("every")?,
         ..ListChanges::default()

@@ -66,6 +66,7 @@ impl ApiError {
             }
             Self::NoPattern => (S::BAD_REQUEST, "no-pattern", Some("prefix")),
             Self::NoSource { .. } => (S::NOT_FOUND, "no-scroll", Some("from")),
+            Self::Ambiguous { .. } => (S::CONFLICT, "ambiguous", None),
             Self::IntoItself { .. } => (S::BAD_REQUEST, "into-itself", Some("to")),
             Self::InvalidTarget { .. } => (S::BAD_REQUEST, "invalid-target", Some("to")),
             Self::TargetExists { .. } => (S::CONFLICT, "target-exists", Some("to")),

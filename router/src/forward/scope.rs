@@ -9,13 +9,14 @@ use std::mem::take;
 
 use bytes::Bytes;
 use ranch_proto::api_key::KeyHash;
-use ranch_proto::range::Prefix;
+use ranch_proto::rename::Rename;
 use ranch_proto::schema::{
     Change, Command, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule, op, range_op,
     read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::{Pattern, Shards, keys};
+use ranch_proto::versions::Feature;
+use ranch_proto::{Pattern, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation};
 use crate::api::scrolls::hash;
@@ -57,7 +58,12 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
     ) -> Result<Option<Permissions>, ForwardError> {
         let Some(hash) = location.scoped_key() else { return Ok(None) };
-        let key = self.shards.directory().read().key_by_hash(&hash).cloned();
+        let directory = self.shards.directory().read();
+        let mut key = directory.key_by_hash(&hash).cloned();
+        if directory.allows(Feature::LiteralPaths) {
+            key.iter_mut().flat_map(|key| &mut key.scope).for_each(ScopeRule::upgrade);
+        }
+        drop(directory);
         key.and_then(Permissions::of).map(Some).ok_or(ForwardError::OutOfScope)
     }
 
@@ -158,15 +164,15 @@ impl Permissions {
     /// each scroll.
     fn may_begin(&self, range: &RangeOp) -> bool {
         use range_op::Kind;
-        let of_prefix = || Prefix::parse(&range.from)?.pattern();
+        let of_prefix = || Some(Rename::from_wire(&range.from, &range.to).ok()?.pattern().clone());
         let (scope, sources) = match range.kind() {
             Kind::Copy => (&self.read, of_prefix()),
             Kind::Move => (&self.write, of_prefix()),
-            Kind::Delete | Kind::Restore => (&self.write, Pattern::parse(&range.from)),
+            Kind::Delete | Kind::Restore => (&self.write, Pattern::from_wire(&range.from).ok()),
             // The owner of the tenant must be able to see and undo what such a key has done.
             Kind::EraseHistory | Kind::Unspecified => return false,
         };
-        sources.is_ok_and(|sources| scope.may_overlap(&range.phext, &sources))
+        sources.is_some_and(|sources| scope.may_overlap(&range.phext, &sources))
     }
 
     fn may_request(&self, read: &ReadRequest) -> bool {
@@ -238,16 +244,6 @@ impl Permissions {
                 page.hits.iter().all(|hit| has(&hit.phext, &hit.coordinate))
             }
             Some(Kind::Differences(page)) => {
-                // Clients see `next`, which may be the address of a scroll that was skipped because
-                // it is outside the scope.
-                let is_visible = keys::split_scroll_part(&page.next)
-                    .is_ok_and(|(phext, coordinate)| self.read.contains(phext, coordinate));
-                if let Some(last) = page.differences.last()
-                    && !page.next.is_empty()
-                    && !is_visible
-                {
-                    page.next = [last.phext.as_bytes(), &[0], &last.coordinate].concat().into();
-                }
                 page.differences.iter().all(|one| has(&one.phext, &one.coordinate))
             }
             _ => false,

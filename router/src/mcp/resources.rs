@@ -6,6 +6,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ranch_proto::Shards;
+use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::schema::ScanScrolls;
 use rmcp::model::{
     CacheScope, ErrorCode, ErrorData, JsonObject, ListResourceTemplatesResult, ListResourcesResult,
@@ -35,7 +36,10 @@ const PLAIN: AsciiSet =
 
 fn uri(phext: &str, coordinate: &str) -> String {
     let encoded = |text| utf8_percent_encode(text, &PLAIN).to_string();
-    format!("{SCHEME}{}/{}", encoded(phext), encoded(coordinate))
+    // Parsers of URIs would remove `./`.
+    let (mark, name) =
+        coordinate.strip_prefix(PATH_MARK).map_or(("", coordinate), |it| (".%2F", it));
+    format!("{SCHEME}{}/{mark}{}", encoded(phext), encoded(name))
 }
 
 /// The phext and the coordinate in a URI. The coordinate of a phext is empty.
@@ -169,6 +173,7 @@ mod tests {
             ("index", "notes/todo", "ranch://index/notes/todo"),
             ("index", "1.1.1/1.1.1/1.1.1", "ranch://index/1.1.1/1.1.1/1.1.1"),
             ("my notes", "tödo list.md", "ranch://my%20notes/t%C3%B6do%20list.md"),
+            ("index", "./1.2/3", "ranch://index/.%2F1.2/3"),
             ("a?b", "50%", "ranch://a%3Fb/50%25"),
             ("index", "", "ranch://index/"),
         ] {

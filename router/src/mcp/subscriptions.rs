@@ -61,8 +61,11 @@ impl Resource {
     }
 
     fn includes(&self, change: &SharedChange) -> bool {
-        self.phext == change.phext
-            && self.coordinate.as_ref().is_none_or(|at| *at == change.coordinate)
+        // Earlier cluster versions store some paths with padding.
+        let is_changed = |at: &Coordinate| {
+            *at == change.coordinate || at.to_padded().as_ref() == Some(&change.coordinate)
+        };
+        self.phext == change.phext && self.coordinate.as_ref().is_none_or(is_changed)
     }
 }
 

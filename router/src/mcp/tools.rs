@@ -70,7 +70,7 @@ static DEFINITIONS: &[Definition] = &[
             "phext": {"type": "string", "description": "Default: index."},
             "pattern": {
                 "type": "string",
-                "description": "Only a folder (notes/) or a part of coordinates (1.5.*/3.7.3)."
+                "description": "A folder (notes/), *.md, or 1.5.*. After ./ a name is literal."
             },
             "limit": {"type": "integer", "minimum": 1},
             "after": {"type": "string", "description": "`next` of the previous answer."}
@@ -178,7 +178,7 @@ static DEFINITIONS: &[Definition] = &[
         effect: Effect::Replaces,
         arguments: r#"{
             "phext": {"type": "string"},
-            "pattern": {"type": "string"},
+            "pattern": {"type": "string", "description": "As for phext_toc."},
             "dry_run": {"type": "boolean"}
         }"#,
         required: &["pattern"],
@@ -189,7 +189,7 @@ static DEFINITIONS: &[Definition] = &[
         effect: Effect::Replaces,
         arguments: r#"{
             "phext": {"type": "string"},
-            "pattern": {"type": "string"},
+            "pattern": {"type": "string", "description": "As for phext_toc."},
             "at": {"type": "string", "description": "A revision, time or age (10m)."},
             "dry_run": {"type": "boolean"}
         }"#,

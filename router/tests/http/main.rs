@@ -23,6 +23,7 @@ mod keys;
 mod large;
 mod lifecycle;
 mod limits;
+mod literal_paths;
 mod malformed_requests;
 mod mcp;
 mod metrics;

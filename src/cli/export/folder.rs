@@ -11,6 +11,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 
 use ranch_proto::atomic_file;
+use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::DEFAULT_PHEXT;
 use ranch_proto::{Coordinate, backup, hex, text_file};
 
@@ -18,7 +19,9 @@ use super::super::api::PhextClient;
 use super::super::download::Destination;
 use super::super::error::CliError;
 use super::super::output;
-use super::super::text_folder::{self, DIGESTS_FILE, FolderEntry, Scope, is_document, is_hidden};
+use super::super::text_folder::{
+    self, DIGESTS_FILE, Digests, FolderEntry, Scope, is_document, is_hidden,
+};
 use super::ExportError;
 
 /// The byte order mark, which some editors put at the beginning of UTF-8 files.
@@ -38,9 +41,9 @@ pub struct FolderExport<'a> {
     /// normalization of accents.
     spellings: HashMap<Coordinate, String>,
     /// For each file, the digest of the text that was last exported to it.
-    digests: BTreeMap<String, String>,
-    /// Files that were written, or already had the right text.
-    files: BTreeSet<String>,
+    digests: Digests,
+    /// Files that were written, or already had the right text, and their scrolls.
+    files: BTreeMap<String, Coordinate>,
     bytes: u64,
     /// Scrolls that cannot be represented as files.
     left_out: Vec<Coordinate>,
@@ -79,7 +82,9 @@ impl<'a> FolderExport<'a> {
         below: &str,
         overwrite: bool,
     ) -> Result<Self, CliError> {
-        let scope = Scope::new(below, true);
+        // Without digests, more files count as edited.
+        let digests = text_folder::read_digests(folder);
+        let scope = Scope::new(below, true).with_exported(&digests);
         let entries = if folder.exists() { list(folder)? } else { Vec::new() };
         let spelling = |entry: FolderEntry| {
             let name = entry.name.filter(|_| entry.is_file)?;
@@ -88,16 +93,14 @@ impl<'a> FolderExport<'a> {
             (usual != name && !folder.join(usual).exists()).then_some((at, name))
         };
         let spellings = entries.into_iter().filter_map(spelling).collect();
-        // Without digests, more files count as edited.
-        let digests = fs::read(folder.join(DIGESTS_FILE)).unwrap_or_default();
         Ok(Self {
             folder,
             scrolls,
             scope,
             overwrite,
             spellings,
-            digests: serde_json::from_slice(&digests).unwrap_or_default(),
-            files: BTreeSet::new(),
+            digests,
+            files: BTreeMap::new(),
             bytes: 0,
             left_out: Vec::new(),
             kept: BTreeMap::new(),
@@ -111,13 +114,17 @@ impl<'a> FolderExport<'a> {
     pub fn scroll(&mut self, at: &Coordinate, text: &str) -> Result<(), CliError> {
         let Some(name) = self.scope.file_of(at) else { return Ok(()) };
         let name = self.spellings.get(at).cloned().unwrap_or(name);
-        if is_hidden(&name) || !stays_in_folder(&name) {
+        if is_hidden(&name) || !stays_in_folder(&name) || self.files.contains_key(&name) {
             self.left_out.push(at.clone());
             return Ok(());
         }
         let (path, digest) = (self.folder.join(&name), self.digest(at, text));
-        let exported = self.digests.get(&name);
-        let is_written = match read(&path) {
+        let local = read(&path);
+        if matches!(local, Local::NoFile) {
+            self.make_room(&name)?;
+        }
+        let exported = self.digests.get(&recorded(at, &name));
+        let is_written = match local {
             Local::Text(local) if local == text => true,
             Local::Text(local) if exported == Some(&self.digest(at, &local)) => write(&path, text)?,
             Local::Text(_) | Local::Unreadable if !self.overwrite => {
@@ -129,10 +136,30 @@ impl<'a> FolderExport<'a> {
         };
         if is_written {
             self.bytes += text.len() as u64;
-            self.digests.insert(name.clone(), digest);
-            self.files.insert(name);
+            self.digests.insert(recorded(at, &name), digest);
+            self.files.insert(name, at.clone());
         } else {
             self.left_out.push(at.clone());
+        }
+        Ok(())
+    }
+
+    /// Removes an exported file that has the name of a folder on the way to a file, unless somebody
+    /// has edited it. So a note is left out, and not the whole folder beside it.
+    fn make_room(&mut self, file: &str) -> Result<(), CliError> {
+        for name in file.match_indices('/').map(|(end, _)| &file[..end]) {
+            let path = self.folder.join(name);
+            let (Ok(at), Local::Text(local)) = (self.scope.coordinate(name), read(&path)) else {
+                continue;
+            };
+            if self.digests.get(&recorded(&at, name)) == Some(&self.digest(&at, &local)) {
+                fs::remove_file(&path).map_err(CliError::file("remove", &path))?;
+                self.digests.remove(&recorded(&at, name));
+                if let Some(at) = self.files.remove(name) {
+                    self.bytes -= local.len() as u64;
+                    self.left_out.push(at);
+                }
+            }
         }
         Ok(())
     }
@@ -165,7 +192,7 @@ impl<'a> FolderExport<'a> {
                 && let Ok(text) = str::from_utf8(&text)
             {
                 self.kept.remove(&name);
-                self.digests.insert(name, self.digest(&at, &local));
+                self.digests.insert(recorded(&at, &name), self.digest(&at, &local));
                 self.scroll(&at, text)?;
             }
         }
@@ -181,16 +208,19 @@ impl<'a> FolderExport<'a> {
         fs::create_dir_all(self.folder).map_err(CliError::file("create", self.folder))?;
         let present = list(self.folder)?.into_iter().filter(|entry| entry.is_file);
         let present: BTreeSet<_> = present.filter_map(|entry| entry.name).collect();
-        self.digests.retain(|name, _| present.contains(name) || self.files.contains(name));
+        self.digests.retain(|name, _| {
+            let name = name.strip_prefix(PATH_MARK).unwrap_or(name);
+            present.contains(name) || self.files.contains_key(name)
+        });
         self.store_digests()?;
         let (folder, phext) = (self.folder.display(), self.scrolls.name());
         let (count, bytes) = (self.files.len(), output::human_bytes(self.bytes));
-        let are_documents = self.files.iter().all(|name| is_document(name));
+        let are_documents = self.files.keys().all(|name| is_document(name));
         let hint = if are_documents { "" } else { "; import it with --texts" };
         output::notice(&format!(
             "exported {count} scroll(s) of {phext} to {folder} ({bytes}){hint}"
         ));
-        let mut others = present.difference(&self.files);
+        let mut others = present.iter().filter(|name| !self.files.contains_key(*name));
         let is_other = |name: &&String| !is_hidden(name) && !self.kept.contains_key(*name);
         if let Some(first) = others.find(is_other) {
             output::notice(&format!(
@@ -222,6 +252,12 @@ impl<'a> FolderExport<'a> {
         });
         stored.map_err(CliError::file("write", &path))
     }
+}
+
+/// The name of a scroll's file in the digests.
+fn recorded(at: &Coordinate, file: &str) -> String {
+    let mark = if at.to_string().starts_with(PATH_MARK) { PATH_MARK } else { "" };
+    format!("{mark}{file}")
 }
 
 fn list(folder: &Path) -> Result<Vec<FolderEntry>, CliError> {
@@ -312,13 +348,13 @@ mod tests {
         let texts = [
             ("1.1.1/1.1.1/1.1.1", "elsewhere"),
             ("notes/todo", "hay"),
-            ("notes/todo/later", "a file is in the way"),
+            ("notes/todo/later", "oats"),
             ("notes/2026/plan.md", "\u{feff}marked"),
             ("notes/.git/hooks/post-commit", "dangerous"),
         ];
         let error = export(&folder, "p", &texts).await.unwrap_err();
-        assert!(error.contains("2 scroll(s)") && error.contains("notes/todo/later"), "{error}");
-        assert_eq!(fs::read_to_string(folder.join("todo")).unwrap(), "hay");
+        assert!(error.contains("2 scroll(s)") && error.contains("notes/todo"), "{error}");
+        assert_eq!(fs::read_to_string(folder.join("todo/later")).unwrap(), "oats");
         let marked = fs::read_to_string(folder.join("2026/plan.md")).unwrap();
         assert_eq!(marked, "\u{feff}\u{feff}marked");
         assert_eq!(text_folder::list(&folder).unwrap().len(), 2);

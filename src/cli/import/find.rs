@@ -20,6 +20,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use ranch_proto::Coordinate;
+use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
 use serde::Deserialize;
 
@@ -73,8 +74,13 @@ impl Selection<'_> {
     fn coordinate(&self, file: &Path) -> Result<Option<Coordinate>, CliError> {
         let Some(at) = self.at else { return Ok(None) };
         let name = if at.ends_with('/') { file.file_name() } else { None };
-        let at = format!("{at}{}", name.unwrap_or_default().to_string_lossy());
-        let at = Coordinate::parse(&at);
+        let at = Coordinate::parse(&match name {
+            Some(name) => {
+                let folder = at.strip_prefix(PATH_MARK).unwrap_or(at).trim_start_matches('/');
+                format!("{PATH_MARK}{folder}{}", name.to_string_lossy())
+            }
+            None => at.to_owned(),
+        });
         at.map(Some).map_err(|error| ImportError::At { reason: error.to_string() }.into())
     }
 }

@@ -56,7 +56,7 @@ impl Coverage {
 pub fn find(folder: &Path, phext: Option<&str>, scope: Scope) -> Result<FoundFiles, CliError> {
     let entries = text_folder::list(folder).map_err(CliError::file("read", folder))?;
     let (mut found, mut files) = (FoundFiles::default(), BTreeMap::new());
-    let mut coverage = Coverage::new(scope);
+    let mut coverage = Coverage::new(scope.with_exported(&text_folder::read_digests(folder)));
     for entry in entries {
         let shown = entry.path.display().to_string();
         let checked = check(&entry, &coverage.scope);
@@ -65,9 +65,6 @@ pub fn find(folder: &Path, phext: Option<&str>, scope: Scope) -> Result<FoundFil
         }
         match checked {
             Ok(at) => {
-                if at.path().is_none() && !at.is_numeric() {
-                    found.remarks.push(format!("{shown} is stored at {at}"));
-                }
                 if let Some(other) = files.insert(at, entry.path) {
                     let other = other.display();
                     found.problems.push(format!("{other}: {shown} has the same path; rename one"));

@@ -1,6 +1,8 @@
 //! Compares a phext after an import with its files: no stored scroll may be missing, and scrolls
 //! that the files lack are reported or deleted.
 
+use std::collections::HashSet;
+
 use ranch_proto::Coordinate;
 
 use super::super::api::{Entry, Op, PhextClient};
@@ -86,12 +88,18 @@ struct Comparison {
     contents: FileContents,
     is_listed: Vec<bool>,
     others: Vec<Entry>,
+    /// Listed scrolls that no file names, but that may stand for the path of a file.
+    padded: HashSet<Coordinate>,
+}
+
+fn is_padded(at: &Coordinate) -> bool {
+    Coordinate::is_padded_key(&at.to_key())
 }
 
 impl Comparison {
     fn new(contents: FileContents) -> Self {
         let is_listed = vec![false; contents.scrolls.len()];
-        Self { contents, is_listed, others: Vec::new() }
+        Self { contents, is_listed, others: Vec::new(), padded: HashSet::new() }
     }
 
     fn listed(&mut self, entry: Entry) {
@@ -105,9 +113,21 @@ impl Comparison {
         if same == 0 && self.contents.covers(&at) {
             self.others.push(entry);
         }
+        if same == 0 && is_padded(&at) {
+            self.padded.insert(at);
+        }
     }
 
-    fn end(self) -> Differences {
+    fn end(mut self) -> Differences {
+        // Earlier cluster versions store and list some paths with padding.
+        let scrolls = self.contents.scrolls.iter().zip(&mut self.is_listed);
+        for ((at, _), is_listed) in scrolls.filter(|(_, is_listed)| !**is_listed) {
+            *is_listed = at.to_padded().is_some_and(|padded| self.padded.remove(&padded));
+        }
+        self.others.retain(|entry| {
+            let at = Coordinate::parse(&entry.coordinate);
+            at.is_ok_and(|at| !is_padded(&at) || self.padded.contains(&at))
+        });
         let scrolls = self.contents.scrolls.into_iter().zip(self.is_listed);
         let missing = scrolls.filter(|((_, is_stored), is_listed)| *is_stored && !is_listed);
         let missing = missing.map(|((at, _), _)| at).collect();

@@ -1,5 +1,7 @@
 //! `ranch tenant key` creates, lists and revokes keys of a tenant.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
 use ranch_api::keys::ScopeRule;
@@ -7,10 +9,12 @@ use ranch_proto::api_key::Secret;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::super::api::PhextClient;
 use super::super::error::CliError;
 use super::super::http::percent_encode;
 use super::super::options::{AdminArgs, parse_secret};
 use super::super::output;
+use super::super::scroll::check_phext;
 use super::{TenantArgs, TenantRequest, ask, cell, parse_tenant_id, print, rows, scope};
 
 /// Subcommands of `ranch tenant key`.
@@ -113,6 +117,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         body["scope"] = json!(rules);
         limit = format!(" with the scope {}", scope::show(&rules));
     }
+    warn_of_missing_phexts(&args.admin, &args.id, &rules).await?;
     let (id, what) = (args.id.as_str(), format!("creating a key for tenant {}", args.id));
     let request =
         TenantRequest { method: Method::POST, id, subpath: "/keys", what, body: Some(body) };
@@ -123,6 +128,22 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
     output::line(&cell(made.get("api_key")))?;
     let name = cell(made.get("key_id"));
     output::notice(&format!("{name} is a key of tenant {id}{limit}; it is shown only once"));
+    Ok(())
+}
+
+/// A phext may be created later, but its name may also have a typo.
+async fn warn_of_missing_phexts(
+    admin: &AdminArgs,
+    tenant: &str,
+    rules: &[ScopeRule],
+) -> Result<(), CliError> {
+    for phext in rules.iter().filter_map(|rule| rule.p.clone()).collect::<BTreeSet<_>>() {
+        let (http, tenant) = (admin.http()?.0, Some(tenant.to_owned()));
+        let checked = check_phext(&PhextClient { http, phext: Some(phext), tenant }).await;
+        if let Err(missing @ CliError::NoPhext { .. }) = checked {
+            output::notice(&format!("warning: a rule of the scope selects nothing yet: {missing}"));
+        }
+    }
     Ok(())
 }
 

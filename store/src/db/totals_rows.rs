@@ -10,6 +10,7 @@
 //!       | 0x05 … as 0x04, then names_after u64 name_bytes u64 peak_bytes u64
 //!              previous_peak_bytes u64 period_start_ms u64 history_start_ms u64
 //!              pinned_until_ms u64 copies u64; used from cluster version 4 on
+//!       | 0x06 … as 0x05, then padded_until u64; used from cluster version 5 on
 //! phext = 0x01 scrolls u64 storage_bytes u64
 //!       | 0x02 … the same, then revision u64 modified_ms u64; used once these are recorded
 //! ```
@@ -17,6 +18,8 @@
 
 use ranch_proto::history_retention::HISTORY_S_DEFAULT;
 use ranch_proto::schema::{PhextInfo, Usage};
+
+use ranch_proto::{Coordinate, Pattern};
 
 use crate::error::StateError;
 
@@ -30,6 +33,7 @@ const VERSION_WITH_GENERATION: u8 = 2;
 const VERSION_WITH_PATHS: u8 = 3;
 const VERSION_WITH_CHANGES: u8 = 4;
 const VERSION_WITH_SIZES: u8 = 5;
+const VERSION_WITH_LITERAL_PATHS: u8 = 6;
 const VERSION_WITH_LAST_CHANGE: u8 = 2;
 
 /// The totals of a tenant.
@@ -73,6 +77,9 @@ pub(crate) struct SizeTotals {
     pinned_until_ms: u64,
     /// Number of long texts that moves, copies and restores have begun to copy.
     pub(crate) copies: u64,
+    /// The last revision at which paths were stored with padding. `None` until the first write with
+    /// `Feature::LiteralPaths`.
+    pub(crate) padded_until: Option<u64>,
 }
 
 impl SizeTotals {
@@ -201,6 +208,10 @@ impl UsageRow {
                 ] {
                     row.extend_from_slice(&number.to_be_bytes());
                 }
+                if let Some(revision) = sizes.padded_until {
+                    row[0] = VERSION_WITH_LITERAL_PATHS;
+                    row.extend_from_slice(&revision.to_be_bytes());
+                }
             }
             return row;
         }
@@ -227,9 +238,14 @@ impl UsageRow {
                 let [numbers @ .., generation, until] = decode_numbers::<7>(numbers, WHAT)?;
                 (numbers, generation, Some(until))
             }
-            [version @ (VERSION_WITH_CHANGES | VERSION_WITH_SIZES), numbers @ ..] => {
+            [version @ VERSION_WITH_CHANGES..=VERSION_WITH_LITERAL_PATHS, numbers @ ..] => {
                 let (numbers, rest) = numbers.split_at(numbers.len().min(12 * 8));
-                if *version == VERSION_WITH_SIZES {
+                if *version == VERSION_WITH_LITERAL_PATHS {
+                    let (rest, until) =
+                        rest.split_last_chunk().ok_or(StateError::Row { what: WHAT })?;
+                    let padded_until = Some(u64::from_be_bytes(*until));
+                    sizes = Some(SizeTotals { padded_until, ..SizeTotals::decode(rest)? });
+                } else if *version == VERSION_WITH_SIZES {
                     sizes = Some(SizeTotals::decode(rest)?);
                 } else if !rest.is_empty() {
                     return Err(StateError::Row { what: WHAT });
@@ -298,9 +314,28 @@ impl UsageRow {
         self.changes.map_or(0, |changes| changes.history_bytes)
     }
 
-    /// Whether other paths may also lead to a path's scroll of this revision.
-    pub(crate) fn is_shared(&self, revision: u64) -> bool {
-        self.paths_shared_until.is_none_or(|until| revision <= until)
+    /// Whether other paths may also lead to the scroll of this revision at an encoded coordinate.
+    pub(crate) fn is_shared(&self, coordinate: &[u8], revision: u64) -> bool {
+        self.shared_until(coordinate).is_none_or(|until| revision <= until)
+    }
+
+    /// The last revision at which several paths led to an encoded coordinate, if it is known.
+    pub(crate) fn shared_until(&self, coordinate: &[u8]) -> Option<u64> {
+        if Coordinate::is_padded_key(coordinate) {
+            self.padded_until()
+        } else {
+            self.paths_shared_until
+        }
+    }
+
+    pub(crate) fn padded_until(&self) -> Option<u64> {
+        self.sizes?.padded_until
+    }
+
+    /// Whether a pattern matches a scroll of this revision, or one of the paths that share it.
+    pub(crate) fn is_selected(&self, pattern: &Pattern, at: &Coordinate, revision: u64) -> bool {
+        pattern.matches(at)
+            || (pattern.matches_legacy(at) && self.is_shared(&at.to_key(), revision))
     }
 
     /// Copies the row into a report of the tenant's usage.

@@ -158,8 +158,29 @@ impl Past<'_> {
         }
         let coordinate = self.coordinate(at.key)?;
         let last = at.header.map(|it| it.revision).or(at.newest.map(|it| it.revision));
-        let is_shared = last.is_some_and(|revision| self.usage.is_shared(revision));
-        Ok(pattern.matches(&coordinate) || (is_shared && pattern.matches_legacy(&coordinate)))
+        let is_selected = |revision| self.usage.is_selected(pattern, &coordinate, revision);
+        Ok(last.map_or_else(|| pattern.matches(&coordinate), is_selected))
+    }
+
+    /// The header key under which the history of an address is stored. For a path that was stored
+    /// with padding and has never had a scroll of its own, this is the key of the padded scroll.
+    pub(crate) fn history_key(
+        &self,
+        phext: &str,
+        coordinate: &[u8],
+    ) -> Result<Vec<u8>, StateError> {
+        let key_of = |coordinate: &[u8]| keys::header(self.group, self.tenant, phext, coordinate);
+        let own = key_of(coordinate);
+        let padded = Coordinate::legacy_key(coordinate).filter(|it| Coordinate::is_padded_key(it));
+        let Some(padded) = padded else { return Ok(own) };
+        let last_revision = |key: &[u8]| {
+            let versions = self.versions(key);
+            let earlier = versions.last_before(u64::MAX)?.map(|version| version.revision);
+            Ok::<_, StateError>(versions.current()?.map(|header| header.revision).or(earlier))
+        };
+        let shared =
+            last_revision(&key_of(&padded))?.filter(|it| self.usage.is_shared(&padded, *it));
+        Ok(if shared.is_some() && last_revision(&own)?.is_none() { key_of(&padded) } else { own })
     }
 
     pub(crate) fn versions<'k>(&'k self, key: &'k [u8]) -> EarlierVersions<'k> {

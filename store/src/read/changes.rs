@@ -111,7 +111,7 @@ pub(crate) fn page(
     stale: bool,
     scope: &Scope,
 ) -> Result<ChangesReply, ReadError> {
-    let pattern = Pattern::parse(&list.pattern)?;
+    let pattern = Pattern::from_wire(&list.pattern)?;
     let usage = usage_row(view, group, tenant)?;
     let totals = usage.change_totals();
     let deletions = Deletions { view, group, tenant, totals };
@@ -415,8 +415,7 @@ impl Page<'_> {
         }
         if let Some(pattern) = &self.pattern {
             let at = Coordinate::from_key(coordinate).map_err(malformed)?;
-            let shared = || self.usage.is_shared(revision) && pattern.matches_legacy(&at);
-            if !pattern.matches(&at) && !shared() {
+            if !self.usage.is_selected(pattern, &at, revision) {
                 return Ok(None);
             }
         }

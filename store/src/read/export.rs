@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::backup::{self, Chunk, Chunker};
-use ranch_proto::coordinate::FIRST_NAMED_KEY;
+use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
 use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
@@ -236,6 +236,9 @@ fn scroll(
         hash: Bytes::copy_from_slice(&hash.to_be_bytes()),
         text,
         expires_ms,
-        shared_path: at.coordinate >= &FIRST_NAMED_KEY[..] && usage.is_shared(revision),
+        shared_path: at.coordinate >= &FIRST_NAMED_KEY[..]
+            && usage.paths_shared_until.is_none_or(|until| revision <= until),
+        literal_name: Coordinate::is_padded_key(at.coordinate)
+            && !usage.is_shared(at.coordinate, revision),
     })
 }

@@ -49,7 +49,7 @@ pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls) -> Result<Reply, ReadErr
     if !scan.deleted && !past.covers(revision) {
         return Ok(DROPPED);
     }
-    let pattern = Pattern::parse(&scan.pattern)?;
+    let pattern = Pattern::from_wire(&scan.pattern)?;
     let after = match &scan.after[..] {
         [] => Vec::new(),
         after => [scan.phext.as_bytes(), &[0], after].concat(),
@@ -127,7 +127,7 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
     if !past.covers(list.at.min(list.until)) {
         return Ok(DROPPED);
     }
-    let pattern = Pattern::parse(&list.pattern)?;
+    let pattern = Pattern::from_wire(&list.pattern)?;
     let selection =
         Selection { phext: &list.phext, pattern: &pattern, after: &list.after, with_deleted: true };
     let mut differences = Vec::new();

@@ -311,7 +311,7 @@ impl ShardReader {
         let shared = keys::body(self.group(), tenant, phext, &old);
         let Some(row) = view.get(&shared)? else { return Ok(own) };
         let (BodyRow::Whole(header, _) | BodyRow::InParts(header, _)) = decode_body(&row)?;
-        let is_shared = usage_row(view, self.group(), tenant)?.is_shared(header.revision);
+        let is_shared = usage_row(view, self.group(), tenant)?.is_shared(&old, header.revision);
         Ok(if is_shared || parsed.is_alias() { shared } else { own })
     }
 
@@ -410,7 +410,8 @@ impl ShardReader {
         }
         let shared = keys::body(self.group(), tenant, phext, &old);
         let usage = usage_row(view, self.group(), tenant)?;
-        let is_shared = newest(&shared)?.is_some_and(|version| usage.is_shared(version.revision));
+        let is_shared =
+            newest(&shared)?.is_some_and(|version| usage.is_shared(&old, version.revision));
         Ok(if is_shared { shared } else { visible })
     }
 

@@ -57,7 +57,7 @@ pub(crate) fn page(
     // header row.
     let view = View::snapshot(store);
     let kind = if scan.texts { Kind::Body } else { Kind::Header };
-    let pattern = Pattern::parse(&scan.pattern)?;
+    let pattern = Pattern::from_wire(&scan.pattern)?;
     let bounds = bounds(group, kind, tenant, &pattern, scan, scope);
     let all = pattern == Pattern::ALL;
     let pattern = if all { None } else { Some((pattern, usage_row(&view, group, tenant)?)) };
@@ -223,12 +223,12 @@ impl Page<'_> {
 
     fn matches(&self, coordinate: &[u8], row: &[u8]) -> Result<bool, StateError> {
         let Some((pattern, usage)) = &self.pattern else { return Ok(true) };
-        let coordinate = Coordinate::from_key(coordinate)
+        let at = Coordinate::from_key(coordinate)
             .map_err(|source| StateError::Key { what: "scroll", source })?;
-        if pattern.matches(&coordinate) {
+        if pattern.matches(&at) {
             return Ok(true);
         }
-        if !pattern.matches_legacy(&coordinate) {
+        if !pattern.matches_legacy(&at) {
             return Ok(false);
         }
         let header = if self.scan.texts {
@@ -238,7 +238,7 @@ impl Page<'_> {
             let row = ScrollHeader::decode(row);
             row.map_err(|source| StateError::Value { what: "header", source })?.0
         };
-        Ok(usage.is_shared(header.revision))
+        Ok(usage.is_shared(coordinate, header.revision))
     }
 
     /// Reserves space for a scroll of this size. Returns false if the page has too little.

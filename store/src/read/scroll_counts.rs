@@ -31,7 +31,7 @@ pub(crate) fn page(
     scope: &Scope,
 ) -> Result<CountsReply, ReadError> {
     let view = View::Latest(store);
-    let pattern = Pattern::parse(&request.pattern)?;
+    let pattern = Pattern::from_wire(&request.pattern)?;
     let usage = usage_row(&view, group, tenant)?;
     let scan = ScanScrolls {
         phext: request.phext.clone(),
@@ -64,9 +64,7 @@ pub(crate) fn page(
             let malformed = |source| StateError::Key { what: "scroll", source };
             if !all {
                 let coordinate = Coordinate::from_key(coordinate).map_err(malformed)?;
-                let by_shared_path =
-                    || usage.is_shared(header.revision) && pattern.matches_legacy(&coordinate);
-                if !(pattern.matches(&coordinate) || by_shared_path()) {
+                if !usage.is_selected(&pattern, &coordinate, header.revision) {
                     return Ok(true);
                 }
             }

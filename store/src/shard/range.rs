@@ -11,12 +11,12 @@
 
 pub(super) mod copies;
 pub(super) mod plan;
+mod rename;
 
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::RequestId;
-use ranch_proto::keys;
 use ranch_proto::range::{ATOMIC_SCROLLS_MAX, PREVIEW_SCROLLS_MAX};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
@@ -25,6 +25,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::versions::Feature;
+use ranch_proto::{keys, pattern};
 
 use super::idempotency_keys::{KeyRow, Lookup};
 use super::outcome::Outcome;
@@ -159,12 +160,17 @@ impl ShardMachine {
             return Ok(Some(RangeProgress { state, ..RangeProgress::default() }));
         };
         let past = &Past { view, group, tenant, usage, changes, scope };
+        // An operation keeps the meaning with which it was checked, also across an upgrade.
+        let is_literal = stored.as_ref().map_or(pattern::is_literal(&op.from), |it| it.is_literal);
+        let from = if is_literal { &op.from } else { pattern::as_given(&op.from) };
+        let op = &RangeOp { from: from.to_owned(), ..op.clone() };
         let step = Step { command, op, past, writable, time };
         let is_first = stored.is_none();
         let mut progress = stored.unwrap_or(RangeProgress {
             state: State::Checking.into(),
             at: op.at.min(usage.revision),
             undo_at: usage.revision,
+            is_literal,
             ..RangeProgress::default()
         });
         progress.pending_bytes = 0;
@@ -190,6 +196,9 @@ impl ShardMachine {
     ) -> Result<bool, StateError> {
         let Step { command, op, past, writable, time } = *step;
         let expiry_ms = self.executor.expiry_time(past.tenant)?;
+        if is_first {
+            progress.into_folder = rename::enters_folder(past, op)?;
+        }
         let is_complete = self.executor.allows(Feature::CompleteRestores);
         let planner = Planner::new(past, writable, op, progress, expiry_ms);
         let plan = match planner.restoring_completely(is_complete).plan()? {
@@ -249,7 +258,7 @@ impl ShardMachine {
             progress.set_state(State::NoSource);
             return Ok(());
         };
-        let scroll = keys::header(past.group, past.tenant, &op.phext, &coordinate.to_key());
+        let scroll = past.history_key(&op.phext, &coordinate.to_key())?;
         let before = progress.after[..].try_into().map_or(u64::MAX, u64::from_be_bytes);
         let erased = past.erase(&scroll, before, op.limit, batch)?;
         self.executor.shrink_history(past.tenant, erased.bytes)?;
@@ -290,6 +299,7 @@ fn check_plan(
         progress.peak_growth = progress.peak_growth.max(peak);
     }
     progress.growth += plan.growth;
+    [progress.has_paths, progress.has_coordinates] = plan.kinds;
     progress.after = plan.next.clone().unwrap_or_default();
     progress.undo_at = step.past.usage.revision;
     if op.dry_run {

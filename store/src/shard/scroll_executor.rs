@@ -380,6 +380,10 @@ impl ScrollExecutor {
         let names = self.scrolls.name_cost(slot);
         if self.scrolls.has_text_rows {
             let sizes = usage.sizes.get_or_insert(SizeTotals::starting_after(usage.revision));
+            if self.allows(Feature::LiteralPaths) {
+                let until = sizes.padded_until.get_or_insert(usage.revision);
+                *until = (*until).max(padded_revision(op));
+            }
             let names_after = sizes.names_after;
             let counted = |scroll: Option<ScrollMeta>| {
                 scroll.filter(|scroll| scroll.revision > names_after).map_or(0, |_| names)
@@ -469,7 +473,9 @@ impl ScrollExecutor {
     /// versions must be applied in the same way.
     fn check_op(&self, op: &Op) -> Option<Kind> {
         let known = self.exact_paths || !Coordinate::is_path_key(&op.coordinate);
-        check_op(op).filter(|_| known)
+        let is_literal =
+            !self.allows(Feature::LiteralPaths) && Coordinate::is_literal_key(&op.coordinate);
+        check_op(op).filter(|_| known && !is_literal)
     }
 
     /// The slot of the scroll at a coordinate.
@@ -521,6 +527,13 @@ pub(super) fn generation_of(command: &Command) -> u64 {
 /// The revision of a scroll from a backup that several paths led to; 0 for any other operation.
 fn shared_revision(op: &Op) -> u64 {
     op.restored.filter(|_| op.shared_path).map_or(0, |restored| restored.revision)
+}
+
+/// The revision of a scroll from a backup that may have been stored with padding; 0 for any other
+/// operation.
+fn padded_revision(op: &Op) -> u64 {
+    let is_padded = |_: &_| !op.literal_name && Coordinate::is_padded_key(&op.coordinate);
+    op.restored.filter(is_padded).map_or(0, |restored| restored.revision)
 }
 
 /// The kind of an operation whose coordinate, phext and text can be stored.

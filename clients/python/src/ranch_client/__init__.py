@@ -16,7 +16,7 @@ from ._errors import (
 )
 from ._keys import Key, Rule
 from ._lock import Lock
-from ._paths import canonical
+from ._paths import canonical, literal
 from ._sync import Ranch
 from ._types import (
     Append,
@@ -65,4 +65,5 @@ __all__ = [
     "Version",
     "Write",
     "canonical",
+    "literal",
 ]

@@ -29,6 +29,10 @@ _WHITE_SPACE = frozenset(
 )
 _ROOT = ["1", "1"]
 _END = ["1", "1", "1"]
+_MARK = "./"
+_DATE = re.compile("/?[0-9]{4,}(/[0-9]+)+")
+# A first word with which no pattern of coordinates begins.
+_PLAIN = re.compile("[A-Za-z_][^./;%]*(/|$)")
 
 
 def encode(path: str) -> str:
@@ -37,13 +41,25 @@ def encode(path: str) -> str:
     Refuses `.` and `..`, because URLs lose them on their way: the request would go to another
     endpoint.
     """
-    words = path.removeprefix("/").split("/")
+    # The slash of a mark is encoded, because URLs would lose the mark.
+    mark = next((mark for mark in (_MARK, "/") if path.startswith(mark)), "")
+    words = path.removeprefix(mark).split("/")
+    if mark == "/" and literal(path[1:]) == path[1:]:
+        mark = ""
     if words == [""]:
         raise ValueError(f"malformed path {path!r}: it is empty")
     for word in words:
         if word in (".", ".."):
             raise ValueError(f"malformed path {path!r}: {word!r} stands for a folder, not a name")
-    return "/".join(quote(word, safe="!'()*") for word in words)
+    return quote(mark, safe="") + "/".join(quote(word, safe="!'()*") for word in words)
+
+
+def literal(name: str) -> str:
+    """Return the address or pattern that means exactly this path or folder.
+
+    Use it for names that come from users or files: `a*`, `1.2` and `5` get the prefix `./`.
+    """
+    return name if _PLAIN.match(name) and "*" not in name and ";" not in name else _MARK + name
 
 
 def canonical(path: str) -> str:
@@ -54,19 +70,33 @@ def canonical(path: str) -> str:
 
     Raises `ValueError` for a text that is no address.
     """
-    unescaped = _ESCAPE.sub(lambda code: chr(int(code[1], 16)), path)
-    numbers = _numeric(unescaped)
+    if path.startswith(_MARK):
+        text = unicodedata.normalize("NFC", path.removeprefix(_MARK))
+        _check(path, text)
+        named, is_coordinate = _named(text) or (text, False)
+        is_plain = named == text and not is_coordinate and not _is_malformed(_unescape(text))
+        return text if is_plain else _MARK + text
+    numbers = _numeric(_unescape(path))
     if numbers:
         return numbers
-    words = (_strip(word) for word in unescaped.split("/"))
-    if all(word in ("", ".", "..") for word in words) or _looks_numeric(unescaped):
+    if _is_malformed(_unescape(path)):
         raise _error(path)
     text = unicodedata.normalize("NFC", path.removeprefix("/"))
-    named = _named(text)
-    if named is None:
+    found = _named(text)
+    if found is None:
         _check(path, text)
         return text
-    return named
+    return found[0]
+
+
+def _unescape(text: str) -> str:
+    return _ESCAPE.sub(lambda code: chr(int(code[1], 16)), text)
+
+
+def _is_malformed(text: str) -> bool:
+    """Whether a text is blank, or was probably meant as a numeric coordinate."""
+    is_blank = all(_strip(word) in ("", ".", "..") for word in text.split("/"))
+    return is_blank or (_looks_numeric(text) and not _DATE.fullmatch(text))
 
 
 def _error(path: str, fault: str = "") -> ValueError:
@@ -108,9 +138,12 @@ def _numeric(text: str) -> str | None:
     return "/".join(".".join(arm) for arm in known)
 
 
-def _named(text: str) -> str | None:
-    """Return how a named coordinate is printed; `None` if the text is a path of its own."""
-    unescaped = _ESCAPE.sub(lambda code: chr(int(code[1], 16)), text)
+def _named(text: str) -> tuple[str, bool] | None:
+    """Return how named arms are printed, and whether they are a coordinate and not a path.
+
+    Returns `None` if the text is a path of its own.
+    """
+    unescaped = _unescape(text)
     parts = _ARM_SEPARATOR.split(unescaped)
     if "." in unescaped:
         arms = [arm for arm in map(_arm, parts) if arm]
@@ -128,12 +161,14 @@ def _named(text: str) -> str | None:
     arms = [arms[0], *(arm + ["1"] * (_ARM_LEN - len(arm)) for arm in arms[1:])]
     in_arms = "/".join(".".join(arm) for arm in arms)
     if len(arms[0]) == _ARM_LEN:
-        return in_arms
+        is_coordinate = len(arms[2]) == _ARM_LEN and all(map(str.isdigit, arms[2]))
+        is_short = is_coordinate and parts[2].rstrip(_BLANKS) == ".".join(arms[2])
+        return (in_arms, is_coordinate) if is_short or "/".join(parts) == in_arms else None
     printed = in_arms
     if arms[0] == _ROOT and arms[2] == _END and not arms[1][0].isdigit():
         words = arms[1]
         printed = "/".join(words[:2] if len(words) == _ARM_LEN and words[2] == "1" else words)
-    return printed if text in (printed, in_arms) else None
+    return (printed, False) if text in (printed, in_arms) else None
 
 
 def _looks_numeric(text: str) -> bool:

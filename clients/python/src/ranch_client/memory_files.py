@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._errors import ChangedError, RanchError
 from ._many import OPS_MAX, folder_prefix
+from ._paths import literal
 from ._types import Delete, Entry
 
 if TYPE_CHECKING:
@@ -193,11 +194,8 @@ class MemoryFiles:
             raise CommandError(f"Error: The path {old_path} does not exist")
         if self._ranch.read(new, phext=self._phext) or self._below(new):
             raise CommandError(f"Error: The destination {new_path} already exists")
-        if is_file and "*" in (old.rpartition("/")[2], new.rpartition("/")[2]):
-            # The server would take it for everything in its directory.
-            raise CommandError("Error: A file with the name * cannot be renamed")
         slash = "" if is_file else "/"
-        self._ranch.move(old + slash, new + slash, phext=self._phext)
+        self._ranch.move(literal(old + slash), literal(new + slash), phext=self._phext)
         return f"Successfully renamed {old_path} to {new_path}"
 
     def _scroll_path(self, path: str) -> str:
@@ -213,8 +211,8 @@ class MemoryFiles:
 
     def _below(self, directory: str) -> list[Entry]:
         prefix = folder_prefix(directory)
-        # The server takes the prefix as a pattern, in which `*` matches any name.
-        entries = self._ranch.list(prefix, phext=self._phext)
+        entries = self._ranch.list(literal(prefix) if prefix else "", phext=self._phext)
+        # The list can have scrolls that earlier versions stored under another spelling.
         return [entry for entry in entries if entry.path.startswith(prefix)]
 
     def _delete_all(self, entries: list[Entry]) -> None:

@@ -9,16 +9,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_api::ranges::{PlannedChange, RangeReport};
-use ranch_proto::range::{ATOMIC_SCROLLS_MAX, PREVIEW_SCROLLS_MAX, Prefix};
+use ranch_proto::pattern::{as_given, unambiguous};
+use ranch_proto::range::{ATOMIC_SCROLLS_MAX, PREVIEW_SCROLLS_MAX};
+use ranch_proto::rename::{Rename, RenameError};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Command, Difference, Idempotency, RangeOp, RangeProgress};
 use ranch_proto::versions::Feature;
-use ranch_proto::{Pattern, RequestId, Shards};
+use ranch_proto::{Coordinate, RequestId, Shards};
 use tokio::time::Instant;
 
 use crate::api::past::{self, printed};
-use crate::api::scrolls::{self, ScrollAddress};
+use crate::api::scrolls::{self, PathRules};
 use crate::api::source::Source;
 use crate::api::{Call, history};
 use crate::auth::Caller;
@@ -54,7 +56,8 @@ pub struct Operation {
 
 impl Operation {
     /// A move or copy. The target's phext and prefix default to those of the source.
-    pub fn transfer(
+    pub fn transfer<S: Shards>(
+        call: &Call<'_, S>,
         transfer: Transfer,
         (phext, from): (String, &str),
         (to_phext, to): (Option<String>, Option<&str>),
@@ -62,41 +65,51 @@ impl Operation {
     ) -> Result<Self, ApiError> {
         let expected = "a scroll, a folder or a prefix of coordinates without wildcards, like \
                         notes/todo, notes/ or 2.1";
-        let parse = |field, text| {
-            Prefix::parse(text).map_err(|_| ApiError::BadParameter { field, expected })
+        let to = to.unwrap_or(from);
+        let rename = if PathRules::of(call) == PathRules::Literal {
+            Rename::parse(from, to)
+        } else {
+            Rename::parse_old(from, to)
         };
-        let source = parse("from", from)?;
-        let target = parse("to", to.unwrap_or(from))?;
+        let rename = rename.map_err(|error| {
+            let field = if error == RenameError::From { "from" } else { "to" };
+            ApiError::BadParameter { field, expected }
+        })?;
         let to_phext = to_phext.unwrap_or_else(|| phext.clone());
-        let (from, to) = (source.to_string(), target.to_string());
-        if phext == to_phext && target.as_target_of(&source).is_within(&source) {
-            return Err(ApiError::IntoItself { from, to });
+        let (from, to) = rename.to_wire();
+        if phext == to_phext && rename.is_into_itself() {
+            return Err(ApiError::IntoItself { from: as_given(&from).to_owned(), to });
         }
         let kind = if transfer == Transfer::Move { Kind::Move } else { Kind::Copy };
         Ok(Self::new(kind, phext, from).with(|op| RangeOp { to_phext, to, overwrite, ..op }))
     }
 
-    pub fn delete(phext: String, pattern: &str) -> Result<Self, ApiError> {
+    pub fn delete<S: Shards>(
+        call: &Call<'_, S>,
+        phext: String,
+        pattern: &str,
+    ) -> Result<Self, ApiError> {
         if pattern.trim().trim_matches('/').is_empty() {
             return Err(ApiError::NoPattern);
         }
-        Ok(Self::new(Kind::Delete, phext, Pattern::parse(pattern)?.to_string()))
+        Ok(Self::new(Kind::Delete, phext, wire_pattern(call, pattern)?))
     }
 
     /// A restore in one phext, or in all phexts if `phext` is empty.
-    pub fn restore(
+    pub fn restore<S: Shards>(
+        call: &Call<'_, S>,
         phext: String,
         pattern: &str,
         at: &str,
         skip_lost: bool,
     ) -> Result<Self, ApiError> {
         history::moment("at", at)?;
-        let restore = Self::new(Kind::Restore, phext, Pattern::parse(pattern)?.to_string());
+        let restore = Self::new(Kind::Restore, phext, wire_pattern(call, pattern)?);
         Ok(Self { moment: at.to_owned(), ..restore.with(|op| RangeOp { skip_lost, ..op }) })
     }
 
-    pub fn erase_history(address: ScrollAddress) -> Self {
-        Self::new(Kind::EraseHistory, address.phext, address.coordinate.to_string())
+    pub fn erase_history(phext: String, coordinate: &Coordinate) -> Self {
+        Self::new(Kind::EraseHistory, phext, coordinate.to_string())
     }
 
     pub fn dry_run(self, dry_run: bool) -> Self {
@@ -180,7 +193,9 @@ impl Operation {
 
     /// The client's key, or a random one. A dry run must not use up the key of the real request.
     fn idempotency<S>(&self, call: &Call<'_, S>, caller: &Caller) -> Result<Idempotency, ApiError> {
-        let content = scrolls::hash([b"range", &self.op.encode_to_vec(), self.moment.as_bytes()]);
+        // The hash must not change if the cluster is upgraded between two steps.
+        let op = RangeOp { from: as_given(&self.op.from).to_owned(), ..self.op.clone() };
+        let content = scrolls::hash([b"range", &op.encode_to_vec(), self.moment.as_bytes()]);
         let given = scrolls::idempotency(call, &caller.tenant, || content.clone())?;
         let random = || Idempotency { key: random_id(), content };
         Ok(given.filter(|_| !self.op.dry_run).unwrap_or_else(random))
@@ -207,7 +222,7 @@ impl Operation {
     /// The error for a step that the shard has refused. The stored result that a retry receives
     /// does not name the scroll.
     fn refusal(&self, progress: &RangeProgress) -> Result<ApiError, ForwardError> {
-        let (mut from, mut to) = (self.op.from.clone(), self.op.to.clone());
+        let (mut from, mut to) = (as_given(&self.op.from).to_owned(), self.op.to.clone());
         let scroll = progress.scrolls.first();
         if let Some(Difference { coordinate, source, .. }) = scroll {
             for (name, key) in [(&mut from, source), (&mut to, coordinate)] {
@@ -218,6 +233,10 @@ impl Operation {
         }
         Ok(match progress.state() {
             State::NoSource => ApiError::NoSource { from },
+            State::Ambiguous => {
+                let [paths, coordinates] = unambiguous(&from);
+                ApiError::Ambiguous { from, paths, coordinates }
+            }
             State::TargetExists => ApiError::TargetExists { to },
             State::IntoItself => ApiError::IntoItself { from, to },
             State::InvalidTarget => ApiError::InvalidTarget { from, to },
@@ -228,6 +247,12 @@ impl Operation {
             _ => ApiError::InvalidReply,
         })
     }
+}
+
+/// Checks the cluster version first, so that its error is not hidden by one about the pattern.
+fn wire_pattern<S: Shards>(call: &Call<'_, S>, text: &str) -> Result<String, ApiError> {
+    scrolls::require(call, Feature::Ranges, "an operation on many scrolls")?;
+    Ok(scrolls::pattern(call, text)?.to_wire())
 }
 
 fn is_transient(error: ForwardError) -> bool {

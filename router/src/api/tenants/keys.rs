@@ -54,10 +54,10 @@ pub(crate) async fn create<S: Shards>(
     new: NewKey,
 ) -> Result<(Key, String), ApiError> {
     let secret = secret(new.key.as_deref())?;
-    let scope = new.scope.map(|rules| scope::parse(&rules, new.role)).transpose()?;
-    if scope.is_some() {
+    if new.scope.is_some() {
         scrolls::require(call, Feature::Scopes, "a key with a scope")?;
     }
+    let scope = new.scope.map(|rules| scope::parse(call, &rules, new.role)).transpose()?;
     let key = KeyRecord {
         scope: scope.unwrap_or_default(),
         label: new.label.map(label).transpose()?.unwrap_or_default(),

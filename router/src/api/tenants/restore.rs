@@ -137,6 +137,14 @@ async fn begin<S: Shards>(call: &Call<'_, S>, body: Bytes) -> Result<Response, A
     if request.keys.iter().any(KeyRecord::is_scoped) {
         require(call, Feature::Scopes, "a key with a scope")?;
     }
+    if request
+        .keys
+        .iter()
+        .flat_map(|key| &key.scope)
+        .any(ranch_proto::schema::ScopeRule::is_literal)
+    {
+        require(call, Feature::LiteralPaths, "the scope of a key")?;
+    }
     check_history(call, tenant)?;
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
@@ -222,7 +230,8 @@ fn commands(tenant: &str, scrolls: Vec<BackupScroll>, shared_paths: bool) -> Vec
         // The first scroll always starts a command.
         if let Some(command) = commands.last_mut() {
             let shared_path = scroll.shared_path || shared_paths;
-            command.ops.push(Op { shared_path, ..op_of(scroll) });
+            let literal_name = scroll.literal_name;
+            command.ops.push(Op { shared_path, literal_name, ..op_of(scroll) });
         }
     }
     commands

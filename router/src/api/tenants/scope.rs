@@ -1,16 +1,19 @@
 //! Converts the scope of a key between JSON and its record.
 
 use ranch_api::keys::{KeyRole, RuleRole, ScopeRule};
-use ranch_proto::Pattern;
+use ranch_proto::pattern::as_given;
 use ranch_proto::phext::PhextName;
 use ranch_proto::schema::{self, scope_rule::Access};
 use ranch_proto::scope::RULES_MAX;
+use ranch_proto::{Pattern, Shards};
 use serde::Deserialize as _;
 
+use crate::api::{Call, scrolls};
 use crate::error::ApiError;
 
 /// Validates the scope of a new key.
-pub(super) fn parse(
+pub(super) fn parse<S: Shards>(
+    call: &Call<'_, S>,
     rules: &[ScopeRule],
     role: KeyRole,
 ) -> Result<Vec<schema::ScopeRule>, ApiError> {
@@ -26,7 +29,7 @@ pub(super) fn parse(
         return invalid(format!("scope has {} rules; the limit is {RULES_MAX}", rules.len()));
     }
     let rules = rules.iter().enumerate().map(|(index, rule)| {
-        parse_rule(rule, role)
+        parse_rule(call, rule, role)
             .map_err(|fault| ApiError::BadScope { reason: format!("scope[{index}]{fault}") })
     });
     rules.collect()
@@ -50,8 +53,12 @@ pub(super) fn explain(body: &[u8]) -> Option<ApiError> {
 }
 
 /// The caller prefixes the error message with the name of the rule.
-fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, String> {
-    if *rule == ScopeRule::default() {
+fn parse_rule<S: Shards>(
+    call: &Call<'_, S>,
+    rule: &ScopeRule,
+    key_role: KeyRole,
+) -> Result<schema::ScopeRule, String> {
+    if rule.p.is_none() && rule.pattern.is_none() {
         return Err(" is empty: give `p`, `in` or both".to_owned());
     }
     if rule.p.as_deref() == Some("*") {
@@ -59,12 +66,14 @@ fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, 
     }
     let phext = rule.p.as_deref().map(PhextName::parse).transpose();
     let phext = phext.map_err(|error| format!(".p: {error}"))?;
+    let mut stored = String::new();
     if let Some(text) = &rule.pattern {
-        let pattern = Pattern::parse(text).map_err(|error| format!(".in: {error}"))?;
+        let pattern = scrolls::pattern(call, text).map_err(|error| format!(".in: {error}"))?;
         // An unset variable in a script must not grant access to all scrolls.
         if pattern == Pattern::ALL && text != "*" {
             return Err(".in is empty: name a folder like notes/, or * for all scrolls".to_owned());
         }
+        stored = pattern.to_wire();
     }
     let access = match rule.role {
         None => Access::Unspecified,
@@ -74,18 +83,18 @@ fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, 
     };
     Ok(schema::ScopeRule {
         phext: phext.map(PhextName::into_string).unwrap_or_default(),
-        pattern: rule.pattern.clone().unwrap_or_default(),
+        pattern: stored,
         access: access.into(),
     })
 }
 
 /// A rule as it was given.
 pub(crate) fn show(stored: &schema::ScopeRule) -> ScopeRule {
-    let given = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     let role = match stored.access() {
         Access::Unspecified => None,
         Access::Read => Some(RuleRole::Ro),
         Access::Write => Some(RuleRole::Rw),
     };
-    ScopeRule { p: given(&stored.phext), pattern: given(&stored.pattern), role }
+    ScopeRule { p: given(&stored.phext), pattern: given(as_given(&stored.pattern)), role }
 }

@@ -45,15 +45,14 @@ pub async fn respond<S: Shards>(
     phext: String,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let exact_paths = scrolls::has_exact_paths(call);
+    let paths = scrolls::PathRules::of(call);
     let is_list = *call.method == Method::POST;
     let (wanted, share) = if is_list {
         let body = body::read(call, Some(caller), body, LIMIT).await?;
-        let (wanted, share) =
-            body.parse(call, move |body| requested(list(&body)?, exact_paths)).await?;
+        let (wanted, share) = body.parse(call, move |body| requested(list(&body)?, paths)).await?;
         (wanted?, Some(share))
     } else {
-        (requested(vec![single(call).ok_or_else(nothing)?], exact_paths)?, None)
+        (requested(vec![single(call).ok_or_else(nothing)?], paths)?, None)
     };
     let mut fetch = Fetch {
         source: Source::new(call, caller)?,
@@ -80,10 +79,10 @@ pub async fn respond<S: Shards>(
 
 fn requested(
     listed: Vec<KnownScroll>,
-    exact_paths: bool,
+    paths: scrolls::PathRules,
 ) -> Result<Vec<RequestedScroll>, ApiError> {
     let wanted = listed.into_iter().map(|KnownScroll { coordinate, hash, has_content }| {
-        let coordinate = scrolls::stored(Coordinate::parse(&coordinate)?, exact_paths)?;
+        let coordinate = scrolls::stored(Coordinate::parse(&coordinate)?, paths)?;
         let known = hash.filter(|_| has_content).map(|hash| hash.trim().to_ascii_lowercase());
         Ok(RequestedScroll { coordinate, known })
     });

@@ -40,11 +40,11 @@ pub async fn respond<S: Shards>(
     phext: String,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let exact_paths = scrolls::has_exact_paths(call);
-    let parse = move |text: &str| Ok(set(text, exact_paths));
+    let paths = scrolls::PathRules::of(call);
+    let parse = move |text: &str| Ok(set(text, paths));
     let (set, share) =
         listing::read(call, caller, body, given(call.query, "set"), LIMIT, parse).await?;
-    let wanted = QueryParameters::parse(call.query, set, exact_paths)?;
+    let wanted = QueryParameters::parse(call.query, set, paths)?;
     let source = Source::new(call, caller)?;
     let mut results = Results {
         source,
@@ -83,11 +83,11 @@ impl QueryParameters {
     fn parse(
         query: &Query<'_>,
         set: Result<Vec<Coordinate>, ApiError>,
-        exact_paths: bool,
+        paths: scrolls::PathRules,
     ) -> Result<Self, ApiError> {
         let given = |name| given(query, name);
         let range = match (given("from"), given("to")) {
-            (Some(from), Some(to)) => Some(range(from, to, exact_paths)?),
+            (Some(from), Some(to)) => Some(range(from, to, paths)?),
             (None, None) => None,
             _ => return Err(bad("a range needs both 'from' and 'to'".to_owned())),
         };
@@ -103,14 +103,18 @@ impl QueryParameters {
 }
 
 /// Parses the coordinate under which a scroll is stored.
-fn stored(text: &str, exact_paths: bool) -> Result<Coordinate, CoordinateError> {
-    scrolls::stored(Coordinate::parse(text)?, exact_paths)
+fn stored(text: &str, paths: scrolls::PathRules) -> Result<Coordinate, CoordinateError> {
+    scrolls::stored(Coordinate::parse(text)?, paths)
 }
 
-fn range(from: &str, to: &str, exact_paths: bool) -> Result<(Coordinate, Coordinate), ApiError> {
+fn range(
+    from: &str,
+    to: &str,
+    paths: scrolls::PathRules,
+) -> Result<(Coordinate, Coordinate), ApiError> {
     let end = |name, text| {
         let reason = || bad(format!("invalid '{name}' coordinate: {}", quoted(text)));
-        stored(text, exact_paths).map_err(|_| reason())
+        stored(text, paths).map_err(|_| reason())
     };
     let (first, last) = (end("from", from)?, end("to", to)?);
     if first > last {
@@ -121,7 +125,7 @@ fn range(from: &str, to: &str, exact_paths: bool) -> Result<(Coordinate, Coordin
 }
 
 /// Parses a set: coordinates separated by commas, line breaks or semicolons.
-fn set(text: &str, exact_paths: bool) -> Result<Vec<Coordinate>, ApiError> {
+fn set(text: &str, paths: scrolls::PathRules) -> Result<Vec<Coordinate>, ApiError> {
     let (mut set, mut named) = (Vec::new(), 0);
     let mut add = |coordinate: Coordinate| {
         named += usize::from(!coordinate.is_numeric());
@@ -140,9 +144,9 @@ fn set(text: &str, exact_paths: bool) -> Result<Vec<Coordinate>, ApiError> {
             continue;
         }
         let parts = item.split(';').map(str::trim).filter(|part| !part.is_empty());
-        let invalid = parts.clone().find(|part| stored(part, exact_paths).is_err());
-        match (invalid, stored(item, exact_paths)) {
-            (None, _) => parts.flat_map(|part| stored(part, exact_paths)).try_for_each(&mut add)?,
+        let invalid = parts.clone().find(|part| stored(part, paths).is_err());
+        match (invalid, stored(item, paths)) {
+            (None, _) => parts.flat_map(|part| stored(part, paths)).try_for_each(&mut add)?,
             (Some(_), Ok(whole)) => add(whole)?,
             (Some(part), Err(_)) => {
                 return Err(bad(format!("invalid coordinate in set: {}", quoted(part))));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use ranch_proto::Shards;
 use ranch_proto::schema::ListChanges;
-use ranch_proto::{Pattern, Shards};
 use rmcp::model::CallToolResult;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -101,10 +101,8 @@ pub async fn recent_changes<S: Shards>(
         return Err(ToolError::Arguments { detail });
     }
     let phext = phext.map(|name| super::phext(Some(&name))).transpose()?.unwrap_or_default();
-    let pattern = pattern.as_deref().map(Pattern::parse).transpose();
-    let pattern = pattern.map_err(ApiError::from)?.unwrap_or(Pattern::ALL);
-    scrolls::check_wildcards(call, &pattern)?;
-    let list = ListChanges { phext, pattern: pattern.to_string(), ..ListChanges::default() };
+    let pattern = scrolls::pattern(call, &pattern.unwrap_or_default())?;
+    let list = ListChanges { phext, pattern: pattern.to_wire(), ..ListChanges::default() };
     let outcome = match after {
         Some(after) => {
             let watcher = Watcher::new(call, caller, after, list, pattern);

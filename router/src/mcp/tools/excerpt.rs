@@ -65,8 +65,8 @@ impl Excerpt {
         let source = Source::new(call, caller)?;
         let after = after.map(|after| Position::parse(after).ok_or(ToolError::After));
         let after = after.transpose()?;
-        let exact_paths = scrolls::has_exact_paths(call);
-        let coordinate = scrolls::stored(address.coordinate.clone(), exact_paths);
+        let paths = scrolls::PathRules::of(call);
+        let coordinate = scrolls::stored(address.coordinate.clone(), paths);
         let coordinate = Bytes::from(coordinate.map_err(ApiError::from)?.to_key());
         for _ in 0..ATTEMPTS {
             let get = GetScroll { phext: address.phext.clone(), coordinate: coordinate.clone() };

@@ -63,7 +63,7 @@ pub async fn move_scrolls<S: Shards>(
     let from = (phext(given.phext.as_deref())?, given.from.as_str());
     let to_phext = given.to_phext.map(|name| phext(Some(&name))).transpose()?;
     let (to, overwrite) = ((to_phext, Some(given.to.as_str())), given.overwrite == Some(true));
-    run(call, caller, Operation::transfer(transfer, from, to, overwrite)?).await
+    run(call, caller, Operation::transfer(call, transfer, from, to, overwrite)?).await
 }
 
 pub async fn delete_scrolls<S: Shards>(
@@ -71,7 +71,7 @@ pub async fn delete_scrolls<S: Shards>(
     caller: &Caller,
     given: Delete,
 ) -> Result<CallToolResult, ToolError> {
-    let operation = Operation::delete(phext(given.phext.as_deref())?, &given.pattern)?;
+    let operation = Operation::delete(call, phext(given.phext.as_deref())?, &given.pattern)?;
     run(call, caller, operation.dry_run(given.dry_run == Some(true))).await
 }
 
@@ -87,7 +87,8 @@ pub async fn restore_scrolls<S: Shards>(
         Moment::Text(text) => text,
         Moment::Revision(revision) => revision.to_string(),
     };
-    let operation = Operation::restore(phext(given.phext.as_deref())?, &given.pattern, &at, false)?;
+    let operation =
+        Operation::restore(call, phext(given.phext.as_deref())?, &given.pattern, &at, false)?;
     run(call, caller, operation.dry_run(given.dry_run == Some(true))).await
 }
 

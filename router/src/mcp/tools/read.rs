@@ -93,15 +93,15 @@ pub async fn toc<S: Shards>(
     caller: &Caller,
     Toc { phext, pattern, limit, after }: Toc,
 ) -> Result<(Items, bool), ApiError> {
-    let exact_paths = scrolls::has_exact_paths(call);
+    let paths = scrolls::PathRules::of(call);
     let pattern = pattern.as_deref().unwrap_or("*");
     let parsed = scrolls::pattern(call, pattern)?;
     let after = after.as_deref().map(Coordinate::parse).transpose()?;
-    let after = after.map(|after| scrolls::stored(after, exact_paths)).transpose()?;
+    let after = after.map(|after| scrolls::stored(after, paths)).transpose()?;
     let scan = ScanScrolls {
         phext: super::phext(phext.as_deref())?,
         after: after.map(|coordinate| coordinate.to_key()).unwrap_or_default().into(),
-        pattern: parsed.to_string(),
+        pattern: parsed.to_wire(),
         ..ScanScrolls::default()
     };
     let mut pages = Pages::new(call, caller, scan, limit)?;

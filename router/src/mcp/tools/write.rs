@@ -92,7 +92,7 @@ pub async fn edit_scroll<S: Shards>(
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
     let source = Source::new(call, caller)?;
-    let stored = scrolls::stored(address.coordinate.clone(), scrolls::has_exact_paths(call));
+    let stored = scrolls::stored(address.coordinate.clone(), scrolls::PathRules::of(call));
     let stored = stored.map_err(ApiError::from)?;
     // Reads can find a scroll through an alias of its coordinate, but writes cannot.
     let is_alias = stored.is_alias();
@@ -182,7 +182,7 @@ async fn change<S: Shards>(
         return Err(error);
     }
     let coordinate = address.coordinate.clone();
-    let coordinate = scrolls::stored(coordinate, scrolls::has_exact_paths(call))?.to_key().into();
+    let coordinate = scrolls::stored(coordinate, scrolls::PathRules::of(call))?.to_key().into();
     let (phext, text) = (address.phext.clone(), text.into());
     let op = Op {
         kind: kind.into(),

@@ -156,7 +156,7 @@ const REQUESTS: &[(&str, u16, &str)] = &[
     ("POST copy?from=agents/&to=all/&to_p=diary&dry_run=true", 200, "all/anna/a"),
     ("POST copy?from=agents/bob/&to=agents/anna/bob/", 403, "scope"),
     ("POST copy?from=agents/anna/a&to=agents/bob/plan", 403, "scope"),
-    ("POST copy?from=agents/anna/a&to=agents/anna&overwrite=true", 403, "scope"),
+    ("POST copy?from=agents/anna/a&to=agents/anna&overwrite=true", 400, "itself"),
     ("POST copy?p=vault&to_p=diary", 404, ""),
     ("POST move?from=agents/anna/b&to=agents/anna/d", 200, r#""scrolls":1"#),
     ("POST move?from=shared/rules&to=agents/anna/rules", 403, "scope"),

@@ -73,7 +73,8 @@ impl<'a> Candidates<'a> {
         scope: &Scope,
         start: &[u8],
     ) -> Result<Self, ReadError> {
-        let pattern = Some(Pattern::parse(&request.pattern)?).filter(|all| *all != Pattern::ALL);
+        let pattern =
+            Some(Pattern::from_wire(&request.pattern)?).filter(|all| *all != Pattern::ALL);
         let all = keys::tenant_bounds(Kind::Header, group, tenant);
         let phext_at = all.0.len();
         let start = [all.0.as_slice(), start].concat();
@@ -195,15 +196,5 @@ fn matches(
 ) -> Result<bool, StateError> {
     let coordinate = keys::coordinate_part(key).and_then(Coordinate::from_key);
     let coordinate = coordinate.map_err(|source| StateError::Key { what: "scroll", source })?;
-    Ok(is_in_pattern(pattern, usage, &coordinate, revision))
-}
-
-/// Whether a pattern matches a scroll, or one of the paths that share it.
-pub(super) fn is_in_pattern(
-    pattern: &Pattern,
-    usage: &UsageRow,
-    coordinate: &Coordinate,
-    revision: u64,
-) -> bool {
-    pattern.matches(coordinate) || (pattern.matches_legacy(coordinate) && usage.is_shared(revision))
+    Ok(usage.is_selected(pattern, &coordinate, revision))
 }

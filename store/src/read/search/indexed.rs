@@ -9,7 +9,7 @@ use ranch_proto::value::BodyRow;
 use ranch_search::{AnySearch, Scan, Scope, Search, SelectedText, Selection, Shortlist};
 
 use super::Texts;
-use super::candidates::{BATCH_BYTES, Batch, Batches, Candidate, ROW_COST, is_in_pattern};
+use super::candidates::{BATCH_BYTES, Batch, Batches, Candidate, ROW_COST};
 use super::indexer::Indexer;
 use crate::db::search_index_cache::{IndexingError, TenantIndex};
 use crate::db::view::decode_body;
@@ -65,10 +65,10 @@ impl ScopedIndex<'_> {
     ) -> Option<T> {
         let Self { indexer, request, key_scope, .. } = self;
         // The scan of all texts reports a malformed pattern.
-        let pattern = Pattern::parse(&request.pattern).ok()?;
+        let pattern = Pattern::from_wire(&request.pattern).ok()?;
         let (any_phext, any_coordinate) = (request.phext.is_empty(), pattern == Pattern::ALL);
         let scope: Scope<'_> = &|key, revision| {
-            let matches = |at| is_in_pattern(&pattern, &indexer.usage, &at, revision);
+            let matches = |at| indexer.usage.is_selected(&pattern, &at, revision);
             keys::split_scroll_part(key).is_ok_and(|(phext, coordinate)| {
                 (any_phext || phext == request.phext)
                     && (any_coordinate || Coordinate::from_key(coordinate).is_ok_and(matches))

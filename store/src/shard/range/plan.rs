@@ -2,15 +2,16 @@
 //! and changes nothing.
 
 use bytes::Bytes;
-use ranch_proto::keys;
 use ranch_proto::pattern::Pattern;
-use ranch_proto::range::Prefix;
+use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Difference, RangeCounts, RangeOp, RangeProgress, VersionInfo};
 use ranch_proto::scope::Scope;
 use ranch_proto::value::{name_cost, scroll_cost};
+use ranch_proto::{Coordinate, keys};
 
+use super::rename::visible_path;
 use crate::error::StateError;
 use crate::history::past::{Address, Past, Selection, Version};
 
@@ -33,6 +34,8 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) peak_growth: Option<i64>,
     /// The scroll after which the next step begins; `None` if this is the last one.
     pub(in crate::shard) next: Option<Bytes>,
+    /// Whether a source with two readings has selected paths, and coordinates, up to this step.
+    pub(in crate::shard) kinds: [bool; 2],
 }
 
 /// The change of one scroll. A move also deletes the source.
@@ -93,7 +96,9 @@ impl<'a> Planner<'a> {
         if is_restore && !past.covers(progress.at) {
             return Ok(Err((State::HistoryDropped, None)));
         }
-        let Some((pattern, prefixes)) = parse(op) else { return Ok(Err((State::NoSource, None))) };
+        let Some((pattern, rename)) = parse(op, progress) else {
+            return Ok(Err((State::NoSource, None)));
+        };
         let selection = Selection {
             phext: &op.phext,
             pattern: &pattern,
@@ -101,20 +106,26 @@ impl<'a> Planner<'a> {
             with_deleted: is_restore,
         };
         let (mut plan, mut refusal) = (Plan::default(), None);
+        plan.kinds = [progress.has_paths, progress.has_coordinates];
         let (mut addresses, mut last) = (0, Vec::new());
         let has_ended = past.walk(selection, |at| {
             let effort = addresses + self.compared_bytes / ADDRESS_BYTES;
             if effort >= u64::from(op.limit) * ADDRESSES_PER_SCROLL {
                 return Ok(false);
             }
-            let decision = match &prefixes {
+            let mut decision = match &rename {
                 Some(_) if !past.is_in_scope(at.key)? => Decision::Skip,
-                Some((from, to)) => self.transfer(&at, from, to)?,
+                Some(rename) => self.transfer(&at, rename)?,
                 None if !past.matches(&pattern, &at)? => Decision::Skip,
                 None if pattern.matches_by_accident(&past.coordinate(at.key)?) => Decision::Skip,
                 None if is_restore => self.restore(&at)?,
                 None => Decision::Change(self.item(&at, None)?),
             };
+            let is_selected = !matches!(decision, Decision::Skip)
+                || (is_restore && at.header.is_some() && past.matches(&pattern, &at)?);
+            if is_selected && pattern.has_two_readings() {
+                decision = self.of_one_kind(&past.coordinate(at.key)?, decision, &mut plan.kinds);
+            }
             match decision {
                 Decision::Skip => {}
                 Decision::LeaveOut => plan.counts.skipped += 1,
@@ -138,18 +149,35 @@ impl<'a> Planner<'a> {
         Ok(refusal.map_or(Ok(plan), Err))
     }
 
+    /// Keeps an operation to either paths or coordinates. It is refused if the check finds both.
+    /// Later steps skip scrolls of the other kind, which clients have written meanwhile.
+    fn of_one_kind(&self, at: &Coordinate, decision: Decision, kinds: &mut [bool; 2]) -> Decision {
+        let kind = usize::from(at.path().is_none());
+        if !kinds[1 - kind] {
+            kinds[kind] = true;
+            decision
+        } else if self.progress.state() == State::Checking {
+            Decision::Refuse(State::Ambiguous, Difference::default())
+        } else {
+            Decision::Skip
+        }
+    }
+
     /// Moves or copies a scroll.
-    fn transfer(
-        &self,
-        at: &Address<'_>,
-        from: &Prefix,
-        to: &Prefix,
-    ) -> Result<Decision, StateError> {
+    fn transfer(&self, at: &Address<'_>, rename: &Rename) -> Result<Decision, StateError> {
         let (past, op) = (self.past, self.op);
         let source = past.coordinate(at.key)?;
-        let (Some(header), Some(rest)) = (at.header, from.strip_from(&source)) else {
+        let Some(header) = at.header else { return Ok(Decision::Skip) };
+        let is_shared = past.usage.is_shared(past.split(at.key)?.1, header.revision);
+        if !rename.selects(&source, is_shared) {
             return Ok(Decision::Skip);
+        }
+        let path = if is_shared {
+            visible_path(past, &op.phext, rename, &source, self.progress.undo_at)?
+        } else {
+            Some(source)
         };
+        let Some(source) = path else { return Ok(Decision::Skip) };
         let version = Version::Current(header);
         let mut change = Difference {
             phext: op.to_phext.clone(),
@@ -157,11 +185,11 @@ impl<'a> Planner<'a> {
             source: Bytes::copy_from_slice(past.split(at.key)?.1),
             ..Difference::default()
         };
-        let Some(target) = to.target(&source, &rest) else {
+        let Some(target) = rename.target(&source) else {
             return Ok(Decision::Refuse(State::InvalidTarget, change));
         };
         change.coordinate = target.to_key().into();
-        if op.phext == op.to_phext && from.strip_from(&target).is_some() {
+        if op.phext == op.to_phext && rename.selects(&target, false) {
             return Ok(Decision::Refuse(State::IntoItself, change));
         }
         // Checks the scope before reading the target, which may be outside the scope.
@@ -261,12 +289,12 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// The pattern of the sources, and the prefixes of a move or copy.
-fn parse(op: &RangeOp) -> Option<(Pattern, Option<(Prefix, Prefix)>)> {
+/// The pattern of the sources, and the new names of a move or copy.
+fn parse(op: &RangeOp, progress: &RangeProgress) -> Option<(Pattern, Option<Rename>)> {
     if !matches!(op.kind(), Kind::Move | Kind::Copy) {
-        return Some((Pattern::parse(&op.from).ok()?, None));
+        return Some((Pattern::from_wire(&op.from).ok()?, None));
     }
-    let from = Prefix::parse(&op.from).ok()?;
-    let to = Prefix::parse(&op.to).ok()?.as_target_of(&from);
-    Some((from.pattern().ok()?, Some((from, to))))
+    let rename = Rename::from_wire(&op.from, &op.to).ok()?;
+    let rename = if progress.into_folder { rename.into_folder() } else { rename };
+    Some((rename.pattern().clone(), Some(rename)))
 }

@@ -7,6 +7,9 @@
 //! write or an append creates the path's own scroll and leaves the shared one unchanged, because it
 //! may belong to another path. When the path's own scroll is deleted, the shared one is detached,
 //! so that the path does not lead to it again.
+//!
+//! The same holds for the paths that were stored with padding before `Feature::LiteralPaths`, such
+//! as `v1.2.3/logs/app.log` at `v1.2.3/logs.1.1/app.log.1`.
 
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::Op;
@@ -55,7 +58,8 @@ impl ScrollExecutor {
         let usage = self.tenant(tenant)?;
         let usage = self.tenants.get(usage);
         let scroll = self.scrolls.meta(slot);
-        Ok(scroll.is_some_and(|scroll| usage.is_shared(scroll.revision)).then_some(slot))
+        let legacy = Coordinate::legacy_key(&op.coordinate).unwrap_or_default();
+        Ok(scroll.is_some_and(|scroll| usage.is_shared(&legacy, scroll.revision)).then_some(slot))
     }
 
     /// Finds the coordinate at which earlier versions stored the operation's path, if that
@@ -70,11 +74,12 @@ impl ScrollExecutor {
             return Ok(None);
         }
         let usage = self.tenant(tenant)?;
-        if self.tenants.get(usage).paths_shared_until == Some(0) {
+        let usage = self.tenants.get(usage);
+        if usage.paths_shared_until == Some(0) && usage.padded_until() == Some(0) {
             return Ok(None);
         }
-        let coordinate = Coordinate::legacy_key(&op.coordinate);
-        coordinate
+        Coordinate::legacy_key(&op.coordinate)
+            .filter(|coordinate| usage.shared_until(coordinate) != Some(0))
             .map(|coordinate| self.find(tenant, &op.phext, &coordinate, with_text))
             .transpose()
     }

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ranch_proto::Coordinate;
 use ranch_proto::schema::{Cause, Command, Op, OpStatus, Origin, op, range_op};
 use ranch_proto::scope::Scope;
 use ranch_proto::value::{INLINE_MAX, SCROLL_MAX};
+use ranch_proto::versions::Feature;
 
 use super::{ENTRY_LOAD_BYTES_MAX, Run, ScrollExecutor};
 use crate::db::batch::ApplyBatch;
@@ -50,8 +52,10 @@ impl ScrollExecutor {
         let ops_per_item = if cause == Cause::Move { 2 } else { 1 };
         let writable = range.scopes().map_or(Scope::ALL, |(_, writable)| writable);
         let ops = plan.items.iter().flat_map(|item| ops_of(item, &range.phext, cause));
+        // The plan has its own item for a padded scroll, so no path may fall back to one.
         let limited = |op: Op| Op {
-            own_scroll_only: writable.excludes_shared(&op.phext, &op.coordinate),
+            own_scroll_only: Coordinate::is_literal_key(&op.coordinate)
+                || writable.excludes_shared(&op.phext, &op.coordinate),
             ..op
         };
         let ops = ops.map(limited).collect();
@@ -92,6 +96,24 @@ impl ScrollExecutor {
             if is_done && cause == Cause::Move {
                 self.run_op(&mut run, index * ops_per_item + 1)?;
             }
+        }
+        // A padded scroll that comes back must be found under its paths again, although it has a new
+        // revision. As after the restore of a backup, this extends the time of shared scrolls.
+        let is_padded = |Item { change, .. }: &Item| {
+            Coordinate::is_padded_key(&change.coordinate)
+                && Coordinate::from_key(&change.coordinate).is_ok_and(|at| at.path().is_some())
+                && change
+                    .after
+                    .is_some_and(|it| past.usage.is_shared(&change.coordinate, it.revision))
+        };
+        if cause == Cause::Restore
+            && self.allows(Feature::LiteralPaths)
+            && plan.items.iter().any(is_padded)
+        {
+            self.update(&command.tenant, |usage| {
+                let revision = usage.revision;
+                sizes(usage).padded_until = Some(revision);
+            })?;
         }
         // The budget of the history depends on the quota.
         whole.quota_bytes = command.quota_bytes;

@@ -1,0 +1,209 @@
+//! Paths that resemble coordinates, and what the upgrade to cluster version 5 does to their scrolls
+//! and to the scopes of keys.
+
+use ranch_proto::Shards;
+use ranch_proto::versions::Feature;
+use serde_json::{Value, json};
+
+use crate::support::{ADMIN, Client, Router, WILL};
+
+const LITERAL: u32 = Feature::LiteralPaths.since();
+const LIBRARY: &str = "1.2.3/1.1.1/1.1.1";
+
+fn set_version(router: &Router, version: u32) {
+    router.shards.directory().write().cluster.as_mut().unwrap().version = version;
+}
+
+/// A router with scrolls whose texts are their addresses, written at a cluster version.
+async fn with_scrolls(version: u32, addresses: &[&str]) -> (Router, Client) {
+    let router = Router::start().await;
+    set_version(&router, version);
+    let client = router.client(WILL);
+    for address in addresses {
+        write(&client, address).await;
+    }
+    (router, client)
+}
+
+async fn write(client: &Client, address: &str) {
+    let reply = client.post(&format!("/api/v2/update?c={address}"), address.to_owned()).await;
+    assert_eq!(reply.status, 200, "{address}: {}", reply.text());
+}
+
+/// The status and the body of a request such as `GET list`.
+async fn send(client: &Client, request: &str) -> (u16, String) {
+    let (method, target) = request.split_once(' ').unwrap();
+    let reply = client.send(method.parse().unwrap(), &format!("/api/v2/{target}"), "").await;
+    (reply.status.as_u16(), reply.text().to_owned())
+}
+
+async fn ok(client: &Client, request: &str) -> String {
+    let (status, text) = send(client, request).await;
+    assert_eq!(status, 200, "{request}: {text}");
+    text
+}
+
+async fn listed(client: &Client, pattern: &str) -> Vec<String> {
+    let text = ok(client, &format!("GET list/{pattern}")).await;
+    let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+    lines.sort_unstable();
+    lines
+}
+
+async fn key_for(router: &Router, rules: Value) -> Client {
+    let body = json!({"role": "rw", "scope": rules}).to_string();
+    let made = router.client(ADMIN).post("/api/v2/admin/tenants/will/keys", body).await;
+    assert_eq!(made.status, 201, "{}", made.text());
+    router.client(made.json()["api_key"].as_str().unwrap())
+}
+
+#[tokio::test]
+async fn a_change_of_both_a_folder_and_coordinates_is_rejected() {
+    let all = [LIBRARY, "1.2.3/docs/intro.md", "1.2/a"];
+    let (_router, client) = with_scrolls(LITERAL, &all).await;
+    assert_eq!(listed(&client, "1.2").await, [LIBRARY, "1.2/a"]);
+    for request in [
+        "DELETE delete/1.2?recursive=true",
+        "DELETE delete/1.2?recursive=true&dry_run=true",
+        "POST restore/1.2?recursive=true&at=2",
+        "POST move?from=1.2&to=7.7",
+        "POST copy?from=1.2&to=7.7",
+    ] {
+        let (status, text) = send(&client, request).await;
+        assert!(
+            status == 409 && text.contains("./1.2") && text.contains("1.2;"),
+            "{request}: {text}"
+        );
+        assert_eq!(listed(&client, "*").await, all);
+    }
+    ok(&client, "POST move?from=1.2%3B&to=7.7").await;
+    ok(&client, "DELETE delete/1.2?recursive=true").await;
+    assert_eq!(listed(&client, "*").await, ["1.2.3/docs/intro.md", "7.7.3/1.1.1/1.1.1"]);
+    ok(&client, "POST restore/.%2F1.2?recursive=true&at=3").await;
+    assert_eq!(listed(&client, "1.2").await, ["1.2/a"]);
+}
+
+#[tokio::test]
+async fn a_single_scroll_moves_into_an_existing_folder() {
+    let (router, client) =
+        with_scrolls(LITERAL, &["todo.md", "2026/a", "b/c", "own/x", "own/old/y"]).await;
+    ok(&client, "POST copy?from=2026/a&to=own").await;
+    ok(&client, "POST move?from=todo.md&to=2026").await;
+    // A folder is merged into its target, so that a second run finishes an interrupted move.
+    ok(&client, "POST move?from=b&to=2026").await;
+    assert_eq!(send(&client, "POST move?from=2026/c&to=2026").await.0, 400);
+    assert_eq!(listed(&client, "2026").await, ["2026/a", "2026/c", "2026/todo.md"]);
+    let key = key_for(&router, json!([{"in": "own/x"}, {"in": "own/*d"}])).await;
+    ok(&key, "POST move?from=own/x&to=own/old").await;
+    assert_eq!(listed(&client, "own/").await, ["own/a", "own/old/x", "own/old/y"]);
+}
+
+#[tokio::test]
+async fn padded_scrolls_stay_readable_and_move_with_their_folder() {
+    let old = ["v1.2.3/docs/intro.md", "v1.2.3/docs/a.007", "1.2.3/docs/a"];
+    let (router, client) = with_scrolls(LITERAL - 1, &old).await;
+    assert_eq!(send(&client, "GET read/2026/12/17").await.0, 400);
+    assert_eq!(ok(&client, "GET read/1.2.3/docs/a?at=3").await, "1.2.3/docs/a");
+    set_version(&router, LITERAL);
+    write(&client, "v1.2.3/docs/new.md").await;
+    write(&client, "v1.2.3/docs.1.1/later.md.1").await;
+    for address in old {
+        assert_eq!(ok(&client, &format!("GET read/{address}")).await, address);
+    }
+    assert_eq!(send(&client, "GET read/v1.2.3/docs/later.md").await.0, 404);
+    assert!(listed(&client, "1.2").await.is_empty());
+    assert_eq!(listed(&client, "v1.2.3/docs/").await.len(), 3);
+    ok(&client, "POST move?from=v1.2.3/docs/&to=manual/").await;
+    assert_eq!(
+        listed(&client, "manual/").await,
+        ["manual/a.7", "manual/intro.md", "manual/new.md"]
+    );
+    assert_eq!(listed(&client, "v1.2.3/").await, ["v1.2.3/docs.1.1/later.md.1"]);
+    ok(&client, "POST restore/*?recursive=true&at=5").await;
+    assert_eq!(ok(&client, "GET read/v1.2.3/docs/intro.md").await, "v1.2.3/docs/intro.md");
+    assert!(ok(&client, "DELETE history/v1.2.3/docs/intro.md").await.contains(r#""scrolls":1"#));
+}
+
+#[tokio::test]
+async fn a_write_never_replaces_the_padded_scroll_of_another_path() {
+    let (router, client) = with_scrolls(LITERAL - 1, &["v1.2.3/logs/app.log.1"]).await;
+    set_version(&router, LITERAL);
+    write(&client, "v1.2.3/logs/app.log").await;
+    assert_eq!(ok(&client, "GET read/v1.2.3/logs/app.log.1").await, "v1.2.3/logs/app.log.1");
+    ok(&client, "POST copy?from=v1.2.3/logs/app.log&to=one").await;
+    assert_eq!(ok(&client, "GET read/one").await, "v1.2.3/logs/app.log");
+    ok(&client, "POST copy?from=v1.2.3/logs/&to=logs/").await;
+    assert_eq!(send(&client, "POST copy?from=v1.2.3/logs/&to=logs/").await.0, 409);
+    ok(&client, "POST move?from=v1.2.3/logs/&to=logs/&overwrite=true").await;
+    for name in ["app.log", "app.log.1"] {
+        assert_eq!(
+            ok(&client, &format!("GET read/logs/{name}")).await,
+            format!("v1.2.3/logs/{name}")
+        );
+    }
+}
+
+#[tokio::test]
+async fn no_key_gains_access_through_the_upgrade() {
+    let (router, client) =
+        with_scrolls(LITERAL - 1, &["v1.2.3/docs/a.md", "1.2.3/docs/a.md"]).await;
+    let mut keys = Vec::new();
+    for rule in ["v1.2.3/docs/", "1.2", "**/*.md"] {
+        keys.push(key_for(&router, json!([{"in": rule}])).await);
+    }
+    let [folder, sibling, wildcard] = &keys[..] else { unreachable!() };
+    assert_eq!(send(sibling, "GET read/1.2.3/docs/a.md").await.0, 200);
+    set_version(&router, LITERAL);
+    write(folder, "v1.2.3/docs/b.md").await;
+    assert_eq!(ok(folder, "GET read/v1.2.3/docs/a.md").await, "v1.2.3/docs/a.md");
+    assert_eq!(listed(folder, "*").await, listed(&client, "v1.2.3/docs/").await);
+    assert_eq!(send(sibling, "GET read/1.2.3/docs/a.md").await.0, 403);
+    assert_eq!(send(wildcard, "GET read/v1.2.3/docs/b.md").await.0, 403);
+    assert!(listed(sibling, "*").await.is_empty() && listed(wildcard, "*").await.is_empty());
+    let renewed = key_for(&router, json!([{"in": "**/*.md"}])).await;
+    assert_eq!(listed(&renewed, "*").await, ["v1.2.3/docs/b.md"]);
+}
+
+#[tokio::test]
+async fn a_rule_must_name_something() {
+    let (router, _) = with_scrolls(LITERAL, &["a/b", LIBRARY]).await;
+    let body = json!({"role": "rw", "scope": [{"role": "rw"}]}).to_string();
+    assert_eq!(
+        router.client(ADMIN).post("/api/v2/admin/tenants/will/keys", body).await.status,
+        400
+    );
+    for rule in ["%2A", "%2A/", "./*", "1.%2A"] {
+        assert!(listed(&key_for(&router, json!([{"in": rule}])).await, "*").await.is_empty());
+    }
+}
+
+/// Shards end a page after a number of rows, which includes rows outside the scope.
+#[tokio::test]
+async fn pages_do_not_depend_on_many_scrolls_outside_the_scope() {
+    let mut responses = Vec::new();
+    for hidden in ["a", "n", "z"] {
+        let (router, client) = with_scrolls(LITERAL, &["m/pub/a", "s/pub/b"]).await;
+        for start in (0..12_000).step_by(4_000) {
+            let op = |n| json!({"op": "write", "c": format!("{hidden}/n{n}"), "text": "x"});
+            let ops: Vec<_> = (start..start + 4_000).map(op).collect();
+            assert_eq!(
+                client.post("/api/v2/batch", json!({"ops": ops}).to_string()).await.status,
+                200
+            );
+        }
+        let key = key_for(&router, json!([{"in": "*/pub/"}])).await;
+        let (key, mut pages) = (key.with("accept", "application/json"), Vec::new());
+        for request in ["diff?at=0&p=*", "diff?at=0", "list?", "list?at=2", "list?group=3"] {
+            for limit in 1..=3 {
+                let page: Value =
+                    serde_json::from_str(&ok(&key, &format!("GET {request}&limit={limit}")).await)
+                        .unwrap();
+                assert_eq!(page["results"].as_array().unwrap().len(), limit.min(2), "{request}");
+                assert_eq!(page["next"].is_null(), limit > 1, "{request} {limit} beside {hidden}/");
+                pages.push(page["next"].clone());
+            }
+        }
+        responses.push(pages);
+    }
+    assert!(responses.iter().all(|pages| *pages == responses[0]), "{responses:?}");
+}
