@@ -33,8 +33,16 @@ pub struct Disaster {
 
 /// The part of `ranch recover --json` that the checker needs.
 #[derive(Deserialize)]
-struct RecoveryPlan {
+pub(crate) struct RecoveryPlan {
+    pub(crate) needed: bool,
     shards: Vec<RestartedShard>,
+}
+
+impl RecoveryPlan {
+    /// The tenants that may lose writes.
+    pub(crate) fn tenants(&self) -> Vec<String> {
+        self.shards.iter().flat_map(|shard| shard.tenants.clone()).collect()
+    }
 }
 
 #[derive(Deserialize)]
@@ -191,7 +199,7 @@ impl Site<'_> {
     }
 }
 
-fn parse<T: serde::de::DeserializeOwned>(printed: &str) -> Result<T, HarnessError> {
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(printed: &str) -> Result<T, HarnessError> {
     let parsed = serde_json::from_str(printed);
     parsed.map_err(|error| HarnessError::io("parsing the output of ranch")(error.into()))
 }

@@ -47,10 +47,12 @@ pub fn text(plan: &Plan, outcome: &Outcome) -> String {
     for one in &outcome.unsupported {
         let _ = writeln!(text, "  omitted here: {one}");
     }
-    let _ = writeln!(text, "  tier B: {}", outcome.sample);
-    let [p50, p99, p999] =
-        [0.5, 0.99, 0.999].map(|share| latency(&outcome.history, share).as_secs_f64() * 1e3);
-    let _ = writeln!(text, "  latency p50 {p50:.1} ms, p99 {p99:.1} ms, p99.9 {p999:.1} ms");
+    if !outcome.history.is_empty() {
+        let _ = writeln!(text, "  tier B: {}", outcome.sample);
+        let [p50, p99, p999] =
+            [0.5, 0.99, 0.999].map(|share| latency(&outcome.history, share).as_secs_f64() * 1e3);
+        let _ = writeln!(text, "  latency p50 {p50:.1} ms, p99 {p99:.1} ms, p99.9 {p999:.1} ms");
+    }
     let verdict = if outcome.is_good() { "every promise kept" } else { "FAILED" };
     let _ = writeln!(text, "  {verdict}; to run it again: {}", command(plan));
     text

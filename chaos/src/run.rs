@@ -7,7 +7,6 @@ use fastrand::Rng;
 
 use crate::check::search::{Sample, Sampling, search};
 use crate::check::{SCROLL_COST, Violation, check, recovery};
-use crate::disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, Need};
 use crate::folders::{self, FolderClients, Size};
@@ -24,6 +23,7 @@ use crate::states::States;
 use crate::verdict::{Evidence, FaultRecord, Times, Verdict};
 use crate::workload::{Mix, RunningWorkload, Workload};
 use crate::world::World;
+use crate::{bad_day, disaster};
 
 /// Number of writes that must succeed before the first fault.
 const FIRST_WRITES: u64 = 50;
@@ -49,6 +49,7 @@ pub struct Plan {
 }
 
 /// The result of a run.
+#[derive(Default)]
 pub struct Outcome {
     /// The operations of all clients.
     pub history: Vec<Operation>,
@@ -87,6 +88,13 @@ impl Outcome {
 /// # Errors
 /// When the harness itself fails: the ranch cannot be started, or does not serve at the end.
 pub async fn run(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessError> {
+    match &plan.scenario.bad_day {
+        Some(day) => bad_day::run(day, plan, layout(plan), say).await,
+        None => Box::pin(run_under_load(plan, say)).await,
+    }
+}
+
+async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, HarnessError> {
     let Scenario { workload: load, .. } = &plan.scenario;
     let mut ranch = launch(plan).await?;
     if plan.scenario.faults.iter().any(|fault| fault.kind == FaultKind::Upgrade) {

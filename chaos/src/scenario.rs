@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bad_day::BadDay;
 use crate::disaster::Disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, FaultSpec, Need, Target, clock};
@@ -17,13 +18,14 @@ use crate::world::network::NODES_MAX;
 use crate::world::relay::Relay;
 
 /// The built-in scenarios, by name.
-const CATALOG: [(&str, &str); 44] = [
+const CATALOG: [(&str, &str); 45] = [
     ("kill-leader", include_str!("../scenarios/kill-leader.toml")),
     ("kill-minority", include_str!("../scenarios/kill-minority.toml")),
     ("kill-all", include_str!("../scenarios/kill-all.toml")),
     ("majority-gone", include_str!("../scenarios/majority-gone.toml")),
     ("majority-lost", include_str!("../scenarios/majority-lost.toml")),
     ("majority-lost-of-five", include_str!("../scenarios/majority-lost-of-five.toml")),
+    ("bad-day", include_str!("../scenarios/bad-day.toml")),
     ("pause-leader", include_str!("../scenarios/pause-leader.toml")),
     ("partition-leader", include_str!("../scenarios/partition-leader.toml")),
     ("one-way", include_str!("../scenarios/one-way.toml")),
@@ -95,11 +97,13 @@ pub enum Promise {
     R14,
     /// No scroll expires early, so a lock has one holder at a time.
     R17,
+    /// No tool for disasters makes a loss larger.
+    R19,
 }
 
 impl Promise {
     /// All of them, in order.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::R1,
         Self::R2,
         Self::R3,
@@ -113,6 +117,7 @@ impl Promise {
         Self::R11,
         Self::R14,
         Self::R17,
+        Self::R19,
     ];
 }
 
@@ -144,6 +149,8 @@ pub struct Scenario {
     /// Losses of a majority, instead of faults. The load then has only appends and reads.
     #[serde(default, rename = "disaster")]
     pub disasters: Vec<Disaster>,
+    /// Recoveries, backups and restores with a load of their own, instead of faults.
+    pub bad_day: Option<BadDay>,
     /// The names given to [`Self::restrict`].
     #[serde(skip)]
     pub only: Vec<String>,
@@ -346,8 +353,14 @@ impl Scenario {
         if has_disasters && (has_faults || scenario.neighbour.is_some()) {
             return Err(wrong("[[disaster]] excludes faults and [neighbour]".to_owned()));
         }
+        let is_bad_day = scenario.bad_day.is_some();
+        let has_other = has_faults || has_disasters || scenario.neighbour.is_some();
+        if is_bad_day && (has_other || scenario.ranch.nodes != 3 || scenario.ranch.spare < 4) {
+            let needs = "[bad_day] needs three nodes and four spares, and excludes other faults";
+            return Err(wrong(needs.to_owned()));
+        }
         match &scenario.neighbour {
-            None if !has_faults && !has_disasters => {
+            None if !has_other && !is_bad_day => {
                 return Err(wrong("it has no fault".to_owned()));
             }
             Some(neighbour) if has_faults || neighbour.loads.is_empty() => {

@@ -68,8 +68,9 @@ async fn a_cancelled_or_expired_plan_has_no_effect() {
     }
     stdout(&run(&ranch, PREPARE).await);
     let file = ranch.node_config(1).unwrap().data_dir.join("recovery-plan.toml");
-    let plan = std::fs::read_to_string(&file).unwrap();
-    std::fs::write(&file, plan.replace("planned_ms = 1", "planned_ms = ")).unwrap();
+    let mut plan: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();
+    plan["planned_ms"] = (plan["planned_ms"].as_integer().unwrap() - 16 * 60_000).into();
+    std::fs::write(&file, plan.to_string()).unwrap();
     start(&mut ranch, &[1]);
     wait_for_log(&mut ranch, 1, "older than 15 minutes").await;
     start(&mut ranch, &OTHERS);

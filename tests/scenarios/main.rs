@@ -119,6 +119,12 @@ async fn a_lost_majority_of_five() {
     check_scenario(scenario, 7, Duration::ZERO).await;
 }
 
+/// R1, R19, for one round of episodes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_day() {
+    check_scenario(Scenario::find("bad-day").unwrap(), 1, Duration::ZERO).await;
+}
+
 /// A client deletes scrolls without recording it, like a ranch that loses writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_checker_finds_the_canary() {

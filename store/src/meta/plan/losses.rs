@@ -1,5 +1,7 @@
 //! The marks of tenants that a recovery has left empty or possibly incomplete.
 
+use std::collections::BTreeMap;
+
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ClearLoss, GroupRecovery, Loss, Record, TenantRecord, record::Entity};
 
@@ -13,8 +15,10 @@ pub(super) fn mark_shards(
     shards: &[GroupRecovery],
     stamp_ms: u64,
 ) -> Vec<Record> {
+    let restarting: BTreeMap<u32, &GroupRecovery> =
+        shards.iter().filter(|shard| shard.restarts).map(|shard| (shard.group, shard)).collect();
     let mark = |tenant: &TenantRecord| {
-        let shard = shards.iter().find(|shard| shard.restarts && shard.group == tenant.shard)?;
+        let shard = restarting.get(&tenant.shard)?;
         let (since_ms, empty) = (shard.last_entry_ms, !shard.has_data);
         Some(put(Entity::Tenant(marked(tenant, Loss { recovered_ms: stamp_ms, since_ms, empty }))))
     };
