@@ -36,6 +36,35 @@ async fn wait_for_log(ranch: &mut Ranch, node: u32, text: &str) {
     until(text, LIMIT, async || process.log().contains(text).then_some(())).await.unwrap();
 }
 
+/// Waits until one of the other nodes has stored a time after `after_ms` in this field.
+async fn wait_until_stored(ranch: &Ranch, field: &str, after_ms: i64) {
+    let has_stored = |id: &u32| {
+        let file = ranch.node_config(*id).unwrap().data_dir.join("served.toml");
+        let stored: toml::Table =
+            std::fs::read_to_string(file).unwrap_or_default().parse().unwrap();
+        stored.get(field).and_then(toml::Value::as_integer) > Some(after_ms)
+    };
+    until(field, LIMIT, async || OTHERS.iter().any(has_stored).then_some(())).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_idle_majority_still_refuses_after_a_restart() {
+    let (mut ranch, key) = prepared().await;
+    let planned_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    ranch.router().kill().unwrap();
+    start(&mut ranch, &OTHERS);
+    wait_until_stored(&ranch, "served_ms", planned_ms).await;
+    kill(&mut ranch, &OTHERS);
+    start(&mut ranch, &[1]);
+    ranch.router().start().unwrap();
+    write(&ranch, &key, "on the survivor").await;
+
+    start(&mut ranch, &OTHERS);
+    wait_for_log(&mut ranch, 1, "the cluster is split").await;
+    // No tenant has written on the other side, so the survivor keeps serving.
+    write(&ranch, &key, "still on the survivor").await;
+}
+
 #[tokio::test]
 async fn a_plan_is_dropped_if_the_lost_nodes_serve_again() {
     let (mut ranch, key) = prepared().await;
@@ -83,6 +112,7 @@ async fn nodes_that_have_served_since_the_plan_refuse_to_stop() {
     let (mut ranch, key) = prepared().await;
     start(&mut ranch, &OTHERS);
     write(&ranch, &key, "on the majority").await;
+    wait_until_stored(&ranch, "wrote_ms", 0).await;
     kill(&mut ranch, &OTHERS);
     // No process is left that knows of this write.
     ranch.router().kill().unwrap();

@@ -46,7 +46,8 @@ pub struct RestartedGroup {
     /// Writes after this time may be lost. In milliseconds since the Unix epoch; null if unknown.
     pub lost_since_ms: Option<u64>,
     pub tenants: Vec<String>,
-    /// The tenants that moved to the shard after `lost_since_ms`. They may need a backup, too.
+    /// The tenants that moved to the shard after `lost_since_ms`, or were moving there. They may
+    /// need a backup, too.
     pub moved_in: Vec<String>,
 }
 
@@ -82,6 +83,11 @@ impl RecoverResponse {
         for tenant in directory.tenants.values().filter(|tenant| !tenant.purging) {
             tenants.entry(tenant.shard).or_default().push(tenant);
         }
+        let restarts = |id: u32| recover.shards.iter().any(|it| it.restarts && it.group == id);
+        let moving_to = |shard: u32| {
+            let moves = directory.tenant_moves.values();
+            moves.filter(move |it| it.to == shard && !restarts(it.from)).map(|it| it.tenant.clone())
+        };
         let mut describe = |group: &GroupRecovery| {
             let first = group.replicas.first().map(|replica| ReplicaId(*replica).node().0);
             let tenants = tenants.remove(&group.group).unwrap_or_default();
@@ -91,7 +97,10 @@ impl RecoverResponse {
                 node: name(first.unwrap_or(group.new_replica_on)),
                 has_data: group.has_data,
                 lost_since_ms: Some(group.last_entry_ms).filter(|ms| *ms > 0),
-                moved_in: moved_in.map(|tenant| tenant.id.clone()).collect(),
+                moved_in: moved_in
+                    .map(|tenant| tenant.id.clone())
+                    .chain(moving_to(group.group))
+                    .collect(),
                 tenants: tenants.iter().map(|tenant| tenant.id.clone()).collect(),
             }
         };

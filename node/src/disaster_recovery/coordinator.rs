@@ -58,9 +58,9 @@ async fn survey_and_plan(
     if lost.contains(&replicas.context.node.0) {
         return Err(survey::not_lost(&directory.read(), &[replicas.context.node.0]));
     }
-    // A recovery that has begun keeps the time of its plan.
+    // A recovery that has begun keeps the time of its plan, unless it has lost further nodes.
     let planned_ms = lost.iter().map(|id| replicas.fence.planned_ms(*id).unwrap_or_else(now_ms));
-    let planned_ms = planned_ms.min().unwrap_or_else(now_ms);
+    let planned_ms = planned_ms.max().unwrap_or_else(now_ms);
     let mut asked = SurveyRequest { lost, planned_ms, ..SurveyRequest::default() };
     let surveys = survey::collect(replicas, &survivors, &asked).await?;
     surveys.iter().try_for_each(|survey| survey::check_silence(&directory.read(), survey))?;

@@ -3,14 +3,16 @@
 //! Survivors cannot tell a dead node from one that they cannot reach. So the node itself has the
 //! last word: if it or another lost node has served since the plan was made, the plan was wrong.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ranch_proto::GroupId;
-use ranch_proto::schema::{GroupStatus, ProbeRequest};
+use ranch_proto::schema::{GroupStatus, ProbeReply, ProbeRequest};
+use ranch_proto::{GroupId, host};
 use ranch_raft::GroupCore;
 
 use super::survey::last_stamp_ms;
+use super::witness::is_recent;
 use crate::calls::now_ms;
 use crate::membership::removed_node::send_probe;
 use crate::replicas::Replicas;
@@ -33,16 +35,13 @@ pub(crate) async fn must_stop(replicas: &Replicas, timeout: Duration) -> bool {
     let Some(planned_ms) = survivors.iter().filter_map(|(.., at_ms)| *at_ms).min() else {
         return !survivors.is_empty();
     };
-    let has_served = others.iter().any(|(.., served_ms)| *served_ms > Some(planned_ms))
-        || note_leaders(replicas) > planned_ms
-        || witness.note_served(last_entry_ms(replicas).await) > planned_ms;
-    if !has_served {
+    note_leaders(replicas);
+    let reported_ms = others.iter().filter_map(|(.., served_ms)| *served_ms).max().unwrap_or(0);
+    let served_ms = witness.served().served_ms.max(reported_ms);
+    if served_ms <= planned_ms && witness.note_served(last_entry_ms(replicas).await) <= planned_ms {
         return true;
     }
-    let takes_writes = replicas.shards().iter().any(|shard| {
-        let status = shard.status();
-        shard.core().is_leader() && !status.lost_majority && status.last_write_ms > planned_ms
-    });
+    let takes_writes = is_recent(served_ms) && witness.served().wrote_ms > planned_ms;
     let refusal = ProbeRequest { refuses: true, takes_writes, ..request };
     for (node, ..) in &survivors {
         if witness.note_split(node.0) {
@@ -55,6 +54,23 @@ pub(crate) async fn must_stop(replicas: &Replicas, timeout: Duration) -> bool {
     }
     join_all(survivors.iter().map(|(node, ..)| send_probe(links, *node, refusal, timeout))).await;
     false
+}
+
+/// Records when this node and the peers that replied to probes sent at `asked_ms` have served.
+/// Stores that while a peer is out of reach, because only such a peer can declare this node lost.
+pub(crate) async fn remember(replicas: &Arc<Replicas>, asked_ms: u64, replies: &[&ProbeReply]) {
+    note_leaders(replicas);
+    for age_ms in replies.iter().filter_map(|reply| reply.served_ms_ago) {
+        replicas.witness.note_served(asked_ms.saturating_sub(age_ms));
+    }
+    if replicas.context.links.peers().iter().all(|(node, _)| replicas.is_connected(*node)) {
+        return;
+    }
+    let replicas = Arc::clone(replicas);
+    let store = move || replicas.witness.store(&replicas.context.node_config.data_dir);
+    if let Ok(Err(error)) = host::spawn_blocking(store).await {
+        tracing::debug!(%error, "cannot store when this node has served");
+    }
 }
 
 /// Records when a majority last confirmed this node as a leader. Returns the latest time at which

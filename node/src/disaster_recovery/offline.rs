@@ -54,8 +54,8 @@ pub enum RecoveryError {
     )]
     Empty { name: String },
     #[error(
-        "no recovery is prepared on {name}. The one that has declared the nodes {lost:?} lost has \
-         taken effect, and cannot be cancelled; see docs/recovery.md"
+        "the recovery that has declared the nodes {lost:?} lost has taken effect on {name}, and \
+         cannot be cancelled; see docs/recovery.md"
     )]
     TakenEffect { name: String, lost: Vec<u32> },
 }
@@ -157,12 +157,10 @@ impl OfflineRecovery {
         if !Identity::is_in(dir) {
             return Err(NodeError::NoData { dir: dir.clone() }.into());
         }
-        if PreparedPlan::remove(dir)? {
-            return Ok(true);
-        }
-        let lost = Vec::from_iter(Fence::open(dir)?.state().lost);
-        if lost.is_empty() {
-            return Ok(false);
+        let (was_prepared, fence) = (PreparedPlan::remove(dir)?, Fence::open(dir)?);
+        let lost = Vec::from_iter(fence.state().lost);
+        if lost.is_empty() || was_prepared && !fence.is_pending() {
+            return Ok(was_prepared);
         }
         Err(RecoveryError::TakenEffect { name: node.name.clone(), lost })
     }

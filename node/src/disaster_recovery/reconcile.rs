@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ranch_proto::schema::{
-    FoundTenant, InventoryItem, Reconcile, Reconciliation, RecoveryStatus, Request,
-    meta_command::Action, move_step::Step, reply, request,
+    FoundTenant, InventoryItem, Reconcile, RecoveryStatus, Request, meta_command::Action,
+    move_step::Step, reply, request,
 };
 use ranch_proto::{GroupId, ShardError};
 
@@ -88,31 +88,28 @@ async fn round(handler: &RequestHandler) -> Result<(), String> {
         }
         (repairs::plan(&directory, &pending, &inventories), directory.epoch)
     };
+    let end = || Reconcile { planned_for: Some(pending.clone()), ..Reconcile::default() };
     if repairs == Repairs::default() {
-        return propose(replicas, &pending, &[], &[]).await;
+        return propose(replicas, end()).await;
     }
-    for tenants in repairs.found.chunks(TENANTS_MAX) {
-        propose(replicas, &pending, tenants, &[]).await?;
+    for part in repairs.found.chunks(TENANTS_MAX) {
+        propose(replicas, Reconcile { tenants: part.to_vec(), ..end() }).await?;
     }
-    for emptied in repairs.emptied.chunks(TENANTS_MAX) {
-        propose(replicas, &pending, &[], emptied).await?;
+    for part in repairs.emptied.chunks(TENANTS_MAX) {
+        propose(replicas, Reconcile { emptied: part.to_vec(), ..end() }).await?;
+    }
+    for part in repairs.incomplete.chunks(TENANTS_MAX) {
+        propose(replicas, Reconcile { incomplete: part.to_vec(), ..end() }).await?;
     }
     let steps = stream::iter(repairs.steps)
         .map(|(shard, tenant, step)| apply(handler, shard, tenant, epoch, step));
     steps.buffer_unordered(CONCURRENT_MAX).try_collect().await
 }
 
-async fn propose(
-    replicas: &Replicas,
-    pending: &Reconciliation,
-    tenants: &[FoundTenant],
-    emptied: &[String],
-) -> Result<(), String> {
-    for FoundTenant { id, generation, shard } in tenants {
+async fn propose(replicas: &Replicas, request: Reconcile) -> Result<(), String> {
+    for FoundTenant { id, generation, shard } in &request.tenants {
         tracing::warn!(tenant = id, generation, shard, "correcting the record of the tenant");
     }
-    let (tenants, emptied) = (tenants.to_vec(), emptied.to_vec());
-    let request = Reconcile { planned_for: Some(pending.clone()), tenants, emptied };
     let result = replicas.propose_meta(Action::Reconcile(request)).await;
     let refusal = result.map_err(|error| error.to_string())?.reason;
     if refusal.is_empty() { Ok(()) } else { Err(refusal) }

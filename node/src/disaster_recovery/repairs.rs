@@ -24,6 +24,8 @@ pub(super) struct Repairs {
     pub(super) found: Vec<FoundTenant>,
     /// Tenants that have moved, of which no complete copy is left, and that are not marked yet.
     pub(super) emptied: Vec<String>,
+    /// Unmarked tenants that may have moved to a restarted shard, and continue from their source.
+    pub(super) incomplete: Vec<String>,
     /// Steps that shards must apply, for tenants that the directory describes correctly.
     pub(super) steps: Vec<(GroupId, String, Step)>,
 }
@@ -82,10 +84,15 @@ pub(super) fn plan(
             repairs.found.push(FoundTenant { id: id.to_owned(), generation, shard });
             continue;
         }
-        if directory.allows(Feature::LossMarks) && record.is_some_and(|it| is_emptied(it, &shards))
-        {
-            repairs.emptied.push(id.to_owned());
-            continue;
+        if let Some(record) = record.filter(|_| directory.allows(Feature::LossMarks)) {
+            if is_emptied(record, &shards) {
+                repairs.emptied.push(id.to_owned());
+                continue;
+            }
+            if !pending.restarted.is_empty() && may_have_left(directory, record, &shards) {
+                repairs.incomplete.push(id.to_owned());
+                continue;
+            }
         }
         for (shard, stored) in shards {
             let step = step(directory, id, shard, stored);
@@ -125,6 +132,18 @@ fn is_emptied(record: &TenantRecord, shards: &BTreeMap<GroupId, Stored>) -> bool
     let has_copy = stored.is_written && stored.fence.state() != State::Incoming;
     let is_marked = record.loss.is_some_and(|loss| loss.empty);
     !has_copy && !serves(record, stored.fence) && !record.purging && !is_marked
+}
+
+/// Whether the shard of an unmarked tenant holds it for a move whose target is not known any more.
+fn may_have_left(
+    directory: &Directory,
+    record: &TenantRecord,
+    shards: &BTreeMap<GroupId, Stored>,
+) -> bool {
+    let fence = shards.get(&GroupId(record.shard)).map(|it| it.fence).unwrap_or_default();
+    let is_known =
+        directory.tenant_moves.get(&record.id).is_some_and(|it| it.attempt == fence.attempt);
+    fence.state() == State::Held && !is_known && record.loss.is_none() && !record.purging
 }
 
 fn serves(record: &TenantRecord, fence: TenantFence) -> bool {
@@ -216,6 +235,22 @@ mod tests {
         assert_eq!(planned(Some((9, 2, 0)), &[(1, unmoved(7))]), released);
         let arrived = rows(7, State::Open, 30, 30);
         assert_eq!(planned(Some((7, 2, 30)), &[(1, unmoved(7)), (2, arrived)]), released);
+    }
+
+    #[test]
+    fn a_tenant_whose_move_is_lost_is_marked_before_it_reopens() {
+        let mut directory = Directory::default();
+        directory.cluster.get_or_insert_default().version = 5;
+        let record = TenantRecord { id: "will".into(), generation: 7, shard: 2, ..<_>::default() };
+        directory.tenants.insert(record.id.clone(), record);
+        let pending = Reconciliation { epoch: EPOCH, restarted: vec![1] };
+        let repairs = |item| plan(&directory, &pending, &[(GroupId(2), vec![item])].into());
+        let marked = vec!["will".to_owned()];
+        let held = repairs(rows(7, State::Held, 0, 30));
+        assert_eq!(held, Repairs { incomplete: marked.clone(), ..Repairs::default() });
+        let released = repairs(emptied(rows(0, State::Open, 30, 30)));
+        assert_eq!(released, Repairs { emptied: marked, ..Repairs::default() });
+        assert_eq!(repairs(unmoved(7)), Repairs::default());
     }
 
     #[test]

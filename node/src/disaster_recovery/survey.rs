@@ -43,7 +43,15 @@ pub(crate) async fn answer(
         return Err(ShardError::unavailable("it is still starting"));
     }
     let (mut answering, mut unclear) = (Vec::new(), Vec::new());
+    // A link outlasts failures of DNS, which make a node seem silent.
+    let is_connected =
+        |node: u32| !replicas.fence.contains(NodeId(node)) && replicas.is_connected(NodeId(node));
     if request.fence {
+        if let Some(node) = request.lost.iter().find(|node| is_connected(**node)) {
+            return Err(ShardError::unavailable(format!(
+                "the lost node {node} is connected to it"
+            )));
+        }
         let lost = request.lost.iter().map(|node| (*node, request.planned_ms));
         let fenced = replicas.fence.add(lost, &request.survivors);
         fenced.map_err(|error| ShardError::unavailable(error.to_string()))?;
@@ -52,10 +60,10 @@ pub(crate) async fn answer(
         let lost = request.lost.iter().filter(|node| !replicas.fence.contains(NodeId(**node)));
         let probes = lost.map(|&node| async move { (node, look_for(&context.links, node).await) });
         for (node, sighting) in join_all(probes).await {
+            let has_run =
+                is_connected(node) || replicas.witness.has_seen(node, request.planned_ms_ago);
             match sighting {
-                _ if replicas.witness.has_seen(node, request.planned_ms_ago) => {
-                    answering.push(node);
-                }
+                _ if has_run => answering.push(node),
                 Sighting::Running(_) => answering.push(node),
                 Sighting::Unclear(why) => {
                     unclear.push(not_silent(&context.feed.directory().read(), node, &why));

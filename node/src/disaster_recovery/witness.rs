@@ -1,18 +1,23 @@
-//! What this node has seen since its start that can contradict the plan of a recovery.
+//! What this node has seen that can contradict the plan of a recovery.
 //!
 //! All times are on this machine's clock, in milliseconds since the Unix epoch. Other processes
 //! report ages, so the offsets between clocks do not matter.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use ranch_proto::ShardError;
 use ranch_proto::schema::{ProbeRequest, RecoveryStatus, WatchRequest};
+use serde::{Deserialize, Serialize};
 
 use super::fence::FenceState;
 use crate::calls::now_ms;
+use crate::error::NodeError;
+use crate::storage::identity::replace_file;
 
+const FILE: &str = "served.toml";
 /// Milliseconds by which a message can be late, and so seem to be from after a plan.
 const DELAY_MAX_MS: u64 = 500;
 /// Milliseconds after the last sign of a split at which it counts as resolved. Nodes probe each
@@ -24,6 +29,8 @@ pub(crate) struct Witness {
     state: Mutex<State>,
     /// When a group of this node last had a majority, as far as this node knows; 0 for never.
     served_ms: AtomicU64,
+    /// When this node last completed a client's write; 0 for never.
+    wrote_ms: AtomicU64,
     /// When a lost node last reported that it accepts writes; 0 for never.
     rival_ms: AtomicU64,
 }
@@ -35,11 +42,50 @@ struct State {
     /// The lost nodes of the plan that is prepared on this node.
     prepared: Vec<u32>,
     waits_for: String,
+    stored: Served,
     /// When each node of the other side of a split was last heard.
     split_ms: BTreeMap<u32, u64>,
 }
 
+/// The part of a [`Witness`] that survives a restart.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Served {
+    pub(super) served_ms: u64,
+    pub(super) wrote_ms: u64,
+}
+
 impl Witness {
+    /// Reads the file in the data directory `dir`. Without it, the logs are the only evidence.
+    pub(super) fn open(dir: &Path) -> Self {
+        let bytes = std::fs::read(dir.join(FILE)).unwrap_or_default();
+        let stored: Served = toml::from_slice(&bytes).unwrap_or_default();
+        Self {
+            state: Mutex::new(State { stored, ..State::default() }),
+            served_ms: stored.served_ms.into(),
+            wrote_ms: stored.wrote_ms.into(),
+            rival_ms: AtomicU64::default(),
+        }
+    }
+
+    pub(super) fn served(&self) -> Served {
+        Served { served_ms: self.served_ms.load(Relaxed), wrote_ms: self.wrote_ms.load(Relaxed) }
+    }
+
+    /// Writes the file if it is outdated. Blocks on the disk.
+    pub(super) fn store(&self, dir: &Path) -> Result<(), NodeError> {
+        let served = self.served();
+        if served != self.state.lock().stored {
+            // A struct of numbers always has a TOML form.
+            replace_file(&dir.join(FILE), toml::to_string(&served).unwrap_or_default().as_bytes())?;
+            self.state.lock().stored = served;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn note_write(&self) {
+        self.wrote_ms.store(now_ms(), Relaxed);
+    }
+
     /// Records a message from a node.
     pub(crate) fn note_node(&self, node: u32) {
         self.state.lock().seen_ms.insert((node, 0), now_ms());
@@ -130,7 +176,7 @@ impl Witness {
     }
 }
 
-fn is_recent(at_ms: u64) -> bool {
+pub(super) fn is_recent(at_ms: u64) -> bool {
     now_ms().abs_diff(at_ms) < SPLIT_TIMEOUT_MS
 }
 

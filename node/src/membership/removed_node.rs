@@ -16,6 +16,7 @@ use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use ranch_proto::versions::SupportedVersions;
 
+use crate::calls::now_ms;
 use crate::disaster_recovery::objection;
 use crate::error::NodeError;
 use crate::replicas::Replicas;
@@ -68,7 +69,7 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(meta) = replicas.meta() else { continue };
-        objection::note_leaders(&replicas);
+        let asked_ms = now_ms();
         let mut peers = replicas.context.links.peers();
         // Without a connection to any peer, the known leader may be outdated.
         let is_connected = peers.iter().any(|(node, _)| replicas.is_connected(*node));
@@ -85,7 +86,10 @@ pub(crate) async fn watch(replicas: Arc<Replicas>) -> NodeError {
         });
         let replies: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
         let ours = replicas.context.links.options().cluster_id.read().clone();
-        if replies.iter().any(|(_, reply)| reply.lost && reply.cluster_id == ours) {
+        let own: Vec<_> =
+            replies.iter().map(|(_, reply)| reply).filter(|it| it.cluster_id == ours).collect();
+        objection::remember(&replicas, asked_ms, &own).await;
+        if own.iter().any(|reply| reply.lost) {
             match check_not_lost(&replicas).await {
                 Ok(()) => continue,
                 Err(lost) => return lost,

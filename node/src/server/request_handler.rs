@@ -346,8 +346,12 @@ impl RequestHandler {
             None => None,
         };
         let id = command.tenant.clone();
+        let is_expiry = command.ops.first().is_some_and(|op| op.kind() == op::Kind::Expire);
         let result =
             shard.propose(command, admission.weight, expires).await.map(reply::Body::Command);
+        if result.is_ok() && !is_expiry {
+            self.replicas.witness.note_write();
+        }
         self.count_rejection(&id, &result);
         self.calls.undo_if_redirected(recorded, &result);
         result

@@ -25,7 +25,15 @@ pub(super) fn render(plan: &RecoverResponse) -> String {
         None => "The meta group has its majority, so no revocation of a key is lost.\n".to_owned(),
     });
     let (kept, empty): (Vec<_>, Vec<_>) = plan.shards.iter().partition(|shard| shard.has_data);
-    let moved: Vec<_> = kept.iter().flat_map(|shard| &shard.moved_in).map(String::as_str).collect();
+    let moved: Vec<_> = plan
+        .shards
+        .iter()
+        .flat_map(|shard| {
+            let is_listed = move |id: &&String| !shard.has_data && shard.tenants.contains(id);
+            shard.moved_in.iter().filter(move |id| !is_listed(id))
+        })
+        .map(String::as_str)
+        .collect();
     if !kept.is_empty() {
         let row = |shard: &RestartedGroup| {
             vec![shard.shard.to_string(), shard.node.clone(), lost_since(shard), tenants(shard)]

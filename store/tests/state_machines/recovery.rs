@@ -132,7 +132,7 @@ fn a_found_tenant_replaces_its_predecessor_and_gets_none_of_its_keys() {
         Action::Reconcile(Reconcile {
             planned_for: planned_for.clone(),
             tenants,
-            emptied: Vec::new(),
+            ..Reconcile::default()
         })
     };
     let found = FoundTenant { id: TENANT.into(), generation: epoch + 5, shard: 2 };

@@ -9,7 +9,8 @@ use super::recovery::check_reconciled;
 use super::tenants::find_usable;
 use super::{Plan, Refusal, put};
 
-/// Marks all tenants of the shards that restart.
+/// Marks all tenants of the shards that restart, and those that were moving there: lost entries of
+/// the directory may have completed such a move.
 pub(super) fn mark_shards(
     directory: &Directory,
     shards: &[GroupRecovery],
@@ -18,9 +19,13 @@ pub(super) fn mark_shards(
     let restarting: BTreeMap<u32, &GroupRecovery> =
         shards.iter().filter(|shard| shard.restarts).map(|shard| (shard.group, shard)).collect();
     let mark = |tenant: &TenantRecord| {
-        let shard = restarting.get(&tenant.shard)?;
-        let (since_ms, empty) = (shard.last_entry_ms, !shard.has_data);
-        Some(put(Entity::Tenant(marked(tenant, Loss { recovered_ms: stamp_ms, since_ms, empty }))))
+        let mut loss = Loss { recovered_ms: stamp_ms, ..Loss::default() };
+        if let Some(shard) = restarting.get(&tenant.shard) {
+            (loss.since_ms, loss.empty) = (shard.last_entry_ms, !shard.has_data);
+        } else {
+            restarting.get(&directory.tenant_moves.get(&tenant.id)?.to)?;
+        }
+        Some(put(Entity::Tenant(marked(tenant, loss))))
     };
     directory.tenants.values().filter(|tenant| !tenant.purging).filter_map(mark).collect()
 }

@@ -96,14 +96,17 @@ pub(super) fn reconcile(
     if request.planned_for.as_ref() != directory.reconciliation() {
         return Err(Refusal::exists("the reconciliation has ended or has begun again"));
     }
-    if request.tenants.is_empty() && request.emptied.is_empty() {
+    if request.tenants.is_empty() && request.emptied.is_empty() && request.incomplete.is_empty() {
         return Ok(Plan { records: finish(directory), answer: None });
     }
     let corrected = request.tenants.iter().flat_map(|found| correct(directory, found, stamp_ms));
-    let loss = Loss { recovered_ms: stamp_ms, since_ms: 0, empty: true };
-    let emptied = request.emptied.iter().filter_map(|id| directory.tenants.get(id));
-    let emptied = emptied.map(|tenant| put(Entity::Tenant(losses::marked(tenant, loss))));
-    Ok(Plan { records: corrected.chain(emptied).collect(), answer: None })
+    let mut records: Vec<Record> = corrected.collect();
+    for (ids, empty) in [(&request.emptied, true), (&request.incomplete, false)] {
+        let loss = Loss { recovered_ms: stamp_ms, since_ms: 0, empty };
+        let tenants = ids.iter().filter_map(|id| directory.tenants.get(id));
+        records.extend(tenants.map(|tenant| put(Entity::Tenant(losses::marked(tenant, loss)))));
+    }
+    Ok(Plan { records, answer: None })
 }
 
 /// The records by which the directory follows the rows of a tenant.
