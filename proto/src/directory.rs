@@ -185,6 +185,11 @@ impl Directory {
         self.all_keys_of(tenant).filter(|key| !key.revoked)
     }
 
+    /// The keys of all tenants that are not revoked, in no particular order.
+    pub fn unrevoked_keys(&self) -> impl Iterator<Item = &KeyRecord> {
+        self.keys.values().filter(|key| !key.revoked)
+    }
+
     /// All keys of a tenant, including revoked ones.
     pub fn all_keys_of<'a>(&'a self, tenant: &str) -> impl Iterator<Item = &'a KeyRecord> {
         let hashes = self.tenant_keys.get(tenant).into_iter().flatten();

@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 
-use crate::compat::OldPattern;
 use crate::coordinate::Coordinate;
 use crate::pattern::{self, KeyRange, Pattern, PatternError};
 use crate::schema::scope_rule::Access;
@@ -52,7 +51,7 @@ impl ScopeRule {
     }
 
     /// Whether the rule is older than `Feature::LiteralPaths`, and a new rule with the same text
-    /// would select other scrolls or be rejected.
+    /// may select other scrolls or be rejected.
     pub fn changes_meaning(&self) -> bool {
         if self.is_literal() || self.pattern == "*" {
             return false;
@@ -60,8 +59,13 @@ impl ScopeRule {
         if self.pattern.is_empty() {
             return self.phext.is_empty();
         }
-        let pattern = Pattern::from_wire(&self.pattern).ok();
-        !pattern.as_ref().and_then(Pattern::as_old).is_some_and(OldPattern::keeps_meaning)
+        // Every health check asks this about all keys, so the pattern is not parsed.
+        let text = &self.pattern;
+        let first = text.trim_start_matches('/').split('/').next().unwrap_or_default();
+        let is_name = first.contains(char::is_alphabetic) && !first.contains(['.', '*']);
+        let is_folder =
+            text.ends_with('/') && !text.contains('*') && first.matches('.').count() != 2;
+        text.contains([';', '%']) || !(is_name || is_folder)
     }
 }
 

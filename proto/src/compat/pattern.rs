@@ -126,17 +126,6 @@ impl OldPattern {
         prefixes
     }
 
-    /// Whether the text selects the same scrolls with `Feature::LiteralPaths`, because its first
-    /// word is a plain name.
-    pub(crate) fn keeps_meaning(&self) -> bool {
-        let first = self.words.iter().flatten().next().and_then(Word::literal);
-        let is_plain = |word: &str| {
-            !word.contains('.')
-                && !matches!(Part::parse(word), Some(Part::Any | Part::One(Component::Number(_))))
-        };
-        first.is_some_and(is_plain) && !self.text.contains([';', '%'])
-    }
-
     fn arms(&self) -> Option<&Arms> {
         if let Some(Form::Arms(arms)) = &self.form { Some(arms) } else { None }
     }
