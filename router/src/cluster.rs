@@ -216,7 +216,6 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 mod backlog;
 pub mod backup;
 mod moves;
-mod scopes;
 mod settings;
 pub mod shared_query;
 pub mod tenant_moves;
