@@ -288,7 +288,8 @@ async fn a_shard_without_any_replica_continues_empty() {
 
 #[tokio::test]
 async fn a_ranch_at_cluster_version_3_is_recovered() {
-    let mut ranch = Ranch::launch_released(BINARY, &Layout::default()).await.unwrap();
+    let nodes = include_bytes!("../lifecycle/released/0.2.0/nodes.tar.gz");
+    let mut ranch = Ranch::launch_with_data(BINARY, &Layout::default(), nodes).await.unwrap();
     let key = ranch.add_tenant("at-version-3").await.unwrap();
     let last = write(&ranch, &key, "kept").await;
     let shard = ranch.cluster().await.unwrap().shard_of("at-version-3").unwrap().id;

@@ -1,5 +1,8 @@
-//! Data of released versions: this version can open all of it (R12). Each release has a directory
-//! below `released/`, which `released/add` creates.
+//! Released versions: this version opens all their data (R12), and keeps their interfaces (R13).
+//! Each release has a directory below `released/`, which `released/add` creates.
+
+mod features;
+mod interface;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -29,6 +32,8 @@ use crate::{LIMIT, judge, support};
 /// Binary of a release, to create its data or to upgrade from it. Without it, this binary imitates
 /// the previous release.
 const RELEASED_BINARY: &str = "RANCH_RELEASED_BINARY";
+/// Checkout of the commit of that binary.
+const RELEASED_SOURCES: &str = "RANCH_RELEASED_SOURCES";
 /// Directory for the data of that binary.
 const RELEASED_DIR: &str = "RANCH_RELEASED_DIR";
 
@@ -45,6 +50,8 @@ const IDEMPOTENT: [(&str, &str); 1] = [("idempotency-key", "once")];
 struct Contents {
     tenants: Vec<Tenant>,
     scrolls: Vec<Scroll>,
+    /// Absent before release 0.3.0.
+    features: Option<features::Features>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -126,6 +133,12 @@ fn texts() -> Vec<(&'static str, String, String, usize)> {
         ("loft/medium", "straw ", 4_000),
         ("issue/7/1", "a comment", 1),
         ("loft/tödo list.md", "mend the roof", 1),
+        // Release 0.3.0 stores these as named coordinates, and pads or shortens the first four.
+        ("v1.2.3/logs/app.log", "the log of a version", 1),
+        ("1.2.3/docs/intro.md", "an introduction", 1),
+        ("a.b.c/x/y", "three letters", 1),
+        ("v2.0.1/notes/007", "leading zeros", 1),
+        ("agent.1.1/notes.x.1/1.1.1", "a complete named coordinate", 1),
     ] {
         texts.push(("notes", place.to_owned(), part.to_owned(), repeated));
     }
@@ -186,13 +199,16 @@ fn path(path: &Path) -> &str {
 async fn add() {
     let binary = std::env::var(RELEASED_BINARY).expect("the binary of the release");
     let into = PathBuf::from(std::env::var(RELEASED_DIR).expect("where its data is to be"));
-    let mut ranch = Ranch::launch(binary, &layout()).await.unwrap();
+    let mut ranch = Ranch::launch(&binary, &layout()).await.unwrap();
     let mut contents = Contents::default();
     for (id, quota_mb, rate_per_s) in
         [("farm", 64.0, Some(5_000)), ("closed", 64.0, None), ("small", 2.0, None)]
     {
         let mut tenant = add_tenant(&ranch, id, quota_mb, rate_per_s).await;
         contents.scrolls.extend(write_all(&ranch, &tenant).await);
+        if id == "farm" {
+            contents.features = Some(features::add(&ranch, &tenant, &contents.scrolls).await);
+        }
         if id == "closed" {
             stdout(&cli(&ranch, "", ["tenant", "disable", id]).await);
         }
@@ -219,6 +235,9 @@ async fn add() {
     pack(BACKUP, &["backup"]);
     let text = serde_json::to_string_pretty(&contents).unwrap() + "\n";
     fs::write(into.join(CONTENTS), text).unwrap();
+
+    let sources = std::env::var(RELEASED_SOURCES).expect("the sources of the release");
+    fs::write(into.join(interface::FILE), interface::list(&binary, &sources).await).unwrap();
 }
 
 /// Data of all releases.
@@ -272,6 +291,9 @@ async fn assert_unchanged(ranch: &Ranch, contents: &Contents) {
         assert!(text.is_none_or(|text| text == read.text()), "{tenant} {place}");
     }
     set_enabled(ranch, &disabled, false).await;
+    if let Some(features) = &contents.features {
+        features.assert_unchanged(ranch).await;
+    }
 }
 
 async fn set_enabled(ranch: &Ranch, tenants: &[&str], enabled: bool) {
@@ -283,8 +305,11 @@ async fn set_enabled(ranch: &Ranch, tenants: &[&str], enabled: bool) {
     }
 }
 
-/// Asserts that a write with a known idempotency key is not repeated.
-async fn assert_not_repeated(ranch: &Ranch, contents: &Contents) {
+/// Asserts what only nodes store, and backups do not: earlier versions and idempotency keys.
+async fn assert_remembered(ranch: &Ranch, contents: &Contents) {
+    if let Some(features) = &contents.features {
+        features.assert_history(ranch).await;
+    }
     for tenant in contents.tenants.iter().filter(|tenant| tenant.record["status"] == "active") {
         let mut client = ranch.client(Some(&tenant.key));
         assert_eq!(insert_once(&mut client, "1.1.1/1.1.1/2.2.2").await, "Inserted 4 bytes");
@@ -301,10 +326,10 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         unpack(&release, NODES, growing.ranch.dir());
         growing.ranch.start_all().unwrap();
         growing.ranch.wait_ready().await.unwrap();
-        assert_not_repeated(&growing.ranch, &contents).await;
+        assert_remembered(&growing.ranch, &contents).await;
         assert_unchanged(&growing.ranch, &contents).await;
         growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
-        assert_not_repeated(&growing.ranch, &contents).await;
+        assert_remembered(&growing.ranch, &contents).await;
         assert_unchanged(&growing.ranch, &contents).await;
         growing.wait_until_settled(&[1, 2, 3], 3).await;
         let alike = stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
@@ -382,6 +407,8 @@ async fn the_first_release_is_upgraded_on_its_own_data() {
     growing.ranch.wait_ready().await.unwrap();
     let key = growing.ranch.add_tenant("busy").await.unwrap();
     let running = support::load(&growing.ranch, "busy", &key, 91, LIMIT).await;
+    let refused = refusal(&cli(&growing.ranch, "", ["admin-key", "revoke", "first"]).await);
+    assert!(refused.contains("needs cluster version"), "{refused}");
     roll(&mut growing.ranch, None, &[&running]).await;
     growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
     running.progress(50, LIMIT).await.expect("requests succeed");
@@ -440,8 +467,6 @@ async fn the_newest_release_is_upgraded_and_rolled_back() {
     growing.wait("a note about the old router", names_router).await;
     let refused = refusal(&cli(&growing.ranch, "", ["upgrade", "--finish"]).await);
     assert!(refused.contains("the router at 127.0.0.1 runs version"), "{refused}");
-    let refused = refusal(&cli(&growing.ranch, "", ["admin-key", "revoke", "first"]).await);
-    assert!(refused.contains("needs cluster version"), "{refused}");
 
     roll(&mut growing.ranch, Some(&release), &[&old, &new]).await;
     assert_unchanged(&growing.ranch, &contents).await;
@@ -453,6 +478,7 @@ async fn the_newest_release_is_upgraded_and_rolled_back() {
     growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
     new.progress(50, LIMIT).await.expect("requests succeed");
     assert_eq!(new.failed(), 0, "no request failed");
+    assert_remembered(&growing.ranch, &contents).await;
     assert_unchanged(&growing.ranch, &contents).await;
     judge(&growing.ranch, new).await;
     stdout(&cli(&growing.ranch, "", ["verify-state"]).await);

@@ -9,7 +9,7 @@ use ranch_proto::placement::ShardRing;
 
 use crate::growing_ranch::GrowingRanch;
 use crate::support::{cli, ranch_with, refusal, start_workload, stdout};
-use crate::versions::{OLD, VERSIONS};
+use crate::versions::VERSIONS;
 use crate::{LIMIT, TENANT, judge, load, load_of_a_hundred};
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
@@ -164,7 +164,8 @@ async fn a_slow_move_can_be_cancelled_backed_up_and_purged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_wait_for_the_upgrade_and_continue_through_rolling_restarts() {
     let mut growing = GrowingRanch::prepare(&Layout::default());
-    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some(OLD));
+    // Cluster version 3 cannot move tenants.
+    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some("1-3/1-3"));
     let key = growing.start(3).await;
     let running = load(&growing.ranch, &key, 43).await;
     assert!(refused(&growing.ranch, "tenant move will --shard 1").await.contains("version"));

@@ -9,7 +9,7 @@ use fastrand::Rng;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Client, Layout};
-use ranch_proto::versions::FORMATS;
+use ranch_proto::versions::{FORMATS, PROTOCOLS};
 use serde_json::Value;
 
 use crate::growing_ranch::{GrowingRanch, shards};
@@ -17,9 +17,9 @@ use crate::support::{cli, refusal, stdout};
 use crate::{LIMIT, TENANT, judge, load};
 
 /// Formats and protocols of the previous release.
-pub const OLD: &str = "1-3/1-3";
+pub const OLD: &str = "1-4/1-4";
 /// Newest format of that release.
-pub const OLD_FORMAT: u32 = 3;
+pub const OLD_FORMAT: u32 = 4;
 /// Formats and protocols of the first release.
 const FIRST: &str = "1-1/1-1";
 /// Environment variable that sets them, only in test builds.
@@ -143,10 +143,8 @@ async fn upgrade_back_and_upgrade_again(seed: u64, fault: bool) {
     assert!(!ended.success());
     let log = node.log();
     let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
-    assert!(
-        message.contains("cluster version 4") && message.contains("supports 1 to 3"),
-        "{message}"
-    );
+    assert!(message.contains(&format!("cluster version {}", FORMATS.max)), "{message}");
+    assert!(message.contains(&format!("supports 1 to {OLD_FORMAT}")), "{message}");
     assert!(message.contains("run the version of the other nodes"), "{message}");
     node.set_env(VERSIONS, None);
     node.start().unwrap();
@@ -237,9 +235,10 @@ async fn new_features_are_not_used_while_the_version_is_held() {
     assert_eq!(usage_of(&tenant_stats)["api_calls_today"], 5, "the calls are not counted");
 
     let finished = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
-    assert_eq!(stdout(&finished), "raised the cluster version from 1 to 4\n");
+    let newest = FORMATS.max;
+    assert_eq!(stdout(&finished), format!("raised the cluster version from 1 to {newest}\n"));
     let again = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
-    assert!(stdout(&again).contains("already at cluster version 4"));
+    assert!(stdout(&again).contains(&format!("already at cluster version {newest}")));
     let grown = async || (log_and_uptime(&growing, shard).await.0 > before).then_some(());
     until("the calls to be stored", LIMIT, grown).await.unwrap();
     let tenant_stats = cli(&growing.ranch, &key, ["tenant", "stats", TENANT, "--json"]).await;
@@ -268,7 +267,8 @@ async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
     let before = growing.status().await.unwrap();
     let versions = (&before["cluster_version"], &before["next_version"]);
     assert_eq!(versions, (&OLD_FORMAT.into(), &Value::Null));
-    assert!(before["notes"].to_string().contains("until node3 supports 4"), "{before:#}");
+    let note = format!("until node3 supports {}", FORMATS.max);
+    assert!(before["notes"].to_string().contains(&note), "{before:#}");
     growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
     growing.ranch.node(3).unwrap().set_env(VERSIONS, None);
     growing.ranch.node(3).unwrap().start().unwrap();
@@ -302,12 +302,13 @@ async fn a_node_without_a_common_protocol_exits_with_an_explanation() {
         if !with_data {
             fs::rename(&data, data.with_extension("aside")).unwrap();
         }
-        node.set_env(VERSIONS, Some("1-4/7-8"));
+        node.set_env(VERSIONS, Some(&format!("1-{}/7-8", FORMATS.max)));
         node.start().unwrap();
         node.wait_exit(LIMIT).await.expect("it exits");
         let log = node.log();
         let message = log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default();
-        assert!(message.contains("speaks protocol 1 to 4 and this one 7 to 8"), "{message}");
+        let protocols = format!("speaks protocol {PROTOCOLS} and this one 7 to 8");
+        assert!(message.contains(&protocols), "{message}");
         assert!(message.contains("upgrade the older one"), "{message}");
         if !with_data {
             fs::remove_dir_all(&data).unwrap();

@@ -12,9 +12,9 @@ use crate::nemesis::is_healthy;
 use crate::tool;
 use crate::wait::until;
 
-/// The directories of three nodes with four shards, at cluster version 3.
+/// The directories of three nodes with four shards, at cluster version 4.
 const RELEASED_NODES: &[u8] =
-    include_bytes!("../../../tests/lifecycle/released/0.2.0/nodes.tar.gz");
+    include_bytes!("../../../tests/lifecycle/released/0.3.0/nodes.tar.gz");
 
 impl Ranch {
     /// As [`Ranch::launch`], with the data of the last release. The ranch keeps the cluster version
@@ -23,9 +23,18 @@ impl Ranch {
         binary: impl Into<PathBuf>,
         layout: &Layout,
     ) -> Result<Self, HarnessError> {
+        Self::launch_with_data(binary, layout, RELEASED_NODES).await
+    }
+
+    /// As [`Ranch::launch_released`], with the `nodes.tar.gz` of any release.
+    pub async fn launch_with_data(
+        binary: impl Into<PathBuf>,
+        layout: &Layout,
+        nodes: &[u8],
+    ) -> Result<Self, HarnessError> {
         let mut ranch = Self::prepare(binary, &Layout { hold_version: true, ..layout.clone() })?;
         let archive = ranch.dir().join("released.tar.gz");
-        std::fs::write(&archive, RELEASED_NODES).map_err(HarnessError::io("writing an archive"))?;
+        std::fs::write(&archive, nodes).map_err(HarnessError::io("writing an archive"))?;
         let (archive, dir) = (archive.to_string_lossy(), ranch.dir().to_string_lossy());
         tool::run("tar", &["xzf", &archive, "-C", &dir])?;
         ranch.start_all()?;

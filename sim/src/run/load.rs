@@ -50,7 +50,7 @@ impl Load {
         let locks_key = key_if_used("locks", load.lockers).await?;
         let folders_key = key_if_used("folders", load.folder_clients).await?;
         let mut scoped_key = None;
-        if load.has_scoped_watcher && !plan.is_upgraded {
+        if load.has_scoped_watcher {
             scoped_key = Some(admin::add_scoped_key(&tenants[0].0, "unused").await?);
         }
         sleep(KEY_DELAY).await;

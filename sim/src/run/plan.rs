@@ -114,10 +114,7 @@ impl Plan {
         rng.shuffle(&mut hosts);
         let load = LoadPlan::choose(rng, hosts, is_long);
         let mut plan = Self { config, routers, limits, is_upgraded, load, episodes };
-        if is_upgraded {
-            // The previous cluster version has no operations on folders.
-            plan.load.folder_clients = 0;
-        } else if !is_long && chance(rng, CONCENTRATED_PERCENT) {
+        if !is_upgraded && !is_long && chance(rng, CONCENTRATED_PERCENT) {
             plan.share_one_tenant();
             if chance(rng, 35) {
                 plan.concentrate_on_listings(rng);

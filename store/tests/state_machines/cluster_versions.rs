@@ -42,7 +42,8 @@ fn the_version_is_raised_once_all_nodes_support_it() {
     for requested in [node(2, 2), NodeRecord { format_max: 1, ..node(9, 9) }] {
         let join = Action::Join(JoinNode { node: Some(requested), ..JoinNode::default() });
         let (_, reason) = meta.refused(join);
-        assert!(reason.contains("cluster version 4") && reason.contains("can do 1"), "{reason}");
+        assert!(reason.contains(&format!("cluster version {}", FORMATS.max)), "{reason}");
+        assert!(reason.contains("can do 1"), "{reason}");
     }
 }
 
@@ -55,10 +56,8 @@ fn entries_of_a_newer_version_are_refused() {
     let entry = ranch_store::Entry { log_id: log_id(index), payload };
     let error = meta.machine().replay([entry]).unwrap_err();
     let message = error.to_string();
-    assert!(
-        message.contains("cluster version 5") && message.contains("supports 1 to 4"),
-        "{message}"
-    );
+    assert!(message.contains(&format!("cluster version {}", FORMATS.max + 1)), "{message}");
+    assert!(message.contains(&format!("supports {FORMATS}")), "{message}");
     assert_eq!(error.loss(), None, "no data is lost");
 }
 
@@ -73,8 +72,6 @@ fn a_directory_of_a_newer_version_is_refused() {
         panic!("it was opened");
     };
     let message = error.to_string();
-    assert!(
-        message.contains("at cluster version 5") && message.contains("supports 1 to 4"),
-        "{message}"
-    );
+    assert!(message.contains(&format!("at cluster version {}", FORMATS.max + 1)), "{message}");
+    assert!(message.contains(&format!("supports {FORMATS}")), "{message}");
 }
