@@ -50,6 +50,7 @@ mod socket_passing;
 mod status;
 mod tenant;
 mod text_folder;
+mod time;
 #[cfg(feature = "server")]
 mod tls;
 #[cfg(feature = "server")]
@@ -216,7 +217,9 @@ enum Command {
 /// binary was built from.
 pub fn main(commit: Option<&'static str>) -> ExitCode {
     build::set_commit(commit);
-    ineffective::warn_of_variables(&Cli::command());
+    if !lock::is_guard() {
+        ineffective::warn_of_variables(&Cli::command());
+    }
     let command = Cli::parse().command;
     let needs_output = command.needs_output();
     match command.run() {

@@ -2,9 +2,16 @@
 //!
 //! The ranch starts counting the time to live after the request was sent. So the lock is held for
 //! at least this time from when the last successful request was sent, and the command is stopped
-//! before that time ends.
+//! before that time ends. The lock is released only after all processes of the command have ended.
 
-mod child;
+#[cfg(unix)]
+mod descendants;
+#[cfg(unix)]
+mod guard;
+#[cfg(unix)]
+mod processes;
+#[cfg(windows)]
+mod windows;
 
 use std::ffi::OsString;
 use std::io;
@@ -18,17 +25,29 @@ use super::api::PhextClient;
 use super::error::{CliError, CommandError};
 use super::http::ClientError;
 use super::options::ClientArgs;
-use super::output;
 use super::scroll::{TTL_S_MAX, phext_client};
-use super::shutdown::StopSignals;
-use child::Child;
+use super::{output, time};
+#[cfg(unix)]
+use guard as platform;
+pub use platform::is_guard;
+use platform::{StopRequests, describe_holder, parent_exit};
+#[cfg(unix)]
+use processes::Processes;
+#[cfg(windows)]
+use windows::{self as platform, Processes};
 
 /// Average time between two checks of a lock that somebody else holds.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two attempts to renew.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum time that the command gets to end before it is killed.
+/// Maximum time that the command gets to end if the lock cannot be renewed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time that processes get to finish after the command that started them has ended.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time between SIGTERM and SIGKILL, unless `--kill-after` is given.
+const KILL_AFTER: Duration = Duration::from_secs(30);
+/// Maximum time to wait for killed processes once the lock is no longer renewed.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time to release the lock. It expires anyway.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,18 +57,24 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
   ranch lock locks/nightly --wait 0 -- ./nightly.sh    skip the job if it runs elsewhere
 
 The command finds its fencing token in RANCH_LOCK_TOKEN. Each holder gets a higher one.
+The lock is held until all processes of the command have ended. Those that it leaves in the
+background are stopped after 10 seconds.
 Exit status: that of the command, 75 if the lock was not free in time, 76 if it was lost.")]
 pub struct LockArgs {
     /// Path of the scroll that represents the lock.
     #[arg(value_parser = Coordinate::parse)]
     name: Coordinate,
-    /// Time after which the lock is free if this process has ended or cannot renew it.
-    #[arg(long, value_name = "SECONDS", default_value_t = 15)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=TTL_S_MAX))]
+    /// Time after which the lock is free if it is not renewed: seconds, or a period such as `2m`.
+    #[arg(long, value_name = "DURATION", default_value_t = 15)]
+    #[arg(value_parser = time::seconds(1..=TTL_S_MAX))]
     ttl: u64,
     /// Maximum time to wait for the lock [default: no limit].
-    #[arg(long, value_name = "SECONDS")]
-    wait: Option<u32>,
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=u32::MAX.into()))]
+    wait: Option<u64>,
+    /// Time that the command gets to clean up after SIGTERM, before it is killed [default: no limit
+    /// while it and `ranch lock` run, then 30s].
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
+    kill_after: Option<u64>,
     #[command(flatten)]
     client: ClientArgs,
     /// The command and its arguments.
@@ -93,10 +118,23 @@ struct Lock {
 }
 
 pub async fn run(args: LockArgs) -> Result<(), CliError> {
-    let client = phext_client(args.client)?;
-    let wait = args.wait.map(|seconds| Duration::from_secs(seconds.into()));
-    let mut lock = Lock::acquire(client, args.name, Duration::from_secs(args.ttl), wait).await?;
-    let outcome = supervise(&mut lock, &args.command).await;
+    let ttl = Duration::from_secs(args.ttl);
+    #[cfg(unix)]
+    if !is_guard() {
+        let ended = platform::run_guard(stop_timeout(ttl)).await;
+        let program = "the guard of the lock".to_owned();
+        let status = ended.map_err(|source| LockError::Start { program, source })?;
+        // The guard has printed the reason.
+        std::process::exit(status.into());
+    }
+    let (client, wait) = (phext_client(args.client)?, args.wait.map(Duration::from_secs));
+    let mut lock = tokio::select! {
+        biased;
+        () = parent_exit() => return Ok(()),
+        lock = Lock::acquire(client, args.name, ttl, wait) => lock?,
+    };
+    let kill_after = args.kill_after.map(Duration::from_secs);
+    let outcome = supervise(&mut lock, &args.command, kill_after).await;
     let client = with_retries(&lock.client);
     let is_lost = matches!(outcome, Err(LockError::Lost { .. }));
     // If the lock was lost, the ranch is probably unreachable, so do not wait long.
@@ -110,27 +148,71 @@ pub async fn run(args: LockArgs) -> Result<(), CliError> {
     Ok(outcome?)
 }
 
-/// Runs the command, and stops it if the lock cannot be kept.
-async fn supervise(lock: &mut Lock, command: &[OsString]) -> Result<(), LockError> {
-    let program = command.first().map(|name| name.to_string_lossy()).unwrap_or_default();
-    let failed = |source| LockError::Start { program: program.to_string(), source };
-    let mut signals = StopSignals::new().map_err(failed)?;
-    let mut child = Child::start(command, lock.token).map_err(failed)?;
-    let stop_timeout = lock.stop_timeout();
-    let mut keeping = std::pin::pin!(lock.keep());
-    loop {
+/// Runs the command, and keeps the lock until all its processes have ended. Stops them if the lock
+/// cannot be kept.
+async fn supervise(
+    lock: &mut Lock,
+    words: &[OsString],
+    kill_after: Option<Duration>,
+) -> Result<(), LockError> {
+    let program = words.first().cloned().unwrap_or_default();
+    let mut command = std::process::Command::new(&program);
+    command.args(words.iter().skip(1)).env("RANCH_LOCK_TOKEN", lock.token.to_string());
+    let failed = |source| LockError::Start { program: program.display().to_string(), source };
+    let (mut processes, mut requests) = platform::start(command).map_err(failed)?;
+    let error = tokio::select! {
+        status = finish(&mut processes, &mut requests, kill_after) => return match status {
+            0 => Ok(()),
+            status => Err(LockError::Failed { status }),
+        },
+        error = lock.keep() => error,
+    };
+    let left = lock.kill_deadline().saturating_duration_since(Instant::now());
+    let limit = left.min(stop_timeout(lock.ttl)).min(kill_after.unwrap_or(Duration::MAX));
+    if timeout(limit + KILL_TIMEOUT, processes.stop(limit)).await.is_err() {
+        output::notice("some processes of the command cannot be killed, and still run");
+    }
+    Err(error)
+}
+
+/// Waits until all processes of the command have ended, and returns the status of the first.
+async fn finish(
+    processes: &mut Processes,
+    requests: &mut StopRequests,
+    kill_after: Option<Duration>,
+) -> u8 {
+    let status = loop {
         tokio::select! {
-            status = child.wait() => return match status.map_err(failed)? {
-                0 => Ok(()),
-                status => Err(LockError::Failed { status }),
-            },
-            () = signals.next() => child.terminate(),
-            error = &mut keeping => {
-                child.stop(stop_timeout).await;
-                return Err(error);
+            status = processes.first_exit() => break Some(status),
+            () = parent_exit() => break None,
+            () = requests.next() => {
+                processes.terminate();
+                if kill_after.is_some() {
+                    break None;
+                }
+            }
+        }
+    };
+    // Higher statuses stand for signals, such as that of Ctrl-C.
+    if status.is_some_and(|status| status < 128) && !processes.is_terminating() {
+        tokio::select! {
+            () = processes.all_exits() => {}
+            () = parent_exit() => {}
+            () = requests.next() => {}
+            () = sleep(BACKGROUND_TIMEOUT) => {
+                // A full pipe must not block the renewals.
+                let message = "stopping the processes that the command has left in the background";
+                tokio::task::spawn_blocking(|| output::notice(message));
             }
         }
     }
+    processes.stop(kill_after.unwrap_or(KILL_AFTER)).await;
+    processes.first_exit().await
+}
+
+/// The time for stopping the command when the lock cannot be renewed.
+fn stop_timeout(ttl: Duration) -> Duration {
+    STOP_TIMEOUT.min(ttl / 5)
 }
 
 fn with_retries(client: &PhextClient) -> PhextClient {
@@ -171,7 +253,7 @@ impl Lock {
     }
 
     async fn claim(&mut self, client: &PhextClient) -> Result<bool, ClientError> {
-        let (text, ttl_s) = (child::describe_this_process(), self.ttl.as_secs());
+        let (text, ttl_s) = (describe_holder(), self.ttl.as_secs());
         self.renewed = Instant::now();
         let Some(token) = client.claim(&self.name, &text, ttl_s).await? else { return Ok(false) };
         self.token = token;
@@ -187,16 +269,16 @@ impl Lock {
         Ok(true)
     }
 
-    /// The last part of the time to live, which is reserved for stopping the command.
-    fn stop_timeout(&self) -> Duration {
-        STOP_TIMEOUT.min(self.ttl / 5)
+    /// When the command must be killed, so that it is gone before the lock can expire.
+    fn kill_deadline(&self) -> Instant {
+        self.renewed + self.ttl.saturating_sub(stop_timeout(self.ttl) / 5)
     }
 
-    /// Renews the lock until that fails permanently, or until only [`Lock::stop_timeout`] is left.
+    /// Renews the lock until that fails permanently, or until the command must be stopped.
     async fn keep(&mut self) -> LockError {
         loop {
             sleep_until(self.renewed + self.ttl / 3).await;
-            let deadline = self.renewed + self.ttl.saturating_sub(self.stop_timeout());
+            let deadline = self.kill_deadline() - stop_timeout(self.ttl);
             match timeout_at(deadline, self.renew()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return self.lost(&error),
