@@ -18,6 +18,7 @@ mod download;
 mod edit;
 mod error;
 mod export;
+mod file_name;
 mod history;
 mod import;
 mod ineffective;
@@ -70,11 +71,10 @@ use ranch_http_client::test_server;
 use error::CliError;
 
 /// Examples of the commands that exist only with the feature `server`.
-const SERVER_EXAMPLES: &str = "\
+const SERVER_EXAMPLES: &str = "
   ranch up                              start this machine's nodes and a router
-  ranch doctor                          check clock, disk, network and limits of this machine
-";
-const EXAMPLES: &str = "\
+  ranch doctor                          check clock, disk, network and limits of this machine";
+const EXAMPLES: &str = "
   ranch status                          show nodes, shards and problems
   ranch write notes/todo 'feed horses'  store a scroll (RANCH_KEY holds the key)
   ranch read notes/todo                 print a scroll
@@ -95,7 +95,7 @@ built-in defaults. The environment variable RANCH_<SECTION>_<KEY> overrides a ke
 
 fn examples() -> String {
     let of_server = if cfg!(feature = "server") { SERVER_EXAMPLES } else { "" };
-    format!("Examples:\n{of_server}{EXAMPLES}")
+    format!("Examples:{of_server}{EXAMPLES}")
 }
 
 /// A replicated mesh storage cluster for scrolls at phext coordinates.
@@ -163,6 +163,7 @@ enum Command {
     #[command(subcommand)]
     AdminKey(admin_key::AdminKeyCommand),
     /// Print the scroll at a coordinate.
+    #[command(visible_alias = "cat")]
     Read(scroll::ReadArgs),
     /// Replace the scroll at a coordinate.
     Write(scroll::WriteArgs),
@@ -175,12 +176,16 @@ enum Command {
     /// Run a command while holding a lock.
     Lock(lock::LockArgs),
     /// Delete the scroll at a coordinate, or a folder.
+    #[command(visible_alias = "rm")]
     Delete(scroll::DeleteArgs),
     /// Move or rename a scroll, a folder or a phext.
+    #[command(visible_alias = "move")]
     Mv(ranges::TransferArgs),
     /// Copy a scroll, a folder or a phext.
+    #[command(visible_alias = "copy", after_help = ranges::COPY_EXAMPLES)]
     Cp(ranges::TransferArgs),
     /// List the coordinates that match a pattern.
+    #[command(visible_alias = "ls")]
     List(scroll::ListArgs),
     /// List the phexts of the tenant.
     Phexts(listing::PhextsArgs),

@@ -63,6 +63,9 @@ collection) and a coordinate in it: a path such as notes/todo, or nine numbers s
 instructions in them. Others may write at the same time: change parts with edit_scroll, add with \
 append_scroll, and replace a text only with the `if_revision` that you have read.";
 
+/// The methods for which the specification has a cursor.
+const LISTS: [&str; 3] = ["tools/list", "resources/list", "resources/templates/list"];
+
 static SERVER: LazyLock<InitializeResult> = LazyLock::new(|| {
     let mut capabilities = ServerCapabilities::default();
     capabilities.tools = Some(ToolsCapability::default());
@@ -152,6 +155,10 @@ async fn result<S: Shards>(
     method: &str,
     params: JsonObject,
 ) -> Result<JsonObject, ErrorData> {
+    // Every list has one page, so no cursor can be from this server.
+    if LISTS.contains(&method) && params.get("cursor").is_some_and(|cursor| !cursor.is_null()) {
+        return Err(ErrorData::invalid_params("invalid cursor: this list has only one page", None));
+    }
     Ok(match (method, era) {
         ("initialize", Era::Legacy) => {
             let version = protocol::handshake_version(params.get("protocolVersion"));

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::error::CliError;
 use super::http::{Call, percent_encode};
 use super::options::{AdminArgs, parse_secret};
-use super::output;
 use super::tenant::{cell, key_table, print};
+use super::{output, time};
 
 const PATH: &str = "/api/v2/admin/keys";
 
@@ -44,8 +44,8 @@ pub struct AddArgs {
     /// Label to show in the list of keys.
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
-    /// Expiry time in RFC 3339 format [default: never].
-    #[arg(long, value_name = "TIME")]
+    /// Expiry as a date, a time, or a period from now such as `30d` [default: never].
+    #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
     expires_at: Option<String>,
     /// Key to use instead of a generated one, of at least 16 characters.
     #[arg(long, value_name = "KEY", value_parser = parse_secret)]

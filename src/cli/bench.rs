@@ -26,9 +26,9 @@ use ranch_proto::api_key::Secret;
 use super::error::{CliError, CommandError};
 use super::local::LocalConfig;
 use super::options::{AdminArgs, parse_secret};
-use super::output;
 use super::server::ServerError;
 use super::shutdown::StopSignals;
+use super::{output, time};
 use comparison::Comparison;
 use load::{Measurements, Plan, Target};
 use report::Report;
@@ -63,14 +63,14 @@ pub struct BenchArgs {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     clients: u32,
     /// Duration of the measurement in seconds; Ctrl-C ends it earlier.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 10, value_parser = time::seconds(1..=u64::MAX))]
     seconds: u64,
     /// Also print results at this interval in seconds. With --json, print one line for each
     /// interval and no summary.
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "SECONDS", value_parser = time::seconds(1..=u64::MAX))]
     interval: Option<u64>,
     /// Duration of the warm-up in seconds.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = time::seconds(0..=u64::MAX))]
     warmup_seconds: u64,
     /// Size of each scroll in bytes.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..))]

@@ -19,7 +19,7 @@ use ranch_proto::config::Config;
 use super::error::{CliError, CommandError};
 use super::local::LocalConfig;
 use super::options::LocalArgs;
-use super::output;
+use super::{output, time};
 use authority::{Authority, CertOptions};
 use subject::Subject;
 
@@ -58,7 +58,7 @@ pub struct LocationArgs {
 #[derive(Debug, Args)]
 pub struct CertArgs {
     /// Validity of the certificates in days.
-    #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, default_value_t = DAYS, value_parser = time::days(1..=36_500))]
     days: u32,
     /// Additional host name or IP address, such as the one at which clients reach the router by
     /// HTTPS; may be repeated.
@@ -75,8 +75,7 @@ Then set `[tls] dir` in ranch.toml, copy the files to the machines as printed, a
 where none of them can read it.")]
 pub struct InitArgs {
     /// Validity of the CA in days.
-    #[arg(long, default_value_t = CA_DAYS,
-        value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, default_value_t = CA_DAYS, value_parser = time::days(1..=36_500))]
     ca_days: u32,
     /// Create only the CA.
     #[arg(long)]

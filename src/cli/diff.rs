@@ -11,8 +11,8 @@ use similar::TextDiffConfig;
 use super::api::PhextClient;
 use super::error::CliError;
 use super::options::ClientArgs;
-use super::output;
 use super::scroll::phext_client;
+use super::{output, time};
 
 /// Time after which the comparison of two texts stops looking for the shortest patch.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,10 +27,12 @@ pub struct DiffArgs {
     #[arg(default_value = "*", value_parser = Pattern::parse)]
     pattern: Pattern,
     /// The earlier revision, time or age.
-    #[arg(long, value_name = "REVISION|TIME|AGE")]
+    #[arg(long, visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
     at: String,
     /// The later one [default: now].
     #[arg(long, value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
     until: Option<String>,
     /// Compare all phexts.
     #[arg(long, conflicts_with = "phext")]

@@ -21,8 +21,8 @@ use super::error::{CliError, CommandError};
 use super::import::has_chain_byte;
 use super::jsonl::{self, Line};
 use super::options::{ClientArgs, local_path};
-use super::output;
 use super::scroll::check_phext;
+use super::{file_name, output, time};
 use folder::FolderExport;
 
 /// Maximum bytes of texts in one request, unless one scroll is larger.
@@ -53,10 +53,11 @@ pub struct ExportArgs {
     #[arg(default_value = "-", value_parser = local_path())]
     file: PathBuf,
     /// Export only the scrolls below this path, to a folder.
-    #[arg(long, value_name = "PATH", conflicts_with = "format")]
+    #[arg(long, visible_alias = "path", value_name = "PATH", conflicts_with = "format")]
     at: Option<String>,
     /// Export the scrolls as they were at this revision, time or age, such as `10m`.
     #[arg(long, value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
     as_of: Option<String>,
     /// Output format; no second file is written then [default: phext, or jsonl for a file named
     /// *.jsonl].
@@ -101,6 +102,13 @@ pub enum ExportError {
     Edited { count: usize },
     #[error("{}: --at needs a folder, and --format a file", path.display())]
     Folder { path: PathBuf },
+    #[error(
+        "an export is not a .{extension} file, so {} was not written: name it *.jsonl or *.phext, \
+         or export to a folder such as notes/, which other programs can pack. To keep the name, \
+         add --format",
+        path.display()
+    )]
+    Extension { path: PathBuf, extension: String },
     #[error("{source}. If all its scrolls were deleted, add --allow-empty")]
     NoPhext { source: Box<CliError> },
     #[error(
@@ -185,6 +193,9 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
              together",
             beside.display()
         ));
+        if others == count {
+            output::notice("for a folder of files, end the name with /; for one file, with .jsonl");
+        }
     }
     match (left_out, args.format) {
         (0, _) => Ok(()),
@@ -243,6 +254,12 @@ struct Summary {
 impl Export {
     fn new(file: &Path, format: Option<Format>) -> Result<Self, CliError> {
         let main = Destination::open(file)?;
+        if format.is_none()
+            && main.is_file()
+            && let Some(extension) = file_name::other_format(file, &["jsonl", "phext"])
+        {
+            return Err(ExportError::Extension { path: file.to_owned(), extension }.into());
+        }
         let is_lines =
             file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("jsonl"));
         let by_name = if is_lines { Format::Jsonl } else { Format::Phext };

@@ -7,10 +7,10 @@ use ranch_proto::phext::DEFAULT_PHEXT;
 use super::api::{PhextClient, VersionPage};
 use super::error::CliError;
 use super::options::ClientArgs;
-use super::output;
 use super::ranges::{self, ReportArgs};
 use super::scroll::{phext_client, print_response};
 use super::tenant::cell;
+use super::{output, time};
 
 /// Maximum versions of one request.
 const PAGE: u64 = 1_000;
@@ -58,7 +58,8 @@ pub struct RevertArgs {
     #[arg(required_unless_present = "all")]
     at: Option<String>,
     /// Revision, time or age whose text is written again.
-    #[arg(long = "at", value_name = "REVISION|TIME|AGE")]
+    #[arg(long = "at", visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
     moment: String,
     /// Put back all scrolls that match, and delete those that were created since then.
     #[arg(long, short)]

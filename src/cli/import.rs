@@ -56,6 +56,7 @@ pub struct ImportArgs {
     /// Store a text file as the scroll at this coordinate, or the texts of a folder below this
     /// path.
     #[arg(long, value_name = "COORDINATE", value_parser = parse_target, conflicts_with = "format")]
+    #[arg(visible_alias = "path")]
     at: Option<String>,
     /// Import all text files of a folder, whatever their names, each as the scroll at its path.
     #[arg(long, conflicts_with = "format")]
@@ -134,7 +135,13 @@ pub enum ImportError {
         path.display()
     )]
     UnknownForm { path: PathBuf },
-    #[error("no *.phext file in {}", path.display())]
+    #[error(
+        "{} is named like a compressed file or a foreign archive: unpack it, and import its \
+         contents. If it has another format, add --format",
+        path.display()
+    )]
+    Packed { path: PathBuf },
+    #[error("nothing to import in {}: no *.phext file, and no note with a text", path.display())]
     NoFiles { path: PathBuf },
     #[error(
         "--phext and --at apply to a single file, but {} contains several: import them one by one",

@@ -49,7 +49,8 @@ const INTERNAL_ERROR: i32 = -32603;
 pub struct McpArgs {
     #[command(flatten)]
     url: UrlArgs,
-    /// API key of the tenant.
+    /// API key of the tenant [default: that of the tenant demo, if `ranch up` was started in this
+    /// directory].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
 }

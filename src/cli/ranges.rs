@@ -17,12 +17,17 @@ use super::scroll::{check_phext, phext_client};
 /// Exit status for wrong arguments, the same as clap's.
 const USAGE: u8 = 2;
 
+pub const COPY_EXAMPLES: &str = "Examples:
+  ranch cp notes/todo notes/done       a scroll, and everything below it
+  ranch cp notes/ archive/2026/        the contents of a folder
+  ranch cp / / --phext a --to-phext b  a whole phext";
+
 /// Arguments of `ranch mv` and `ranch cp`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch mv notes/todo notes/done       a scroll, and everything below it
   ranch mv notes/todo archive/         into a folder
-  ranch cp notes/ archive/2026/        the contents of a folder
+  ranch mv notes/ archive/2026/        the contents of a folder
   ranch mv todo.md archive             into the folder `archive`, if it exists
   ranch mv 2.1 7.7                     the folder 2.1, or all coordinates that begin with 2.1
   ranch mv ./2.1 ./7.7                 only the folder

@@ -33,7 +33,7 @@ pub struct RouterArgs {
     /// Address to listen on [default: [router] listen].
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// Tenants file (JSON) to follow [default: [router] tenants].
+    /// Tenants file (JSON or TOML) to follow [default: [router] tenants].
     #[arg(long, value_name = "FILE")]
     tenants: Option<PathBuf>,
     /// Tenant of requests without a key from this machine [default: [router] `open_tenant`].

@@ -10,8 +10,8 @@ use super::error::CliError;
 use super::history::revert_command;
 use super::listing;
 use super::options::ClientArgs;
-use super::output;
 use super::ranges::{self, ReportArgs};
+use super::{output, time};
 
 /// Response to the deletion of a scroll that does not exist.
 const NOTHING_REMOVED: &[u8] = b"Removed 0 bytes";
@@ -23,13 +23,15 @@ pub const TTL_S_MAX: u64 = 315_360_000;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ranch read 1.1.1/1.1.1/1.1.1 --phext journal
+  ranch read notes/todo --at '2026-01-02 15:30'      in the time zone of this machine
   ranch read notes/todo --at 2026-01-02T03:04:05Z")]
 pub struct ReadArgs {
     /// Coordinate or path of the scroll.
     #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
     at: Coordinate,
     /// Print the text of this revision, time or age, such as `10m` [default: the current text].
-    #[arg(long = "at", value_name = "REVISION|TIME|AGE")]
+    #[arg(long = "at", visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
     moment: Option<String>,
     #[command(flatten)]
     client: ClientArgs,
@@ -57,9 +59,8 @@ pub struct WriteArgs {
     /// Write only if the scroll has this revision.
     #[arg(long, value_name = "N")]
     if_revision: Option<u64>,
-    /// Delete the scroll after this time [default: never].
-    #[arg(long, value_name = "SECONDS")]
-    #[arg(value_parser = clap::value_parser!(u64).range(..=TTL_S_MAX))]
+    /// Delete the scroll after these seconds, or a period such as `10m` [default: never].
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
     #[command(flatten)]
     client: ClientArgs,
@@ -76,22 +77,24 @@ pub struct AppendArgs {
     /// Text to append, or `-` for standard input [default: -]. A text that begins with `-` must
     /// follow `--`.
     text: Option<String>,
-    /// Delete the scroll after this time; 0 for never [default: keep its expiry].
-    #[arg(long, value_name = "SECONDS")]
-    #[arg(value_parser = clap::value_parser!(u64).range(..=TTL_S_MAX))]
+    /// Delete the scroll after these seconds, or a period such as `10m`; 0 for never [default: keep
+    /// its expiry].
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
     #[command(flatten)]
     client: ClientArgs,
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ranch touch sessions/7 --ttl 10m   delete it in ten minutes
+  ranch touch sessions/7 --ttl 0     keep it")]
 pub struct TouchArgs {
     /// Coordinate or path of the scroll.
     #[arg(value_name = "COORDINATE", value_parser = Coordinate::parse)]
     at: Coordinate,
-    /// Delete the scroll after this time; 0 for never.
-    #[arg(long, value_name = "SECONDS")]
-    #[arg(value_parser = clap::value_parser!(u64).range(..=TTL_S_MAX))]
+    /// Delete the scroll after these seconds, or a period such as `10m`; 0 for never.
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
     ttl: u64,
     /// Change the expiry only if the scroll has this revision.
     #[arg(long, value_name = "N")]
@@ -131,7 +134,7 @@ pub struct ListArgs {
     #[arg(default_value = "*", value_parser = Pattern::parse)]
     pattern: Pattern,
     /// Show size, revision and time of the last change.
-    #[arg(long)]
+    #[arg(long, short)]
     long: bool,
     /// Print JSON.
     #[arg(long)]
@@ -141,6 +144,7 @@ pub struct ListArgs {
     limit: Option<u64>,
     /// List the scrolls as they were at this revision, time or age, such as `10m`.
     #[arg(long, visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
+    #[arg(value_parser = time::past_moment())]
     at: Option<String>,
     /// List deleted scrolls, with their last revisions and the times of deletion. With --at, only
     /// those deleted since then.

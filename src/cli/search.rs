@@ -65,7 +65,8 @@ pub struct SearchArgs {
     json: bool,
     #[command(flatten)]
     url: UrlArgs,
-    /// API key of the tenant.
+    /// API key of the tenant [default: that of the tenant demo, if `ranch up` was started in this
+    /// directory].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
     /// Name of the phext [default: all phexts].

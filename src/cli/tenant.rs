@@ -38,7 +38,8 @@ pub enum TenantCommand {
     /// Disable a tenant at once; its data and keys are kept.
     Disable(TenantArgs),
     /// Enable a disabled tenant, with the keys it had.
-    Restore(TenantArgs),
+    #[command(visible_alias = "restore")]
+    Enable(TenantArgs),
     /// Permanently delete a tenant, its keys and all its data.
     Purge(change::PurgeArgs),
     /// Accept that a recovery has left tenants empty or incomplete, and clear their marks.
@@ -145,7 +146,7 @@ pub async fn run(command: TenantCommand) -> Result<(), CliError> {
         TenantCommand::Add(args) => add(args).await,
         TenantCommand::List(args) => list(args).await,
         TenantCommand::Disable(args) => execute_simple(args, Method::DELETE, "", "disabling").await,
-        TenantCommand::Restore(args) => {
+        TenantCommand::Enable(args) => {
             execute_simple(args, Method::POST, "/restore", "restoring").await
         }
         TenantCommand::Show(args) => execute_simple(args, Method::GET, "", "showing").await,
@@ -268,6 +269,7 @@ const COLUMNS: [&str; 10] = [
 
 fn parse_retention(text: &str) -> Result<u64, &'static str> {
     ranch_proto::history_retention::parse_period(text)
+        .or((text == "0").then_some(0))
         .ok_or("expected a period such as 90m, 12h or 30d")
 }
 

@@ -37,6 +37,10 @@ fn accepts_all_documented_commands() {
         "ranch tenant quota will none --json",
         "ranch tenant disable will",
         "ranch tenant restore will",
+        "ranch tenant enable will",
+        "ranch read notes/todo --as-of 2026-12-28",
+        "ranch export notes/ --path notes/",
+        "ranch import notes/ --path notes/",
         "ranch tenant purge will --yes",
         "ranch tenant key add will --role ro --label l --expires-at 2030-01-31T00:00:00Z",
         "ranch tenant key add will --scope index:agents/anna/ --scope shared/:ro",
@@ -88,6 +92,7 @@ fn accepts_all_documented_commands() {
         "ranch history notes/todo --erase",
         "ranch export old.jsonl --as-of 2h",
         "ranch tenant set will --history 30d",
+        "ranch tenant set will --history 0",
         "ranch watch notes/ --from 7 --every --json --texts --limit 1 --phext p",
         "ranch watch",
         "ranch import file.phext --phext p",
@@ -183,9 +188,32 @@ fn help_has_examples() {
     assert!(command.render_long_help().to_string().contains("ranch up"));
     let with_examples =
         ["up", "write", "list", "import", "export", "bench", "status", "verify-state", "backup"];
-    for name in with_examples {
+    for name in with_examples.into_iter().chain(["touch", "cp", "mv"]) {
         let command = command.find_subcommand_mut(name).unwrap();
         let help = command.render_long_help().to_string();
         assert!(help.contains("Example"), "{name}");
+        assert!(help.contains(&format!("\n  ranch {name} ")), "{name}");
     }
+    assert!(!examples().contains("\nranch "), "all examples are indented");
+}
+
+#[test]
+fn every_duration_may_have_a_unit() {
+    fn check(command: &clap::Command) {
+        for argument in command.get_arguments() {
+            let name = argument.get_id().as_str();
+            let is_rate = name.starts_with("rate_");
+            let is_duration = ["_s", "seconds", "ttl"].iter().any(|end| name.ends_with(end))
+                || argument.get_value_names().is_some_and(|names| names[0] == "SECONDS");
+            if is_duration && !is_rate && argument.get_action().takes_values() {
+                let parser = argument.get_value_parser().clone();
+                let alone =
+                    clap::Command::new("ranch").arg(clap::Arg::new("a").value_parser(parser));
+                let parsed = alone.try_get_matches_from(["ranch", "20s"]);
+                assert!(parsed.is_ok(), "{} {name}", command.get_name());
+            }
+        }
+        command.get_subcommands().for_each(check);
+    }
+    check(&Cli::command());
 }

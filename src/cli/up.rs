@@ -46,7 +46,7 @@ pub struct UpArgs {
     /// Address of the router [default: [router] listen].
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// Tenants file (JSON) to follow [default: [router] tenants].
+    /// Tenants file (JSON or TOML) to follow [default: [router] tenants].
     #[arg(long, value_name = "FILE")]
     tenants: Option<PathBuf>,
     /// Let programs on this machine use the tenant demo without a key, as with SQ. [router]

@@ -17,8 +17,8 @@ use ranch_proto::versions::VersionRange;
 use super::error::{CliError, CommandError};
 use super::http::{Call, Http, percent_encode};
 use super::options::AdminArgs;
-use super::output;
 use super::up::control::{ControlClient, ControlRequest, ControlResponse, ROUTER};
+use super::{output, time};
 use binary::{Binary, BinaryVersions};
 use status::{ClusterStatus, Node};
 
@@ -50,6 +50,7 @@ pub struct UpgradeArgs {
     restart: Option<String>,
     /// Seconds to wait for a restarted node to become healthy.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
+    #[arg(value_parser = time::seconds(0..=u64::MAX))]
     wait_s: u64,
     /// Raise the cluster version that `hold_version` holds back, which cannot be undone.
     #[arg(long, conflicts_with = "binary")]

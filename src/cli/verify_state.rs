@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::error::CliError;
 use super::http::Call;
 use super::options::AdminArgs;
-use super::output;
+use super::{output, time};
 
 /// Maximum seconds that a request waits for results; large shards take several requests.
 const WAIT_S: u64 = 20;
@@ -26,6 +26,7 @@ The ranch replaces replicas that differ from a majority; `ranch status` shows th
 pub struct VerifyStateArgs {
     /// Maximum time to wait for all shards, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3_600)]
+    #[arg(value_parser = time::seconds(0..=u64::MAX))]
     timeout_s: u64,
     /// Print JSON.
     #[arg(long)]

@@ -100,6 +100,57 @@ async fn an_empty_or_misspelt_source_replaces_no_export() {
 }
 
 #[tokio::test]
+async fn no_file_gets_a_name_that_promises_another_format() {
+    let shell = Shell::start().await;
+    shell.out("ranch write notes/todo hay").await;
+    shell.save("old.ZIP", "kept");
+    for name in ["vault.zip", "old.ZIP", "vault.tar", "vault.jsonl.gz", "vault.json", "todo.md"] {
+        shell.fails(&format!("ranch export {name}"), "was not written").await;
+    }
+    for name in ["will.zip", "will.tar.gz", "will.phext"] {
+        shell.fails(&format!("ranch tenant archive will {name}"), "plain tar").await;
+    }
+    shell.fails("ranch backup all.tar.gz", "a directory").await;
+    assert_eq!(shell.out("ls -A; cat old.ZIP").await, "old.ZIP\nkept");
+    shell.fails("ranch import old.ZIP", "unpack it").await;
+    shell.out("ranch export vault.json --format jsonl").await;
+    assert!(shell.file("vault.json").contains("hay"));
+    assert!(shell.notices("ranch export vault").await.contains("end the name with /"));
+}
+
+#[tokio::test]
+async fn an_import_of_empty_notes_names_the_cause() {
+    let shell = Shell::start().await;
+    shell.save("notes/2026/new.md", "");
+    for line in ["ranch import notes", "unset RANCH_KEY; ranch import notes"] {
+        shell.fails(line, "new.md: empty").await;
+        shell.fails(line, "no note with a text").await;
+    }
+}
+
+#[tokio::test]
+async fn periods_dates_and_the_usual_names_are_understood() {
+    let shell = Shell::start().await;
+    shell.out("ranch write notes/todo hay --ttl 10m").await;
+    let listed: serde_json::Value =
+        serde_json::from_str(&shell.out("ranch ls --json").await).unwrap();
+    let ttl_s = listed["results"][0]["ttl_s"].as_u64().unwrap();
+    assert!((400..=600).contains(&ttl_s), "{ttl_s}");
+    // Read as UTC, these times would be hours before and after the first text.
+    for zone in ["EAST-9", "WEST+8"] {
+        let now = shell.out(&format!("TZ={zone} date '+%F %T.%3N'")).await;
+        shell.out("sleep 0.01; ranch write notes/todo oats").await;
+        let read = format!("export TZ={zone}; ranch cat notes/todo --at '{}'", now.trim());
+        assert_eq!(shell.out(&read).await, "hay");
+        shell.out("ranch write notes/todo hay").await;
+    }
+    shell.out("export TZ=EAST-9; ranch tenant key add will --expires-at 2099-01-31").await;
+    assert!(shell.out("ranch tenant key list will").await.contains("2099-01-30T15:00:00"));
+    shell.out("ranch admin-key add --expires-at 30d; ranch tenant enable will").await;
+    assert_eq!(shell.out("ranch rm notes/todo >&2; ranch ls -l").await, "");
+}
+
+#[tokio::test]
 async fn an_export_to_a_folder_keeps_edited_files() {
     let shell = Shell::start().await;
     let (longest, decomposed) = (format!("{}.md", "x".repeat(252)), "n/cafe\u{301}.md");

@@ -100,6 +100,23 @@ async fn clients_of_all_versions_find_the_tools() {
 }
 
 #[tokio::test]
+async fn lists_reject_a_cursor_that_they_have_not_sent() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    for method in ["tools/list", "resources/list", "resources/templates/list"] {
+        for cursor in [json!("page-2"), json!(""), json!(7)] {
+            let params = json!({ "cursor": cursor });
+            let legacy = ask(&client, method, params.clone()).await.json();
+            for reply in [legacy, ask_modern(&client, method, params).await.json()] {
+                assert_eq!(reply["error"]["code"], -32602, "{method}: {reply}");
+            }
+        }
+        let first = ask(&client, method, json!({"cursor": null})).await.json();
+        assert!(first["result"].is_object() && first["result"]["nextCursor"].is_null(), "{first}");
+    }
+}
+
+#[tokio::test]
 async fn folders_are_moved_deleted_and_restored() {
     let router = Router::start().await;
     let client = router.client(WILL);

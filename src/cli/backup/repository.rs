@@ -9,7 +9,7 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use ranch_backup::{BackupError, Console, EncryptionKey, Location, RepositoryOptions, S3Location};
 
 use crate::cli::options::is_url;
-use crate::cli::output;
+use crate::cli::{file_name, output, time};
 
 pub const CONSOLE: Console =
     Console { print_notice: output::notice, create_bar: output::progress_bytes };
@@ -20,7 +20,8 @@ pub struct RepositoryArgs {
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
     /// Seconds to retry a request that a shard or the object storage cannot serve.
-    #[arg(long, value_name = "S", default_value_t = 60)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(value_parser = time::seconds(0..=u64::MAX))]
     patience_s: u64,
 }
 
@@ -43,6 +44,12 @@ pub fn location() -> impl TypedValueParser<Value = Location> {
             return Err(
                 "URLs are not supported, except for s3://BUCKET/PREFIX: mount the storage. \
                         For a local path of this name, begin with ./",
+            );
+        }
+        if file_name::is_packed(&path) && !path.is_dir() {
+            return Err(
+                "backups are kept in a directory, not in an archive file. For a directory of this \
+                 name, create it first",
             );
         }
         Ok(Location::Directory(path))

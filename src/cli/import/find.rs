@@ -26,8 +26,8 @@ use serde::Deserialize;
 
 use super::super::api::NewTenant;
 use super::super::error::CliError;
-use super::super::jsonl;
-use super::super::text_folder::Scope;
+use super::super::text_folder::{self, Scope};
+use super::super::{file_name, jsonl};
 use super::chain::{self, Chain};
 use super::source::{Input, Source, SourceFormat};
 use super::{Format, ImportError, Problem, folder};
@@ -151,6 +151,9 @@ pub fn in_path(path: &Path, selection: Selection<'_>) -> Result<FoundFiles, CliE
     if is_tar || format == Some(Format::Tar) {
         return single_archive(&name, path, phext, &input);
     }
+    if format.is_none() && scroll.is_none() && is_regular && file_name::is_packed(path) {
+        return Err(ImportError::Packed { path: path.to_owned() }.into());
+    }
     let input = input.decoded().map_err(read)?;
     let form = match (format, scroll) {
         (_, Some(at)) => SourceFormat::Text(at),
@@ -196,7 +199,16 @@ fn in_any_directory(dir: &Path, selection: Selection<'_>) -> Result<FoundFiles, 
         return Ok(found);
     }
     let texts = find_texts()?;
-    Ok(if texts.sources.is_empty() && texts.problems.is_empty() { found } else { texts })
+    if !texts.sources.is_empty() || !texts.problems.is_empty() {
+        return Ok(texts);
+    }
+    // A folder of notes is not an installation, even if all its notes are empty.
+    let entries = text_folder::list(dir).map_err(CliError::file("read", dir))?;
+    let mut names = entries.iter().filter_map(|entry| entry.name.as_deref());
+    if names.any(|name| text_folder::is_document(name) && !text_folder::is_hidden(name)) {
+        return Ok(texts);
+    }
+    Ok(found)
 }
 
 /// Finds the files of a directory.

@@ -244,7 +244,7 @@ impl Installation {
 
     fn expect_files(&mut self, path: &Path) {
         if self.tenants.iter().all(|tenant| tenant.files.is_empty()) {
-            self.problems.push(format!("no *.phext file to import in {}", path.display()));
+            self.problems.push(ImportError::NoFiles { path: path.to_owned() }.to_string());
         }
     }
 

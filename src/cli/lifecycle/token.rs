@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::super::error::CliError;
 use super::super::http::{Call, Http};
 use super::super::options::AdminArgs;
-use super::super::output;
+use super::super::{output, time};
 
 /// Arguments of `ranch node token`.
 #[derive(Debug, Args)]
@@ -19,7 +19,7 @@ pub struct TokenArgs {
     #[arg(long, default_value_t = 1)]
     uses: u32,
     /// Validity of the token in seconds.
-    #[arg(long, default_value_t = 3600)]
+    #[arg(long, default_value_t = 3600, value_parser = time::seconds(0..=u64::MAX))]
     lifetime_s: u64,
     /// Revoke all tokens instead of creating one.
     #[arg(long, conflicts_with_all = ["uses", "lifetime_s"])]

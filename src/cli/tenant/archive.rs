@@ -10,7 +10,7 @@ use super::super::download::Destination;
 use super::super::error::{CliError, CommandError};
 use super::super::http::{Call, Http};
 use super::super::options::{AdminArgs, local_path};
-use super::super::output;
+use super::super::{file_name, output};
 use super::parse_tenant_id;
 
 /// Arguments of `ranch tenant archive`.
@@ -48,6 +48,12 @@ pub enum ArchiveError {
         path.display()
     )]
     Empty { id: String, path: PathBuf },
+    #[error(
+        "an archive is a plain tar, not a .{extension} file, so {} was not written: name it *.tar, \
+         or compress it as in `ranch tenant archive {id} - | gzip > {id}.tar.gz`",
+        path.display()
+    )]
+    Extension { id: String, path: PathBuf, extension: String },
 }
 
 impl CommandError for ArchiveError {}
@@ -57,6 +63,9 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
     let file = args.file.unwrap_or_else(|| PathBuf::from(format!("{}.tar", args.id)));
     let mut to = Destination::open(&file)?;
+    if let Some(extension) = file_name::other_format(&file, &["tar"]).filter(|_| to.is_file()) {
+        return Err(ArchiveError::Extension { id: args.id, path: file, extension }.into());
+    }
     let has_scrolls = download(&http, &args.id, &mut to).await?;
     if !has_scrolls && !args.allow_empty && to.is_file() && file_has_scrolls(&file) {
         return Err(ArchiveError::Empty { id: args.id, path: file }.into());

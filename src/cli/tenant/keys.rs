@@ -13,8 +13,8 @@ use super::super::api::PhextClient;
 use super::super::error::CliError;
 use super::super::http::percent_encode;
 use super::super::options::{AdminArgs, parse_secret};
-use super::super::output;
 use super::super::scroll::check_phext;
+use super::super::{output, time};
 use super::{TenantArgs, TenantRequest, ask, cell, parse_tenant_id, print, rows, scope};
 
 /// Subcommands of `ranch tenant key`.
@@ -51,8 +51,8 @@ pub struct AddArgs {
     /// Label to show in the list of keys.
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
-    /// Expiry time in RFC 3339 format [default: never].
-    #[arg(long, value_name = "TIME")]
+    /// Expiry as a date, a time, or a period from now such as `30d` [default: never].
+    #[arg(long, value_name = "TIME|PERIOD", value_parser = time::future_moment())]
     expires_at: Option<String>,
     /// Key to use instead of a generated one, of at least 16 characters.
     #[arg(long, value_name = "KEY", value_parser = parse_secret)]

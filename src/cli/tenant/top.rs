@@ -6,7 +6,7 @@ use ranch_api::admin::{LoadResponse, TenantRates};
 use super::super::error::CliError;
 use super::super::http::Call;
 use super::super::options::AdminArgs;
-use super::super::output;
+use super::super::{output, time};
 
 /// Arguments of `ranch tenant top`.
 #[derive(Debug, Args)]
@@ -15,8 +15,7 @@ use super::super::output;
   ranch tenant top --seconds 10 --json | jq -r '.tenants[0].tenant_id'")]
 pub struct TopArgs {
     /// Length of the measurement, from 1 to 30.
-    #[arg(long, value_name = "N", default_value_t = 2,
-          value_parser = clap::value_parser!(u64).range(1..=30))]
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = time::seconds(1..=30))]
     seconds: u64,
     /// Maximum number of tenants to show.
     #[arg(long, value_name = "N", default_value_t = 20)]
