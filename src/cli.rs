@@ -231,6 +231,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         // The reader of the output, such as `head`, has closed it.
         Err(error) if error.is_broken_pipe() && !needs_output => ExitCode::SUCCESS,
+        Err(error @ CliError::Reported { .. }) => error.exit_code(),
         Err(error) => {
             output::notice(&format!("ranch: {error}"));
             error.exit_code()

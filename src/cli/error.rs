@@ -41,6 +41,9 @@ pub enum CliError {
     /// An error of one command, see [`CommandError`].
     #[error("{error}")]
     Command { error: Box<dyn Error + Send + Sync>, exit_status: u8 },
+    /// A child process has failed, and has printed the reason itself.
+    #[error("exit status {exit_status}")]
+    Reported { exit_status: u8 },
     #[error("the search takes too long: search fewer scrolls with --in or --phext")]
     SlowSearch,
     #[error("no scroll at {at} in {phext}")]
@@ -129,7 +132,7 @@ impl CliError {
     /// Exit status of the process.
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
-            Self::Command { exit_status, .. } => *exit_status,
+            Self::Command { exit_status, .. } | Self::Reported { exit_status } => *exit_status,
             Self::Config(_) | Self::EmptyKeyFile { .. } => NO_RESTART,
             _ => FAILURE,
         })

@@ -124,8 +124,7 @@ pub async fn run(args: LockArgs) -> Result<(), CliError> {
         let ended = platform::run_guard(stop_timeout(ttl)).await;
         let program = "the guard of the lock".to_owned();
         let status = ended.map_err(|source| LockError::Start { program, source })?;
-        // The guard has printed the reason.
-        std::process::exit(status.into());
+        return if status == 0 { Ok(()) } else { Err(CliError::Reported { exit_status: status }) };
     }
     let (client, wait) = (phext_client(args.client)?, args.wait.map(Duration::from_secs));
     let mut lock = tokio::select! {

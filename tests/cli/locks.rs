@@ -112,7 +112,8 @@ impl<'a> Job<'a> {
     async fn wait_for(&self, line: &str) {
         let is_logged = async || self.read("log").lines().any(|it| it == line).then_some(());
         let what = format!("{line:?} of {}", self.name);
-        until(&what, LIMIT, is_logged).await.expect(&self.read("log"));
+        let logged = until(&what, LIMIT, is_logged).await;
+        assert!(logged.is_ok(), "no {what} in {:?}", self.read("log"));
     }
 
     /// Takes the lock. Returns the log as it was then, and asserts that the worker had ended.
