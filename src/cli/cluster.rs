@@ -13,7 +13,7 @@ use ranch_api::admin::{
 };
 use serde::de::DeserializeOwned;
 
-use super::error::CliError;
+use super::error::{CliError, CommandError};
 use super::http::{Call, Http};
 use super::options::AdminArgs;
 use super::output;
@@ -38,6 +38,7 @@ pub enum ClusterCommand {
 #[command(group = ArgGroup::new("changes").required(true).multiple(true), after_help = "Examples:
   ranch cluster set --shards 48 --wait
   ranch cluster set --replicas 5
+  ranch cluster set --replicas 3 --yes      lower the number of replicas
   ranch cluster set --balance-tenants on
 
 The cluster serves meanwhile. `ranch status` shows the progress.")]
@@ -52,6 +53,9 @@ pub struct SetArgs {
     #[arg(long, value_name = "on|off", group = "changes", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]
     balance_tenants: Option<bool>,
+    /// Confirm a lower number of replicas, which deletes copies of all shards.
+    #[arg(long)]
+    yes: bool,
     /// Wait until all tenants and replicas are in place.
     #[arg(long)]
     wait: bool,
@@ -75,6 +79,21 @@ pub struct PlanArgs {
     admin: AdminArgs,
 }
 
+/// The number of replicas would be lowered without `--yes`.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this deletes {} of the {from} replicas of every shard, {}. Nothing was changed; add --yes to \
+     confirm",
+    from - to,
+    if *to == 1 { "so the loss of one disk loses data" } else { "so they survive fewer failures" }
+)]
+struct FewerReplicas {
+    from: u32,
+    to: u32,
+}
+
+impl CommandError for FewerReplicas {}
+
 pub async fn run(command: ClusterCommand) -> Result<(), CliError> {
     match command {
         ClusterCommand::Set(args) => set(args).await,
@@ -90,6 +109,14 @@ pub async fn run(command: ClusterCommand) -> Result<(), CliError> {
 async fn set(args: SetArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
     let SetArgs { shards, replicas, balance_tenants, .. } = args;
+    // The router explains why it rejects an even number.
+    if let Some(to) = replicas.filter(|count| !args.yes && !count.is_multiple_of(2)) {
+        let question = Call::get(CLUSTER_PATH, "reading the number of replicas");
+        let from = http.ask_json::<ClusterResponse>(&question).await?.cluster.replicas;
+        if to < from {
+            return Err(FewerReplicas { from, to }.into());
+        }
+    }
     let changes = ClusterChanges { shards, replicas, balance_tenants };
     let what = "changing the cluster".to_owned();
     let mut call = Call::new(Method::PATCH, CLUSTER_PATH.to_owned(), what);

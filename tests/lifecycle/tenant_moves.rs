@@ -95,7 +95,7 @@ async fn the_number_of_replicas_goes_up_and_down() {
     let (growing, key) = GrowingRanch::launch(&Layout { nodes: 5, ..Layout::default() }, 5).await;
     let running = load(&growing.ranch, &key, 42).await;
     for count in [5, 3] {
-        run(&growing.ranch, &format!("cluster set --replicas {count} --wait")).await;
+        run(&growing.ranch, &format!("cluster set --replicas {count} --yes --wait")).await;
         growing.wait_until_settled(&[1, 2, 3, 4, 5], count).await;
     }
     assert_eq!(running.failed(), 0, "no request failed");
@@ -113,6 +113,7 @@ async fn impossible_changes_are_refused_and_change_nothing() {
         ("cluster set --shards 3", "shards"),
         ("cluster set --shards 2000", "1024"),
         ("cluster set --replicas 2", "1, 3, 5 or 7"),
+        ("cluster set --shards 8 --replicas 1", "deletes 2 of the 3 replicas"),
         ("cluster set --shards 8 --replicas 5", "5 replicas need as many nodes"),
     ] {
         let said = refused(&ranch, command).await;
