@@ -1,5 +1,6 @@
 # Prometheus alerts for a Ranch cluster. The severity `page` needs immediate attention, `ticket` can
-# wait until the next day. docs/metrics.md describes the metrics, docs/operations.md the remedies.
+# wait until the next day. docs/metrics.md describes the metrics, docs/checks.md the checks.
+# An alert with the label `code` reports the check of `ranch status` that has this code.
 #
 # Load this file with `rule_files: [ranch-alerts.yml]`. Scrape all routers with one job, `ranch`.
 #
@@ -8,6 +9,19 @@
 groups:
   - name: ranch
     rules:
+      - alert: RanchCheckFails
+        # Every check that has no alert of its own below.
+        expr: >-
+          max by (code, level, remedy) (ranch_check_findings{
+          code!~"node_down|no_leader|replica_late|disk_full|disk_low|backup_overdue|backup_failed"
+          }) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "`ranch status` reports the {{ $labels.level }} {{ $labels.code }}"
+          remedy: "{{ $labels.remedy }}"
+          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=7"
+
       - alert: RanchRouterDown
         expr: up{job="ranch"} == 0
         for: 1m
@@ -20,10 +34,10 @@ groups:
       - alert: RanchNodeDown
         expr: max by (node) (ranch_up) == 0
         for: 1m
-        labels: { severity: page }
+        labels: { severity: page, code: node_down }
         annotations:
           summary: "Node {{ $labels.node }} does not answer: another failure may interrupt service"
-          remedy: "see systemctl status ranch-node there; if the node is lost, run ranch node remove"
+          remedy: "start the node or repair its network; `ranch doctor` on its machine finds the cause. If the machine is lost, add another and run `ranch node remove NAME`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=2"
 
       - alert: RanchNotReady
@@ -33,17 +47,17 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "Writes fail: {{ $labels.instance }} reports shards without a majority"
-          remedy: "ranch status names the nodes that are missing; start them"
+          remedy: "`ranch status` names the nodes that are missing; start them"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=1"
 
       - alert: RanchShardWithoutLeader
         # A leader without a majority does not count.
         expr: sum by (group) (max by (node, group) (ranch_raft_is_leader)) == 0
         for: 15s
-        labels: { severity: page }
+        labels: { severity: page, code: no_leader }
         annotations:
           summary: "Group {{ $labels.group }} has no leader: its tenants are not served"
-          remedy: "ranch status names the nodes that are missing; start them"
+          remedy: "start the nodes that do not answer, or repair the network"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=4"
 
       - alert: RanchReplicaBehind
@@ -53,16 +67,16 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "A replica of group {{ $labels.group }} lags"
-          remedy: "ranch status names its node; run ranch doctor there to check disk and network"
+          remedy: "`ranch status` names its node; run `ranch doctor` there to check disk and network"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=23"
 
       - alert: RanchReplicaAppliesLate
         # A replica may apply late for a while after a restart.
         expr: max by (node, group) (ranch_raft_apply_late_seconds) > 300
-        labels: { severity: ticket }
+        labels: { severity: ticket, code: replica_late }
         annotations:
           summary: "Node {{ $labels.node }} applies the log of group {{ $labels.group }} late"
-          remedy: "run ranch doctor there to check disk and processors; see ranch tenant top"
+          remedy: "check the node's disk and processors with `ranch doctor`, and the load with `ranch tenant top`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=27"
 
       - alert: RanchElections
@@ -71,25 +85,25 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Group {{ $labels.group }} changes its leader repeatedly"
-          remedy: "run ranch doctor on its nodes: slow fsyncs, network latency, swap"
+          remedy: "run `ranch doctor` on its nodes: slow fsyncs, network latency, swap"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=21"
 
       - alert: RanchDiskFull
         expr: max by (node) (ranch_disk_full) == 1
-        labels: { severity: page }
+        labels: { severity: page, code: disk_full }
         annotations:
           summary: "The disk of node {{ $labels.node }} is full: writes that need it fail with 507"
-          remedy: "free space there, or delete scrolls; writes are then accepted again"
+          remedy: "free space on that disk, delete scrolls, or add a node"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=6"
 
       - alert: RanchDiskFilling
         # Twice the reserve leaves time to act before writes are rejected.
         expr: min by (node) (ranch_disk_free_bytes / ranch_disk_reserve_bytes) < 2
         for: 5m
-        labels: { severity: ticket }
+        labels: { severity: ticket, code: disk_low }
         annotations:
           summary: "The disk of node {{ $labels.node }} is nearly full"
-          remedy: "use a larger disk, or add a machine: docs/deploy.md"
+          remedy: "free space on that disk, or add a node"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=30"
 
       - alert: RanchSlowFsync
@@ -101,7 +115,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Slow fsyncs on node {{ $labels.node }}: p99 {{ $value | humanizeDuration }}"
-          remedy: "run ranch doctor there; check which other processes write to that disk"
+          remedy: "run `ranch doctor` there; check which other processes write to that disk"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=31"
 
       - alert: RanchDatabaseStopped
@@ -133,7 +147,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value | humanizePercentage }} of all requests fail"
-          remedy: "see ranch status; ranch_http_errors_total counts errors by kind"
+          remedy: "see `ranch status`; ranch_http_errors_total counts errors by kind"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=11"
 
       - alert: RanchSlow
@@ -162,7 +176,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Tenant {{ $labels.tenant }} uses {{ $value | humanizePercentage }} of its quota"
-          remedy: "raise it with ranch tenant quota {{ $labels.tenant }} MB, or inform the tenant"
+          remedy: "raise it with `ranch tenant quota ID MB`, or inform the tenant"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=50"
 
       - alert: RanchTenantOverloaded
@@ -173,7 +187,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Tenant {{ $labels.tenant }} keeps sending more than its share"
-          remedy: "see ranch tenant top; raise its weight, add a machine, or inform the tenant"
+          remedy: "see `ranch tenant top`; raise its weight, add a machine, or inform the tenant"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=55"
 
       - alert: RanchTenantsFileBroken
@@ -200,7 +214,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}"
-          remedy: "run ranch certs rotate and copy the files, see docs/operations.md"
+          remedy: "run `ranch certs rotate` and copy the files, see docs/operations.md"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=64"
 
       - alert: RanchCopiesDiffer
@@ -208,24 +222,24 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Replicas of a shard differed, as node {{ $labels.node }} reports"
-          remedy: "the cluster replaces the replica that ranch status names; find out the cause"
+          remedy: "the cluster replaces the replica that `ranch status` names; find out the cause"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=25"
 
       - alert: RanchBackupOld
         # A daily backup may be late once. Also fires if there was never a backup.
         expr: min(ranch_backup_age_seconds) > 36 * 3600
         for: 12h
-        labels: { severity: ticket }
+        labels: { severity: ticket, code: backup_overdue }
         annotations:
           summary: "No complete backup for {{ $value | humanizeDuration }}"
-          remedy: "see ranch status for the last run, then run ranch backup DIR"
+          remedy: "run `ranch backup DIR` every day, for example with ranch-backup.timer"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=40"
 
       - alert: RanchBackupFailed
-        expr: max(ranch_backup_failed) == 1 or max(ranch_backup_damaged_chunks) > 0
+        expr: max(ranch_backup_failed) == 1
         for: 10m
-        labels: { severity: ticket }
+        labels: { severity: ticket, code: backup_failed }
         annotations:
-          summary: "The last backup failed, or stored backups are damaged"
-          remedy: "ranch status has the reason; ranch verify DIR names the tenants concerned"
+          summary: "The last backup failed; `ranch status` has the reason"
+          remedy: "remove the cause, and run `ranch backup DIR` again"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=41"

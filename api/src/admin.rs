@@ -5,6 +5,7 @@
 //! because the router may be older than the command line.
 
 mod backup;
+mod check;
 mod cluster;
 mod growth;
 mod load;
@@ -17,6 +18,7 @@ pub use backup::{
     ExpectedTotals, ExportPiece, ExportedTenant, ExportedTenants, FinishRestoreResponse,
     RestoredChunk, ShardExport,
 };
+pub use check::{Check, Finding, Severity};
 pub use cluster::{
     Backlog, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard, TenantShard,
     Versions, build_name, split_build_name,

@@ -32,6 +32,9 @@ pub struct Cluster {
     /// Current problems, as text.
     #[serde(default)]
     pub problems: Vec<String>,
+    /// The findings of the checks that fail.
+    #[serde(default)]
+    pub checks: Vec<serde_json::Value>,
     /// Past events that need no action, as text.
     #[serde(default)]
     pub notes: Vec<String>,
@@ -111,6 +114,12 @@ impl Cluster {
         let is_complete =
             |meta: &Shard| meta.voters.len() == nodes.min(META_VOTERS_MAX) && meta.lag == Some(0);
         self.meta.as_ref().is_some_and(is_complete)
+    }
+
+    /// Whether the check with this code fails.
+    #[must_use]
+    pub fn fails(&self, code: &str) -> bool {
+        self.checks.iter().any(|finding| finding["code"] == code)
     }
 
     /// Whether no tenant is moving, and none is waiting to move to an added shard.

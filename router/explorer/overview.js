@@ -4,92 +4,40 @@ import {chart, rounded} from './charts.js';
 import {ask} from './dialogs.js';
 import {button, bytes, count, h, plural, sentence, span, table} from './dom.js';
 
-/** The same limits as in deploy/ranch-alerts.yml, in seconds. */
-const [BACKUP_AGE_MAX, CERTIFICATE_LEFT_MIN] = [36 * 3600, 14 * 86_400];
-
-/** Remedies for the problems that do not name one. @type {[RegExp, string][]} */
-const REMEDIES = [
-	[
-		/does not answer/,
-		'Start the node, or repair its network; `ranch doctor` on its machine finds the cause. If the machine is lost, add another and run `ranch node remove`.'
-	],
-	[
-		/no leader|is not served/,
-		'Start the nodes that do not answer. If a majority of them is lost, see `ranch recover`.'
-	],
-	[/is full/, 'Free space on that disk, delete scrolls, or add a node.'],
-	[
-		/behind|catching up/,
-		'This ends by itself while the node runs. Otherwise check it with `ranch doctor`.'
-	],
-	[/waits for/, 'Another node uses the same name or address. Change one of them in `ranch.toml`.'],
-	[
-		/differs from the majority/,
-		'Ranch replaces the replica. Check the disk and memory of its machine.'
-	],
-	[/are not used/, 'Correct the files of the certificate. The process reads them again by itself.']
-];
+/** Time before its expiry at which a certificate is highlighted, in seconds. */
+const CERTIFICATE_LEFT_MIN = 14 * 86_400;
 
 /** @param {string} text with commands between backticks */
 const withCode = text => text.split('`').map((part, i) => (i % 2 ? h('code', {}, part) : part));
 
 /**
- * The problems, with those that differ only in their shard as one.
- * @param {string[]} problems
+ * The findings, problems first. Those that differ only in their shard are shown as one.
+ * @param {Finding[]} checks
  * @returns {Finding[]}
  */
-export function diagnose(problems) {
-	/** @type {Map<string, string[]>} */
+function grouped(checks) {
+	/** @type {Map<string, {first: Finding, more: number}>} */
 	const kinds = new Map();
-	for (const problem of problems) {
-		const kind = problem.replace(/shard \d+|the meta group|\d+ (entries|s\b)/g, '');
-		kinds.set(kind, [...(kinds.get(kind) ?? []), problem]);
+	for (const finding of checks) {
+		const kind = finding.message.replace(/shard \d+|the meta group|\d+ (entries|s\b)/g, '');
+		const known = kinds.get(kind);
+		kinds.set(kind, known ? {...known, more: known.more + 1} : {first: finding, more: 0});
 	}
-	return [...kinds.values()].map(([first = '', ...others]) => {
-		const [, what = first, own] =
-			/^(.+)[;:] ((?:check|see|begin|replace|create|run|upgrade) .+)$/.exec(first) ?? [];
-		const more = others.length ? `; the same for ${plural(others.length, 'more shard')}` : '';
-		const remedy = own ? sentence(own) : REMEDIES.find(([pattern]) => pattern.test(first))?.[1];
-		return [
-			sentence(what + more),
-			remedy ?? 'Run `ranch status`, and `ranch doctor` on the machine concerned.'
-		];
-	});
+	const all = [...kinds.values()].map(({first, more}) => ({
+		...first,
+		message: first.message + (more ? `; the same for ${plural(more, 'more shard')}` : '')
+	}));
+	return all.toSorted((a, b) => a.severity.localeCompare(b.severity));
 }
 
-/**
- * What does not disturb the service yet.
- * @param {Overview} status
- * @returns {Finding[]}
- */
-function warnings({cluster: {backup, nodes, notes}, resources}) {
-	const run = 'Run `ranch backup DIRECTORY` regularly, for example with the timer in deploy/.';
-	const age = backup?.age_s ?? 0;
-	const all = [
-		backup?.age_s === null && ['No backup has been stored.', run],
-		age > BACKUP_AGE_MAX && [`The last backup is ${span(age)} old.`, run],
-		backup?.failure && [
-			sentence(`the last backup failed: ${backup.failure}`),
-			'Correct this, and run `ranch backup` again.'
-		],
-		backup?.damaged_chunks && [
-			'Stored backups are damaged.',
-			'Check their disk, and take a backup into another directory.'
-		],
-		...nodes.map(({id, name}) => {
-			const {disk_free_bytes: free = 0, disk_reserve_bytes: reserve = 0} = resources[id] ?? {};
-			return (
-				free > reserve &&
-				free < 2 * reserve && [
-					`The disk of ${name} is nearly full.`,
-					'Free space on it, or add a node.'
-				]
-			);
-		}),
-		...notes.map(text => [sentence(text)])
-	];
-	return /** @type {Finding[]} */ (all.filter(Boolean));
-}
+/** @param {Partial<Finding> & {message: string}} finding a note has only a message */
+const findingItem = ({severity = 'warning', message, code, remedy}) =>
+	h(
+		'li',
+		{class: severity},
+		h('b', {}, ...withCode(sentence(message))),
+		remedy && h('p', {}, ...withCode(sentence(remedy)), ' ', h('small', {}, code))
+	);
 
 /** @param {string} title @param {...Child} children */
 export const card = (title, ...children) =>
@@ -245,30 +193,16 @@ export function overview(view, traffic) {
 	const {nodes, shards, backup} = cluster;
 	const up = nodes.filter(node => node.state === 'up').length;
 	const served = shards.filter(shard => shard.leader).length;
-	const [problems, others] = [diagnose(cluster.problems), warnings(view.status)];
 	const verdict = {
-		ok: 'The cluster is healthy',
+		ok: cluster.checks.length ? 'The cluster works, but has warnings' : 'The cluster is healthy',
 		degraded: 'All tenants are served, but the cluster needs attention',
-		down: `${count(shards.length - served)} of ${plural(shards.length, 'shard')} cannot serve requests`
-	}[/** @type {'ok'} */ (status)];
-	const finding =
-		(/** @type {string} */ kind) =>
-		(/** @type {Finding} */ [problem, remedy]) =>
-			h(
-				'li',
-				{class: kind},
-				h('b', {}, ...withCode(problem)),
-				remedy && h('p', {}, ...withCode(remedy))
-			);
-	const health = card(
-		verdict,
-		h(
-			'ul',
-			{class: 'findings'},
-			...problems.map(finding('problem')),
-			...others.map(finding('warning'))
-		)
-	);
+		down:
+			served < shards.length
+				? `${count(shards.length - served)} of ${plural(shards.length, 'shard')} cannot serve requests`
+				: 'The cluster is not ready yet'
+	}[status];
+	const findings = [...grouped(cluster.checks), ...cluster.notes.map(message => ({message}))];
+	const health = card(verdict, h('ul', {class: 'findings'}, ...findings.map(findingItem)));
 	health.classList.add('verdict', status);
 	const [first] = certificates.toSorted((a, b) => a.expires_in_s - b.expires_in_s);
 	const owner = nodes.find(node => node.id === first?.node)?.name ?? 'this router';
@@ -289,8 +223,9 @@ export function overview(view, traffic) {
 				age === null ? 'None' : `${span(age)} ago`,
 				backup?.failure
 					? 'the last run failed'
-					: (backup?.stored_at?.slice(0, 16).replace('T', ' ').concat(' UTC') ?? ''),
-				Number(age) > BACKUP_AGE_MAX || !!backup?.failure
+					: (backup?.stored_at?.slice(0, 16).replace('T', ' ').concat(' UTC') ??
+							'run ranch backup DIR'),
+				cluster.checks.some(({code}) => code.startsWith('backup_'))
 			),
 			figure(
 				'Certificates',

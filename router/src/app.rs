@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use ranch_api::admin::Cluster;
+use ranch_api::admin::{Check, Cluster};
 use ranch_proto::Shards;
 
 use crate::budget::Budget;
@@ -75,7 +75,12 @@ impl<S: Shards> App<S> {
     pub async fn cluster(&self) -> Cluster {
         let mut cluster = cluster::gather(&*self.shards).await;
         let certificates = self.options.certificates.iter().flat_map(|all| all.0.problems());
-        cluster.problems.extend(certificates.map(|what| format!("this router: {what}")));
+        for what in certificates {
+            cluster.report(Check::CERTIFICATE, format!("this router: {what}"));
+        }
+        if let Some(error) = self.tenants_file.as_ref().and_then(TenantsFile::error) {
+            cluster.report(Check::TENANTS_FILE, format!("this router: {error}"));
+        }
         cluster
     }
 

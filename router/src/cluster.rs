@@ -1,10 +1,11 @@
-//! The status of the whole cluster, from the status of every node.
+//! The status of the whole cluster, from the status of every node, with the findings of all
+//! [checks](Check).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_api::admin::{Cluster, Node, Shard, split_build_name};
+use ranch_api::admin::{Check, Cluster, Node, Shard, split_build_name};
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, Shards, hex};
 
@@ -14,6 +15,8 @@ use crate::http::date;
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum entries that a replica may lack without being a problem.
 const LAG_MAX: u64 = 1_000;
+/// Maximum shards, nodes or tenants that one finding names.
+const LISTED_MAX: usize = 10;
 
 /// Requests the status of all nodes concurrently.
 pub async fn gather<S: Shards>(shards: &S) -> Cluster {
@@ -30,6 +33,7 @@ pub async fn gather<S: Shards>(shards: &S) -> Cluster {
 type StatusReplies = BTreeMap<NodeId, Option<NodeStatusReply>>;
 
 fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
+    let now_ms = date::now_ms();
     let mut cluster = Cluster {
         name: directory.cluster.as_ref().map(|cluster| cluster.name.clone()),
         revoked_certificates: directory
@@ -38,7 +42,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
             .map(|id| hex::encode(id))
             .collect(),
         routers: versions::routers(replies),
-        backup: backup::last(directory, date::now_ms()),
+        backup: backup::last(directory, now_ms),
         ..Cluster::default()
     };
     for (id, record) in &directory.nodes {
@@ -58,37 +62,51 @@ fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
             formats: versions::formats(record, reply),
             protocols: versions::protocols(reply),
         });
-        if reply.is_none() {
-            cluster.problems.push(format!("node {id} ({}) does not answer", record.name));
-        }
-        let waiting_for = reply.iter().flat_map(|reply| &reply.waiting_for);
-        cluster.problems.extend(
-            waiting_for
-                .map(|what| format!("node {id} ({}) serves, but waits for {what}", record.name)),
-        );
+        check_node(record, reply, &mut cluster);
         cluster.notes.extend(data_loss_note(record));
-        if let Some(disk) = reply.and_then(|reply| reply.disk).filter(|disk| disk.full) {
-            cluster.problems.push(disk_full(*id, &record.name, &disk));
-        }
-        let certificates = reply.iter().flat_map(|reply| &reply.tls_problems);
-        cluster
-            .problems
-            .extend(certificates.map(|what| format!("node {id} ({}): {what}", record.name)));
     }
     let meta = shard(directory, replies, GroupId::META, &mut cluster);
     cluster.meta = directory.cluster.is_some().then_some(meta);
     for group in directory.shards.keys() {
-        if tenant_moves::is_starting(directory, *group, date::now_ms(), &mut cluster) {
+        if tenant_moves::is_starting(directory, *group, now_ms, &mut cluster) {
             continue;
         }
         let shard = shard(directory, replies, *group, &mut cluster);
         cluster.shards.push(shard);
     }
     cluster.moves = moves::summarize(directory, replies);
-    tenant_moves::describe(directory, replies, date::now_ms(), &mut cluster);
+    tenant_moves::describe(directory, replies, now_ms, &mut cluster);
+    majority::check(directory, replies, now_ms, &mut cluster);
+    redundancy::check(directory, replies, &mut cluster);
+    recovery::check(directory, &mut cluster);
+    backup::check(directory, now_ms, &mut cluster);
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster
+}
+
+fn check_node(record: &NodeRecord, reply: Option<&NodeStatusReply>, cluster: &mut Cluster) {
+    let node = format!("node {} ({})", record.id, record.name);
+    let Some(reply) = reply else {
+        return cluster.report(Check::NODE_DOWN, format!("{node} does not answer"));
+    };
+    for what in &reply.waiting_for {
+        cluster.report(Check::NODE_CONFLICT, format!("{node} serves, but waits for {what}"));
+    }
+    if let Some(DiskStatus { free_bytes, reserve_bytes, full }) = reply.disk {
+        let (free, reserve) = (free_bytes >> 20, reserve_bytes >> 20);
+        let space = format!("{free} MiB are free and {reserve} MiB are reserved");
+        if full {
+            let effect = "it rejects writes until more space is free";
+            let message = format!("the disk of {node} is full: {space}; {effect}");
+            cluster.report(Check::DISK_FULL, message);
+        } else if free_bytes / 2 < reserve_bytes {
+            cluster.report(Check::DISK_LOW, format!("the disk of {node} is nearly full: {space}"));
+        }
+    }
+    for what in &reply.tls_problems {
+        cluster.report(Check::CERTIFICATE, format!("{node}: {what}"));
+    }
 }
 
 /// A note about a node that has lost its data and returned.
@@ -107,12 +125,24 @@ fn data_loss_note(node: &NodeRecord) -> Option<String> {
     ))
 }
 
-fn disk_full(node: NodeId, name: &str, disk: &DiskStatus) -> String {
-    let (free, reserve) = (disk.free_bytes >> 20, disk.reserve_bytes >> 20);
-    format!(
-        "the disk of node {node} ({name}) is full: {free} MiB are free and {reserve} MiB are \
-         reserved; it rejects writes until more space is free"
-    )
+/// The first few of `items`, for a message.
+fn listed(items: &[impl ToString]) -> String {
+    let first: Vec<_> = items.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+    match items.len() - first.len() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+/// The status of each replica of a group whose node has replied.
+fn statuses_of(
+    replies: &StatusReplies,
+    id: GroupId,
+) -> impl Iterator<Item = (NodeId, &GroupStatus)> {
+    replies.iter().filter_map(move |(node, reply)| {
+        let groups = &reply.as_ref()?.groups;
+        Some((*node, groups.iter().find(|group| group.group == id.0)?))
+    })
 }
 
 /// The status of a group according to its nodes. Also adds the leader's counts and any problems to
@@ -123,12 +153,7 @@ fn shard(
     id: GroupId,
     cluster: &mut Cluster,
 ) -> Shard {
-    let statuses = || {
-        replies.iter().filter_map(|(node, reply)| {
-            let groups = &reply.as_ref()?.groups;
-            Some((*node, groups.iter().find(|group| group.group == id.0)?))
-        })
-    };
+    let statuses = || statuses_of(replies, id);
     let term = statuses().map(|(_, status)| status.term).max().unwrap_or(0);
     // A former leader that does not know its successor has a lower term.
     let leading = statuses().filter(|(_, status)| status.state == "leader");
@@ -141,13 +166,17 @@ fn shard(
     let lag = leader.and_then(|(_, status)| lag_of(status, adding));
     let name = verified::name(id);
     match (leader, last_leader, lag) {
-        (None, Some((node, _)), _) => cluster.problems.push(format!(
-            "{name} is not served: node {node} leads it, but cannot reach a majority of its \
+        (None, Some((node, _)), _) => cluster.report(
+            Check::NO_LEADER,
+            format!(
+                "{name} is not served: node {node} leads it, but cannot reach a majority of its \
              replicas"
-        )),
-        (None, None, _) => cluster.problems.push(format!("{name} has no leader")),
+            ),
+        ),
+        (None, None, _) => cluster.report(Check::NO_LEADER, format!("{name} has no leader")),
         (_, _, Some(lag)) if lag > LAG_MAX => {
-            cluster.problems.push(format!("a replica of {name} is {lag} entries behind"));
+            let message = format!("a replica of {name} is {lag} entries behind");
+            cluster.report(Check::REPLICA_BEHIND, message);
         }
         _ => {}
     }
@@ -157,7 +186,9 @@ fn shard(
     let learners = leader.iter().flat_map(|(_, status)| &status.learners).copied();
     let members: Vec<_> = voters.iter().copied().chain(learners.map(ReplicaId)).collect();
     let all = statuses().map(|(_, status)| status);
-    cluster.problems.extend(verified::problem(&name, &members, all));
+    if let Some(message) = verified::problem(&name, &members, all) {
+        cluster.report(Check::REPLICAS_DIFFER, message);
+    }
     // A replica that a move adds is not a problem.
     for replica in record.iter().flat_map(|shard| &shard.replicas).copied().map(ReplicaId) {
         let node = replica.node();
@@ -165,12 +196,15 @@ fn shard(
         let is_missing = matches!(replies.get(&node), Some(Some(_)))
             && !statuses().any(|(_, status)| status.replica == replica.0);
         if leader.is_some() && (is_missing || !voters.contains(&replica)) {
-            cluster.problems.push(format!("node {node}'s replica of {name} is catching up"));
+            let message = format!("node {node}'s replica of {name} is catching up");
+            cluster.report(Check::REPLICA_BEHIND, message);
         }
     }
     let backlog: Vec<_> = statuses().filter_map(backlog::of_replica).collect();
     let in_place = backlog.iter().filter(|backlog| backlog.node != ReplicaId(adding).node().0);
-    cluster.problems.extend(in_place.filter_map(|backlog| backlog::problem(&name, backlog)));
+    for message in in_place.filter_map(|backlog| backlog::problem(&name, backlog)) {
+        cluster.report(Check::REPLICA_LATE, message);
+    }
     if let Some((_, status)) = leader
         && id != GroupId::META
     {
@@ -215,7 +249,10 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 
 mod backlog;
 pub mod backup;
+mod majority;
 mod moves;
+mod recovery;
+mod redundancy;
 mod settings;
 pub mod shared_query;
 pub mod tenant_moves;

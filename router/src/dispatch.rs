@@ -117,7 +117,7 @@ async fn route<S: Shards>(
         if *endpoint != api::health::Endpoint::Live || parts.version == Version::HTTP_2 {
             admission.admit(app, None, parts, &body)?;
         }
-        return Ok(Box::pin(api::health::respond(app, *endpoint)).await);
+        return Box::pin(api::health::respond(app, *endpoint, parts.uri.query())).await;
     }
     if let Route::Explorer(file) = target
         && let Some(response) = api::explorer::respond(file, parts)

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use clap::Command;
-#[cfg(feature = "server")]
-use ranch_api::admin::ClusterResponse;
 use ranch_api::admin::Node;
+#[cfg(feature = "server")]
+use ranch_api::admin::{Check, ClusterResponse};
 use ranch_proto::config::{NodeConfig, SECTIONS};
 
 #[cfg(feature = "server")]
@@ -101,8 +101,8 @@ pub fn pending_settings(local: &LocalConfig, running: &[Node]) -> Vec<String> {
     local.config.node_settings().into_iter().filter_map(describe).collect()
 }
 
-/// Prints a notice for each setting that was changed after the first start and has no effect. A
-/// ranch that does not answer is reported elsewhere.
+/// Prints a notice for each setting that was changed after the first start and has no effect, and
+/// for a rejected tenants file. A ranch that does not answer is reported elsewhere.
 #[cfg(feature = "server")]
 pub async fn warn(local: &LocalConfig, http: &Http) {
     let mut call = Call::get("/api/v2/admin/cluster", "comparing the configuration");
@@ -112,6 +112,9 @@ pub async fn warn(local: &LocalConfig, http: &Http) {
     let file = file.unwrap_or_default();
     for note in response.cluster.notes.iter().filter(|note| note.starts_with("[cluster] ")) {
         output::notice(&format!("{file}{note}"));
+    }
+    for finding in response.cluster.checks.iter().filter(|it| it.code == Check::TENANTS_FILE.code) {
+        output::notice(&format!("warning: {}", finding.message));
     }
 }
 

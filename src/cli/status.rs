@@ -1,7 +1,9 @@
 //! `ranch status`: the machines, the shards, and what is wrong, in words.
 
 use clap::Args;
-use ranch_api::admin::{ClusterResponse, LastBackup, Moves, Node, Router, Shard};
+use ranch_api::admin::{
+    Cluster, ClusterResponse, Finding, LastBackup, Moves, Node, Router, Severity, Shard,
+};
 use serde_json::Value;
 
 use super::error::CliError;
@@ -16,9 +18,10 @@ const BAR: u64 = 30;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  ranch status\n  \
                         ranch status --json | jq '.shards[] | select(.leader == null)'\n\n\
-                        The exit status is 1 if there is a problem.")]
+                        The exit status is 1 if there is a problem, and 0 if there are only \
+                        warnings. docs/checks.md lists the checks.")]
 pub struct StatusArgs {
-    /// Print JSON: `nodes`, `routers`, `shards`, `tenants`, `notes` and `problems`.
+    /// Print JSON: `nodes`, `routers`, `shards`, `tenants`, `notes`, `checks` and `problems`.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -74,16 +77,28 @@ fn text(response: &ClusterResponse) -> String {
     let version = if version > 0 { format!("cluster version {version}\n") } else { String::new() };
     let plural = if count == 1 { "" } else { "s" };
     let tenants = format!("{version}{count} tenant{plural}\n");
-    let problems = if cluster.problems.is_empty() {
-        "no problems\n".to_owned()
-    } else {
-        prefixed("PROBLEM", &cluster.problems)
-    };
     let moves = cluster.moves.as_ref().map(moves_text).unwrap_or_default();
     let moves = moves + &super::cluster::progress_text(cluster);
-    let messages = [prefixed("NOTE", &cluster.notes), problems].concat();
+    let messages = [prefixed("NOTE", &cluster.notes), findings_text(cluster)].concat();
     let backup = cluster.backup.as_ref().map(backup_text).unwrap_or_default();
     [nodes, shards, moves + &tenants + &backup, messages].join("\n")
+}
+
+/// The warnings and then the problems. The findings of each check are followed by its remedy.
+fn findings_text(cluster: &Cluster) -> String {
+    if cluster.checks.is_empty() {
+        // Routers of 0.3.0 and older send only the messages of problems.
+        let problems = prefixed("PROBLEM", &cluster.problems);
+        return if problems.is_empty() { "no problems\n".to_owned() } else { problems };
+    }
+    let mut findings: Vec<&Finding> = cluster.checks.iter().collect();
+    findings.sort_by_key(|finding| (finding.severity == Severity::Problem, &finding.code));
+    let of_check = |findings: &[&Finding]| {
+        let Finding { code, severity, remedy, .. } = findings[0];
+        let messages: Vec<_> = findings.iter().map(|finding| finding.message.clone()).collect();
+        format!("{}  [{code}] {remedy}\n", prefixed(&severity.name().to_uppercase(), &messages))
+    };
+    findings.chunk_by(|a, b| a.code == b.code).map(of_check).collect()
 }
 
 fn node_rows(ClusterResponse { cluster, .. }: &ClusterResponse) -> Vec<Vec<String>> {
@@ -253,6 +268,22 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{text}\nlacks {line:?}");
         }
+    }
+
+    #[test]
+    fn each_check_shows_its_remedy_once_and_a_warning_is_not_no_problems() {
+        use ranch_api::admin::Check;
+
+        let mut cluster = Cluster::default();
+        assert_eq!(findings_text(&cluster), "no problems\n");
+        cluster.report(Check::DISK_LOW, "low".to_owned());
+        let warning = format!("WARNING: low\n  [disk_low] {}\n", Check::DISK_LOW.remedy);
+        assert_eq!(findings_text(&cluster), warning);
+        cluster.report(Check::NO_LEADER, "one".to_owned());
+        cluster.report(Check::NO_LEADER, "two".to_owned());
+        let remedy = Check::NO_LEADER.remedy;
+        let problems = format!("PROBLEM: one\nPROBLEM: two\n  [no_leader] {remedy}\n");
+        assert_eq!(findings_text(&cluster), warning + &problems);
     }
 
     #[test]

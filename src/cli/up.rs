@@ -115,7 +115,10 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
 /// Waits until the ranch is ready, prints how to use it, and supervises its processes. Returns only
 /// after an error.
 async fn supervise(plan: &Plan, http: &Http, children: &mut Supervisor) -> Result<(), CliError> {
-    wait_until_ready(plan, http, children).await?;
+    wait_until(plan, children, READY_TIMEOUT, async || has_leaders(http).await).await?;
+    let welcome = welcome::create_demo(plan, http).await?;
+    // The time for a tenants file grows with its size.
+    wait_until(plan, children, Duration::MAX, async || is_ready(http).await).await?;
     children.enable_restarts();
     let root = plan.root();
     let mut requests = match ControlServer::listen(root) {
@@ -129,7 +132,7 @@ async fn supervise(plan: &Plan, http: &Http, children: &mut Supervisor) -> Resul
             None
         }
     };
-    welcome::print(plan, http).await?;
+    output::line(&welcome)?;
     ineffective::warn(plan.local(), http).await;
     loop {
         tokio::select! {
@@ -168,10 +171,12 @@ fn handle_request(
     }
 }
 
-async fn wait_until_ready(
+/// Waits until a check of the ranch succeeds. Fails if a process fails meanwhile.
+async fn wait_until(
     plan: &Plan,
-    http: &Http,
     children: &mut Supervisor,
+    timeout: Duration,
+    check: impl AsyncFn() -> bool,
 ) -> Result<(), CliError> {
     let spinner = output::spinner(format!("starting {}", plan.describe()));
     let started = Instant::now();
@@ -190,12 +195,12 @@ async fn wait_until_ready(
         }
         // Errors are expected until the router has started. Its socket is open before it starts, so
         // a response may take a long time.
-        if tokio::time::timeout(READY_CHECK_TIMEOUT, has_leaders(http)).await == Ok(true) {
+        if tokio::time::timeout(READY_CHECK_TIMEOUT, check()).await == Ok(true) {
             spinner.finish_and_clear();
             return Ok(());
         }
-        if plan.runs_all_nodes && started.elapsed() > READY_TIMEOUT {
-            let (seconds, logs) = (READY_TIMEOUT.as_secs(), plan.root().to_owned());
+        if plan.runs_all_nodes && started.elapsed() > timeout {
+            let (seconds, logs) = (timeout.as_secs(), plan.root().to_owned());
             return Err(UpError::NotReady { seconds, logs }.into());
         }
         if !plan.runs_all_nodes && last_notice.elapsed() > NOTICE_INTERVAL {
@@ -203,6 +208,12 @@ async fn wait_until_ready(
             output::notice("waiting for the other machines of the ranch");
         }
     }
+}
+
+/// Whether the router is ready, which includes that the tenants of its tenants file exist.
+async fn is_ready(http: &Http) -> bool {
+    let call = Call::get("/health/ready", "checking the readiness of the ranch");
+    http.send(&call).await.is_ok_and(|response| response.status().is_success())
 }
 
 /// Whether all shards accept writes. The router reports itself as ready only later, when the demo

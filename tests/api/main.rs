@@ -7,6 +7,7 @@
 mod access;
 mod admin;
 mod bad_input;
+mod checks;
 mod clients;
 mod dashboard;
 mod docs;

@@ -83,7 +83,9 @@ async fn a_lost_chunk_affects_only_its_tenant() {
          restored from {name}"
     );
     assert!(message.contains(&expected), "{message}");
-    let status = out(&ranch, &["status"]).await;
+    let status = run(&ranch, &["status"]).await;
+    assert_eq!(status.status.code(), Some(1));
+    let status = String::from_utf8_lossy(&status.stdout);
     assert!(status.contains("; older ones are DAMAGED"), "{status}");
 
     let verified = refusal(&run(&ranch, &["verify", path(&dir)]).await);

@@ -94,9 +94,14 @@ async fn a_failed_backup_is_reported_also_after_a_restart() {
     let is_reported =
         async || (last_backup(&ranch).await["ended_at"] == reported["ended_at"]).then_some(());
     ranch_chaos::wait::until("the failed backup", crate::LIMIT, is_reported).await.unwrap();
-    let status = crate::out(&ranch, &["status"]).await;
-    assert!(status.contains("FAILED"), "{status}");
+    let status = crate::run(&ranch, &["status"]).await;
+    assert_eq!(status.status.code(), Some(1));
+    let status = String::from_utf8_lossy(&status.stdout);
+    assert!(status.contains("FAILED") && status.contains("[backup_failed]"), "{status}");
     crate::back_up(&ranch, &dir).await;
+    // A warning does not change the exit status.
+    let status = crate::out(&ranch, &["status"]).await;
+    assert!(status.contains("[single_copy]") && !status.contains("no problems"), "{status}");
     let reported = last_backup(&ranch).await;
     assert_eq!((&reported["failure"], &reported["damaged_chunks"]), (&Value::Null, &json!(0)));
 }

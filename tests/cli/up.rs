@@ -135,13 +135,11 @@ async fn options_of_up_are_used() {
     until("the router to be ready", LIMIT, is_ready).await.unwrap();
     let demo_key = deployment.dir.path().join("data/demo.key");
     assert!(demo_key.exists(), "the router is ready before the tenant demo exists");
+    let mut will = Client::new(listen, Some(of_will));
+    assert_eq!(will.get("/api/v2/status").await.unwrap().status, 200, "the file is not applied");
     ready(&mut up, 1).await;
     assert!(!up.log().contains(admin_key), "a key that was given is not printed");
     assert!(up.log().contains("\nexplorer   http://"), "{}", up.log());
-    // The router reads the tenants file in the background.
-    let mut will = Client::new(listen, Some(of_will));
-    let is_known = async || will.get("/api/v2/status").await.ok().filter(|got| got.status == 200);
-    until("the tenant of the file", LIMIT, is_known).await.unwrap();
     let tenants = admin.get("/api/v2/admin/tenants").await.unwrap().text();
     assert!(tenants.contains("\"will\"") && tenants.contains("\"demo\""), "{tenants}");
     assert_eq!(will.write("p", "1.1.1/1.1.1/1.1.1", "x").await.unwrap().status, 200);

@@ -136,7 +136,7 @@ test('15 nodes and 256 shards, with problems and moves', { skip }, async () => {
   await page.getByText('1 of 256 shards cannot serve requests').waitFor();
   const findings = await page.locator('.problem').allInnerTexts();
   assert.equal(findings.length, 4);
-  assert.match(findings[1] ?? '', /expires in 5 days\.\s+Create a new one with ranch certs rotate/);
+  assert.match(findings[1] ?? '', /expires in 5 days\.\s+See ranch doctor\. certificate/);
   assert.match(findings[3] ?? '', /the same for 39 more shards/);
   const progress = await page.locator('.progress').innerText();
   assert.match(progress, /4 nodes on 0\.2\.0.*50 waiting.*Tenant demo moves from shard 3 to 9/s);
@@ -158,7 +158,7 @@ test('15 nodes and 256 shards, with problems and moves', { skip }, async () => {
 
 test('charts follow the requests; a node is drained during a failover', { skip }, async () => {
   const page = await open('', ranch.keys.admin);
-  await page.getByText('No backup has been stored.').waitFor();
+  await page.getByText('run ranch backup DIR').waitFor();
   await until(async () => {
     await ranch.api('phexts');
     const values = await page.locator('.chart:not(.errors) b').allInnerTexts();
@@ -188,7 +188,7 @@ test('charts follow the requests; a node is drained during a failover', { skip }
   const pid = await ranch.kill(3, 'SIGSTOP');
   try {
     await page.getByText('Node 3 (node3) does not answer.').waitFor();
-    await page.getByText('Start the node, or repair its network').waitFor();
+    await page.getByText('Start the node or repair its network').waitFor();
   } finally {
     process.kill(pid, 'SIGCONT');
   }

@@ -42,14 +42,19 @@ export function enlarged(real) {
       ...real.cluster,
       nodes,
       shards,
-      problems: [
-        'node 7 (node7) does not answer',
-        'node 2 (node2): the certificate expires in 5 days: create a new one with `ranch certs rotate`',
-        'shard 100 has no leader',
+      checks: [
+        ['node_down', 'node 7 (node7) does not answer'],
+        ['certificate', 'node 2 (node2): the certificate expires in 5 days'],
+        ['no_leader', 'shard 100 has no leader'],
         ...shards
           .slice(0, 40)
-          .map(({ id }) => `a replica of shard ${id} is ${id}999 entries behind`),
-      ],
+          .map(({ id }) => ['replica_behind', `a replica of shard ${id} is ${id}9 entries behind`]),
+      ].map(([code = '', message = '']) => ({
+        code,
+        severity: 'problem',
+        message,
+        remedy: 'see `ranch doctor`',
+      })),
       moves: { running: 1, waiting: 50, wanted: 768, placed: 717, bytes_left: 4e10, eta_s: 900 },
       tenant_moves: [{ ...move, copied_bytes: 6e8, total_bytes: 1e9, remaining_s: 12 }],
     },

@@ -194,7 +194,7 @@ interface Hooks {
 
 // The console.
 
-type Finding = [problem: string, remedy?: string];
+type Finding = { code: string; severity: 'problem' | 'warning'; message: string; remedy: string };
 type Point = {
   time: number;
   requests: number;
@@ -242,7 +242,7 @@ interface Overview {
     shards: Shard[];
     cluster_version: number;
     next_version: number | null;
-    problems: string[];
+    checks: Finding[];
     notes: string[];
     backup: {
       stored_at: string | null;

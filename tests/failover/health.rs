@@ -7,7 +7,7 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Cluster, Ranch};
 
-use crate::support::{cli, ranch_with};
+use crate::support::{cli, ranch_with, text};
 use crate::{LIMIT, TENANT, wait_until_healthy};
 
 /// Time for which an idle ranch is observed: longer than a leader may be without an
@@ -63,7 +63,13 @@ async fn a_leader_without_a_majority_is_not_ready() {
     let reports = |problem: &String| problem.contains("cannot reach a majority of its replicas");
     assert!(cluster.problems.iter().any(reports), "{:?}", cluster.problems);
     assert_eq!(metrics(&ranch).await, ("ranch_ready 0".to_owned(), 0));
-    assert_eq!(cli(&ranch, &key, ["status"]).await.status.code(), Some(1));
+    let names_recover = async || {
+        let status = cli(&ranch, &key, ["status"]).await;
+        assert_eq!(status.status.code(), Some(1));
+        text(&status.stdout).contains("`ranch recover --name NAME`").then_some(())
+    };
+    assert!(!cluster.fails("majority_lost"), "the nodes may only be restarting");
+    until("the status to name the recovery", LIMIT, names_recover).await.unwrap();
 
     ranch.start_all().unwrap();
     ranch.wait_ready().await.expect("it is ready again by itself");

@@ -8,7 +8,7 @@ use ranch_proto::versions::VersionRange;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Growth, TenantMove};
+use super::{Check, Finding, Growth, Severity, TenantMove};
 
 /// The response: the status of the cluster and the tenants on it.
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
@@ -70,7 +70,10 @@ pub struct Cluster {
     pub balance_tenants: bool,
     /// Result of the last backup; absent until the cluster version allows it to be stored.
     pub backup: Option<LastBackup>,
-    /// Descriptions of the current problems.
+    /// The findings of all checks that fail: problems and warnings.
+    #[serde(default)]
+    pub checks: Vec<Finding>,
+    /// The messages of the findings that are problems.
     #[serde(default)]
     pub problems: Vec<String>,
     /// Descriptions of past events that are no longer a problem.
@@ -83,6 +86,10 @@ pub struct Cluster {
     /// of this response.
     #[serde(skip)]
     pub last_write_ms: u64,
+    /// Whether the cluster is new, and would not yet survive the loss of its first node. Not part
+    /// of this response.
+    #[serde(skip)]
+    pub is_forming: bool,
 }
 
 /// A node.
@@ -279,10 +286,29 @@ pub struct LastBackup {
 }
 
 impl Cluster {
-    /// Whether the directory is known and every shard has a leader that a majority follows.
+    /// Records a failure of a check.
+    pub fn report(&mut self, check: Check, message: String) {
+        if check.severity == Severity::Problem {
+            self.problems.push(message.clone());
+        }
+        self.checks.push(check.finding(message));
+    }
+
+    /// The first problem that makes it unsafe to restart a node. Routers of 0.3.0 and older send no
+    /// findings, so all their problems count.
+    #[must_use]
+    pub fn upgrade_blocker(&self) -> Option<&str> {
+        if self.checks.is_empty() {
+            return self.problems.first().map(String::as_str);
+        }
+        self.checks.iter().find(|it| it.blocks_upgrade).map(|it| it.message.as_str())
+    }
+
+    /// Whether the cluster has formed, and every shard has a leader that a majority follows.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.name.is_some()
+            && !self.is_forming
             && !self.shards.is_empty()
             && self.shards.iter().all(|shard| shard.leader.is_some())
     }
@@ -349,6 +375,10 @@ mod tests {
                 "stored_at": "2026-11-26T22:49:11.000Z", "age_s": 5, "ended_at": null,
                 "failure": "no room", "damaged_chunks": 0,
             },
+            "checks": [{
+                "code": "node_down", "severity": "problem", "remedy": "start the node",
+                "message": "node 2 (b) does not answer", "blocks_upgrade": true,
+            }],
             "problems": ["node 2 (b) does not answer"],
             "notes": [],
             "tenants": [{"id": "will", "shard": 1}],
@@ -371,6 +401,18 @@ mod tests {
         members.insert("news".to_owned(), json!(1));
         let response: ClusterResponse = serde_json::from_value(response).unwrap();
         assert_eq!((response.cluster.backup, response.tenants.len()), (None, 1));
+    }
+
+    #[test]
+    fn only_problems_that_make_a_restart_unsafe_block_an_upgrade() {
+        let mut cluster = Cluster::default();
+        cluster.report(Check::SINGLE_COPY, "one copy".to_owned());
+        cluster.report(Check::BACKUP_FAILED, "no room".to_owned());
+        assert_eq!((cluster.upgrade_blocker(), cluster.problems.len()), (None, 1));
+        cluster.report(Check::NODE_DOWN, "silent".to_owned());
+        assert_eq!(cluster.upgrade_blocker(), Some("silent"));
+        let of_old_router = Cluster { problems: vec!["any".to_owned()], ..Cluster::default() };
+        assert_eq!(of_old_router.upgrade_blocker(), Some("any"));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
+use ranch_net::link::Lane;
 use ranch_net::link::expiry;
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
 use ranch_proto::pattern::is_literal;
@@ -146,7 +147,19 @@ impl RequestHandler {
             tenant_moves: self.tenant_moves.all(),
             settings: replicas.context.settings.clone().into_iter().collect(),
             recovery: reconcile::status(replicas),
+            silence_ms: self.silences().into_iter().collect(),
         }
+    }
+
+    /// The milliseconds since the last message from each other node.
+    fn silences(&self) -> Vec<(u32, u64)> {
+        let context = &self.replicas.context;
+        let nodes: Vec<_> = context.feed.directory().read().nodes.keys().copied().collect();
+        let silence = |node: NodeId| {
+            let link = context.links.get(node, Lane::Control)?;
+            Some((node.0, link.silence().as_millis() as u64))
+        };
+        nodes.into_iter().filter(|node| *node != context.node).filter_map(silence).collect()
     }
 
     /// Ends links, exports and replicas, so that peers and routers turn to other nodes at once.

@@ -358,6 +358,8 @@ impl GroupCore {
             });
         let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index);
         let committed = metrics.local_committed.as_ref().map_or(0, |id| id.index);
+        let committed_sets = metrics.committed_membership_config.membership().get_joint_config();
+        let voter_sets = members.get_joint_config().iter().chain(committed_sets);
         GroupStatus {
             group: self.group.0,
             replica: self.replica.0,
@@ -370,6 +372,7 @@ impl GroupCore {
             late_ms: self.apply_lag.lock().late_for(Instant::now()).as_millis() as u64,
             purged: metrics.purged.as_ref().map_or(0, |id| id.index),
             voters: members.voter_ids().collect(),
+            effective_voters: voter_sets.map(|voters| voters.len() as u32).min(),
             learners: members.learner_ids().collect(),
             progress: progress.collect(),
             // Without connections the majority is lost, even if its last acknowledgement is recent.

@@ -4,16 +4,19 @@
 use std::collections::HashSet;
 
 use http::StatusCode;
-use ranch_api::admin::{Backlog, Cluster};
+use ranch_api::admin::{Backlog, Check, Cluster, Severity};
 use ranch_proto::Shards;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::describe::{HttpMethod, Operation, Reply, json, operation};
+use crate::api::describe::{FLAG, HttpMethod, Operation, Parameter, Reply, json, operation, query};
 use crate::api::schema;
 use crate::app::App;
+use crate::error::ApiError;
 use crate::http::date;
+use crate::http::params::{self, Query};
 use crate::http::response::{self, Response};
+use crate::tenants_file::TenantsFile;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoint {
@@ -41,6 +44,15 @@ struct Summary {
     version: &'static str,
     /// The replicas that have a backlog.
     backlog: Vec<ReplicaBacklog>,
+    /// The checks that fail. Only `admin/cluster` has their messages, which may name tenants.
+    checks: Vec<FailedCheck>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct FailedCheck {
+    code: &'static str,
+    severity: Severity,
+    remedy: &'static str,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -70,10 +82,22 @@ impl Endpoint {
 }
 
 /// Responds with 200, or with 503 if clients should wait.
-pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
+pub async fn respond<S: Shards>(
+    app: &App<S>,
+    endpoint: Endpoint,
+    query: Option<&str>,
+) -> Result<Response, ApiError> {
+    let must_be_settled =
+        params::is_given(query, "settled") && Query::parse(query)?.flag("settled")?;
+    Ok(answer(app, endpoint, must_be_settled).await)
+}
+
+async fn answer<S: Shards>(app: &App<S>, endpoint: Endpoint, must_be_settled: bool) -> Response {
     if endpoint == Endpoint::Live {
         return response::json(StatusCode::OK, &State { status: "ok" });
     }
+    // Read before the status, which then has the errors of the file.
+    let lacks_tenants = app.tenants_file.as_ref().is_some_and(TenantsFile::is_pending);
     let cluster = app.recent_cluster().await;
     let is_starting = !app.shards.directory().read().is_usable()
         || app.options.startup_file.as_ref().is_some_and(|file| file.exists());
@@ -84,7 +108,10 @@ pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
         }
         return response::json(StatusCode::OK, &State { status: "serving" });
     }
-    let ready = cluster.is_ready() && !is_starting;
+    let ready = cluster.is_ready()
+        && !is_starting
+        && !lacks_tenants
+        && (!must_be_settled || is_settled(&cluster));
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     if endpoint == Endpoint::Ready {
         return response::json(
@@ -102,8 +129,22 @@ pub async fn respond<S: Shards>(app: &App<S>, endpoint: Endpoint) -> Response {
         last_write: (cluster.last_write_ms > 0).then(|| date::rfc3339(cluster.last_write_ms)),
         version: env!("CARGO_PKG_VERSION"),
         backlog: backlogs(&cluster),
+        checks: failed_checks(&cluster),
     };
     response::json(status, &summary)
+}
+
+/// Whether all nodes are up and have caught up, so that one of them may stop. A certificate that
+/// expires soon does not count, because Kubernetes could not drain a machine for weeks.
+fn is_settled(cluster: &Cluster) -> bool {
+    let mut findings = cluster.checks.iter().filter(|it| it.code != Check::CERTIFICATE.code);
+    cluster.nodes.iter().all(|node| node.state == "up") && !findings.any(|it| it.blocks_upgrade)
+}
+
+fn failed_checks(cluster: &Cluster) -> Vec<FailedCheck> {
+    let fails = |check: &&Check| cluster.checks.iter().any(|it| it.code == check.code);
+    let describe = |&Check { code, severity, remedy, .. }| FailedCheck { code, severity, remedy };
+    Check::ALL.iter().filter(fails).map(describe).collect()
 }
 
 /// Whether this router reaches the leader of some tenant's shard; without tenants, of any shard.
@@ -127,6 +168,8 @@ fn statuses() -> utoipa::openapi::Object {
 }
 
 const SUMMARY: &[Reply] = &[json::<Summary>(200, "Healthy."), json::<Summary>(503, "Not ready.")];
+const SETTLED: Parameter =
+    query("settled", FLAG, "Also require that all nodes are up and have caught up.");
 const HEALTHY: Reply = json::<State>(200, "Healthy.");
 const NOT_READY: Reply = json::<State>(503, "Not ready.");
 
@@ -137,7 +180,7 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "/health/ready",
         "Whether every shard can be written to",
-        &[],
+        &[SETTLED],
         &[HEALTHY, NOT_READY],
     ),
     operation(

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use http::header::HeaderValue;
+use ranch_api::admin::{Check, Cluster};
 use ranch_proto::schema::{GroupStatus, MetricFamily, NodeStatusReply};
 use ranch_proto::{NodeId, Shards};
 
@@ -42,8 +43,10 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
     }
     page.add(up);
     let help = "1 while every shard can be written to, as /health/ready says; 0 otherwise.";
-    let ready = call.app.recent_cluster().await.is_ready();
+    let cluster = call.app.recent_cluster().await;
+    let ready = cluster.is_ready();
     page.add(MetricFamily::gauge("ranch_ready", help).with(&[], f64::from(u8::from(ready))));
+    page.add(findings(&cluster));
     for (node, status) in nodes {
         let Some(status) = status else { continue };
         let node = node.to_string();
@@ -63,6 +66,18 @@ pub async fn respond<S: Shards>(call: &Call<'_, S>) -> Response {
     errors.push(&[], call.app.tenants_file.as_ref().map_or(0.0, |file| file.errors() as f64));
     page.add(errors);
     response::of(CONTENT_TYPE, bytes::Bytes::from(page.render()))
+}
+
+/// The number of findings of every check. The remedy is a label, so that alerts can show it.
+fn findings(cluster: &Cluster) -> MetricFamily {
+    let help = "Findings of a check, as `ranch status` lists them; 0 if the check passes.";
+    let mut family = MetricFamily::gauge("ranch_check_findings", help);
+    for Check { code, severity, remedy, .. } in Check::ALL {
+        let count = cluster.checks.iter().filter(|it| it.code == *code).count();
+        let labels = [("code", *code), ("level", severity.name()), ("remedy", *remedy)];
+        family.push(&labels, count as f64);
+    }
+    family
 }
 
 pub(super) async fn nodes<S: Shards>(call: &Call<'_, S>) -> Vec<(NodeId, Option<NodeStatusReply>)> {

@@ -1,11 +1,14 @@
 //! The result of the last backup, from the directory.
 
-use ranch_api::admin::LastBackup;
+use ranch_api::admin::{Check, Cluster, LastBackup};
 use ranch_proto::Directory;
 use ranch_proto::schema::MetricFamily;
 use ranch_proto::versions::Feature;
 
 use crate::http::date;
+
+/// Age at which a backup is overdue, in hours. A daily backup may be half a day late.
+const OVERDUE_H: u64 = 36;
 
 /// The last backup at `now_ms`; `None` while the cluster version does not allow results to be
 /// stored.
@@ -23,6 +26,28 @@ pub fn last(directory: &Directory, now_ms: u64) -> Option<LastBackup> {
         failure: Some(known.failure).filter(|failure| !failure.is_empty()),
         damaged_chunks: known.damaged_chunks,
     })
+}
+
+/// Reports a backup that has failed, has found damage, or is overdue.
+pub(super) fn check(directory: &Directory, now_ms: u64, cluster: &mut Cluster) {
+    let Some(last) = cluster.backup.clone() else { return };
+    if let Some(failure) = last.failure {
+        cluster.report(Check::BACKUP_FAILED, format!("the last backup failed: {failure}"));
+    }
+    if last.damaged_chunks > 0 {
+        let message = format!("stored backups have {} damaged chunk(s)", last.damaged_chunks);
+        cluster.report(Check::BACKUP_DAMAGED, message);
+    }
+    // Before the first backup, the time counts from the creation of any tenant.
+    let is_old = |ms: u64| now_ms.saturating_sub(ms) >= OVERDUE_H * 3_600_000;
+    let message = match last.age_s.map(|age_s| age_s / 3_600) {
+        Some(hours) if hours >= OVERDUE_H => format!("the last complete backup is {hours} h old"),
+        None if directory.tenants.values().any(|tenant| is_old(tenant.created_ms)) => {
+            "no complete backup has ever been stored".to_owned()
+        }
+        _ => return,
+    };
+    cluster.report(Check::BACKUP_OVERDUE, message);
 }
 
 /// Prometheus metrics. Every family has a value from the start, so that alerts also cover a cluster

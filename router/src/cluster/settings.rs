@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ranch_api::admin::Node;
 use ranch_proto::Directory;
+use ranch_proto::placement::available_nodes;
 
 /// Prefixes of the settings that should be equal on all nodes: either the value on a group's leader
 /// applies to the whole group, or the group's nodes must agree.
@@ -23,10 +24,7 @@ pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {
     for (setting, in_effect) in fixed(directory) {
         let others = values(nodes, setting).into_iter().filter(|(value, _)| *value != in_effect);
         found.extend(others.map(|(value, names)| {
-            let remedy = match setting.trim_start_matches("[cluster] ") {
-                "name" => "to change it, restore a backup into a new ranch".to_owned(),
-                key => format!("correct the file, or run `ranch cluster set --{key} {value}`"),
-            };
+            let remedy = remedy(directory, setting, value, &in_effect);
             format!(
                 "{setting} = {value} on {names} has no effect: the ranch keeps {in_effect}, \
                  because the file only applies to its first start; {remedy}"
@@ -46,6 +44,23 @@ pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {
         }
     }
     found
+}
+
+/// What to do about a setting that only applies to the first start. Suggests a command only if the
+/// cluster would accept it and lose no replicas.
+fn remedy(directory: &Directory, setting: &str, wanted: &str, in_effect: &str) -> String {
+    let number = |value: &str| value.parse::<usize>().unwrap_or(0);
+    let (count, is_higher) = (number(wanted), number(wanted) > number(in_effect));
+    let key = setting.trim_start_matches("[cluster] ");
+    match key {
+        "name" => "to change it, restore a backup into a new ranch".to_owned(),
+        "shards" if !is_higher => "correct the file, because shards cannot be removed".to_owned(),
+        "replicas" if !is_higher || count.is_multiple_of(2) => "correct the file".to_owned(),
+        "replicas" if count > available_nodes(directory).len() => {
+            format!("correct the file, or add nodes and run `ranch cluster set --replicas {count}`")
+        }
+        _ => format!("correct the file, or run `ranch cluster set --{key} {count}`"),
+    }
 }
 
 /// The settings that nodes only read at the first start, with their current values as in

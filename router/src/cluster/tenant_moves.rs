@@ -1,6 +1,6 @@
-//! Progress of the moves of tenants, with estimates of the remaining time, and of a recovery.
+//! Progress of the moves of tenants, with estimates of the remaining time.
 
-use ranch_api::admin::{Cluster, Growth, MovePhase, MoveReason, TenantMove};
+use ranch_api::admin::{Check, Cluster, Growth, MovePhase, MoveReason, TenantMove};
 use ranch_proto::placement::tenants_to_grow;
 use ranch_proto::schema::{self, MoveProgress, move_progress::Stage, tenant_move::Phase};
 use ranch_proto::{Directory, GroupId};
@@ -27,13 +27,12 @@ pub(super) fn describe(
         if record.failures >= FAILURES_MAX && !record.cancelled && record.phase() != Phase::Switched
         {
             let schema::TenantMove { tenant, to, failures, error, .. } = record;
-            cluster.problems.push(format!(
+            cluster.report(Check::TENANT_MOVE_FAILING, format!(
                 "the move of tenant {tenant} to shard {to} has failed {failures} times: {error}; \
                  `ranch tenant move {tenant} --cancel` ends it"
             ));
         }
     }
-    describe_recovery(directory, cluster);
     let Some(record) = &directory.cluster else { return };
     (cluster.replicas, cluster.balance_tenants) = (replicas(directory), record.balance_tenants);
     cluster.growth = record.growth.map(|growth| {
@@ -49,21 +48,6 @@ pub(super) fn describe(
     });
 }
 
-/// Reports a recovery that has not ended, and the tenants that one has found.
-fn describe_recovery(directory: &Directory, cluster: &mut Cluster) {
-    if directory.reconciliation().is_some() {
-        let problem = "a recovery is comparing the tenants of all shards, and needs their leaders";
-        cluster.problems.push(problem.to_owned());
-    }
-    let unclaimed = directory.tenants.values().filter(|it| it.unclaimed && !it.purging);
-    cluster.problems.extend(unclaimed.map(|schema::TenantRecord { id, .. }| {
-        format!(
-            "a recovery has found the scrolls of tenant {id} without its keys and settings: add a \
-             key and run `ranch tenant enable {id}`, or run `ranch tenant purge {id}`"
-        )
-    }));
-}
-
 /// Whether a shard has been added and has not elected its first leader yet. The status leaves it
 /// out, because load balancers would otherwise consider all routers not ready.
 pub(super) fn is_starting(
@@ -77,10 +61,13 @@ pub(super) fn is_starting(
     let Some((growth, record)) = growth.zip(record) else { return false };
     if now_ms.saturating_sub(growth.started_ms) > START_TIMEOUT_MS {
         let nodes: Vec<String> = record.nodes().iter().map(ToString::to_string).collect();
-        cluster.problems.push(format!(
-            "the added shard {shard} has not started: it needs a majority of the nodes {}",
-            nodes.join(", ")
-        ));
+        cluster.report(
+            Check::SHARD_NOT_STARTED,
+            format!(
+                "the added shard {shard} has not started: it needs a majority of the nodes {}",
+                nodes.join(", ")
+            ),
+        );
     }
     true
 }

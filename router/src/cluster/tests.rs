@@ -397,3 +397,20 @@ fn settings_that_are_not_in_effect_are_noted() {
     assert_eq!(found.len(), expected.len(), "{found:?}");
     assert!(found.iter().zip(expected).all(|(note, start)| note.starts_with(start)), "{found:?}");
 }
+
+#[test]
+fn a_note_suggests_only_commands_that_work() {
+    let note = |setting: &str, value: &str| {
+        let mut directory = directory();
+        directory.cluster.as_mut().unwrap().replicas = 3;
+        directory.shards.insert(GroupId(2), ShardRecord { id: 2, ..ShardRecord::default() });
+        let settings = [(format!("[cluster] {setting}"), value.to_owned())].into();
+        settings::notes(&directory, &[Node { settings, ..Node::default() }]).concat()
+    };
+    assert!(note("shards", "3").ends_with("or run `ranch cluster set --shards 3`"));
+    assert!(note("shards", "1").ends_with("shards cannot be removed"));
+    assert!(note("replicas", "1").ends_with("correct the file"));
+    assert!(note("replicas", "5").contains("add nodes and run"));
+}
+
+mod checks;

@@ -38,7 +38,17 @@ type SyncResult = Result<Summary, TenantsFileError>;
 pub struct TenantsFile {
     requests: mpsc::Sender<oneshot::Sender<SyncResult>>,
     errors: Arc<AtomicU64>,
+    state: watch::Receiver<State>,
     task: JoinHandle<()>,
+}
+
+/// Whether the file is in effect.
+#[derive(Debug, Default)]
+struct State {
+    /// The file has been applied or rejected at least once.
+    is_read: bool,
+    /// Why the file or one of its entries was rejected the last time.
+    error: Option<String>,
 }
 
 impl TenantsFile {
@@ -46,7 +56,9 @@ impl TenantsFile {
     pub fn start<S: Shards>(shards: Arc<S>, path: PathBuf) -> Self {
         let (requests, waiting) = mpsc::channel(REQUESTS_MAX);
         let errors = Arc::<AtomicU64>::default();
+        let (publisher, state) = watch::channel(State::default());
         let follower = Follower {
+            state: publisher,
             epochs: shards.epochs(),
             synchronizer: Synchronizer::new(shards, path.clone()),
             path,
@@ -56,7 +68,7 @@ impl TenantsFile {
             last_error: None,
             last_warnings: Vec::new(),
         };
-        Self { requests, errors, task: tokio::spawn(follower.run(waiting)) }
+        Self { requests, errors, state, task: tokio::spawn(follower.run(waiting)) }
     }
 
     /// Reads the file now, and applies edits that wait for a request.
@@ -64,6 +76,18 @@ impl TenantsFile {
         let (reply, result) = oneshot::channel();
         self.requests.send(reply).await.map_err(|_| TenantsFileError::NotBootstrapped)?;
         result.await.unwrap_or(Err(TenantsFileError::NotBootstrapped))
+    }
+
+    /// Whether the router has yet to apply the file for the first time.
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        !self.state.borrow().is_read
+    }
+
+    /// Why the file, or one of its entries, is not in effect.
+    #[must_use]
+    pub fn error(&self) -> Option<String> {
+        self.state.borrow().error.clone()
     }
 
     /// Number of times that the file did not take effect.
@@ -87,6 +111,7 @@ struct Follower<S> {
     path: PathBuf,
     epochs: watch::Receiver<u64>,
     errors: Arc<AtomicU64>,
+    state: watch::Sender<State>,
     /// Stamp of the file when it was last read.
     stamp: Option<Stamp>,
     /// When it was last read.
@@ -150,8 +175,26 @@ impl<S: Shards> Follower<S> {
         self.report(result)
     }
 
+    fn publish(&self, result: &SyncResult) {
+        let error = match result {
+            Ok(summary) => summary
+                .rejected
+                .first()
+                .map(|entry| format!("an entry of the tenants file is rejected: {entry}")),
+            // The file is not at fault, and is read again soon.
+            Err(
+                TenantsFileError::Forward { .. }
+                | TenantsFileError::NotBootstrapped
+                | TenantsFileError::Busy,
+            ) => return,
+            Err(error) => Some(error.to_string()),
+        };
+        self.state.send_replace(State { is_read: true, error });
+    }
+
     /// Logs the result. Does not repeat errors and warnings.
     fn report(&mut self, result: SyncResult) -> SyncResult {
+        self.publish(&result);
         let file = self.path.display();
         match &result {
             Ok(summary) => {

@@ -96,5 +96,5 @@ async fn the_status_names_tenants_that_a_recovery_has_found() {
     router.shards.directory().write().tenants.get_mut("gone").unwrap().unclaimed = true;
     let problems =
         router.client(ADMIN).get("/api/v2/admin/cluster").await.json()["problems"].clone();
-    assert!(problems.to_string().contains("`ranch tenant purge gone`"), "{problems}");
+    assert!(problems.to_string().contains("`ranch tenant purge gone --yes`"), "{problems}");
 }

@@ -1,6 +1,6 @@
-//! Reports the problems and notes of `ranch status`.
+//! Reports the problems, warnings and notes of `ranch status`.
 
-use ranch_api::admin::Node;
+use ranch_api::admin::{self, Node, Severity};
 use serde::Deserialize;
 
 use super::finding::Finding;
@@ -15,6 +15,8 @@ const CHECK: &str = "ranch";
 /// The part of the response that lists problems.
 #[derive(Debug, Default, Deserialize)]
 struct RanchReport {
+    #[serde(default)]
+    checks: Vec<admin::Finding>,
     #[serde(default)]
     problems: Vec<String>,
     #[serde(default)]
@@ -41,13 +43,19 @@ pub async fn ask(args: &AdminArgs, local: &LocalConfig) -> Vec<Finding> {
 }
 
 fn judge(report: &RanchReport) -> Vec<Finding> {
-    if report.problems.is_empty() && report.notes.is_empty() {
+    if report.checks.is_empty() && report.problems.is_empty() && report.notes.is_empty() {
         return vec![Finding::ok(CHECK, "it reports no problems")];
     }
     let remedy = "see `ranch status` and docs/operations.md";
-    let problems = report.problems.iter().map(|says| Finding::problem(CHECK, says, remedy));
+    let checks = report.checks.iter().map(|it| match it.severity {
+        Severity::Problem => Finding::problem(CHECK, &it.message, it.remedy.as_str()),
+        Severity::Warning => Finding::warning(CHECK, &it.message, it.remedy.as_str()),
+    });
+    // Routers of 0.3.0 and older send only the messages of problems.
+    let problems = report.problems.iter().filter(|_| report.checks.is_empty());
+    let problems = problems.map(|says| Finding::problem(CHECK, says, remedy));
     let notes = report.notes.iter().map(|says| Finding::warning(CHECK, says, remedy));
-    problems.chain(notes).collect()
+    checks.chain(problems).chain(notes).collect()
 }
 
 /// Finding for a failed request.
@@ -88,10 +96,15 @@ mod tests {
         let report = RanchReport {
             problems: vec!["shard 2 has no leader".to_owned()],
             notes: vec!["node 3 came back".to_owned()],
-            nodes: Vec::new(),
+            ..RanchReport::default()
         };
         let levels: Vec<_> = judge(&report).iter().map(|finding| finding.level).collect();
         assert_eq!(levels, [Level::Problem, Level::Warning]);
+        let checks = vec![admin::Check::SINGLE_COPY.finding("one copy".to_owned())];
+        assert_eq!(
+            judge(&RanchReport { checks, ..RanchReport::default() })[0].level,
+            Level::Warning
+        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::super::error::CliError;
 use super::super::http::{ClientError, Http};
 use super::super::key_file;
 use super::super::local::NEW_DEMO_KEY_FILE;
-use super::super::output::{self, quoted};
+use super::super::output::quoted;
 use super::plan::Plan;
 
 /// The tenant that is created at the first start.
@@ -47,10 +47,10 @@ fn discard(aside: &Path) -> Result<(), CliError> {
     std::fs::remove_file(aside).map_err(CliError::file("remove", aside))
 }
 
-/// Creates the demo tenant if necessary, and prints how to use the ranch.
-pub async fn print(plan: &Plan, http: &Http) -> Result<(), CliError> {
+/// Creates the demo tenant if necessary, and returns the text on how to use the ranch.
+pub async fn create_demo(plan: &Plan, http: &Http) -> Result<String, CliError> {
     let demo = demo(plan, http).await?;
-    output::line(&text(plan, &demo))
+    Ok(text(plan, &demo))
 }
 
 async fn demo(plan: &Plan, http: &Http) -> Result<Demo, CliError> {

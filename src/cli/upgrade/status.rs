@@ -40,8 +40,8 @@ impl ClusterStatus {
 
     /// The reason why no node may be stopped now, if there is one.
     pub fn blocking_reason(&self) -> Option<String> {
-        if let Some(problem) = self.problems.first() {
-            return Some(problem.clone());
+        if let Some(problem) = self.upgrade_blocker() {
+            return Some(problem.to_owned());
         }
         let behind = |shard: &&Shard| shard.leader.is_none() || shard.lag > Some(LAG_MAX);
         let groups = self.shards.iter().chain(&self.meta);

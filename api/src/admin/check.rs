@@ -1,0 +1,166 @@
+//! The checks of a cluster. `ranch status`, `/health`, the console, the metrics and the alert rules
+//! all take their codes, severities and remedies from this list.
+//!
+//! Programs rely on the codes, so a released code keeps its meaning. Each check needs a row in
+//! `docs/checks.md`, which a test compares with this list.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Something has failed. `ranch status` exits with 1, and the cluster is `degraded`.
+    Problem,
+    /// Everything works, but a failure would do more harm than it should.
+    Warning,
+}
+
+impl Severity {
+    /// Its name in JSON and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Problem => "problem",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+/// A condition that routers check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Check {
+    pub code: &'static str,
+    pub severity: Severity,
+    /// Whether it is unsafe to restart a node while the check fails.
+    pub blocks_upgrade: bool,
+    pub remedy: &'static str,
+}
+
+/// One failure of a check.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Finding {
+    /// The code of the check, such as `node_down`.
+    pub code: String,
+    pub severity: Severity,
+    /// What is wrong, and where.
+    pub message: String,
+    /// What to do. It is the same for all findings of a check.
+    pub remedy: String,
+    /// Whether `ranch upgrade` waits for it to end.
+    pub blocks_upgrade: bool,
+}
+
+/// Defines a constant for each check, and the list of all.
+macro_rules! checks {
+    ($($name:ident = $check:expr;)*) => {
+        impl Check {
+            $(pub const $name: Self = $check;)*
+
+            /// All checks.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+        }
+    };
+}
+
+checks! {
+    NODE_DOWN = blocking(
+        "node_down",
+        "start the node or repair its network; `ranch doctor` on its machine finds the cause. If \
+         the machine is lost, add another and run `ranch node remove NAME`",
+    );
+    NODE_CONFLICT = blocking(
+        "node_conflict",
+        "give each node its own name and address in ranch.toml, and restart those that you change",
+    );
+    DISK_FULL = blocking("disk_full", "free space on that disk, delete scrolls, or add a node");
+    DISK_LOW = warning("disk_low", "free space on that disk, or add a node");
+    CERTIFICATE = blocking(
+        "certificate",
+        "renew or correct the files, and check them with `ranch certs show`; no restart is needed",
+    );
+    NO_LEADER = blocking("no_leader", "start the nodes that do not answer, or repair the network");
+    MAJORITY_LOST = blocking(
+        "majority_lost",
+        "bring the nodes back if you can, which loses nothing. Only if their data is gone for \
+         good, run `ranch recover`; see docs/recovery.md",
+    );
+    REPLICA_BEHIND = blocking(
+        "replica_behind",
+        "wait for the replica to catch up; if it does not, run `ranch doctor` on its machine",
+    );
+    REPLICA_LATE = blocking(
+        "replica_late",
+        "check the node's disk and processors with `ranch doctor`, and the load with `ranch tenant \
+         top`",
+    );
+    REPLICAS_DIFFER = blocking(
+        "replicas_differ",
+        "check the disk and memory of the node; see 'Replicas that differ' in docs/operations.md",
+    );
+    REPLICAS_MISSING = problem(
+        "replicas_missing",
+        "add nodes if there are fewer than replicas, and wait for the cluster to copy the shards",
+    );
+    TOO_FEW_NODES = warning("too_few_nodes", "add nodes; the cluster then copies the shards");
+    SINGLE_COPY = warning(
+        "single_copy",
+        "run at least three nodes with three replicas (`ranch cluster set --replicas 3`), and take \
+         backups until then",
+    );
+    SHARED_ZONE = warning(
+        "shared_zone",
+        "spread the nodes over at least three zones; the cluster then moves the replicas",
+    );
+    META_VOTERS_MISSING = blocking(
+        "meta_voters_missing",
+        "start all nodes, or remove those that are lost; nodes vote once all have caught up",
+    );
+    SHARD_NOT_STARTED = blocking("shard_not_started", "start the nodes of the shard");
+    TENANT_MOVE_FAILING = blocking(
+        "tenant_move_failing",
+        "remove the cause, or end the move with `ranch tenant move ID --cancel`",
+    );
+    TENANTS_FILE = warning("tenants_file", "correct the file; the router then reads it again");
+    BACKUP_FAILED = problem("backup_failed", "remove the cause, and run `ranch backup DIR` again");
+    BACKUP_DAMAGED = problem(
+        "backup_damaged",
+        "check the storage of the backups; `ranch verify DIR` names the tenants concerned",
+    );
+    BACKUP_OVERDUE = warning(
+        "backup_overdue",
+        "run `ranch backup DIR` every day, for example with ranch-backup.timer",
+    );
+    RECOVERY_PENDING = blocking(
+        "recovery_pending",
+        "start all surviving nodes, so that the recovery can end; see docs/recovery.md",
+    );
+    TENANT_UNCLAIMED = problem(
+        "tenant_unclaimed",
+        "run `ranch tenant key add ID` and `ranch tenant restore ID` to keep the tenant, or `ranch \
+         tenant purge ID --yes` to delete it",
+    );
+}
+
+const fn warning(code: &'static str, remedy: &'static str) -> Check {
+    Check { code, severity: Severity::Warning, blocks_upgrade: false, remedy }
+}
+
+const fn problem(code: &'static str, remedy: &'static str) -> Check {
+    Check { severity: Severity::Problem, ..warning(code, remedy) }
+}
+
+const fn blocking(code: &'static str, remedy: &'static str) -> Check {
+    Check { blocks_upgrade: true, ..problem(code, remedy) }
+}
+
+impl Check {
+    /// A failure of this check.
+    #[must_use]
+    pub fn finding(self, message: String) -> Finding {
+        let Self { code, severity, blocks_upgrade, remedy } = self;
+        let (code, remedy) = (code.to_owned(), remedy.to_owned());
+        Finding { code, severity, message, remedy, blocks_upgrade }
+    }
+}

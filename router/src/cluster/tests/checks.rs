@@ -1,0 +1,131 @@
+//! The checks of redundancy, lost majorities, backups and recoveries.
+
+use ranch_proto::schema::{BackupRecord, RemovedNode, TenantRecord};
+
+use super::*;
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// A cluster with a node in each of `zones`, and a shard on the first `placed` of them.
+fn directory_of(zones: &[&str], configured: u32, placed: u32) -> Directory {
+    let mut directory = directory();
+    let cluster = directory.cluster.as_mut().unwrap();
+    (cluster.replicas, cluster.version) = (configured, 4);
+    let node = |(id, zone): (u32, &&str)| {
+        let (name, zone) = (format!("node{id}"), (*zone).to_owned());
+        (NodeId(id), NodeRecord { id, name, zone, incarnation: 1, ..Default::default() })
+    };
+    directory.nodes = (1..).zip(zones).map(node).collect();
+    directory.shards.get_mut(&GroupId(1)).unwrap().replicas = (1..=placed).map(replica).collect();
+    directory
+}
+
+/// The replies of all nodes while node 1 leads both groups.
+fn replies_of(directory: &Directory) -> StatusReplies {
+    let status = |id: u32, node: u32| {
+        let voters = directory.nodes_of(GroupId(id)).iter().map(|it| replica(it.0)).collect();
+        let state = if node == 1 { "leader" } else { "follower" };
+        GroupStatus { voters, ..group(id, node, state, 4) }
+    };
+    let reply = |node: &NodeId| status_reply(node.0, vec![status(0, node.0), status(1, node.0)]);
+    directory.nodes.keys().map(reply).collect()
+}
+
+fn codes(cluster: &Cluster) -> Vec<&str> {
+    cluster.checks.iter().map(|finding| finding.code.as_str()).collect()
+}
+
+/// The status and the codes of the findings, while all nodes run.
+fn verdict(directory: &Directory) -> String {
+    let cluster = summarize(directory, &replies_of(directory));
+    format!("{} {}", cluster.status(), codes(&cluster).join(" ")).trim_end().to_owned()
+}
+
+fn add_tenant(directory: &mut Directory, tenant: TenantRecord) {
+    directory.tenants.insert("ann".into(), TenantRecord { id: "ann".into(), shard: 1, ..tenant });
+}
+
+#[test]
+fn missing_replicas_are_a_problem_unless_the_cluster_has_never_had_the_nodes() {
+    assert_eq!(verdict(&directory_of(&[""; 3], 3, 3)), "ok");
+    assert_eq!(verdict(&directory_of(&[""; 3], 1, 1)), "ok single_copy");
+    assert_eq!(verdict(&directory_of(&[""; 2], 3, 2)), "ok too_few_nodes");
+    assert_eq!(verdict(&directory_of(&[""; 3], 3, 2)), "degraded replicas_missing");
+    let mut alone = directory_of(&[""], 3, 1);
+    assert_eq!(verdict(&alone), "ok too_few_nodes single_copy");
+    alone.removed_nodes.insert(NodeId(2), RemovedNode { lost: true, ..Default::default() });
+    assert_eq!(verdict(&alone), "degraded replicas_missing single_copy");
+}
+
+#[test]
+fn a_shared_zone_is_a_warning_if_its_failure_stops_a_shard() {
+    assert_eq!(verdict(&directory_of(&["a", "b", "c"], 3, 3)), "ok");
+    assert_eq!(verdict(&directory_of(&["a", "b", "a"], 3, 3)), "ok shared_zone");
+    assert_eq!(verdict(&directory_of(&["a", "a", "b", "b", "c"], 5, 5)), "ok");
+    assert_eq!(verdict(&directory_of(&["a", "a", "a", "b", "c"], 5, 5)), "ok shared_zone");
+}
+
+#[test]
+fn a_new_cluster_is_ready_only_when_its_voters_are_committed() {
+    let with_one_voter = |directory: &Directory| {
+        let mut replies = replies_of(directory);
+        replies.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().groups[0].effective_voters = Some(1);
+        summarize(directory, &replies)
+    };
+    let mut new = directory_of(&[""; 3], 3, 3);
+    add_tenant(&mut new, TenantRecord { created_ms: date::now_ms(), ..Default::default() });
+    let cluster = with_one_voter(&new);
+    assert_eq!((cluster.is_ready(), codes(&cluster)), (false, vec!["meta_voters_missing"]));
+    let mut growing = directory_of(&[""; 3], 3, 1);
+    growing.tenants = new.tenants;
+    assert_eq!(with_one_voter(&growing).status(), "degraded");
+}
+
+#[test]
+fn a_majority_is_lost_once_it_has_been_silent_or_empty_for_a_while() {
+    let directory = directory_of(&[""; 3], 3, 3);
+    let lost = |replies: &StatusReplies| {
+        let mut findings = summarize(&directory, replies).checks.into_iter();
+        findings.find(|it| it.code == "majority_lost").map(|it| it.message)
+    };
+    let survivor = |silences: [(u32, u64); 2]| {
+        let (node, reply) = status_reply(1, vec![group(0, 1, "follower", 4)]);
+        let reply = reply.map(|it| NodeStatusReply { silence_ms: silences.into(), ..it });
+        StatusReplies::from([(node, reply)])
+    };
+    let mut recent = survivor([(2, 60_000), (3, 2_000)]);
+    recent.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().started_ms = date::now_ms();
+    assert_eq!(lost(&recent), None);
+    let message = lost(&survivor([(2, 60_000), (3, 20_000)])).unwrap();
+    assert!(message.contains("node2, node3; `ranch recover --name"), "{message}");
+    let emptied = StatusReplies::from([
+        status_reply(1, vec![leading(0, 1, 4, 100), group(1, 1, "follower", 4)]),
+        status_reply(2, vec![]),
+        status_reply(3, vec![]),
+    ]);
+    assert!(lost(&emptied).unwrap().starts_with("the majority of shard 1 has been gone"));
+}
+
+#[test]
+fn a_failed_backup_is_a_problem_and_an_overdue_one_a_warning() {
+    let ago = |hours: u64| date::now_ms() - hours * HOUR_MS;
+    let with = |created_ms, backup| {
+        let mut directory = directory_of(&[""; 3], 3, 3);
+        add_tenant(&mut directory, TenantRecord { created_ms, ..Default::default() });
+        directory.backup = backup;
+        verdict(&directory)
+    };
+    let stored = |hours| BackupRecord { stored_ms: ago(hours), ..Default::default() };
+    assert_eq!(with(ago(35), None), "ok");
+    assert_eq!(with(ago(37), None), "ok backup_overdue");
+    assert_eq!(with(ago(99), Some(stored(35))), "ok");
+    assert_eq!(with(ago(99), Some(stored(37))), "ok backup_overdue");
+    let failed = BackupRecord { failure: "no room".into(), damaged_chunks: 1, ..stored(1) };
+    assert_eq!(with(ago(99), Some(failed)), "degraded backup_failed backup_damaged");
+}
+
+#[test]
+fn long_lists_are_cut() {
+    assert_eq!(listed(&[1, 2]), "1, 2");
+    assert!(listed(&(1..=1_000).collect::<Vec<_>>()).ends_with(" 9, 10 and 990 more"));
+}

@@ -1,0 +1,74 @@
+//! The status, health, metrics, alert rules and manual share one list of checks.
+
+use ranch_api::admin::Check;
+use ranch_chaos::Layout;
+use ranch_chaos::ranch::{ADMIN_KEY, START_LIMIT};
+use ranch_chaos::wait::until;
+use serde_json::{Value, json};
+
+use crate::support::{cli, launch, ranch_with, stdout};
+
+const ALERTS: &str = include_str!("../../deploy/ranch-alerts.yml");
+const MANUAL: &str = include_str!("../../docs/checks.md");
+
+#[test]
+fn the_manual_has_a_row_for_each_check() {
+    let row = |Check { code, severity, blocks_upgrade, remedy }: &Check| {
+        let blocks = if *blocks_upgrade { "yes" } else { "no" };
+        (format!("| `{code}` | {} | {blocks} |", severity.name()), format!("| {remedy} |"))
+    };
+    let is_missing = |(start, end): &(String, String)| {
+        !MANUAL.lines().any(|line| line.starts_with(start) && line.ends_with(end))
+    };
+    let missing = Check::ALL.iter().map(row).filter(is_missing);
+    let missing: Vec<_> = missing.map(|(start, end)| format!("{start} CAUSE {end}")).collect();
+    assert!(missing.is_empty(), "docs/checks.md lacks:\n{}", missing.join("\n"));
+}
+
+#[test]
+fn each_check_has_its_own_alert_or_the_common_one() {
+    let (_, excluded) = ALERTS.split_once("code!~\"").unwrap();
+    let excluded: Vec<_> = excluded.split('"').next().unwrap().split('|').collect();
+    for Check { code, remedy, .. } in Check::ALL {
+        let label = format!("code: {code} }}");
+        let own = ALERTS.split("- alert: ").find(|rule| rule.contains(&label));
+        assert_eq!(own.is_some(), excluded.contains(code), "{code}");
+        let remedy = format!("remedy: \"{remedy}\"");
+        assert!(own.is_none_or(|rule| rule.contains(&remedy)), "{code} lacks {remedy}");
+    }
+}
+
+#[tokio::test]
+async fn a_single_copy_is_a_warning_everywhere() {
+    let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };
+    let (ranch, _) = launch(&layout, "will").await;
+    let Check { code, remedy, .. } = Check::SINGLE_COPY;
+    let status = stdout(&cli(&ranch, "", ["status"]).await);
+    assert!(status.ends_with(&format!("loses data\n  [{code}] {remedy}\n")), "{status}");
+    assert!(!status.contains("no problems"), "{status}");
+    let health = ranch.client(None).get("/health").await.unwrap();
+    let health: Value = serde_json::from_slice(&health.body).unwrap();
+    assert_eq!(health["checks"], json!([{"code": code, "severity": "warning", "remedy": remedy}]));
+    let metrics = ranch.client(Some(ADMIN_KEY)).get("/api/v2/metrics").await.unwrap().text();
+    let series = metrics.lines().filter(|line| line.starts_with("ranch_check_findings{"));
+    let failing: Vec<_> = series.filter(|line| !line.ends_with(" 0")).collect();
+    let labels = format!("code=\"{code}\",level=\"warning\",remedy=\"{remedy}\"");
+    assert_eq!(failing, [format!("ranch_check_findings{{{labels}}} 1")]);
+}
+
+#[tokio::test]
+async fn a_cluster_with_a_node_down_is_ready_but_not_settled() {
+    let (mut ranch, _) = ranch_with("will").await;
+    let mut client = ranch.client(None);
+    let mut wait_for = async |target: &str, status| {
+        let has_status = async || (client.get(target).await.ok()?.status == status).then_some(());
+        until(&format!("{status} from {target}"), START_LIMIT, has_status).await.unwrap();
+    };
+    wait_for("/health/ready?settled=true", 200).await;
+    ranch.node(2).unwrap().kill().unwrap();
+    wait_for("/health/ready", 200).await;
+    let settled = ranch.client(None).get("/health/ready?settled=true").await.unwrap();
+    assert_eq!(settled.status, 503);
+    ranch.node(2).unwrap().start().unwrap();
+    wait_for("/health/ready?settled=true", 200).await;
+}
