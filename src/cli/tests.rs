@@ -1,5 +1,8 @@
 //! Tests of the command line arguments.
 
+#[cfg(feature = "server")]
+mod named_commands;
+
 use clap::CommandFactory;
 
 use super::*;
