@@ -17,8 +17,11 @@ nodes:
   ids: {}
   storage: 20Gi
   storageClass: ""
-  # Time for a restarted node to catch up before the next one stops.
+  # Pause between the restarts of two nodes, once all have caught up. Kubernetes before 1.34 may
+  # ignore it.
   minReadySeconds: 30
+  # The revision of the release that may stop nodes although one is down or catching up.
+  forceRevision: 0
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 2Gi}
@@ -37,4 +40,7 @@ backup:
   claim: ""
   s3: ""
   s3Secret: ""
+  # A Secret whose entry backup.key encrypts the backups. `ranch backup --new-key backup.key`
+  # creates the key. Keep a copy outside the cluster, because no backup can be read without it.
+  encryptionSecret: ""
   args: ["--keep", "30"]

@@ -78,13 +78,13 @@ class ApiServer:
         with (self._home / f"{program}.log").open("w") as log:
             subprocess.Popen(command, stdout=log, stderr=log, env=ENVIRONMENT)
 
-    def call(self, path: str, body: object = None) -> Any:
-        """Send a GET, or a POST with a body."""
+    def call(self, path: str, body: object = None, method: str = "POST") -> Any:
+        """Send a GET, or another request with a body."""
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         context = ssl.create_default_context(cafile=self._home / "apiserver.crt")
         connection = http.client.HTTPSConnection("127.0.0.1", 6443, context=context, timeout=30)
-        connection.request("GET" if data is None else "POST", path, data, headers)
+        connection.request("GET" if data is None else method, path, data, headers)
         response = connection.getresponse()
         if response.status >= http.HTTPStatus.MULTIPLE_CHOICES:
             raise ConnectionError(f"{path}: {response.read().decode()}")
@@ -97,6 +97,12 @@ class ApiServer:
     def create(self, kind: str, body: object) -> None:
         """Create an object of the core group."""
         self.call(f"/api/v1/namespaces/{NAMESPACE}/{kind}", body)
+
+    def set_ready_pods(self, name: str, pods: int, ready: int) -> None:
+        """Report the status of a StatefulSet, as its controller would."""
+        path = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{name}/status"
+        status = {"replicas": pods, "readyReplicas": ready}
+        self.call(path, self.call(path) | {"status": status}, "PUT")
 
     def helm(self, *arguments: object) -> str:
         """Run Helm against this server."""

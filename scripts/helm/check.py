@@ -2,7 +2,8 @@
 """Test the Helm chart: `make test-helm`. Needs root, for namespaces.
 
 Helm installs the chart into a real API server. The pods that it describes run as processes, under
-load, through a rolling restart, a scale from 3 to 5 nodes, and a backup. RANCH names the binary.
+load, through the failure of a node, a rolling restart, a scale from 3 to 5 nodes, and an encrypted
+backup. RANCH names the binary.
 """
 
 import http.client
@@ -25,6 +26,7 @@ from pods import ADDRESSES, NODES, ROUTERS, SERVICE, Pod, build_network
 CHART = Path(__file__).resolve().parents[2] / "deploy/helm"
 BINARY = os.environ["RANCH"]
 VALUES = ["--set", "image=ranch:test,shards=10,backup.schedule=0 3 * * *,backup.claim=backups"]
+VALUES += ["--set", "backup.encryptionSecret=encryption"]
 ZONES = ["east", "west", "south"]
 
 
@@ -56,6 +58,24 @@ class Release:
         files = [file for file in (self.home / "certs").iterdir() if file.name != "ca.key"]
         data = {file.name: file.read_text() for file in files} | {"admin.key": self.admin_key}
         self.api.create("secrets", {"metadata": {"name": "ranch"}, "stringData": data})
+        run(BINARY, "backup", "--new-key", self.home / "backup.key")
+        data = {"backup.key": (self.home / "backup.key").read_text()}
+        self.api.create("secrets", {"metadata": {"name": "encryption"}, "stringData": data})
+
+    def report_ready(self) -> int:
+        """Probe the nodes, store the result in their StatefulSet, and return how many are ready."""
+        nodes = [pod for name, pod in self.pods.items() if name in NODES]
+        ready = sum(pod.is_ready() for pod in nodes)
+        self.api.set_ready_pods("ranch", len(nodes), ready)
+        return ready
+
+    def accepts(self, *arguments: str) -> bool:
+        """Whether Helm would carry out an upgrade now."""
+        try:
+            self.api.helm("upgrade", "ranch", CHART, "--dry-run=server", *VALUES, *arguments)
+        except subprocess.CalledProcessError:
+            return False
+        return True
 
     def start(self, name: str, template: Any) -> Pod:
         """Start a pod. Its zone follows from its address."""
@@ -120,6 +140,20 @@ def append_until(release: Release, end: threading.Event) -> int:
     return count
 
 
+def check_failed_node(release: Release, changed: list[str]) -> None:
+    """While the first node is down, nothing may stop the others."""
+    failed = release.pods[NODES[0]]
+    failed.stop()
+    expect(release.report_ready() == 0, "no node is ready while one is down")
+    expect(not release.accepts(*changed), "an upgrade that restarts nodes is refused")
+    expect(not release.accepts("--set=nodes.count=2"), "an upgrade that removes a node is refused")
+    expect(release.accepts("--set=nodes.count=4"), "an upgrade that adds a node is accepted")
+    expect(release.accepts(*changed, "--set=nodes.forceRevision=2"), "an upgrade can be forced")
+    expect(not release.accepts(*changed, "--set=nodes.forceRevision=1"), "only for one revision")
+    release.start(failed.name, failed.template).wait_until_ready()
+    wait_until("all nodes to be ready", lambda: release.report_ready() == len(ZONES))
+
+
 def check(home: Path) -> None:
     """Run all steps."""
     build_network()
@@ -135,6 +169,7 @@ def check(home: Path) -> None:
         load = pool.submit(append_until, release, end)
         try:
             changed = ["--set-string", 'config=[log]\nformat = "json"']
+            check_failed_node(release, changed)
             expect(release.upgrade(*changed) == 3 + len(ROUTERS), "new settings restart all pods")
             expect(release.upgrade(*changed, "--set=nodes.count=5") == 0, "a scale restarts none")
             wait_until("replicas on five nodes", lambda: release.is_settled(5))
@@ -144,7 +179,10 @@ def check(home: Path) -> None:
         finally:
             end.set()
         expect(load.result(), f"none of {load.result()} writes has failed")
-    run(BINARY, "verify", home / "backup/backups/ranch")
+    verify = [BINARY, "verify", f"{home}/backup/backups/ranch"]
+    without_key = subprocess.run(verify, check=False, capture_output=True, text=True)
+    expect(without_key.returncode and "encrypted" in without_key.stderr, "the backup is encrypted")
+    run(*verify, "--encryption-key-file", home / "backup.key")
 
 
 def main() -> None:

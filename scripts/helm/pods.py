@@ -125,6 +125,10 @@ class Pod:
         connection.request("GET", probe["path"])
         return connection.getresponse().status == http.HTTPStatus.OK
 
+    def is_ready(self) -> bool:
+        """Whether the pod runs and its readiness probe succeeds."""
+        return self.process.poll() is None and self._probe("readinessProbe")
+
     def wait_until_ready(self) -> None:
         """Wait until all probes succeed."""
         kinds = [kind for kind in self._container if kind.endswith("Probe")]

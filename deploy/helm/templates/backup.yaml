@@ -3,6 +3,10 @@
 {{- if eq (empty .claim) (empty .s3) }}
 {{- fail "set either backup.claim or backup.s3" }}
 {{- end }}
+{{- $args := concat (list "backup" (.s3 | default "/backups/ranch")) .args }}
+{{- if .encryptionSecret }}
+{{- $args = append $args "--encryption-key-file=/etc/ranch/encryption/backup.key" }}
+{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -22,7 +26,7 @@ spec:
           containers:
             - name: backup
               {{- include "ranch.container" $ | nindent 14 }}
-              args: {{ concat (list "backup" (.s3 | default "/backups/ranch")) .args | toStrings | toJson }}
+              args: {{ $args | toStrings | toJson }}
               env:
                 {{- include "ranch.adminKey" $ | nindent 16 }}
                 - {name: RANCH_URL, value: "https://{{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:1337"}
@@ -34,6 +38,9 @@ spec:
               volumeMounts:
                 - {name: certs, mountPath: /etc/ranch/certs}
                 - {name: tmp, mountPath: /tmp}
+                {{- if .encryptionSecret }}
+                - {name: encryption, mountPath: /etc/ranch/encryption}
+                {{- end }}
                 {{- if .claim }}
                 - {name: backups, mountPath: /backups}
                 {{- end }}
@@ -44,6 +51,14 @@ spec:
                 items:
                   - {key: ca.crt, path: ca.crt}
             - {name: tmp, emptyDir: {}}
+            {{- with .encryptionSecret }}
+            - name: encryption
+              secret:
+                secretName: {{ . }}
+                defaultMode: 288 # 0440
+                items:
+                  - {key: backup.key, path: backup.key}
+            {{- end }}
             {{- with .claim }}
             - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
             {{- end }}
