@@ -78,7 +78,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
     tenant_moves::describe(directory, replies, now_ms, &mut cluster);
     majority::check(directory, replies, now_ms, &mut cluster);
     redundancy::check(directory, replies, &mut cluster);
-    recovery::check(directory, &mut cluster);
+    recovery::check(directory, replies, &mut cluster);
     backup::check(directory, now_ms, &mut cluster);
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));

@@ -134,7 +134,17 @@ checks! {
     );
     RECOVERY_PENDING = blocking(
         "recovery_pending",
-        "start all surviving nodes, so that the recovery can end; see docs/recovery.md",
+        "start all surviving nodes, so that the recovery can end. If it has not begun, `ranch \
+         recover --cancel --name NAME` on its machine withdraws it",
+    );
+    CLUSTER_SPLIT = blocking(
+        "cluster_split",
+        "stop the nodes of one side at once; see 'If a lost node returns' in docs/recovery.md",
+    );
+    TENANT_LOSS = problem(
+        "tenant_loss",
+        "restore each tenant with `ranch restore DIR --tenant ID --in-place`, or accept its loss \
+         with `ranch tenant accept-loss ID`",
     );
     TENANT_UNCLAIMED = problem(
         "tenant_unclaimed",

@@ -29,13 +29,16 @@ pub(super) fn check(
             gone.extend(missing);
         }
     }
+    let is_silent = |node: &NodeId| !matches!(replies.get(node), Some(Some(_)));
+    // Nodes that have returned with empty disks are not lost.
+    let online =
+        if gone.iter().any(is_silent) { "`ranch recover --lost NAMES`" } else { "`ranch recover`" };
+    let offline = "`ranch recover --name NAME` on a stopped survivor";
     let (subject, command) = match groups[..] {
         [] => return,
-        [0, ..] => {
-            ("the meta group".to_owned(), "`ranch recover --name NAME` on a stopped survivor")
-        }
-        [id] => (format!("shard {id}"), "`ranch recover --lost NAMES`"),
-        _ => (format!("shards {}", listed(&groups)), "`ranch recover --lost NAMES`"),
+        [0, ..] => ("the meta group".to_owned(), offline),
+        [id] => (format!("shard {id}"), online),
+        _ => (format!("shards {}", listed(&groups)), online),
     };
     let names = gone.iter().filter_map(|node| directory.nodes.get(node)).map(|node| &node.name);
     let (names, seconds) = (listed(&names.collect::<Vec<_>>()), GONE_AFTER_MS / 1_000);

@@ -1,10 +1,17 @@
 //! Reports a recovery that has not ended, and what past recoveries have left to the operator.
 
 use ranch_api::admin::{Check, Cluster};
-use ranch_proto::Directory;
-use ranch_proto::schema::TenantRecord;
+use ranch_proto::schema::{RecoveryStatus, TenantRecord};
+use ranch_proto::{Directory, NodeId};
 
-pub(super) fn check(directory: &Directory, cluster: &mut Cluster) {
+use super::{StatusReplies, listed};
+
+pub(super) fn check(directory: &Directory, replies: &StatusReplies, cluster: &mut Cluster) {
+    for (node, reply) in replies {
+        if let Some(status) = reply.as_ref().and_then(|reply| reply.recovery.as_ref()) {
+            check_node(directory, *node, status, cluster);
+        }
+    }
     if directory.reconciliation().is_some() {
         let message = "a recovery is comparing the tenants of all shards, and needs their leaders";
         cluster.report(Check::RECOVERY_PENDING, message.to_owned());
@@ -17,5 +24,42 @@ pub(super) fn check(directory: &Directory, cluster: &mut Cluster) {
              key and run `ranch tenant restore {id}`, or run `ranch tenant purge {id} --yes`"
         );
         cluster.report(Check::TENANT_UNCLAIMED, message);
+    }
+    // A recovery can mark thousands of tenants, so they share a finding.
+    for (empty, what) in [(true, "has emptied"), (false, "may have lost the last writes of")] {
+        let is_marked =
+            |it: &&TenantRecord| !it.purging && it.loss.is_some_and(|loss| loss.empty == empty);
+        let ids: Vec<_> = directory.tenants.values().filter(is_marked).map(|it| &it.id).collect();
+        if !ids.is_empty() {
+            let noun = if ids.len() == 1 { "tenant" } else { "tenants" };
+            cluster
+                .report(Check::TENANT_LOSS, format!("a recovery {what} {noun} {}", listed(&ids)));
+        }
+    }
+}
+
+fn check_node(directory: &Directory, node: NodeId, status: &RecoveryStatus, cluster: &mut Cluster) {
+    let name = |id: &u32| {
+        let present = directory.nodes.get(&NodeId(*id)).map(|node| &node.name);
+        let name = present.or(directory.removed_nodes.get(&NodeId(*id)).map(|node| &node.name));
+        name.map_or_else(|| format!("node {id}"), |name| format!("node {id} ({name})"))
+    };
+    let names = |ids: &[u32]| listed(&ids.iter().map(name).collect::<Vec<_>>());
+    let RecoveryStatus { pending, waits_for, split_from } = status;
+    let node = name(&node.0);
+    if !pending.is_empty() {
+        let separator = if waits_for.is_empty() { "" } else { ": " };
+        let message = format!(
+            "a recovery on {node} is about to declare {} lost{separator}{waits_for}",
+            names(pending)
+        );
+        cluster.report(Check::RECOVERY_PENDING, message);
+    }
+    if !split_from.is_empty() {
+        let message = format!(
+            "a recovery has split the cluster: {node} serves separately from {}",
+            names(split_from)
+        );
+        cluster.report(Check::CLUSTER_SPLIT, message);
     }
 }

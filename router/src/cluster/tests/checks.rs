@@ -1,6 +1,6 @@
 //! The checks of redundancy, lost majorities, backups and recoveries.
 
-use ranch_proto::schema::{BackupRecord, RemovedNode, TenantRecord};
+use ranch_proto::schema::{BackupRecord, Loss, RecoveryStatus, RemovedNode, TenantRecord};
 
 use super::*;
 
@@ -122,6 +122,26 @@ fn a_failed_backup_is_a_problem_and_an_overdue_one_a_warning() {
     assert_eq!(with(ago(99), Some(stored(37))), "ok backup_overdue");
     let failed = BackupRecord { failure: "no room".into(), damaged_chunks: 1, ..stored(1) };
     assert_eq!(with(ago(99), Some(failed)), "degraded backup_failed backup_damaged");
+}
+
+#[test]
+fn pending_recoveries_splits_and_marked_losses_are_problems() {
+    let mut directory = directory_of(&[""; 3], 3, 3);
+    let loss = Some(Loss { empty: true, ..Loss::default() });
+    add_tenant(
+        &mut directory,
+        TenantRecord { loss, created_ms: date::now_ms(), ..Default::default() },
+    );
+    let mut replies = replies_of(&directory);
+    let cluster = summarize(&directory, &replies);
+    assert_eq!(cluster.problems, ["a recovery has emptied tenant ann"]);
+    assert_eq!(cluster.upgrade_blocker(), None);
+    let recovery = RecoveryStatus { pending: vec![2], split_from: vec![9], ..Default::default() };
+    replies.get_mut(&NodeId(1)).unwrap().as_mut().unwrap().recovery = Some(recovery);
+    let cluster = summarize(&directory, &replies);
+    assert_eq!(codes(&cluster), ["recovery_pending", "cluster_split", "tenant_loss"]);
+    let pending = "a recovery on node 1 (node1) is about to declare node 2 (node2) lost";
+    assert_eq!(cluster.upgrade_blocker(), Some(pending));
 }
 
 #[test]
