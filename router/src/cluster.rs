@@ -80,6 +80,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies) -> Cluster {
     redundancy::check(directory, replies, &mut cluster);
     recovery::check(directory, replies, &mut cluster);
     backup::check(directory, now_ms, &mut cluster);
+    scopes::check(directory, now_ms, &mut cluster);
     versions::describe(directory, &mut cluster);
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster
@@ -253,6 +254,7 @@ mod majority;
 mod moves;
 mod recovery;
 mod redundancy;
+mod scopes;
 mod settings;
 pub mod shared_query;
 pub mod tenant_moves;

@@ -123,6 +123,11 @@ checks! {
         "remove the cause, or end the move with `ranch tenant move ID --cancel`",
     );
     TENANTS_FILE = warning("tenants_file", "correct the file; the router then reads it again");
+    SCOPE_CHANGED = warning(
+        "scope_changed",
+        "once the cluster version is 5, check the scope with `ranch tenant key list ID`, add a new \
+         key, and revoke the old one",
+    );
     BACKUP_FAILED = problem("backup_failed", "remove the cause, and run `ranch backup DIR` again");
     BACKUP_DAMAGED = problem(
         "backup_damaged",

@@ -151,6 +151,7 @@ async fn no_key_gains_access_through_the_upgrade() {
     for rule in ["v1.2.3/docs/", "1.2", "**/*.md"] {
         keys.push(key_for(&router, json!([{"in": rule}])).await);
     }
+    key_for(&router, json!([{"in": "notes/"}, {"in": "1.2/"}, {"in": "*"}, {"p": "a"}])).await;
     let [folder, sibling, wildcard] = &keys[..] else { unreachable!() };
     assert_eq!(send(sibling, "GET read/1.2.3/docs/a.md").await.0, 200);
     set_version(&router, LITERAL);
@@ -162,6 +163,10 @@ async fn no_key_gains_access_through_the_upgrade() {
     assert!(listed(sibling, "*").await.is_empty() && listed(wildcard, "*").await.is_empty());
     let renewed = key_for(&router, json!([{"in": "**/*.md"}])).await;
     assert_eq!(listed(&renewed, "*").await, ["v1.2.3/docs/b.md"]);
+    let cluster = router.client(ADMIN).get("/api/v2/admin/cluster").await.json();
+    let mut checks = cluster["checks"].as_array().unwrap().iter();
+    let message = checks.find(|it| it["code"] == "scope_changed").unwrap()["message"].to_string();
+    assert_eq!(message.matches("of tenant will").count(), 3, "{message}");
 }
 
 #[tokio::test]
