@@ -7,8 +7,8 @@ use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
 use serde_json::{Value, json};
 
-use crate::support::{stdout, text};
-use crate::{LIMIT, at, back_up, backups, empty, fill, out, path, run, start, ttl_s};
+use crate::support::{refusal, stdout, text};
+use crate::{LIMIT, admin, at, back_up, backups, empty, fill, out, path, run, start, ttl_s};
 
 /// Acquires a lock and returns its fencing token.
 async fn acquire(ranch: &Ranch, key: &str, phext: &str, at: &str, ttl_s: u64) -> Option<u64> {
@@ -88,4 +88,38 @@ async fn a_lock_that_has_expired_since_the_backup_does_not_return() {
         let done = out(&ranch, &["restore", path(&dir), "--tenant=ann", "--json", option]).await;
         assert_eq!(serde_json::from_str::<Value>(&done).unwrap()["scrolls"], 2, "{option}");
     }
+}
+
+#[tokio::test]
+async fn an_interrupted_restore_continues_with_its_own_data_after_a_lock_has_expired() {
+    let ranch = empty(1, 1).await;
+    let key = ranch.add_tenant("ann").await.unwrap();
+    ranch.add_tenant("will").await.unwrap();
+    fill(&ranch, &key, 0..1_500, 4_000).await;
+    // The first chunk has this phext.
+    acquire(&ranch, &key, "a", "brief", 15).await;
+    let dir = backups(&ranch);
+    back_up(&ranch, &dir).await;
+    let expired = tokio::time::Instant::now() + Duration::from_secs(16);
+    out(&ranch, &["tenant", "purge", "ann", "--yes"]).await;
+    let restore = ["restore", path(&dir), "--tenant=ann"];
+    for name in ["ann", "copy"] {
+        let mut slow = start(&ranch, &[&restore[..], &["--rate-mb-s=1", "--as", name]].concat());
+        let stats = format!("tenants/{name}/stats");
+        let has_scrolls = async || {
+            let (_, stats) = admin(&ranch, Method::GET, &stats, Value::Null).await;
+            stats["scrolls"].as_u64().filter(|scrolls| *scrolls > 0)
+        };
+        until("the first chunk", LIMIT, has_scrolls).await.unwrap();
+        slow.kill().await.unwrap();
+    }
+    let mixed = run(&ranch, &["restore", path(&dir), "--tenant=will", "--as=copy"]).await;
+    assert!(refusal(&mixed).contains("tenant copy already exists"));
+
+    tokio::time::sleep_until(expired).await;
+    let done = out(&ranch, &[&restore[..], &["--json"]].concat()).await;
+    let done: Value = serde_json::from_str(&done).unwrap();
+    assert_eq!((&done["scrolls"], &done["expired"]), (&json!(1_500), &json!(1)));
+    let is_free = async || token(&ranch, &key, "a", "brief").await.is_none().then_some(());
+    until("the lock to be free", Duration::from_secs(10), is_free).await.unwrap();
 }
