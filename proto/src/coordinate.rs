@@ -47,6 +47,8 @@ pub enum Coordinate {
     Path(PathCoordinate),
 }
 
+const MARK_HINT: &str = "; a path of numbers begins with ./";
+
 /// A text that is not a coordinate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -55,7 +57,7 @@ pub enum Coordinate {
     .fault.as_ref().map(|fault| format!("{fault}; ")).unwrap_or_default(),
     parse::nearest(given)
         .map(|meant| format!("; did you mean {}?", Coordinate::Numeric(meant)))
-        .or_else(|| (fault.is_none() && given.is_numeric_path()).then(|| "; a path of numbers begins with ./".into()))
+        .or_else(|| (fault.is_none() && given.is_numeric_path()).then(|| MARK_HINT.into()))
         .unwrap_or_default()
 )]
 pub struct CoordinateError {

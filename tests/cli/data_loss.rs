@@ -269,7 +269,8 @@ async fn backups_of_another_cluster_are_not_pruned() {
     let restore = format!("ranch restore '{dir}' --tenant will --as old");
     new.fails(&restore, &format!("--backup {name} (")).await;
     new.out(&format!("{restore} --backup {name}")).await;
-    assert_eq!(new.out(&format!("ranch read notes/todo --key {}", old.key)).await, "hay");
+    new.fails(&format!("ranch read notes/todo --key {}", old.key), "401").await;
+    assert_eq!(new.out("ranch read notes/todo --key \"$(ranch tenant key add old)\"").await, "hay");
 
     // Nobody reads the output, so the check ends after the first backup.
     let (reader, closed) = std::io::pipe().unwrap();

@@ -85,7 +85,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn a_literal_pattern_selects_whole_words(name in numeric_like_path(), other in numeric_like_path()) {
+    fn a_literal_pattern_selects_whole_words(
+        name in numeric_like_path(),
+        other in numeric_like_path(),
+    ) {
         let pattern = Pattern::parse(&format!("./{name}")).unwrap();
         for path in [other.clone(), format!("{name}/{other}"), format!("{name}.1"), name.clone()] {
             let address = Coordinate::of_path(&path).unwrap();
@@ -98,7 +101,10 @@ proptest! {
     }
 
     #[test]
-    fn the_unambiguous_spellings_divide_a_pattern(text in numeric_like_text(), other in numeric_like_path()) {
+    fn the_unambiguous_spellings_divide_a_pattern(
+        text in numeric_like_text(),
+        other in numeric_like_path(),
+    ) {
         let Some(pattern) = Pattern::parse(&text).ok().filter(Pattern::has_two_readings) else {
             return Ok(());
         };

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::RequestId;
+use ranch_proto::pattern;
 use ranch_proto::range::{ATOMIC_SCROLLS_MAX, PREVIEW_SCROLLS_MAX};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
@@ -25,7 +26,6 @@ use ranch_proto::schema::{
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::versions::Feature;
-use ranch_proto::{keys, pattern};
 
 use super::idempotency_keys::{KeyRow, Lookup};
 use super::outcome::Outcome;

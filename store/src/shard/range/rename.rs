@@ -28,7 +28,7 @@ pub(super) fn enters_folder(past: &Past<'_>, op: &RangeOp) -> Result<bool, State
 }
 
 /// The address from which the target of a shared scroll is made: the first of its paths that has no
-/// other scroll. So it loses its padding, and no two scrolls get one target. `None` if newer scrolls
+/// other scroll. So it loses its padding, and no two scrolls get one target. `None` if newer ones
 /// hide it under all of these paths. Scrolls that were moved after `undo_at` still count.
 pub(super) fn visible_path(
     past: &Past<'_>,

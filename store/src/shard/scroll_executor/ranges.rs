@@ -97,7 +97,7 @@ impl ScrollExecutor {
                 self.run_op(&mut run, index * ops_per_item + 1)?;
             }
         }
-        // A padded scroll that comes back must be found under its paths again, although it has a new
+        // A padded scroll that comes back must be found under its paths again, despite its new
         // revision. As after the restore of a backup, this extends the time of shared scrolls.
         let is_padded = |Item { change, .. }: &Item| {
             Coordinate::is_padded_key(&change.coordinate)
