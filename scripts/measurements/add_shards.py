@@ -1,60 +1,30 @@
-#!/usr/bin/env python3
 """Measure how long small tenants take to move to added shards, and the latency of others.
 
-usage: scripts/measure/add_shards.py [TENANTS [SECONDS]]
-
-A cluster of three nodes grows from 12 to 24 shards. It has TENANTS (4000) tenants with one scroll
-each, of which about half move. Four tenants that stay write 100 times a second together. SECONDS
-(10) is the time at rest before the growth.
+A cluster of three nodes grows from 12 to 24 shards. Its tenants have one scroll each, and about
+half of them move. Four tenants that stay write 100 times a second together.
 """
 
-import os
-import subprocess
-import sys
-import threading
-import time
-from concurrent.futures import ThreadPoolExecutor
+from argparse import ArgumentParser
 
-from cluster import BINARY, Client, Ranch, request, row, start_ranch
-from tenant_move import OTHERS, append, latencies_ms, move
-
-CONNECTIONS = 16
-SCROLL = "1.1.1/1.1.1/1.1.1"
+from .support.cluster import start_ranch
+from .support.common import add_count
+from .support.moves import OTHERS, measure_change, move
 
 
-def add_tenant(ranch: Ranch, number: int) -> None:
-    """Add a tenant with one scroll."""
-    key, client = ranch.add_tenant(f"tenant-{number}"), Client(ranch.port)
-    client.socket.sendall(request(key, "write/notes/todo", "feed the horses"))
-    client.receive()
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_count(parser, "--tenants", 4000, "small tenants")
+    add_count(parser, "--rest", 10, "seconds at rest before the growth")
 
 
-def main(tenants: int = 4000, rest_s: int = 10) -> None:
+def main(tenants: int, rest: int) -> None:
     """Print the table."""
-    with start_ranch() as ranch, ThreadPoolExecutor(CONNECTIONS) as pool:
-        keys = {tenant: ranch.add_tenant(tenant) for tenant in OTHERS}
-        for tenant, shard in OTHERS.items():
+    with start_ranch() as ranch:
+        others = [ranch.add_tenant(name) for name in OTHERS]
+        for name, shard in OTHERS.items():
             # A tenant stays on the shard to which it was moved by hand.
-            move(ranch, tenant, shard + 2)
-            move(ranch, tenant, shard)
-        list(pool.map(lambda number: add_tenant(ranch, number), range(tenants)))
-        end = threading.Event()
-        loads = [pool.submit(append, ranch, key, SCROLL, 25, end) for key in keys.values()]
-        try:
-            rest = time.monotonic()
-            time.sleep(rest_s)
-            began = time.monotonic()
-            command = [BINARY, "cluster", "set", "--shards=24", "--wait"]
-            environment = os.environ | ranch.environment()
-            subprocess.run(command, env=environment, check=True, capture_output=True)
-            grown = time.monotonic()
-        finally:
-            end.set()
-        samples = [sample for load in loads for sample in load.result()]
-        row("period", "seconds", "requests", "p99 ms", "longest ms")
-        for period, start, stop in [("at rest", rest, began), ("growth", began, grown)]:
-            row(period, stop - start, *latencies_ms(samples, start, stop))
-
-
-if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+            move(ranch, name, shard + 2)
+            move(ranch, name, shard)
+        ranch.send_as_each(ranch.add_tenants(tenants), "write/notes/todo", "feed the horses")
+        grow = "cluster set --shards=24 --wait"
+        measure_change("growth", lambda: ranch.run(grow), {"others": (others, 25)}, rest)

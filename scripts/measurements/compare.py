@@ -1,18 +1,17 @@
-#!/usr/bin/env python3
-"""Compare Ranch with etcd, NATS and another binary: three nodes of each, and values of 1 KiB.
+"""Compare the rates of Ranch with those of etcd, NATS and another binary.
 
-All systems run on this machine and take turns, each round in another order. Two generators make the
-load: `ranch bench`, and h2load, which cannot speak to NATS. A table has the median rate of each
-system, and the median and range of Ranch's rate divided by that of each other system in the same
-round. Ranch logs its requests, as it does by default. Fails if a request fails.
+Each system has three nodes on this machine, and values have 1 KiB. The systems take turns, each
+round in another order. Two generators make the load: `ranch bench`, and h2load, which cannot speak
+to NATS. A table has the median rate of each system, and the median and range of Ranch's rate
+divided by that of each other system in the same round. Ranch logs its requests, as it does by
+default. Fails if a request fails.
 
 Needs the Debian packages etcd-server, nats-server and nghttp2-client.
 """
 
-import argparse
 import json
 import subprocess
-import time
+from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -22,12 +21,13 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from cluster import BINARY, Ranch, free_ports, positive, row, start_ranch
-from etcd import start_members
-from h2load import EtcdLoad, RanchLoad
+from .support.bench import add_load_arguments, workload
+from .support.cluster import BINARY, Ranch, free_ports, start_ranch
+from .support.common import add_baseline, add_count, positive, row, spread, wait_until
+from .support.etcd import start_members
+from .support.h2load import EtcdLoad, RanchLoad
 
 ELECTION_TIMEOUT_S = 60
-TENANTS = 10
 SUSTAINED_CLIENTS, SUSTAINED_INTERVALS = 64, 10
 
 # Measures the requests per second for a mode, a number of clients and a number of seconds.
@@ -50,11 +50,10 @@ def start_nats() -> Iterator[list[int]]:
             options += f" --cluster {urls('nats', [peer])} --routes {urls('nats', ports[3:])}"
             server = subprocess.Popen(["nats-server", *options.split()], cwd=data)
             stack.callback(stack.enter_context(server).kill)
-        deadline = time.monotonic() + ELECTION_TIMEOUT_S
-        while not any("metadata leader" in log.read_text() for log in Path(data).glob("*.log")):
-            if time.monotonic() > deadline:
-                raise RuntimeError("NATS has elected no leader")
-            time.sleep(0.2)
+        wait_until(
+            lambda: any("metadata leader" in log.read_text() for log in Path(data).glob("*.log")),
+            limit_s=ELECTION_TIMEOUT_S,
+        )
         yield ports[:3]
 
 
@@ -72,13 +71,6 @@ def bench(words: str, environment: dict[str, str]) -> Iterator[Any]:
         raise subprocess.CalledProcessError(process.returncode, command)
 
 
-def workload(mode: str, clients: int, keys: int) -> str:
-    """Make the options for a load. Deleting its tenants would slow the next system down."""
-    tenants = min(clients, TENANTS)
-    words = f"--mode {mode} --clients {clients} --tenants {tenants} --keys {tenants * keys}"
-    return f"{words} --keep-tenants"
-
-
 def bench_load(target: str, environment: dict[str, str], keys: int) -> Load:
     """Make the load of `ranch bench` for a system."""
 
@@ -90,7 +82,7 @@ def bench_load(target: str, environment: dict[str, str], keys: int) -> Load:
     return rate
 
 
-def compare(generator: str, loads: dict[str, Load], arguments: argparse.Namespace) -> None:
+def compare(generator: str, loads: dict[str, Load], arguments: Namespace) -> None:
     """Print the table of a generator. The first load is that of Ranch."""
     ours, *others = names = list(loads)
     row(f"{generator}, per second", "clients", *names, *(f"{ours} / {name}" for name in others))
@@ -101,11 +93,10 @@ def compare(generator: str, loads: dict[str, Load], arguments: argparse.Namespac
                 rates[name].append(loads[name](mode, clients, arguments.seconds))
         ratios = [[a / b for a, b in zip(rates[ours], rates[name], strict=True)] for name in others]
         medians = (f"{median(rates[name]):,.0f}" for name in names)
-        ranges = (f"{median(each):.2f} ({min(each):.2f} to {max(each):.2f})" for each in ratios)
-        row(f"{mode}s", clients, *medians, *ranges)
+        row(f"{mode}s", clients, *medians, *map(spread, ratios))
 
 
-def compare_all(arguments: argparse.Namespace) -> None:
+def compare_all(arguments: Namespace) -> None:
     """Start all systems, and print a table for each generator."""
     with ExitStack() as stack:
         binaries = {"Ranch": BINARY, "baseline": arguments.baseline}
@@ -156,16 +147,12 @@ def sustain(seconds: int, keys: int) -> None:
             row(round(interval["from_seconds"]), rate, *times, compaction_seconds(ranch))
 
 
-def main() -> None:
-    """Measure what the arguments select."""
-    modes, generators = ["read", "write"], ["bench", "h2load"]
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--baseline", metavar="BINARY", help="another version of Ranch")
-    parser.add_argument("--rounds", type=positive, default=3)
-    parser.add_argument("--seconds", type=positive, default=4, help="of each system in a round")
-    parser.add_argument("--keys", type=positive, default=1000, help="of each tenant")
-    parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256])
-    parser.add_argument("--modes", choices=modes, nargs="+", default=modes)
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    generators = ["bench", "h2load"]
+    add_baseline(parser)
+    add_load_arguments(parser, seconds=4)
+    add_count(parser, "--keys", 1000, "scrolls of each tenant")
     parser.add_argument("--generators", choices=generators, nargs="+", default=generators)
     parser.add_argument(
         "--sustained",
@@ -175,12 +162,12 @@ def main() -> None:
         metavar="SECONDS",
         help="instead of comparing, write to Ranch for ten minutes, or for this long",
     )
-    arguments = parser.parse_args()
+
+
+def main(**options: Any) -> None:
+    """Measure what the options select."""
+    arguments = Namespace(**options)
     if arguments.sustained:
         sustain(arguments.sustained, arguments.keys)
     else:
         compare_all(arguments)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,154 +1,87 @@
-#!/usr/bin/env python3
 """Measure how a large cluster starts, gains a node, loses one, and gets more shards.
 
-usage: scripts/measure/large_cluster.py [NODES [SHARDS [TENANTS [ADDED_SHARDS]]]]
-
-By default 15 nodes, 256 shards, 100,000 tenants with one scroll each, and 2 added shards. All
-nodes are processes on this machine. The last two columns are sums over all processes at rest.
+All nodes are processes on this machine, and each tenant has one scroll. The last two columns are
+sums over all processes at rest.
 """
 
-import json
-import os
-import subprocess
-import sys
 import time
+from argparse import ArgumentParser
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
-from pathlib import Path
-from tempfile import TemporaryDirectory
+from contextlib import contextmanager, suppress
 from typing import Any
 
-from cluster import BINARY, Client, free_ports, request, row
+from .support.client import Tenant
+from .support.cluster import Ranch
+from .support.common import add_count, row, wait_until
+from .support.processes import Processes, start_processes
 
-CONNECTIONS = 200
 IDLE_S = 3
-LIMIT_S = 600
-ADMIN_KEY = f"pmb-v1-{os.urandom(32).hex()}"
 
 
-class Cluster:
-    """Nodes and a router, each in its own process."""
+def wait_for_health(ranch: Ranch, condition: Callable[[Any], object]) -> None:
+    """Wait until /health satisfies a condition."""
 
-    def __init__(self, home: Path, stack: ExitStack, nodes: int, shards: int) -> None:
-        self._home, self._stack = home, stack
-        self.port, *self._peers = free_ports(nodes + 2)
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self._config = f"[cluster]\nshards = {shards}\n[log]\nlevel = 'warn'\n"
-        self._config += f"[limits]\nmemory_mb = 512\n[router]\nlisten = '127.0.0.1:{self.port}'\n"
+    def holds() -> object:
+        with suppress(OSError, RuntimeError):
+            return condition(Tenant(ranch.port, ranch.admin_key).call("/health"))
+        return False
 
-    def list_node(self, number: int) -> None:
-        """Add a node to ranch.toml."""
-        self._config += f"[[node]]\nid = {number}\nname = 'node{number}'\nzone = '{number % 3}'\n"
-        self._config += f"addr = '127.0.0.1:{self._peers[number - 1]}'\ndata_dir = 'n{number}'\n"
-        (self._home / "ranch.toml").write_text(self._config)
-
-    def start(self, *arguments: str) -> subprocess.Popen[bytes]:
-        """Start `ranch`. It is killed at the end of the measurement."""
-        environment = {"RANCH_ADMIN_KEY": ADMIN_KEY}
-        command = [BINARY, *arguments]
-        with (self._home / "log").open("a") as log:
-            process = subprocess.Popen(
-                command, cwd=self._home, env=environment, stdout=log, stderr=log
-            )
-        self._stack.enter_context(process)
-        self._stack.callback(process.kill)
-        return process
-
-    def start_node(self, number: int) -> None:
-        """Start a listed node."""
-        self.processes[f"node{number}"] = self.start("node", "--name", f"node{number}")
-
-    def wait(self, condition: Callable[[Any], object]) -> None:
-        """Wait until /health satisfies a condition."""
-        deadline = time.monotonic() + LIMIT_S
-        while time.monotonic() < deadline:
-            try:
-                client = Client(self.port)
-                client.socket.sendall(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
-                if condition(json.loads(client.receive())):
-                    return
-            except (OSError, RuntimeError):
-                pass
-            time.sleep(0.1)
-        raise TimeoutError
-
-    def wait_until_settled(self, nodes: int) -> None:
-        """Wait until this many nodes have replicas, and nothing moves."""
-        self.wait(lambda health: health["nodes"] == health["nodes_up"] == nodes)
-        deadline = time.monotonic() + LIMIT_S
-        while time.monotonic() < deadline:
-            status = Client(self.port).call(ADMIN_KEY, "admin/cluster")
-            used = {node for shard in status["shards"] for node in shard["replicas"]}
-            if len(used) == nodes and not (status.get("moves") or status["growth"]):
-                return
-            time.sleep(1)
-        raise TimeoutError
-
-    def _usage(self) -> tuple[float, float]:
-        """Sum processor seconds and MiB of resident memory, without mapped files."""
-        places = [Path(f"/proc/{process.pid}") for process in self.processes.values()]
-        stats = [(place / "stat").read_text().rsplit(")", 1)[1].split() for place in places]
-        kib = [(place / "status").read_text().split("RssAnon:")[1].split()[0] for place in places]
-        ticks = sum(int(stat[11]) + int(stat[12]) for stat in stats)
-        return ticks / os.sysconf("SC_CLK_TCK"), sum(map(int, kib)) / 1024
-
-    @contextmanager
-    def step(self, name: str) -> Iterator[None]:
-        """Print the time of a step, and the usage at rest after it."""
-        began = time.monotonic()
-        yield
-        seconds = time.monotonic() - began
-        time.sleep(IDLE_S)
-        before, _ = self._usage()
-        time.sleep(IDLE_S)
-        after, mib = self._usage()
-        row(name, seconds, round(mib), (after - before) / IDLE_S)
+    wait_until(holds)
 
 
-def add_tenants(port: int, count: int) -> None:
-    """Add tenants, and write a scroll for each."""
-    clients = [Client(port) for _ in range(CONNECTIONS)]
-    for start in range(0, count, CONNECTIONS):
-        for number, client in enumerate(clients, start):
-            tenant = {"tenant_id": f"t{number}"}
-            client.socket.sendall(request(ADMIN_KEY, "admin/tenants/add", tenant))
-        for client in clients:
-            key = json.loads(client.receive())["api_key"]
-            client.socket.sendall(request(key, "write/notes/todo", "buy hay"))
-        for client in clients:
-            client.receive()
+def wait_until_settled(ranch: Processes) -> None:
+    """Wait until all running nodes have replicas, and nothing moves."""
+    nodes = len(ranch.nodes)
+
+    def is_settled() -> bool:
+        status = ranch.admin("cluster")
+        used = {node for shard in status["shards"] for node in shard["replicas"]}
+        return len(used) == nodes and not (status.get("moves") or status["growth"])
+
+    wait_for_health(ranch, lambda health: health["nodes"] == health["nodes_up"] == nodes)
+    wait_until(is_settled, 1)
 
 
-def main(nodes: int = 15, shards: int = 256, tenants: int = 100_000, added: int = 2) -> None:
+@contextmanager
+def step(ranch: Processes, name: str) -> Iterator[None]:
+    """Print the time of a step, and the usage at rest after it."""
+    began = time.monotonic()
+    yield
+    seconds = time.monotonic() - began
+    time.sleep(IDLE_S)
+    before = ranch.processor_seconds()
+    time.sleep(IDLE_S)
+    row(name, seconds, round(ranch.memory_mib()), (ranch.processor_seconds() - before) / IDLE_S)
+
+
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_count(parser, "--nodes", 15, "nodes at the start")
+    add_count(parser, "--shards", 256, "shards at the start")
+    add_count(parser, "--tenants", 100_000, "tenants")
+    add_count(parser, "--added-shards", 2, "shards that are added at the end")
+
+
+def main(nodes: int, shards: int, tenants: int, added_shards: int) -> None:
     """Print the table."""
-    with TemporaryDirectory() as home, ExitStack() as stack:
-        cluster = Cluster(Path(home), stack, nodes, shards)
+    sections = f"[cluster]\nshards = {shards}\n[limits]\nmemory_mb = 512\n"
+    with start_processes(sections, zones=3) as ranch:
         row("step", "seconds", "MiB", "idle processors")
-        with cluster.step(f"start {nodes} nodes and {shards} shards"):
-            for number in range(1, nodes + 1):
-                cluster.list_node(number)
-            for number in range(1, nodes + 1):
-                cluster.start_node(number)
-            cluster.processes["router"] = cluster.start("router")
-            cluster.wait_until_settled(nodes)
-        with cluster.step(f"add {tenants} tenants"):
-            add_tenants(cluster.port, tenants)
-        with cluster.step("add a node"):
-            cluster.list_node(nodes + 1)
-            cluster.start_node(nodes + 1)
-            cluster.wait_until_settled(nodes + 1)
-        with cluster.step("kill a node, until all shards have leaders"):
-            cluster.processes.pop("node2").kill()
-            cluster.wait(lambda health: health["nodes_up"] == nodes)
-        with cluster.step("replace its replicas"):
-            cluster.start("node", "remove", "node2").wait()
-            cluster.wait_until_settled(nodes)
-        with cluster.step(f"add {added} shards"):
-            if cluster.start("cluster", "set", f"--shards={shards + added}").wait():
-                raise RuntimeError("the shards were not added")
-            cluster.wait_until_settled(nodes)
-        cluster.wait(lambda health: health["scrolls"] >= tenants)
-
-
-if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+        with step(ranch, f"start {nodes} nodes and {shards} shards"):
+            ranch.add_nodes(range(1, nodes + 1))
+            wait_until_settled(ranch)
+        with step(ranch, f"add {tenants} tenants"):
+            ranch.send_as_each(ranch.add_tenants(tenants), "write/notes/todo", "buy hay")
+        with step(ranch, "add a node"):
+            ranch.add_nodes([nodes + 1])
+            wait_until_settled(ranch)
+        with step(ranch, "kill a node, until all shards have leaders"):
+            ranch.nodes.pop(2).kill()
+            wait_for_health(ranch, lambda health: health["nodes_up"] == nodes)
+        with step(ranch, "replace its replicas"):
+            ranch.run("node remove node2")
+            wait_until_settled(ranch)
+        with step(ranch, f"add {added_shards} shards"):
+            ranch.run(f"cluster set --shards={shards + added_shards}")
+            wait_until_settled(ranch)
+        wait_for_health(ranch, lambda health: health["scrolls"] >= tenants)

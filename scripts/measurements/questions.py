@@ -1,24 +1,22 @@
-#!/usr/bin/env python3
 """Compare the time of `match=any` over HTTP with that of SQLite's FTS5 in process.
 
-usage: scripts/measure/questions.py [MIB]
-
-The texts have 512 MiB by default. FTS5 searches for any word that is not a stop word, with the
-Porter stemmer. Both return ten results with snippets.
+FTS5 searches for any word that is not a stop word, with the Porter stemmer. Both return ten results
+with snippets.
 """
 
 import random
 import sqlite3
-import sys
 import time
+from argparse import ArgumentParser
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
 from statistics import median
 
-from cluster import row, start_ranch
-from corpus import WORDS, any_word, make_texts
-from search import Tenant, index_mib, is_searching, median_ms, select
+from .support.cluster import start_ranch
+from .support.common import add_count, median_ms, row
+from .support.corpus import WORDS, any_word, make_texts
+from .support.searches import Searched, select, wait_for_index
 
 QUESTIONS = 21
 
@@ -35,11 +33,16 @@ def question_sets() -> Iterator[tuple[str, list[str]]]:
         yield f"ranks {low} to {high}", [" ".join(words) for words in samples]
 
 
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_count(parser, "--mib", 512, "size of the texts")
+
+
 def main(mib: int) -> None:
     """Store and index the texts in both, and ask the questions."""
     texts = list(make_texts(mib))
     with closing(sqlite3.connect(":memory:")) as database, start_ranch() as ranch:
-        tenant = Tenant(ranch, "questions", texts)
+        tenant = Searched(ranch, "questions", texts)
         database.execute("CREATE VIRTUAL TABLE texts USING fts5(text, tokenize = porter)")
         database.executemany("INSERT INTO texts(rowid, text) VALUES (?, ?)", enumerate(texts))
         database.execute("INSERT INTO texts(texts) VALUES ('optimize')")
@@ -51,16 +54,9 @@ def main(mib: int) -> None:
         start = time.perf_counter()
         first = tenant.page(q=sets["as frequent as in the texts"][0], match="any")
         row("first question, s", time.perf_counter() - start, "complete", first["complete"])
-        start = time.perf_counter()
-        while is_searching(ranch):
-            time.sleep(0.05)
-        row("building the index, s", time.perf_counter() - start, "MiB", index_mib(ranch))
+        wait_for_index(ranch)
         row("ten words", "Ranch ms", "FTS5 ms", "ratio")
         for name, questions in sets.items():
-            ours = median(median_ms(partial(tenant.best, q=q, match="any"), 1) for q in questions)
-            theirs = median(median_ms(partial(ask_fts5, q), 1) for q in questions)
+            ours = median(median_ms(partial(tenant.best, q=q, match="any")) for q in questions)
+            theirs = median(median_ms(partial(ask_fts5, q)) for q in questions)
             row(name, ours, theirs, ours / theirs)
-
-
-if __name__ == "__main__":
-    main(int(sys.argv[1]) if sys.argv[1:] else 512)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compare the rates of two binaries closely enough to show a change of 5 %.
 
 The speed of a shared machine changes within seconds. So both clusters keep their load generator
@@ -8,18 +7,19 @@ of the rate of RANCH divided by that of the baseline. Fails if a router responds
 error, or if a generator ends early.
 """
 
-import argparse
 import re
 import signal
 import subprocess
 import time
+from argparse import ArgumentParser
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import product
-from statistics import median
 
-from cluster import BINARY, Client, Ranch, positive, request, row, start_ranch
-from compare import workload
+from .support.bench import add_load_arguments, workload
+from .support.client import Tenant
+from .support.cluster import BINARY, Ranch, start_ranch
+from .support.common import add_baseline, row, spread
 
 TURN_S = 0.1
 # Time in which a cluster completes the requests of its last turn.
@@ -29,10 +29,9 @@ KEYS = 100
 
 def responses(ranch: Ranch, mode: str) -> int:
     """Count the responses to reads or writes so far."""
-    client = Client(ranch.port)
-    client.socket.sendall(request(ranch.admin_key, "metrics"))
+    metrics = Tenant(ranch.port, ranch.admin_key).send("metrics").decode()
     series = rf'ranch_http_request_seconds_count{{endpoint="{mode}",status="(\w+)"}} (\d+)'
-    counts = dict(re.findall(series, client.receive().decode()))
+    counts = dict(re.findall(series, metrics))
     if set(counts) - {"2xx"}:
         raise RuntimeError(counts)
     return int(counts.get("2xx", 0))
@@ -42,18 +41,15 @@ def responses(ranch: Ranch, mode: str) -> int:
 def paused_load(ranch: Ranch, mode: str, clients: int) -> Iterator[subprocess.Popen[bytes]]:
     """Start `ranch bench`, and pause it after its first second."""
     words = f"bench --json {workload(mode, clients, KEYS)} --seconds 3600 --interval 1"
-    command = [BINARY, *words.split()]
-    with subprocess.Popen(command, env=ranch.environment(), stdout=subprocess.PIPE) as load:
-        try:
-            if not load.stdout or not load.stdout.readline():
-                raise RuntimeError("ranch bench has failed")
-            load.send_signal(signal.SIGSTOP)
-            time.sleep(PAUSE_S)
-            yield load
-            if load.poll() is not None:
-                raise RuntimeError("ranch bench has ended early")
-        finally:
-            load.kill()
+    # Both clusters get the same generator.
+    with ranch.start(words, binary=BINARY) as load:
+        if not load.stdout or not load.stdout.readline():
+            raise RuntimeError("ranch bench has failed")
+        load.send_signal(signal.SIGSTOP)
+        time.sleep(PAUSE_S)
+        yield load
+        if load.poll() is not None:
+            raise RuntimeError("ranch bench has ended early")
 
 
 def rates(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list[float]:
@@ -74,31 +70,23 @@ def rates(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list[f
         return [(responses(ranch, mode) - count) / took for ranch, count, took in measured]
 
 
-def main() -> None:
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_baseline(parser, required=True)
+    add_load_arguments(parser, seconds=3)
+
+
+def main(baseline: str, rounds: int, seconds: int, clients: list[int], modes: list[str]) -> None:
     """Print the ratio for each mode and number of clients."""
-    modes = ["read", "write"]
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("baseline", metavar="BINARY", help="another build of Ranch")
-    parser.add_argument("--rounds", type=positive, default=3)
-    parser.add_argument("--seconds", type=positive, default=3, help="of each binary in a round")
-    parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256])
-    parser.add_argument("--modes", choices=modes, nargs="+", default=modes)
-    arguments = parser.parse_args()
-    ratios: dict[tuple[str, int], list[float]] = {
-        case: [] for case in product(arguments.modes, arguments.clients)
-    }
-    for _ in range(arguments.rounds):
+    ratios: dict[tuple[str, int], list[float]] = {case: [] for case in product(modes, clients)}
+    for _ in range(rounds):
         with (
             start_ranch(log_level="info") as ours,
-            start_ranch(binary=arguments.baseline, log_level="info") as baseline,
+            start_ranch(binary=baseline, log_level="info") as theirs,
         ):
-            for (mode, clients), each in ratios.items():
-                rate, baseline_rate = rates([ours, baseline], mode, clients, arguments.seconds)
+            for (mode, count), each in ratios.items():
+                rate, baseline_rate = rates([ours, theirs], mode, count, seconds)
                 each.append(rate / baseline_rate)
     row("", "clients", "Ranch / baseline")
-    for (mode, clients), each in ratios.items():
-        row(f"{mode}s", clients, f"{median(each):.2f} ({min(each):.2f} to {max(each):.2f})")
-
-
-if __name__ == "__main__":
-    main()
+    for (mode, count), each in ratios.items():
+        row(f"{mode}s", count, spread(each))

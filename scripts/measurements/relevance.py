@@ -1,16 +1,13 @@
-#!/usr/bin/env python3
 """Compare the relevance of `match=any` with that of SQLite's FTS5 on public collections.
-
-usage: scripts/measure/relevance.py [--cranfield DIRECTORY] [--locomo FILE] [--wikiqa FILE...]
 
 docs/search.md says where to get the files. FTS5 searches for any word of a question, with the
 Porter stemmer and without the stop words of Ranch.
 """
 
-import argparse
 import json
 import re
 import sqlite3
+from argparse import ArgumentParser
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing
@@ -18,10 +15,13 @@ from dataclasses import dataclass
 from math import log2
 from pathlib import Path
 from statistics import mean
+from typing import Any
 from urllib.parse import urlencode
 
-from cluster import Client, row, start_ranch
-from corpus import any_word
+from .support.client import Tenant
+from .support.cluster import start_ranch
+from .support.common import row
+from .support.corpus import any_word
 
 RESULTS = 10
 
@@ -90,19 +90,18 @@ def ask_fts5(collection: Collection) -> list[list[int]]:
         ]
 
 
-def ask_ranch(client: Client, key: str, collection: Collection) -> list[list[int]]:
+def ask_ranch(tenant: Tenant, collection: Collection) -> list[list[int]]:
     """Store the texts in an empty tenant, and get the best ones for each question."""
     ops = [
         {"op": "write", "c": f"t{number:05}", "text": text}
         for number, text in enumerate(collection.texts)
         if text
     ]
-    for start in range(0, len(ops), 200):
-        client.call(key, "batch", {"ops": ops[start : start + 200]})
+    tenant.batch(ops, 200)
     rankings = []
     for question, _ in collection.questions:
         query = urlencode({"q": question, "match": "any", "limit": RESULTS})
-        results = client.call(key, f"search?{query}")["results"]
+        results = tenant.call(f"search?{query}")["results"]
         rankings.append([int(result["coordinate"][1:]) for result in results])
     return rankings
 
@@ -118,34 +117,27 @@ def judge(rankings: list[list[int]], answers: list[set[int]]) -> tuple[float, fl
     return mean(recalls), mean(gains)
 
 
-def main() -> None:
-    """Measure the collections that the arguments name."""
-    parser = argparse.ArgumentParser(description=__doc__)
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
     parser.add_argument("--cranfield", type=Path, help="folder with cran.qry and the other files")
     parser.add_argument("--locomo", type=Path, help="locomo10.json")
     parser.add_argument("--wikiqa", type=Path, nargs="+", help="files with labels, in TSV")
-    paths = parser.parse_args()
-    sources = {
-        "cranfield": paths.cranfield and cranfield(paths.cranfield),
-        "locomo": paths.locomo and locomo(paths.locomo),
-        "wikiqa": paths.wikiqa and wikiqa(paths.wikiqa),
-    }
+
+
+def main(**paths: Any) -> None:
+    """Measure the collections that the arguments name."""
+    readers: dict[str, Any] = {"cranfield": cranfield, "locomo": locomo, "wikiqa": wikiqa}
+    sources = {name: readers[name](path) for name, path in paths.items() if path}
     row("", "texts", "questions", "recall", "FTS5", "ratio", "nDCG", "FTS5", "ratio", "no result")
     with start_ranch(nodes=1) as ranch:
         for name, source in sources.items():
-            if not source:
-                continue
             texts, ours, theirs, answers = 0, [], [], []
             for number, collection in enumerate(source):
-                key = ranch.add_tenant(f"{name}-{number}")
+                tenant = ranch.add_tenant(f"{name}-{number}")
                 texts += len(collection.texts)
-                ours += ask_ranch(Client(ranch.port), key, collection)
+                ours += ask_ranch(tenant, collection)
                 theirs += ask_fts5(collection)
                 answers += [relevant for _, relevant in collection.questions]
             pairs = zip(judge(ours, answers), judge(theirs, answers), strict=True)
             figures = (figure for one, other in pairs for figure in (one, other, one / other))
             row(name, texts, len(answers), *(f"{one:.3f}" for one in figures), ours.count([]))
-
-
-if __name__ == "__main__":
-    main()

@@ -1,21 +1,18 @@
-#!/usr/bin/env python3
 """Compare the time to import a folder of notes with the times to delete, restore and move it.
 
-Usage: restore.py [NOTES [RUNS]], by default 100,000 and 3. Each note is a file of 200 to 2,000
-bytes, and every hundredth has 20,000. The times are medians of runs of the command line, each with
-a new tenant. For docs/folders.md.
+Each note is a file of 200 to 2,000 bytes, and every hundredth has 20,000. The times are medians of
+runs of the command line, each with a new tenant.
 """
 
 import hashlib
 import random
 import statistics
-import subprocess
-import sys
-import time
+from argparse import ArgumentParser
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from cluster import BINARY, Client, Ranch, request, row, start_ranch
+from .support.cluster import Ranch, start_ranch
+from .support.common import add_count, row
 
 
 def write_notes(folder: Path, count: int) -> None:
@@ -28,41 +25,39 @@ def write_notes(folder: Path, count: int) -> None:
         file.write_text(rng.randbytes(size // 2).hex())
 
 
-def measure(ranch: Ranch, tenant: str, folder: str, count: int) -> dict[str, float]:
+def measure(ranch: Ranch, name: str, folder: str, count: int) -> dict[str, float]:
     """Return the seconds of each command."""
-    key, seconds = ranch.add_tenant(tenant), {}
+    tenant, seconds = ranch.add_tenant(name), {}
 
-    def run(name: str, *arguments: str) -> None:
-        environment, start = {**ranch.environment(), "RANCH_KEY": key}, time.monotonic()
-        subprocess.run([BINARY, *arguments], env=environment, check=True, capture_output=True)
-        seconds[name] = time.monotonic() - start
+    def run(command: str, *arguments: str) -> None:
+        seconds[command], _ = ranch.run(command, *arguments, key=tenant.key)
 
     def digest() -> bytes:
-        client = Client(ranch.port)
-        client.socket.sendall(request(key, "json-export"))
-        return hashlib.sha256(client.receive()).digest()
+        return hashlib.sha256(tenant.another().send("json-export")).digest()
 
-    run("import", "import", folder, "--at", "notes/")
+    run("import", folder, "--at", "notes/")
     imported = digest()
-    run("delete -r", "delete", "-r", "notes/")
-    run("revert -r", "revert", "-r", "notes/", "--at", str(count))
+    run("delete -r", "notes/")
+    run("revert -r", "notes/", "--at", str(count))
     if digest() != imported:
         raise RuntimeError("the restored notes differ from the imported ones")
-    run("mv", "mv", "notes/", "archive/")
+    run("mv", "notes/", "archive/")
     return seconds
 
 
-def main(count: int = 100_000, run_count: int = 3) -> None:
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_count(parser, "--notes", 100_000, "files")
+    add_count(parser, "--runs", 3, "runs for each median")
+
+
+def main(notes: int, runs: int) -> None:
     """Print a row for each command."""
     # In memory, because some disks take minutes to delete so many files.
     with TemporaryDirectory(dir="/dev/shm") as folder, start_ranch() as ranch:
-        write_notes(Path(folder), count)
-        runs = [measure(ranch, f"run{number}", folder, count) for number in range(run_count)]
-    medians = {name: statistics.median(run[name] for run in runs) for name in runs[0]}
-    row(f"{count} notes", "seconds", "ratio to the import")
+        write_notes(Path(folder), notes)
+        times = [measure(ranch, f"run{number}", folder, notes) for number in range(runs)]
+    medians = {name: statistics.median(run[name] for run in times) for name in times[0]}
+    row(f"{notes} notes", "seconds", "ratio to the import")
     for name, seconds in medians.items():
         row(f"`ranch {name}`", seconds, seconds / medians["import"])
-
-
-if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))

@@ -1,15 +1,14 @@
-#!/usr/bin/env python3
-"""Check that leaders stay leaders while clients send the largest batches.
-
-usage: scripts/measure/saturation.py [MINUTES]
-"""
+"""Check that leaders stay leaders while clients send the largest batches."""
 
 import sys
 import time
+from argparse import ArgumentParser
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import Client, Ranch, request, row, start_ranch
+from .support.client import Client, request
+from .support.cluster import Ranch, start_ranch
+from .support.common import row
 
 CLIENTS = 16
 TENANTS = 4
@@ -18,7 +17,7 @@ OPERATIONS = 9_000
 
 def terms(ranch: Ranch) -> int:
     """Sum the terms of all groups. Each election raises one."""
-    cluster = Client(ranch.port).call(ranch.admin_key, "admin/cluster")
+    cluster = ranch.admin("cluster")
     return sum(int(group["term"]) for group in [cluster["meta"], *cluster["shards"]])
 
 
@@ -30,19 +29,23 @@ def flood(port: int, key: str, number: int, end: float) -> Counter[str]:
     results = Counter[str]()
     while time.monotonic() < end:
         client = Client(port)
-        client.socket.sendall(batch)
         try:
-            client.receive()
+            client.exchange(batch)
             results["applied"] += 1
         except RuntimeError:
             results["failed"] += 1
     return results
 
 
-def main(minutes: float) -> int:
-    """Return 1 if there was an election."""
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    parser.add_argument("--minutes", type=float, default=10, help="time of the load (10)")
+
+
+def main(minutes: float) -> None:
+    """Fail if there was an election."""
     with start_ranch() as ranch, ThreadPoolExecutor(CLIENTS) as pool:
-        keys = [ranch.add_tenant(f"flood{number}") for number in range(TENANTS)]
+        keys = [ranch.add_tenant(f"flood{number}").key for number in range(TENANTS)]
         # The preferred replicas take over their shards.
         time.sleep(15)
         before, end = terms(ranch), time.monotonic() + minutes * 60
@@ -50,8 +53,4 @@ def main(minutes: float) -> int:
         results = sum(counts, Counter[str]())
         elections = terms(ranch) - before
     row("batches", results["applied"], "failed", results["failed"], "elections", elections)
-    return int(elections != 0)
-
-
-if __name__ == "__main__":
-    sys.exit(main(float(sys.argv[1]) if sys.argv[1:] else 10))
+    sys.exit(elections != 0)

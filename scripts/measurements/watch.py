@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compare the delay of events with that of etcd's watches. Needs etcd.
 
 Both clusters have three nodes, and each watcher has its own connection. The kernel records when
@@ -9,16 +8,17 @@ import resource
 import socket
 import struct
 import time
+from argparse import ArgumentParser
 from collections.abc import Callable
 from statistics import median
 
-import etcd
-from cluster import connect, request, row, start_ranch
+from .support import etcd
+from .support.client import connect, request
+from .support.cluster import start_ranch
+from .support.common import add_count, row
 
 # From Linux's asm-generic/socket.h.
 SO_TIMESTAMPNS = 35
-# Watchers, writes, and seconds between writes.
-ROUNDS = [(1, 400, 0.01), (1_000, 60, 0.06)]
 TEXT = "x" * 100
 
 Check = Callable[[bytes], bool]
@@ -63,32 +63,35 @@ def delay_ms(
     return median(delays) / 1e6
 
 
-def main() -> None:
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_count(parser, "--watchers", 1000, "watchers in the second round")
+
+
+def main(watchers: int) -> None:
     """Measure one system after the other."""
+    # Watchers, writes, and seconds between writes.
+    rounds = [(1, 400, 0.01), (watchers, 60, 0.06)]
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     row("system", "watchers", "sent to event, p50 ms")
     with start_ranch() as ranch:
-        key = ranch.add_tenant("watched")
-        for count, writes, pause in ROUNDS:
-            watchers = [connect(ranch.port) for _ in range(count)]
-            for watcher in watchers:
+        key = ranch.add_tenant("watched").key
+        for count, writes, pause in rounds:
+            sockets = [connect(ranch.port) for _ in range(count)]
+            for watcher in sockets:
                 watcher.sendall(request(key, "watch?texts=true"))
                 arrival_ns(watcher, lambda events: b"event: ready" in events)
             puts = [request(key, "write/notes/key", TEXT)] * writes
             writer = connect(ranch.port)
-            delay = delay_ms(writer, watchers, puts, pause, lambda text: b"Updated" in text)
+            delay = delay_ms(writer, sockets, puts, pause, lambda text: b"Updated" in text)
             row("Ranch", count, f"{delay:.3f}")
     with etcd.start_members() as (port, *_):
-        for count, writes, pause in ROUNDS:
-            watchers = [etcd.connect_grpc(port) for _ in range(count)]
-            for watcher in watchers:
+        for count, writes, pause in rounds:
+            sockets = [etcd.connect_grpc(port) for _ in range(count)]
+            for watcher in sockets:
                 watcher.sendall(etcd.watch(b"key"))
                 arrival_ns(watcher, etcd.has_message)
             puts = [etcd.put(number, b"key", TEXT.encode()) for number in range(writes)]
-            delay = delay_ms(etcd.connect_grpc(port), watchers, puts, pause, etcd.has_message)
+            delay = delay_ms(etcd.connect_grpc(port), sockets, puts, pause, etcd.has_message)
             row("etcd", count, f"{delay:.3f}")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,20 +1,19 @@
-#!/usr/bin/env python3
 """Measure the bytes that an append writes, and the rate of an import that runs alone.
 
 Each figure is given for the binary in RANCH and for a baseline, such as the last release. Each
 measurement has a new cluster of three nodes. Imports alternate between the binaries.
 """
 
-import argparse
 import os
 import random
-import subprocess
 import time
+from argparse import ArgumentParser
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from cluster import BINARY, Client, Ranch, positive, request, row, start_ranch
+from .support.cluster import BINARY, Ranch, start_ranch
+from .support.common import add_baseline, add_count, row
 
 SMALL_BYTES, LARGE_BYTES, APPEND_BYTES = 10_000, 900_000, 100
 # Each scroll is appended to once in a round, and the state is flushed between rounds. Otherwise
@@ -51,18 +50,17 @@ def bytes_per_append(binary: str, scroll_bytes: int, rounds: int) -> float:
     """Return the bytes that three nodes write for one append to a scroll of this size."""
     flushes = f"[storage]\nflush_interval_ms = {round(FLUSH_INTERVAL_S * 1000)}\n"
     with start_ranch(3, binary, flushes) as ranch:
-        key, client = ranch.add_tenant("logs"), Client(ranch.port)
+        tenant = ranch.add_tenant("logs")
 
         def send_to_each_scroll(verb: str, size: int) -> None:
             for scroll in range(1, SCROLLS + 1):
                 path = f"{verb}?c=1.1.1/1.1.1/1.1.{scroll}"
                 # The quotes of JSON are part of the text.
-                client.socket.sendall(request(key, path, random_text(size - 2)))
-                client.receive()
+                tenant.send(path, random_text(size - 2))
 
         send_to_each_scroll("update", scroll_bytes)
         before = settled_bytes(ranch)
-        client = Client(ranch.port)
+        tenant = tenant.another()
         for _ in range(rounds):
             send_to_each_scroll("insert", APPEND_BYTES)
             time.sleep(1.5 * FLUSH_INTERVAL_S)
@@ -72,15 +70,11 @@ def bytes_per_append(binary: str, scroll_bytes: int, rounds: int) -> float:
 def scrolls_per_second(binary: str, file: Path, scrolls: int) -> float:
     """Import a file with the binary's own command, and return the rate."""
     with start_ranch(3, binary) as ranch:
-        key = ranch.add_tenant("notes")
-        environment = {"RANCH_URL": f"http://127.0.0.1:{ranch.port}", "RANCH_KEY": key}
+        key = ranch.add_tenant("notes").key
         # Data of the previous round must not be written meanwhile.
         os.sync()
-        began = time.monotonic()
-        command = [binary, "import", str(file)]
-        subprocess.run(command, env=environment, check=True, capture_output=True)
-        seconds = time.monotonic() - began
-        stored = Client(ranch.port).call(ranch.admin_key, "admin/tenants/notes/stats")["scrolls"]
+        seconds, _ = ranch.run("import", file, key=key)
+        stored = ranch.admin("tenants/notes/stats")["scrolls"]
         if stored != scrolls:
             message = f"{binary} imported {stored} of {scrolls} scrolls"
             raise RuntimeError(message)
@@ -117,19 +111,17 @@ def compare_imports(baseline: str, rounds: int, sections: int) -> None:
     row("median", "", "", median(ratios))
 
 
-def main() -> None:
-    """Measure the figures that the arguments select."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("baseline", help="the binary to compare with")
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the options."""
+    add_baseline(parser, required=True)
     parser.add_argument("--only", choices=["appends", "imports"])
-    parser.add_argument("--rounds", type=positive, default=4, help="of each measurement")
-    parser.add_argument("--sections", type=positive, default=200, help="of 500 imported scrolls")
-    arguments = parser.parse_args()
-    if arguments.only != "imports":
-        compare_appends(arguments.baseline, arguments.rounds)
-    if arguments.only != "appends":
-        compare_imports(arguments.baseline, arguments.rounds, arguments.sections)
+    add_count(parser, "--rounds", 4, "rounds of each measurement")
+    add_count(parser, "--sections", 200, "sections of 500 imported scrolls")
 
 
-if __name__ == "__main__":
-    main()
+def main(baseline: str, only: str | None, rounds: int, sections: int) -> None:
+    """Measure the figures that the options select."""
+    if only != "imports":
+        compare_appends(baseline, rounds)
+    if only != "appends":
+        compare_imports(baseline, rounds, sections)

@@ -1,36 +1,25 @@
-"""A temporary ranch on loopback for the measurements in Python.
-
-RANCH names the binary, by default the release build. TMPDIR must be on a disk.
-"""
+"""A temporary ranch on loopback."""
 
 import json
 import os
+import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+import time
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any
+
+from .client import Tenant, exchange_all, request
 
 TARGET = os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/ranch/target")
 BINARY = os.environ.get("RANCH", f"{TARGET}/release/ranch")
-
-
-def row(*cells: object) -> None:
-    """Print a row of a table."""
-    texts = (f"{cell:.2f}" if isinstance(cell, float) else str(cell) for cell in cells)
-    sys.stdout.write(f"| {' | '.join(texts)} |\n")
-    sys.stdout.flush()
-
-
-def positive(text: str) -> int:
-    """Parse a whole number above 0."""
-    if int(text) < 1:
-        raise ValueError(text)
-    return int(text)
+# Connections with which many tenants are added.
+CONNECTIONS = 200
 
 
 def free_ports(count: int) -> list[int]:
@@ -40,67 +29,98 @@ def free_ports(count: int) -> list[int]:
         return [stack.enter_context(server).getsockname()[1] for server in servers]
 
 
-def connect(port: int) -> socket.socket:
-    """Connect to a server on loopback."""
-    connection = socket.create_connection(("127.0.0.1", port), timeout=60)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return connection
+def absolute(binary: str) -> str:
+    """Return the path of a program that also holds in another directory."""
+    return str(Path(shutil.which(binary) or binary).absolute())
 
 
-def request(key: str, path: str, body: object = None) -> bytes:
-    """Encode a GET, or a POST with a body in JSON."""
-    method, text = ("GET", "") if body is None else ("POST", json.dumps(body))
-    return (
-        f"{method} /api/v2/{path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n"
-        f"Content-Length: {len(text)}\r\n\r\n{text}"
-    ).encode()
+def output_of(process: subprocess.Popen[bytes]) -> bytes:
+    """Wait for a command, which must succeed, and return its output."""
+    output, _ = process.communicate()
+    if process.returncode:
+        raise subprocess.CalledProcessError(process.returncode, process.args, output)
+    return output
 
 
-class Client:
-    """An HTTP connection. `http.client` would take a large part of the measured times."""
-
-    def __init__(self, port: int) -> None:
-        self.socket = connect(port)
-        self._input = self.socket.makefile("rb")
-
-    def receive(self) -> bytes:
-        """Read the body of a successful response."""
-        status, length = self._input.readline(), None
-        while line := self._input.readline().strip().lower():
-            if line.startswith(b"content-length:"):
-                length = int(line.split(b":")[1])
-        parts = [self._input.read(length or 0)]
-        while length is None:
-            size = int(self._input.readline(), 16)
-            parts.append(self._input.read(size + 2)[:size])
-            length = None if size else 0
-        body = b"".join(parts)
-        if not status.startswith(b"HTTP/1.1 2"):
-            raise RuntimeError(status + body)
-        return body
-
-    def call(self, key: str, path: str, body: object = None) -> Any:
-        """Send a request, and parse the response as JSON."""
-        self.socket.sendall(request(key, path, body))
-        return json.loads(self.receive())
+def configuration(
+    port: int, peers: Mapping[int, int], sections: str, *, log_level: str = "warn", zones: int = 0
+) -> str:
+    """Make a ranch.toml. `peers` has the ports of the nodes by their numbers."""
+    text = f"[log]\nlevel = '{log_level}'\n[router]\nlisten = '127.0.0.1:{port}'\n{sections}"
+    for number, peer in peers.items():
+        text += f"[[node]]\nid = {number}\nname = 'node{number}'\ndata_dir = 'node{number}'\n"
+        text += f"addr = '127.0.0.1:{peer}'\n" + (f"zone = '{number % zones}'\n" if zones else "")
+    return text
 
 
 @dataclass
 class Ranch:
-    """A running `ranch up`."""
+    """A running ranch. Its commands run in `folder`, and `pid` is that of `ranch up`."""
 
     port: int
     admin_key: str
-    pid: int
+    binary: str
+    folder: str
+    pid: int = 0
 
     def environment(self) -> dict[str, str]:
         """Make the environment in which commands of the binary reach this ranch."""
         return {"RANCH_URL": f"http://127.0.0.1:{self.port}", "RANCH_ADMIN_KEY": self.admin_key}
 
-    def add_tenant(self, name: str) -> str:
-        """Add a tenant with a large quota, and return its key."""
-        tenant = {"tenant_id": name, "quota_mb": 4096}
-        return str(Client(self.port).call(self.admin_key, "admin/tenants/add", tenant)["api_key"])
+    @contextmanager
+    def start(
+        self, words: str, *paths: Path | str, key: str = "", binary: str = ""
+    ) -> Iterator[subprocess.Popen[bytes]]:
+        """Start a command, with the key of a tenant. It is killed at the end of the block.
+
+        Its messages would interrupt a table, so they are printed only if the block fails.
+        """
+        command = [absolute(binary or self.binary), *words.split(), *map(str, paths)]
+        environment = self.environment() | ({"RANCH_KEY": key} if key else {})
+        # An older binary would reject a newer ranch.toml in its directory.
+        folder = "/" if binary else self.folder
+        with (
+            TemporaryFile() as messages,
+            subprocess.Popen(
+                command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=messages
+            ) as process,
+        ):
+            try:
+                yield process
+            except Exception:
+                messages.seek(0)
+                sys.stderr.buffer.write(messages.read())
+                raise
+            finally:
+                process.kill()
+
+    def run(
+        self, words: str, *paths: Path | str, key: str = "", binary: str = ""
+    ) -> tuple[float, bytes]:
+        """Run a command, which must succeed. Return its seconds and its output."""
+        began = time.monotonic()
+        with self.start(words, *paths, key=key, binary=binary) as process:
+            output = output_of(process)
+        return time.monotonic() - began, output
+
+    def admin(self, path: str, body: object = None) -> Any:
+        """Send a request to a path below /api/v2/admin, and parse the response."""
+        return Tenant(self.port, self.admin_key).call(f"admin/{path}", body)
+
+    def add_tenant(self, name: str) -> Tenant:
+        """Add a tenant with a large quota."""
+        added = self.admin("tenants/add", {"tenant_id": name, "quota_mb": 4096})
+        return Tenant(self.port, added["api_key"])
+
+    def add_tenants(self, count: int) -> list[str]:
+        """Add many tenants, and return their keys."""
+        tenants = ({"tenant_id": f"t{number}"} for number in range(count))
+        adds = [request(self.admin_key, "admin/tenants/add", tenant) for tenant in tenants]
+        return [json.loads(one)["api_key"] for one in exchange_all(self.port, adds, CONNECTIONS)]
+
+    def send_as_each(self, keys: list[str], path: str, body: object = None) -> None:
+        """Send the same request with each key."""
+        exchange_all(self.port, [request(key, path, body) for key in keys], CONNECTIONS)
 
     def processes(self) -> list[Path]:
         """List the directories of all its processes in /proc."""
@@ -120,11 +140,8 @@ def start_ranch(
 ) -> Iterator[Ranch]:
     """Run a new ranch, with further sections in its ranch.toml."""
     port, *peers = free_ports(1 + nodes)
-    config = f"[cluster]\nreplicas = {nodes}\n[log]\nlevel = '{log_level}'\n"
-    config += f"[router]\nlisten = '127.0.0.1:{port}'\n{sections}"
-    for number, peer in enumerate(peers, 1):
-        config += f"[[node]]\nid = {number}\nname = 'node{number}'\n"
-        config += f"addr = '127.0.0.1:{peer}'\ndata_dir = 'node{number}'\n"
+    sections = f"[cluster]\nreplicas = {nodes}\n{sections}"
+    config = configuration(port, dict(enumerate(peers, 1)), sections, log_level=log_level)
     environment = {name: text for name, text in os.environ.items() if not name.startswith("RANCH")}
     with TemporaryDirectory() as data:
         Path(data, "ranch.toml").write_text(config)
@@ -133,7 +150,8 @@ def start_ranch(
             try:
                 if not any(line.startswith("Ctrl-C") for line in up.stdout or []):
                     raise RuntimeError("the ranch did not start")
-                yield Ranch(port, Path(data, "admin.key").read_text().strip(), up.pid)
+                admin_key = Path(data, "admin.key").read_text().strip()
+                yield Ranch(port, admin_key, binary, data, up.pid)
             finally:
                 up.terminate()
                 up.communicate()

@@ -12,7 +12,8 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection
 from tempfile import TemporaryDirectory
 
-from cluster import connect, free_ports
+from .client import connect
+from .cluster import free_ports
 
 DATA, HEADERS, SETTINGS, WINDOW_UPDATE = 0, 1, 4, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4

@@ -11,7 +11,7 @@ import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import Ranch
+from .cluster import Ranch
 
 TENANTS, VALUE_BYTES = 8, 1024
 VALUE = "".join(random.Random(1).choices(string.ascii_letters + string.digits, k=VALUE_BYTES))
@@ -49,7 +49,7 @@ class RanchLoad:
     """Requests to a ranch, with one connection for each client."""
 
     def __init__(self, ranch: Ranch, folder: Path, scrolls: int) -> None:
-        self._keys = [ranch.add_tenant(f"h2load{number}") for number in range(TENANTS)]
+        self._keys = [ranch.add_tenant(f"h2load{number}").key for number in range(TENANTS)]
         self._folder = folder
         folder.mkdir()
         (folder / "value").write_text(VALUE)

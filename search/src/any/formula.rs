@@ -1,6 +1,6 @@
 //! The score of a text by the frequencies of terms: BM25, with names and rewards for all words.
 //!
-//! `scripts/measure/relevance.py` shows the effect of the constants.
+//! `scripts/measure relevance` shows the effect of the constants.
 
 use super::question::{EXACT_FORM, Question, Role, TERMS_MAX, TermId};
 

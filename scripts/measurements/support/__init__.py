@@ -1,0 +1,1 @@
+"""Clusters, clients and tables for the measurements."""

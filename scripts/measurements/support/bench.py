@@ -1,0 +1,33 @@
+"""The load of `ranch bench`."""
+
+from argparse import ArgumentParser
+
+from .cluster import Ranch
+from .common import add_count, positive
+
+TENANTS = 10
+STORED_SCROLL_BYTES = 8192
+# Half reads and half writes of 1 KiB.
+MIXED = "bench --mode mixed --clients 48 --tenants 12 --keys 1200 --size 1024"
+
+
+def add_load_arguments(parser: ArgumentParser, seconds: int) -> None:
+    """Add the options of a comparison of rates."""
+    modes = ["read", "write"]
+    add_count(parser, "--rounds", 3, "repetitions")
+    add_count(parser, "--seconds", seconds, "time of each system in a round")
+    parser.add_argument("--clients", type=positive, nargs="+", default=[1, 64, 256])
+    parser.add_argument("--modes", choices=modes, nargs="+", default=modes)
+
+
+def workload(mode: str, clients: int, keys: int) -> str:
+    """Make the options for a load. Deleting its tenants would slow the next system down."""
+    tenants = min(clients, TENANTS)
+    words = f"--mode {mode} --clients {clients} --tenants {tenants} --keys {tenants * keys}"
+    return f"{words} --keep-tenants"
+
+
+def fill(ranch: Ranch, mib: int) -> None:
+    """Store scrolls of random letters and digits in twelve tenants."""
+    scrolls = f"--size {STORED_SCROLL_BYTES} --keys {(mib << 20) // STORED_SCROLL_BYTES}"
+    ranch.run(f"bench --mode read {scrolls} --tenants 12 --keep-tenants --clients 48 --seconds 1")

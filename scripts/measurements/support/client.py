@@ -1,0 +1,88 @@
+"""HTTP clients that add little to the measured times."""
+
+import json
+import socket
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+
+def connect(port: int) -> socket.socket:
+    """Connect to a server on loopback."""
+    connection = socket.create_connection(("127.0.0.1", port), timeout=60)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
+
+
+def request(key: str, path: str, body: object = None) -> bytes:
+    """Encode a GET, or a POST with a body in JSON. A path is relative to /api/v2."""
+    method, text = ("GET", "") if body is None else ("POST", json.dumps(body))
+    target = path if path.startswith("/") else f"/api/v2/{path}"
+    return (
+        f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n"
+        f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
+    ).encode()
+
+
+class Client:
+    """An HTTP connection. `http.client` would take a large part of the measured times."""
+
+    def __init__(self, port: int) -> None:
+        self.socket = connect(port)
+        self._input = self.socket.makefile("rb")
+
+    def receive(self) -> bytes:
+        """Read the body of a successful response."""
+        status, length = self._input.readline(), None
+        while line := self._input.readline().strip().lower():
+            if line.startswith(b"content-length:"):
+                length = int(line.split(b":")[1])
+        parts = [self._input.read(length or 0)]
+        while length is None:
+            size = int(self._input.readline(), 16)
+            parts.append(self._input.read(size + 2)[:size])
+            length = None if size else 0
+        body = b"".join(parts)
+        if not status.startswith(b"HTTP/1.1 2"):
+            raise RuntimeError(status + body)
+        return body
+
+    def exchange(self, message: bytes) -> bytes:
+        """Send an encoded request, and return the body of its response."""
+        self.socket.sendall(message)
+        return self.receive()
+
+
+class Tenant:
+    """A connection with a key, that of a tenant or the admin key."""
+
+    def __init__(self, port: int, key: str) -> None:
+        self.key, self.client, self._port = key, Client(port), port
+
+    def another(self) -> "Tenant":
+        """Open another connection, for another thread or after a long pause."""
+        return Tenant(self._port, self.key)
+
+    def send(self, path: str, body: object = None) -> bytes:
+        """Send a request, and return the body of its response."""
+        return self.client.exchange(request(self.key, path, body))
+
+    def call(self, path: str, body: object = None) -> Any:
+        """Send a request, and parse the response as JSON."""
+        return json.loads(self.send(path, body))
+
+    def batch(self, ops: Sequence[Mapping[str, object]], size: int = 10_000) -> None:
+        """Send operations in batches of this size."""
+        for start in range(0, len(ops), size):
+            self.send("batch", {"ops": ops[start : start + size]})
+
+
+def exchange_all(port: int, messages: Sequence[bytes], connections: int) -> list[bytes]:
+    """Send encoded requests on several connections at a time, and return the responses."""
+    clients = [Client(port) for _ in messages[:connections]]
+    responses = []
+    for start in range(0, len(messages), connections):
+        pairs = list(zip(clients, messages[start : start + connections], strict=False))
+        for client, message in pairs:
+            client.socket.sendall(message)
+        responses += [client.receive() for client, _ in pairs]
+    return responses
