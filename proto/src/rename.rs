@@ -145,7 +145,7 @@ impl Rename {
         else {
             return Vec::new();
         };
-        let names = match source.path() {
+        let spellings = match source.path() {
             Some(_) if named.may_be_padded() => named.unpadded(),
             Some(path) if !self.sources.matches(source) => vec![path.into_owned()],
             _ => Vec::new(),
@@ -154,7 +154,7 @@ impl Rename {
             let rest = from.strip_from(&Coordinate::of_path(name).ok()?)?;
             Coordinate::of_path(format!("{}{rest}", from.name).trim_start_matches('/')).ok()
         };
-        names.iter().filter_map(below_source).collect()
+        spellings.iter().filter_map(below_source).collect()
     }
 
     /// Whether the source is the whole address of a scroll that it selects.

@@ -126,7 +126,6 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::LossMarks => 5,
             Self::CallsInLog | Self::JoinTokens | Self::RestoredTenants => 2,
             Self::CommandAge
             | Self::ExactPaths
@@ -153,6 +152,7 @@ impl Feature {
             | Self::SplitKeyedBatches
             | Self::RememberedCommandAge => 4,
             Self::LiteralPaths
+            | Self::LossMarks
             | Self::ConfirmedTime
             | Self::KeptPrefixes
             | Self::TitleSearch

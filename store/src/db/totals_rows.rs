@@ -464,12 +464,18 @@ mod tests {
             history_start_ms: 19,
             pinned_until_ms: 20,
             copies: 21,
+            padded_until: None,
         };
         let usage = UsageRow { sizes: Some(sizes), ..usage };
         let numbers = [14, 15, 16, 17, 18, 19, 20, 21].map(u64::to_be_bytes).concat();
         let with_sizes = [&[5], &with_changes[1..], &numbers].concat();
         assert_eq!(usage.encode(), with_sizes);
         assert_eq!(UsageRow::decode(&with_sizes).unwrap(), usage);
+        let literal =
+            UsageRow { sizes: Some(SizeTotals { padded_until: Some(22), ..sizes }), ..usage };
+        let with_literal_paths = [&[6], &with_sizes[1..], &22_u64.to_be_bytes()].concat();
+        assert_eq!(literal.encode(), with_literal_paths);
+        assert_eq!(UsageRow::decode(&with_literal_paths).unwrap(), literal);
         let usage = UsageRow { paths_shared_until: None, generation: 0, ..usage };
         assert_eq!(UsageRow::decode(&usage.encode()).unwrap(), usage);
         let phext = PhextRow { scrolls: 1, storage_bytes: 66, ..PhextRow::default() };
