@@ -1,6 +1,7 @@
 //! Full disks. Each node has a small file system, which only root can mount.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -58,10 +59,12 @@ impl Disk {
 
     /// Fills the disk except for `left` bytes.
     fn fill_but(&self, left: u64) {
-        let free_bytes = self.free_bytes() - left;
         let filler = fs::File::create(self.mount.join("filler")).unwrap();
-        // The file's metadata needs some space, too.
+        // The file's metadata needs some space, too. The node may recreate its reserve file at any
+        // time, so each attempt measures again.
         let is_filled = (0..64).any(|less| {
+            let taken = 512 * filler.metadata().unwrap().blocks();
+            let free_bytes = taken + self.free_bytes() - left;
             let flags = rustix::fs::FallocateFlags::empty();
             rustix::fs::fallocate(&filler, flags, 0, free_bytes - (less << 16)).is_ok()
         });
