@@ -285,7 +285,7 @@ mod tests {
             ("2.1", "2.*.5/3", true),
             ("2.1", "2.2", false),
         ] {
-            let (scope, parsed) = (scope(&[("index", rule)]), Pattern::parse(pattern).unwrap());
+            let (scope, parsed) = (scope(&[("index", rule)]), Pattern::from_wire(pattern).unwrap());
             assert_eq!(scope.may_overlap("index", &parsed), expected, "{rule} {pattern}");
             assert_eq!(scope.may_overlap("", &parsed), expected, "{rule} {pattern}");
             assert!(!scope.may_overlap("other", &parsed));

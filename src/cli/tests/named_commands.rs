@@ -202,7 +202,7 @@ fn every_named_command_exists() {
 fn finds_wrong_commands_wherever_they_are() {
     let mut parser = with_any_values(Cli::command());
     for (extension, text, faults) in [
-        ("rs", "\"run `ranch tenant \\\n    enable {id}`\"", 1),
+        ("rs", "\"run `ranch tenant \\\n    revive {id}`\"", 1),
         ("rs", "/// See `ranch status\n/// --jsn`, and `ranch tenant purge`.", 1),
         ("md", "`ranch status now` or `ranch restore --tenant ID`", 1),
         ("md", "```sh\nuntil ranch stats | grep -q x; do ranch status; done # ranch x\n```", 1),

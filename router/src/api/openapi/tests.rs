@@ -71,6 +71,7 @@ const ALL: &[Route<'static>] = &[
     Route::Admin(admin::Endpoint::Tenant("x")),
     Route::Admin(admin::Endpoint::RestoreTenant("x")),
     Route::Admin(admin::Endpoint::TenantStats("x")),
+    Route::Admin(admin::Endpoint::Loss("x")),
     Route::Admin(admin::Endpoint::Keys("x")),
     Route::Admin(admin::Endpoint::Key("x", "x")),
     Route::Admin(admin::Endpoint::Archive("x")),
