@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -67,6 +68,15 @@ async def use(client: Client, tool: str, **arguments: Any) -> list[str]:
     return texts
 
 
+@pytest.fixture
+def own_tenant(monkeypatch: pytest.MonkeyPatch, phext: str) -> None:
+    """Use a new tenant, because the list of resources has only the first scrolls of a tenant."""
+    command = [os.environ["RANCH_BINARY"], "tenant", "add", phext]
+    added = subprocess.run(command, capture_output=True, check=True, text=True)  # noqa: S603
+    monkeypatch.setenv("RANCH_KEY", added.stdout.strip())
+
+
+@pytest.mark.usefixtures("own_tenant")
 async def test_tools_and_resources(transport: str, mode: str, phext: str) -> None:
     async with connect(transport, mode=mode) as client:
         assert [tool.name for tool in (await client.list_tools()).tools] == TOOLS
