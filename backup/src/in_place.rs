@@ -61,7 +61,7 @@ pub struct InPlaceSummary {
     /// Scrolls that were left as they are because clients changed them during the restore, or
     /// because they are newer than the backup of a tenant with a loss.
     pub skipped_newer: u64,
-    /// Those of them that were created anew after a loss, whose earlier texts only the backup has.
+    /// Those of them that were recreated after a loss, whose earlier texts only the backup has.
     pub conflicts: Vec<Address>,
     /// Whether the mark of a loss was cleared.
     pub cleared_loss: bool,

@@ -22,7 +22,7 @@ pub struct Plan {
     pub expiring: u64,
     /// Number of scrolls that differ, but stay as they are because the backup has nothing newer.
     pub newer: u64,
-    /// Scrolls that were created anew after a loss, and whose texts in the backup are not restored.
+    /// Scrolls that were recreated after a loss, and whose texts in the backup are not restored.
     pub conflicts: Vec<Address>,
     /// Bytes that count against the quota afterwards.
     pub storage_bytes: u64,

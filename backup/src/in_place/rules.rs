@@ -26,7 +26,7 @@ pub enum Outcome {
     Expiring,
     /// It stays as it is, because the backup has nothing newer.
     Newer,
-    /// It stays as it is, but was created anew, as by an append to a lost scroll. So only the
+    /// It stays as it is, but was recreated, as by an append to a lost scroll. So only the
     /// backup has the earlier text.
     Conflict,
 }

@@ -1,8 +1,8 @@
 //! A plan that `ranch recover` has stored on a stopped node, and that has no effect yet.
 //!
 //! The node starts as an ordinary member. It fences the lost nodes only if the plan still holds,
-//! and otherwise drops the plan. `ranch recover --cancel` competes with it: whoever deletes the
-//! file decides.
+//! and otherwise drops the plan. `ranch recover --cancel` competes with it: the one that deletes
+//! the file decides.
 
 use std::path::Path;
 use std::time::Duration;
