@@ -157,8 +157,8 @@ pub fn decode(bytes: Bytes) -> Result<Vec<BackupScroll>, BackupError> {
 
 fn check(scroll: &BackupScroll) -> Result<(), BackupError> {
     let coordinate = Coordinate::from_key(&scroll.coordinate);
-    let at = coordinate.as_ref().map_or_else(|_| "?".to_owned(), ToString::to_string);
-    let fault = |fault| Err(BackupError::Scroll { at: at.clone(), fault });
+    let at = || coordinate.as_ref().map_or_else(|_| "?".to_owned(), ToString::to_string);
+    let fault = |fault| Err(BackupError::Scroll { at: at(), fault });
     let name = scroll.phext.as_bytes();
     if coordinate.is_err() {
         return fault("invalid coordinate");

@@ -227,7 +227,11 @@ impl Coordinate {
     /// The encoding in keys and commands. It preserves the order of coordinates.
     #[must_use]
     pub fn to_key(&self) -> Vec<u8> {
-        let mut key = Vec::with_capacity(16);
+        let mut key = Vec::with_capacity(match self {
+            Self::Numeric(_) => 16,
+            Self::Named(_) => 64,
+            Self::Path(path) => path.as_str().len() + 16,
+        });
         self.encode_key(&mut key);
         key
     }

@@ -3,7 +3,7 @@
 //! A *file* is a scroll with a media type. It may be empty or hold any bytes. Every other scroll is
 //! a *text*. Messages and rows represent the media type of a text as an empty string.
 
-use crate::phext::is_delimiter;
+use crate::phext::find_delimiter;
 use crate::schema::{Change, Scroll};
 
 /// Maximum length of a media type with its parameters, in bytes.
@@ -65,9 +65,7 @@ const KNOWN: &[(&str, &[&str])] = &[
 /// Whether these bytes can be stored as a text: not empty, UTF-8, and without a delimiter.
 #[must_use]
 pub fn is_text(bytes: &[u8]) -> bool {
-    !bytes.is_empty()
-        && str::from_utf8(bytes).is_ok()
-        && !bytes.iter().any(|byte| is_delimiter(*byte))
+    !bytes.is_empty() && str::from_utf8(bytes).is_ok() && find_delimiter(bytes).is_none()
 }
 
 /// Whether a media type can be stored. Such a type is also a valid value of an HTTP header.

@@ -39,6 +39,18 @@ pub fn is_delimiter(byte: u8) -> bool {
     byte < 32 && DELIMITER_BITS >> byte & 1 == 1
 }
 
+/// The position of the first delimiter.
+#[must_use]
+pub fn find_delimiter(bytes: &[u8]) -> Option<usize> {
+    // A test without branches and early exits lets the compiler use SIMD instructions.
+    let may_have = |block: &[u8; 32]| {
+        block.iter().fold(false, |any, byte| any | (*byte == 0x01) | (0x17..=0x1F).contains(byte))
+    };
+    let (blocks, _) = bytes.as_chunks();
+    let start = 32 * blocks.iter().position(may_have).unwrap_or(blocks.len());
+    bytes[start..].iter().position(|byte| is_delimiter(*byte)).map(|at| start + at)
+}
+
 /// Advances `at` over a delimiter; `None` if the component would overflow.
 fn step(at: &mut [u32; 9], delimiter: u8) -> Option<()> {
     let dimension = DELIMITERS.iter().position(|&known| known == delimiter)?;

@@ -3,7 +3,7 @@
 //! Some represent paths: `1.1/notes.todo.1/1.1.1` represents `notes/todo` and is printed like that.
 //! The words of the path are in the second arm.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 use super::component::{COMPONENTS_MAX, Component};
 
@@ -116,5 +116,13 @@ impl fmt::Display for NamedCoordinate {
 }
 
 fn joined(components: &[Component], separator: &str) -> String {
-    components.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+    let mut text = String::with_capacity(32);
+    for component in components {
+        if !text.is_empty() {
+            text.push_str(separator);
+        }
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{component}");
+    }
+    text
 }

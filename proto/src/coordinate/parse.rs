@@ -80,7 +80,7 @@ pub(super) fn coordinate(text: &str) -> Result<Coordinate, Option<PathError>> {
         return Err(None);
     }
     let path = path::normalized(text);
-    if let Some(named) = legacy(&path).filter(|named| spells(&path, named)) {
+    if let Some(named) = spelled(&path) {
         return Ok(Coordinate::Named(named));
     }
     path::check(&path)?;
@@ -89,7 +89,7 @@ pub(super) fn coordinate(text: &str) -> Result<Coordinate, Option<PathError>> {
 
 /// The address of a valid, normalized path.
 pub(super) fn literal(path: &str) -> Coordinate {
-    let named = legacy(path).filter(|named| spells(path, named));
+    let named = spelled(path);
     match named {
         Some(named) if named.is_path() && named.to_string() == path => Coordinate::Named(named),
         _ => {
@@ -97,6 +97,15 @@ pub(super) fn literal(path: &str) -> Coordinate {
             Coordinate::Path(PathCoordinate::new(path, needs_mark))
         }
     }
+}
+
+/// The named coordinate that a text stands for.
+fn spelled(text: &str) -> Option<NamedCoordinate> {
+    // Most paths of files have one dot, and the spelling of a coordinate has none or several.
+    if text.bytes().filter(|byte| *byte == b'.').count() == 1 && !text.contains('%') {
+        return None;
+    }
+    legacy(text).filter(|named| spells(text, named))
 }
 
 /// Whether a text that is not a numeric coordinate is rejected, because it is blank or was probably

@@ -1,6 +1,6 @@
 //! Splitting phext text into scrolls while it arrives.
 
-use super::{SCROLL_BYTES_MAX, is_delimiter, step};
+use super::{SCROLL_BYTES_MAX, find_delimiter, step};
 
 /// Reads phext text in pieces of any size. Buffers at most one scroll.
 ///
@@ -67,7 +67,7 @@ impl PhextReader {
         piece: &mut &[u8],
     ) -> Result<Option<([u32; 9], String)>, PhextReadError> {
         while !piece.is_empty() {
-            let end = piece.iter().position(|&byte| is_delimiter(byte));
+            let end = find_delimiter(piece);
             let (text, rest) = piece.split_at(end.unwrap_or(piece.len()));
             self.take_text(text)?;
             *piece = rest;

@@ -6,7 +6,7 @@ use libphext::phext as oracle;
 use proptest::prelude::*;
 use ranch_proto::phext::{
     Checksum, DELIMITERS, PhextName, PhextNameError, PhextNameFault, PhextReadError, PhextReader,
-    PhextWriteError, PhextWriter, checksum_hex, delimiters_between, is_delimiter,
+    PhextWriteError, PhextWriter, checksum_hex, delimiters_between, find_delimiter, is_delimiter,
 };
 
 use crate::arbitrary::near;
@@ -69,6 +69,15 @@ fn delimiters_are_those_nine_bytes() {
     let found: Vec<u8> = (0..=255).filter(|&byte| is_delimiter(byte)).collect();
     assert_eq!(found, [0x01, 0x17, 0x18, 0x19, 0x1A, 0x1C, 0x1D, 0x1E, 0x1F]);
     assert!(DELIMITERS.iter().all(|&byte| is_delimiter(byte)));
+}
+
+#[test]
+fn a_delimiter_is_found_at_any_position() {
+    for (byte, at) in (0..=255).flat_map(|byte| (0..70).map(move |at| (byte, at))) {
+        let mut text = [b'x'; 70];
+        text[at] = byte;
+        assert_eq!(find_delimiter(&text), is_delimiter(byte).then_some(at));
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use http::header::{HeaderName, HeaderValue};
 use ranch_proto::coordinate::{CoordinateError, PATH_MARK};
 use ranch_proto::pattern::PatternError;
-use ranch_proto::phext::{PhextName, is_delimiter};
+use ranch_proto::phext::{PhextName, find_delimiter};
 use ranch_proto::schema::{
     Command, GetScroll, Idempotency, Op, OpResult, OpStatus, ReadRequest, Scroll, op::Kind,
     read_reply, read_request,
@@ -271,7 +271,7 @@ fn validate(text: Bytes) -> Result<Bytes, ApiError> {
 
 /// The error for a text that contains a delimiter.
 pub fn delimiter_in(text: &[u8]) -> Option<ApiError> {
-    let at = text.iter().position(|byte| is_delimiter(*byte))?;
+    let at = find_delimiter(text)?;
     Some(ApiError::Delimiter { byte: text[at], at })
 }
 

@@ -12,7 +12,9 @@
 //! with 0 after `xor`.
 
 use ranch_proto::Coordinate;
-use ranch_proto::phext::{DELIMITERS, SCROLL_BYTES_MAX, checksum_hex, is_delimiter};
+use ranch_proto::phext::{
+    DELIMITERS, SCROLL_BYTES_MAX, checksum_hex, find_delimiter, is_delimiter,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::core::auth::Caller;
@@ -73,7 +75,7 @@ fn by_xor(text: &[u8], limit: u64) -> [u32; 9] {
             step(&mut at, *delimiter);
             rest = after;
         }
-        let length = rest.iter().position(|byte| is_delimiter(*byte)).unwrap_or(rest.len());
+        let length = find_delimiter(rest).unwrap_or(rest.len());
         let place = if length == 0 { begin } else { at };
         if length as u64 >= limit {
             composite.iter_mut().zip(place).for_each(|(sum, component)| *sum ^= component);
