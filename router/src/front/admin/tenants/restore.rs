@@ -48,6 +48,8 @@ const BODY_MAX: u64 = 4 << 20;
 const IN_FLIGHT: usize = 4;
 /// Maximum bytes of texts in one command, so that it fits into one log entry with its addresses.
 const COMMAND_TEXTS: usize = COMMAND_BYTES_MAX / 2;
+/// Maximum scrolls in one command, so that a shard applies it in a few milliseconds.
+const COMMAND_SCROLLS: usize = 256;
 /// Approximate bytes that a scroll takes in a command besides its text.
 const SCROLL_BYTES: usize = 128;
 /// The tenant that is created when a cluster starts for the first time.
@@ -205,7 +207,8 @@ fn commands(tenant: &str, scrolls: Vec<BackupScroll>, shared_paths: bool) -> Vec
     for scroll in scrolls {
         let size = scroll.phext.len() + scroll.coordinate.len() + scroll.text.len() + SCROLL_BYTES;
         let size = size + scroll.media_type.len();
-        if bytes.saturating_add(size) > COMMAND_TEXTS {
+        let is_full = commands.last().is_some_and(|last| last.ops.len() == COMMAND_SCROLLS);
+        if is_full || bytes.saturating_add(size) > COMMAND_TEXTS {
             bytes = 0;
             commands.push(Command {
                 request_id: Bytes::copy_from_slice(&RequestId::random().0),
@@ -358,6 +361,8 @@ mod tests {
             ..BackupScroll::default()
         };
         let sizes = (1..400).map(|n| scroll(n, n as usize * 10)).chain([scroll(400, 2 << 20)]);
+        let tiny = commands("will", (1..=600).map(|n| scroll(n, 1)).collect(), false);
+        assert!(tiny.iter().map(|command| command.ops.len()).eq([256, 256, 88]));
         let commands = commands("will", sizes.collect(), false);
         let revisions = commands.iter().flat_map(|command| &command.ops);
         let revisions = revisions.map(|op| op.restored.unwrap().revision);
