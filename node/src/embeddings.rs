@@ -29,7 +29,7 @@ pub(crate) struct Embeddings {
     endpoint: Option<Endpoint>,
     passages_max: u64,
     queries: Queries,
-    /// Only steps that need the model wait for this, so deletions of other tenants continue.
+    /// Only steps that need the model wait for this, so deletions continue.
     batches: Semaphore,
     /// The tenants of the led shards whose last step has failed.
     problems: Mutex<BTreeMap<String, Problem>>,

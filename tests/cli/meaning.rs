@@ -24,13 +24,18 @@ struct Farm {
 
 impl Farm {
     async fn start(nodes: u32) -> Self {
+        Self::with_timeout(nodes, 2_000).await
+    }
+
+    async fn with_timeout(nodes: u32, timeout_ms: u32) -> Self {
         let layout = Layout { nodes, replicas: nodes, shards: 2, ..Layout::default() };
         let (mut ranch, model) = (Ranch::prepare(BINARY, &layout).unwrap(), Model::start());
         let key_file = ranch.dir().join("model.key");
         std::fs::write(&key_file, format!("\u{feff}{SECRET}\r\n")).unwrap();
         let section = format!(
             "\n[embeddings]\nurl = 'http://{}/v1'\nmodel = 'first'\nkey_file = '{}'\n\
-             query_prefix = 'query: '\npassage_prefix = 'passage: '\nbatch_timeout_ms = 2000\n",
+             query_prefix = 'query: '\npassage_prefix = 'passage: '\n\
+             batch_timeout_ms = {timeout_ms}\n",
             model.addr,
             key_file.display()
         );
@@ -231,6 +236,23 @@ async fn a_failing_model_delays_no_write_and_leaves_the_search_by_words() {
     for (name, log) in farm.ranch.logs() {
         assert!(!log.contains(SECRET) && !log.contains("harvest"), "{name}");
     }
+}
+
+#[tokio::test]
+async fn vectors_follow_their_scrolls_while_a_request_to_the_model_hangs() {
+    let farm = Farm::with_timeout(1, 600_000).await;
+    farm.write(&farm.key, &[("notes/a", HORSES)]).await;
+    farm.settled("pony").await;
+    farm.model.state().fault = Fault::SilenceForPassages;
+    farm.write(&farm.key, &[("other", MACHINES)]).await;
+    let hangs = async || (farm.model.state().ignored > 0).then_some(());
+    until("a request for passages", START_LIMIT, hangs).await.unwrap();
+    // One step deletes the vector at the old path and stores it at the new one.
+    farm.run("mv notes/ moved/").await;
+    let has_moved =
+        async || (paths(&farm.search(&farm.key, "pony").await) == ["moved/a"]).then_some(());
+    until("the vector at the new path", START_LIMIT, has_moved).await.unwrap();
+    assert_eq!(farm.model.state().ignored, 1);
 }
 
 #[tokio::test]

@@ -25,6 +25,8 @@ pub enum Fault {
     Overload,
     /// No request gets a response.
     Silence,
+    /// Only queries get a response.
+    SilenceForPassages,
     /// Every third request gets 429, and one with more than four texts gets 413.
     Limits,
 }
@@ -38,6 +40,8 @@ pub struct State {
     pub embedded: Vec<String>,
     /// The last header `Authorization`.
     pub authorization: String,
+    /// The number of requests that have got no response.
+    pub ignored: usize,
     requests: usize,
 }
 
@@ -87,8 +91,13 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         assert_eq!(head[0], "POST /v1/embeddings HTTP/1.1");
         let mut state = state.lock();
         header("authorization: ").unwrap_or_default().clone_into(&mut state.authorization);
-        if state.fault != Fault::Silence {
-            let (status, body) = respond(&mut state, &serde_json::from_slice(&body).unwrap());
+        let request: Value = serde_json::from_slice(&body).unwrap();
+        let is_query = request["input"][0].as_str().unwrap().starts_with("query: ");
+        if state.fault == Fault::Silence || (state.fault == Fault::SilenceForPassages && !is_query)
+        {
+            state.ignored += 1;
+        } else {
+            let (status, body) = respond(&mut state, &request);
             let head = format!("HTTP/1.1 {status} X\r\nretry-after: 0\r\ncontent-length");
             let response = format!("{head}: {}\r\n\r\n{body}", body.len());
             stream.write_all(response.as_bytes()).ok()?;

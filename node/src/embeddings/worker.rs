@@ -4,7 +4,9 @@
 //! leader continues where this one has stopped.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use ranch_proto::directory::{Directory, Freshness};
@@ -12,9 +14,9 @@ use ranch_proto::schema::{Command, OpStatus, StoreVectors, TenantGeneration, Ten
 use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, RequestId, ShardError, host};
 use ranch_raft::ShardGroup;
-use ranch_store::{ReadError, ShardVectors, VectorOptions};
+use ranch_store::{ReadError, ShardVectors, VectorLag, VectorOptions};
 use tokio::task::JoinSet;
-use tokio::time::Interval;
+use tokio::time::{Interval, timeout};
 
 use super::endpoint::EmbeddingError;
 use super::passages::Batch;
@@ -30,6 +32,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_PER_TENANT: Duration = Duration::from_micros(100);
 /// Maximum tenants that take a step at a time.
 const CONCURRENT_MAX: usize = 64;
+/// Maximum time for which a wait for the model delays the copying and deletion of vectors.
+const RECONCILE_AFTER: Duration = Duration::from_secs(1);
 /// Bytes of a tenant's quota that allow one vector.
 const QUOTA_BYTES_PER_VECTOR: u64 = 128;
 
@@ -97,7 +101,7 @@ impl Task for EmbedPassages {
     }
 
     async fn wait(&mut self, _: &mut Interval) {
-        let _ = tokio::time::timeout(self.pause, self.take_steps()).await;
+        let _ = timeout(self.pause, self.take_steps()).await;
     }
 }
 
@@ -193,25 +197,70 @@ impl Job {
         if !self.shard.has_generation(&self.tenant, self.generation) {
             return Ok(false);
         }
-        let embeddings = &handler.embeddings;
-        let lag = self.shard.reader().vectors().lag(&self.tenant, embeddings.model());
-        let lag = lag.map_err(|error| ShardError::unavailable(error.to_string()))?;
-        if lag.needs_reconciling {
-            let limit = self.passages_max;
-            let command =
-                self.plan(move |vectors, tenant| vectors.reconcile(tenant, limit)).await?;
-            let state = command.state.as_ref();
-            let reached = state.filter(|it| it.sweep_from.is_none()).map(|it| it.reconciled);
-            self.store(handler, command).await?;
-            // The other pass would remove vectors that this one has yet to copy.
-            if reached.is_none_or(|reached| reached < lag.revision) {
-                return Ok(true);
-            }
+        let lag = self.lag(handler)?;
+        // The other pass would remove vectors that this one has yet to copy.
+        if lag.needs_reconciling && self.reconcile(handler, lag, None).await? {
+            return Ok(true);
         }
-        if !lag.needs_embedding || !embeddings.is_ready(&self.tenant) {
+        if !lag.needs_embedding || !handler.embeddings.is_ready(&self.tenant) {
             return Ok(false);
         }
         self.embed(handler).await
+    }
+
+    fn lag(&self, handler: &RequestHandler) -> Result<VectorLag, ShardError> {
+        let lag = self.shard.reader().vectors().lag(&self.tenant, handler.embeddings.model());
+        lag.map_err(|error| ShardError::unavailable(error.to_string()))
+    }
+
+    /// Takes a step of the pass that needs no model, and returns whether it is still behind `lag`.
+    /// If `sequence` was the tenant's number before the step, it becomes the one after the step.
+    async fn reconcile(
+        &self,
+        handler: &RequestHandler,
+        lag: VectorLag,
+        sequence: Option<&AtomicU64>,
+    ) -> Result<bool, ShardError> {
+        let limit = self.passages_max;
+        let command = self.plan(move |vectors, tenant| vectors.reconcile(tenant, limit)).await?;
+        let state = command.state.clone().unwrap_or_default();
+        self.store(handler, command).await?;
+        if let Some(sequence) = sequence.filter(|it| it.load(Relaxed) + 1 == state.sequence) {
+            sequence.store(state.sequence, Relaxed);
+        }
+        Ok(state.sweep_from.is_some() || state.reconciled < lag.revision)
+    }
+
+    /// Waits for the model, and continues the other pass if that takes long.
+    async fn reconcile_during<T>(
+        &self,
+        handler: &RequestHandler,
+        sequence: &AtomicU64,
+        request: impl Future<Output = T>,
+    ) -> T {
+        let (mut request, mut pause) = (pin!(request), RECONCILE_AFTER);
+        loop {
+            if let Ok(response) = timeout(pause, &mut request).await {
+                return response;
+            }
+            // The tenant's next step meets the same errors, and reports them.
+            let mut step = pin!(async {
+                let Ok(lag) = self.lag(handler) else { return false };
+                lag.needs_reconciling
+                    && self.reconcile(handler, lag, Some(sequence)).await.unwrap_or(false)
+            });
+            tokio::select! {
+                biased;
+                response = &mut request => {
+                    // An abandoned command could still be applied, and outdate the next plan.
+                    step.await;
+                    return response;
+                }
+                is_behind = &mut step => {
+                    pause = if is_behind { Duration::ZERO } else { RECONCILE_AFTER };
+                }
+            }
+        }
     }
 
     /// Embeds and stores the next batch of passages. Returns whether there may be more.
@@ -221,8 +270,10 @@ impl Job {
             embeddings.record_failure(&self.tenant, &EmbeddingError::NotConfigured);
             return Ok(false);
         };
-        // The semaphore is never closed.
-        let _permit = embeddings.batches.acquire().await;
+        // A job that has waited long makes room for those that only delete.
+        let Ok(_permit) = timeout(RECONCILE_AFTER, embeddings.batches.acquire()).await else {
+            return Ok(true);
+        };
         if !embeddings.is_ready(&self.tenant) {
             return Ok(false);
         }
@@ -236,9 +287,11 @@ impl Job {
         let mut batch = Batch::new(endpoint, step.dimensions());
         // An erasure changes the sequence number. Its texts must not be sent any more.
         let (rows, planned) = (self.shard.reader().vectors(), step.sequence());
-        let is_planned = || rows.sequence(&self.tenant).is_ok_and(|now| now == planned);
-        let result = batch.embed(&step.inputs, is_planned).await;
-        if !is_planned() {
+        let is_at = |sequence| rows.sequence(&self.tenant).is_ok_and(|now| now == sequence);
+        let expected = AtomicU64::new(planned);
+        let request = batch.embed(&step.inputs, || is_at(expected.load(Relaxed)));
+        let result = self.reconcile_during(handler, &expected, request).await;
+        if !is_at(planned) {
             // The other vectors are still of use.
             let known: HashMap<_, _> = step.inputs.drain(..).zip(batch.vectors.drain(..)).collect();
             step = plan().await?;
