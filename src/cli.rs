@@ -39,6 +39,7 @@ mod mcp;
 mod node;
 mod options;
 mod output;
+mod parallel;
 mod platform;
 mod ranges;
 mod recover;
@@ -241,7 +242,7 @@ impl Command {
     }
 
     fn run(self) -> Result<(), CliError> {
-        // A client does one thing at a time; a node and a router use every core.
+        // A node and a router use every core. Most clients do one thing at a time.
         #[cfg(feature = "server")]
         let (opens_databases, is_router) = (
             matches!(&self, Self::Node(args) if args.runs_node()),
@@ -249,14 +250,18 @@ impl Command {
         );
         #[cfg(not(feature = "server"))]
         let (opens_databases, is_router) = (false, false);
-        let runtime = if opens_databases || is_router {
+        let blocks_on_files = matches!(self, Self::Import(_) | Self::Export(_));
+        let mut builder = if opens_databases || is_router || blocks_on_files {
             tokio::runtime::Builder::new_multi_thread()
         } else {
             tokio::runtime::Builder::new_current_thread()
+        };
+        if blocks_on_files {
+            // This thread serves the connections meanwhile.
+            builder.worker_threads(1);
         }
-        .enable_all()
-        .build()
-        .map_err(|source| CliError::Runtime { source })?;
+        let runtime =
+            builder.enable_all().build().map_err(|source| CliError::Runtime { source })?;
         let result = runtime.block_on(self.execute());
         if opens_databases {
             // The databases must be closed before the process exits, or their threads abort it.

@@ -4,6 +4,7 @@
 //! truncated is never mistaken for a complete one.
 
 mod folder;
+mod unnamed;
 
 use std::collections::VecDeque;
 use std::fs;
@@ -14,6 +15,7 @@ use indicatif::ProgressBar;
 use ranch_proto::Coordinate;
 use ranch_proto::phext::{DEFAULT_PHEXT, DELIMITERS, delimiters_between};
 use ranch_proto::text_file::UTF8_MARK;
+use tokio::sync::mpsc;
 
 use super::api::{Contents, Entry, Op, PhextClient};
 use super::download::Destination;
@@ -163,7 +165,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         let below = args.at.as_deref().unwrap_or_default();
         let mut export = FolderExport::new(&args.file, &scrolls, below, args.overwrite)?;
         reader.scope = Some(Scope::new(below, true));
-        reader.read_all(|at, contents| export.scroll(at, &contents.bytes)).await?;
+        reader.read_all(|read| export.scrolls(read)).await?;
         if export.is_empty() && !below.is_empty() && !args.allow_empty {
             return Err(ExportError::NothingBelow { phext: name, below: below.to_owned() }.into());
         }
@@ -183,7 +185,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
     {
         return Err(ExportError::SecondFileExists { path }.into());
     }
-    reader.read_all(|at, contents| export.scroll(at, contents)).await?;
+    reader.read_all(|read| export.scrolls(read)).await?;
     let needs_format_flag = export.main.is_file() && export.format == Format::Phext;
     let Summary { count, bytes, beside, left_out } = export.finish()?;
     if args.file != Path::new("-") {
@@ -281,6 +283,10 @@ impl Export {
             count: 0,
             other_count: 0,
         })
+    }
+
+    fn scrolls(&mut self, scrolls: &[(Coordinate, Contents)]) -> Result<(), CliError> {
+        scrolls.iter().try_for_each(|(at, contents)| self.scroll(at, contents))
     }
 
     /// Adds a scroll. Scrolls must come in order.
@@ -384,8 +390,8 @@ fn add_line(at: &Coordinate, contents: &Contents, out: &mut Vec<u8>) -> Result<(
 }
 
 /// Reads the scrolls of a phext with their texts, in order.
-struct ScrollReader<'a> {
-    scrolls: &'a PhextClient,
+struct ScrollReader {
+    scrolls: PhextClient,
     /// The revision to read; `None` for the present.
     as_of: Option<String>,
     /// Scrolls of the current page that are still to be read.
@@ -403,26 +409,36 @@ struct ScrollReader<'a> {
 
 type ScrollTexts = Vec<(Coordinate, Contents)>;
 
-impl<'a> ScrollReader<'a> {
-    fn new(scrolls: &'a PhextClient) -> Self {
+impl ScrollReader {
+    fn new(scrolls: &PhextClient) -> Self {
         let (listed, progress) = (VecDeque::new(), ProgressBar::hidden());
         let (as_of, after, last, scope) = (None, None, None, None);
-        Self { scrolls, as_of, listed, after, ended: false, last, scope, progress }
+        Self { scrolls: scrolls.clone(), as_of, listed, after, ended: false, last, scope, progress }
     }
 
-    /// Passes all scrolls to `add`, in order.
+    /// Passes all scrolls to `add`, in order. A task reads the next ones meanwhile.
     async fn read_all(
         mut self,
-        mut add: impl FnMut(&Coordinate, &Contents) -> Result<(), CliError>,
+        mut add: impl FnMut(&[(Coordinate, Contents)]) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
+        let (progress, (sender, mut receiver)) = (self.progress.clone(), mpsc::channel(1));
+        let reading = tokio::spawn(async move {
+            while let Ok(place) = sender.reserve().await
+                && let Some(read) = self.next().await?
+            {
+                place.send(read);
+            }
+            Ok::<_, CliError>(())
+        });
         let mut count = 0;
-        while let Some(read) = self.next().await? {
-            read.iter().try_for_each(|(at, text)| add(at, text))?;
+        while let Some(read) = receiver.recv().await {
+            add(&read)?;
             count += read.len();
-            self.progress.set_message(format!("exporting: {count} scrolls"));
+            progress.set_message(format!("exporting: {count} scrolls"));
         }
-        self.progress.finish_and_clear();
-        Ok(())
+        progress.finish_and_clear();
+        // Nothing cancels the task, so it can only have panicked.
+        reading.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     }
 
     /// Whether no scroll follows.
@@ -445,8 +461,10 @@ impl<'a> ScrollReader<'a> {
             (Some(scope), Ok(at)) => scope.file_of(&at).is_some(),
             _ => true,
         };
-        if let Some(other) = self.listed.pop_front_if(|entry| !is_wanted(entry)) {
+        while let Some(other) = self.listed.pop_front_if(|entry| !is_wanted(entry)) {
             self.last = Some(other.coordinate);
+        }
+        if self.listed.is_empty() {
             return Ok(Some(Vec::new()));
         }
         let mut bytes = 0;

@@ -22,6 +22,7 @@ use clap::{Args, ValueEnum};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::PhextReadError;
 
+use super::api::Contents;
 use super::error::{CliError, CommandError};
 use super::http::{Call, ClientError, Http};
 use super::options::{AdminArgs, AdminKeyArg, ClientArgs, LocalArgs};
@@ -274,4 +275,23 @@ struct Totals {
     with_lost_text: u64,
     /// XXH3-128 of the phext text, as the ranch calculates it.
     checksum: Option<u128>,
+}
+
+impl Totals {
+    /// The totals of one scroll.
+    fn of(contents: &Contents) -> Self {
+        let is_lossy = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
+        let with_lost_text = contents.text().is_some_and(is_lossy).into();
+        Self { scrolls: 1, bytes: contents.bytes.len() as u64, with_lost_text, checksum: None }
+    }
+
+    /// The sum has no checksum.
+    fn plus(self, other: Self) -> Self {
+        Self {
+            scrolls: self.scrolls + other.scrolls,
+            bytes: self.bytes + other.bytes,
+            with_lost_text: self.with_lost_text + other.with_lost_text,
+            checksum: None,
+        }
+    }
 }

@@ -123,7 +123,9 @@ pub fn list(folder: &Path) -> io::Result<Vec<FolderEntry>> {
         let enters = is_folder && !is_hidden(path) && name != LOST_AND_FOUND;
         if !enters && name != RECORD_FILE {
             let (name, path) = (is_utf8.then(|| path.to_owned()), entry.path());
-            entries.push(FolderEntry { name, is_file: path.is_file(), path });
+            // The listing has the type of an entry, but not that of a link's target.
+            let is_file = entry.file_type().is_ok_and(|it| it.is_file()) || path.is_file();
+            entries.push(FolderEntry { path, name, is_file });
         }
         enters
     })?;

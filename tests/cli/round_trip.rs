@@ -11,7 +11,7 @@ use ranch_chaos::client::endpoint;
 use ranch_chaos::{Client, Ranch};
 use serde_json::{Value, json};
 
-use crate::support::{as_admin, cli, ranch_with, refusal, stdout};
+use crate::support::{as_admin, cli, ranch_with, refusal, small_ranch, stdout};
 
 /// A phext whose scrolls are all deleted before the export.
 const EMPTIED: &str = "emptied";
@@ -234,6 +234,37 @@ async fn a_text_file_is_imported_only_with_a_coordinate() {
     stdout(&run(&["import", &second, "--at", "notes/a", "--replace"]).await);
     assert_eq!(stdout(&run(&["read", "notes/a"]).await), "-b");
     assert_eq!(stdout(&run(&["read", "1.1.1/1.1.1/1.1.1"]).await), "the origin");
+}
+
+/// Folders of this size are read by several threads, and written with few flushes.
+#[tokio::test]
+async fn a_large_folder_returns_without_replacing_an_edited_file() {
+    let (ranch, key) = small_ranch("will").await;
+    let [from, to] = ["from/", "to/"].map(|name| ranch.dir().join(name));
+    let note = |n: usize| (format!("t{}/n{n}.md", n % 7), format!("{n} ").repeat(n * n / 50));
+    let notes: Vec<_> = (0..1_100).step_by(5).map(note).collect();
+    for (name, text) in &notes {
+        fs::create_dir_all(from.join(name).parent().unwrap()).unwrap();
+        fs::write(from.join(name), text).unwrap();
+    }
+    stdout(&cli(&ranch, &key, ["import", from.to_str().unwrap(), "--at", "notes/"]).await);
+    stdout(&cli(&ranch, &key, ["write", "notes/t3", "has the name of a folder"]).await);
+    fs::create_dir_all(to.join("t0")).unwrap();
+    fs::write(to.join("t0/n0.md"), "mine").unwrap();
+
+    let export = ["export", to.to_str().unwrap(), "--at", "notes/"];
+    let message = refusal(&cli(&ranch, &key, export).await);
+    for part in ["exported 219 scroll(s)", "n0.md differs", "1 scroll(s) cannot be files"] {
+        assert!(message.contains(part), "{message}");
+    }
+    assert_eq!(fs::read_to_string(to.join("t0/n0.md")).unwrap(), "mine");
+    let permissions = |path: std::path::PathBuf| fs::metadata(path).unwrap().permissions();
+    for (name, text) in &notes[1..] {
+        assert!(fs::read_to_string(to.join(name)).unwrap() == *text, "{name}");
+        assert_eq!(permissions(to.join(name)), permissions(from.join(name)));
+    }
+    let files = (0..7).map(|n| fs::read_dir(to.join(format!("t{n}"))).unwrap().count());
+    assert_eq!(files.sum::<usize>(), notes.len(), "no temporary file is left");
 }
 
 #[tokio::test]

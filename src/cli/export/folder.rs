@@ -15,13 +15,14 @@ use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::{Coordinate, atomic_file};
 use ranch_sync::names::stays_in_folder;
 
-use super::super::api::PhextClient;
+use super::super::api::{Contents, PhextClient};
 use super::super::download::Destination;
 use super::super::error::CliError;
 use super::super::export_record::{self, Digests, SOURCE, decoded, key};
 use super::super::text_folder::{self, FolderEntry, Scope, is_hidden};
 use super::super::{jsonl, output};
 use super::ExportError;
+use super::unnamed::UnnamedFile;
 
 /// Maximum versions of a scroll that are listed, and maximum versions that are read, to recognize a
 /// file.
@@ -108,18 +109,54 @@ impl<'a> FolderExport<'a> {
         })
     }
 
-    /// Writes the file of a scroll, if it belongs to the folder.
+    /// Writes the files of the scrolls that belong to the folder.
     ///
     /// # Errors
-    /// When the disk is full, or the file may not be written.
-    pub fn scroll(&mut self, at: &Coordinate, text: &[u8]) -> Result<(), CliError> {
-        let Some(name) = self.scope.file_of(at) else { return Ok(()) };
-        let name = self.spellings.get(at).cloned().unwrap_or(name);
-        if is_hidden(&name) || !stays_in_folder(&name) || self.files.contains_key(&name) {
+    /// When the disk is full, or a file may not be written.
+    pub fn scrolls(&mut self, scrolls: &[(Coordinate, Contents)]) -> Result<(), CliError> {
+        for group in scrolls.chunks(UnnamedFile::count_max()) {
+            let path =
+                |at| self.name(at).filter(|it| self.is_free(it)).map(|it| self.folder.join(it));
+            let paths: Vec<_> = group.iter().map(|(at, _)| path(at)).collect();
+            let files = paths.iter().zip(group);
+            let files = files.filter_map(|(path, (_, it))| Some((path.as_deref()?, &it.bytes[..])));
+            let mut unnamed = UnnamedFile::write_all(&files.collect::<Vec<_>>()).into_iter();
+            for ((at, contents), path) in group.iter().zip(&paths) {
+                let unnamed = path.as_ref().and_then(|_| unnamed.next()?);
+                self.scroll(at, &contents.bytes, unnamed)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The file of a scroll; `None` if the scroll does not belong to the folder.
+    fn name(&self, at: &Coordinate) -> Option<String> {
+        let name = self.scope.file_of(at)?;
+        Some(self.spellings.get(at).cloned().unwrap_or(name))
+    }
+
+    /// Whether a scroll may get this file.
+    fn is_free(&self, name: &str) -> bool {
+        !is_hidden(name) && stays_in_folder(name) && !self.files.contains_key(name)
+    }
+
+    /// Writes the file of a scroll. `unnamed` has its text, and is used if there is no file yet.
+    fn scroll(
+        &mut self,
+        at: &Coordinate,
+        text: &[u8],
+        unnamed: Option<UnnamedFile>,
+    ) -> Result<(), CliError> {
+        let Some(name) = self.name(at) else { return Ok(()) };
+        if !self.is_free(&name) {
             self.left_out.push(at.clone());
             return Ok(());
         }
         let (path, digest) = (self.folder.join(&name), self.digest(at, text));
+        if unnamed.is_some_and(|file| file.link(&path)) {
+            self.add(at, name, digest, text);
+            return Ok(());
+        }
         let local = read(&path);
         if matches!(local, Local::NoFile) {
             self.make_room(&name)?;
@@ -144,13 +181,18 @@ impl<'a> FolderExport<'a> {
             _ => write(&path, text)?,
         };
         if is_written {
-            self.bytes += text.len() as u64;
-            self.digests.insert(key(at, &name), digest);
-            self.files.insert(name, at.clone());
+            self.add(at, name, digest, text);
         } else {
             self.left_out.push(at.clone());
         }
         Ok(())
+    }
+
+    /// Records that a file has the text of its scroll.
+    fn add(&mut self, at: &Coordinate, name: String, digest: String, text: &[u8]) {
+        self.bytes += text.len() as u64;
+        self.digests.insert(key(at, &name), digest);
+        self.files.insert(name, at.clone());
     }
 
     /// Removes an exported file that has the name of a folder on the way to a file, unless somebody
@@ -197,7 +239,7 @@ impl<'a> FolderExport<'a> {
             {
                 self.kept.remove(&name);
                 self.digests.insert(key(&at, &name), self.digest(&at, &local));
-                self.scroll(&at, &text)?;
+                self.scroll(&at, &text, None)?;
             }
         }
         Ok(())
@@ -326,9 +368,9 @@ mod tests {
         let http = test_server::start(Vec::new()).await;
         let scrolls = PhextClient { http, phext: Some(phext.to_owned()), tenant: None };
         let mut export = FolderExport::new(folder, &scrolls, "notes/", false).unwrap();
-        for (at, text) in texts {
-            export.scroll(&Coordinate::parse(at).unwrap(), text.as_bytes()).unwrap();
-        }
+        let scroll =
+            |(at, text): &(&str, &str)| (at.parse().unwrap(), Contents::new((*text).to_owned()));
+        export.scrolls(&texts.iter().map(scroll).collect::<Vec<_>>()).unwrap();
         export.finish(None).map_err(|error| error.to_string())
     }
 

@@ -21,7 +21,7 @@ async fn export(answers: Vec<&'static str>, file: &Path) -> Result<(), CliError>
     let http = test_server::start(answers).await;
     let scrolls = PhextClient { http, phext: None, tenant: None };
     let mut export = Export::new(file, None)?;
-    ScrollReader::new(&scrolls).read_all(|at, text| export.scroll(at, text)).await?;
+    ScrollReader::new(&scrolls).read_all(|read| export.scrolls(read)).await?;
     export.finish().map(|_| ())
 }
 

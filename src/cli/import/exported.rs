@@ -2,8 +2,8 @@
 //! they do not undo what others have written since the export.
 
 use std::collections::HashMap;
+use std::iter;
 use std::path::{Path, PathBuf};
-use std::{fs, iter};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ranch_proto::Coordinate;
@@ -18,6 +18,7 @@ use super::super::http::ClientError;
 use super::super::output;
 use super::super::text_folder::Scope;
 use super::ImportError;
+use super::folder::FolderFile;
 use super::source::{Source, SourceFormat};
 
 /// Scrolls that are read at the same time, to check them before their deletion.
@@ -76,7 +77,7 @@ impl Exported {
     async fn read(
         root: PathBuf,
         scope: Scope,
-        files: &[(Coordinate, PathBuf)],
+        files: &[FolderFile],
         scrolls: &PhextClient,
     ) -> Result<Option<Self>, CliError> {
         let digests = export_record::read(&root);
@@ -93,7 +94,7 @@ impl Exported {
         } else {
             // Releases up to 0.3.0 did not record the tenant, but a digest includes the address.
             let mut files = files.iter();
-            files.any(|(at, file)| fs::read(file).is_ok_and(|it| exported.is_unchanged(at, &it)))
+            files.any(|file| file.contents().is_ok_and(|it| exported.is_unchanged(&file.at, &it)))
                 && !scrolls.entries(None, None).await?.results.is_empty()
         };
         Ok(applies.then_some(exported))

@@ -187,9 +187,10 @@ pub fn in_path(path: &Path, selection: Selection<'_>) -> Result<FoundFiles, CliE
 /// Finds phext files or, if there are none, all files.
 fn in_any_directory(dir: &Path, selection: Selection<'_>) -> Result<FoundFiles, CliError> {
     let Selection { phext, at, texts, .. } = selection;
-    let find_texts = || folder::find(dir, phext, Scope::new(at.unwrap_or_default(), texts));
+    let list = || text_folder::list(dir).map_err(CliError::file("read", dir));
+    let scope = Scope::new(at.unwrap_or_default(), texts);
     if texts || at.is_some() {
-        return find_texts();
+        return Ok(folder::find(dir, &list()?, phext, scope));
     }
     let found = in_directory(dir)?;
     if !found.sources.is_empty() || !found.problems.is_empty() || found.settings.is_some() {
@@ -198,14 +199,15 @@ fn in_any_directory(dir: &Path, selection: Selection<'_>) -> Result<FoundFiles, 
         }
         return Ok(found);
     }
-    let entries = text_folder::list(dir).map_err(CliError::file("read", dir))?;
+    let entries = list()?;
     let visible = entries.iter().filter(|entry| entry.is_file);
     let visible = visible.filter_map(|entry| entry.name.as_deref());
     let names: Vec<_> = visible.filter(|name| !text_folder::is_hidden(name)).collect();
     // Phext files in subdirectories belong to an installation whose tenants file is missing.
     let has_phexts = names.iter().any(|name| jsonl::is_phext(Path::new(name)));
     let has_documents = names.iter().any(|name| ranch_sync::names::is_document(name));
-    if has_documents || !(has_phexts || names.is_empty()) { find_texts() } else { Ok(found) }
+    let has_texts = has_documents || !(has_phexts || names.is_empty());
+    Ok(if has_texts { folder::find(dir, &entries, phext, scope) } else { found })
 }
 
 /// Finds the files of a directory.

@@ -1,25 +1,53 @@
 //! Finds the files of a folder, each of which is the scroll at its path, byte for byte.
+//!
+//! All files are read to check them. Small ones stay in memory, because opening them again would
+//! take longer than sending them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use bytes::Bytes;
 use ranch_proto::Coordinate;
 use ranch_proto::phext::SCROLL_BYTES_MAX;
 use ranch_sync::names::normalized;
 
+use super::super::api::Contents;
 use super::super::error::CliError;
-use super::super::export_record;
 use super::super::text_folder::{self, FolderEntry, Scope};
+use super::super::{export_record, parallel};
+use super::Totals;
 use super::find::FoundFiles;
 use super::source::{Input, Source, SourceFormat};
+
+/// Maximum bytes of a file that stays in memory, and of all such files.
+const KEPT_FILE_BYTES_MAX: usize = 64 << 10;
+const KEPT_BYTES_MAX: usize = 128 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TextFolder {
     pub root: PathBuf,
     pub coverage: Coverage,
     /// The files, in the order of their names.
-    pub files: Vec<(Coordinate, PathBuf)>,
+    pub files: Vec<FolderFile>,
+    pub totals: Totals,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FolderFile {
+    pub at: Coordinate,
+    path: PathBuf,
+    /// The contents, if they are in memory.
+    kept: Option<Bytes>,
+}
+
+impl FolderFile {
+    pub fn contents(&self) -> Result<Bytes, CliError> {
+        let read = || fs::read(&self.path).map_err(CliError::file("read", &self.path));
+        self.kept.clone().map_or_else(|| read().map(Bytes::from), Ok)
+    }
 }
 
 /// The range of scrolls that a folder covers. If the folder has no file for such a scroll, the file
@@ -45,26 +73,30 @@ impl Coverage {
     }
 }
 
-/// Finds the files of a folder. Hidden and irregular ones are skipped and reported.
-///
-/// # Errors
-/// When the folder cannot be read.
-pub fn find(folder: &Path, phext: Option<&str>, scope: Scope) -> Result<FoundFiles, CliError> {
-    let entries = text_folder::list(folder).map_err(CliError::file("read", folder))?;
+/// Reads the files among the entries of a folder. Hidden and irregular ones are skipped and
+/// reported.
+pub fn find(
+    folder: &Path,
+    entries: &[FolderEntry],
+    phext: Option<&str>,
+    scope: Scope,
+) -> FoundFiles {
     let (mut found, mut files) = (FoundFiles::default(), BTreeMap::new());
     let mut coverage = Coverage::new(scope.with_exported(&export_record::read(folder)));
-    for entry in entries {
-        let shown = entry.path.display().to_string();
-        let checked = check(&entry, &coverage.scope);
+    let room = AtomicUsize::new(KEPT_BYTES_MAX);
+    let checked = parallel::map(entries, |entry| check(entry, &coverage.scope, &room));
+    for (entry, checked) in entries.iter().zip(checked) {
+        let shown = entry.path.display();
         if checked.is_err() {
             coverage
                 .skipped
                 .extend(entry.name.as_deref().map(|name| normalized(name).into_owned()));
         }
         match checked {
-            Ok(at) => {
-                if let Some(other) = files.insert(at, entry.path) {
-                    let other = other.display();
+            Ok((file, totals)) => {
+                // Keys have the order of their coordinates, and are much faster to compare.
+                if let Some((other, _)) = files.insert(file.at.to_key(), (file, totals)) {
+                    let other = other.path.display();
                     found.problems.push(format!("{other}: {shown} has the same path; rename one"));
                 }
             }
@@ -73,15 +105,14 @@ pub fn find(folder: &Path, phext: Option<&str>, scope: Scope) -> Result<FoundFil
         }
     }
     if !files.is_empty() {
-        let form = SourceFormat::Folder(TextFolder {
-            root: folder.to_owned(),
-            coverage,
-            files: files.into_iter().collect(),
-        });
+        let totals = files.values().fold(Totals::default(), |sum, (_, one)| sum.plus(*one));
+        let files = files.into_values().map(|(file, _)| file).collect();
+        let root = folder.to_owned();
+        let form = SourceFormat::Folder(TextFolder { root, coverage, files, totals });
         let (name, phext) = (folder.display().to_string(), phext.map(str::to_owned));
         found.sources.push(Source::new(name, phext, form, Input::file(folder.to_owned())));
     }
-    Ok(found)
+    found
 }
 
 /// Why a file is not imported.
@@ -92,7 +123,12 @@ enum Skip {
     Problem(String),
 }
 
-fn check(entry: &FolderEntry, scope: &Scope) -> Result<Coordinate, Skip> {
+/// Reads a file. `room` has the bytes that may still stay in memory.
+fn check(
+    entry: &FolderEntry,
+    scope: &Scope,
+    room: &AtomicUsize,
+) -> Result<(FolderFile, Totals), Skip> {
     let other = |reason: &str| Err(Skip::Other(reason.to_owned()));
     let Some(name) = &entry.name else {
         return Err(Skip::Problem("its name is not UTF-8".to_owned()));
@@ -103,17 +139,29 @@ fn check(entry: &FolderEntry, scope: &Scope) -> Result<Coordinate, Skip> {
     if !entry.is_file {
         return other("not a regular file");
     }
-    let about = File::open(&entry.path).and_then(|file| file.metadata());
-    if about.map_err(|error| Skip::Problem(error.to_string()))?.len() > SCROLL_BYTES_MAX as u64 {
-        return Err(Skip::Problem("it is larger than 64 MiB".to_owned()));
+    let bytes = read(&entry.path).map_err(|error| Skip::Problem(error.to_string()))?;
+    let at = scope.coordinate(name).map_err(Skip::Problem)?;
+    let (length, contents) = (bytes.len(), Contents::new(bytes));
+    let is_kept = length <= KEPT_FILE_BYTES_MAX
+        && room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(length)).is_ok();
+    let (totals, path) = (Totals::of(&contents), entry.path.clone());
+    Ok((FolderFile { at, path, kept: is_kept.then_some(contents.bytes) }, totals))
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    if length > SCROLL_BYTES_MAX as u64 {
+        return Err(io::Error::other("it is larger than 64 MiB"));
     }
-    scope.coordinate(name).map_err(Skip::Problem)
+    let mut bytes = Vec::with_capacity(length as usize);
+    // Without the adapter, the file would be asked for its size and position again.
+    file.take(u64::MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test]
@@ -131,7 +179,8 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, bytes).unwrap();
         }
-        let found = find(dir.path(), None, Scope::new("notes", false)).unwrap();
+        let entries = text_folder::list(dir.path()).unwrap();
+        let found = find(dir.path(), &entries, None, Scope::new("notes", false));
         let scrolls = found.sources[0].scrolls().unwrap().map(Result::unwrap);
         let mut scrolls: Vec<_> =
             scrolls.map(|scroll| (scroll.at.to_string(), scroll.contents.bytes.to_vec())).collect();

@@ -59,7 +59,7 @@ impl Installation {
         let entries = fs::read_dir(path).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
         let entries = entries.map_err(CliError::file("read", path))?;
         let files = entries.into_iter().map(|entry| entry.path());
-        let files: Vec<_> = files.filter(|file| file.is_file() && is_tenants_file(file)).collect();
+        let files: Vec<_> = files.filter(|file| is_tenants_file(file) && file.is_file()).collect();
         let is_named = |file: &&PathBuf| {
             file.file_stem().is_some_and(|stem| stem.eq_ignore_ascii_case(TENANTS_FILE))
         };
@@ -251,11 +251,7 @@ impl Installation {
     /// Totals of all tenants.
     pub fn extent(&self) -> Totals {
         let all = self.tenants.iter().flat_map(|tenant| &tenant.files);
-        all.fold(Totals::default(), |sum, (_, extent)| Totals {
-            scrolls: sum.scrolls + extent.scrolls,
-            bytes: sum.bytes + extent.bytes,
-            ..sum
-        })
+        all.fold(Totals::default(), |sum, (_, extent)| sum.plus(*extent))
     }
 }
 

@@ -19,8 +19,7 @@ const DELETED_AT_ONCE: usize = 2_000;
 pub struct FileContents {
     /// The file name that messages use for this phext.
     pub file: String,
-    /// Coordinates in the files, and whether the ranch must have a scroll there.
-    scrolls: Vec<(Coordinate, bool)>,
+    scrolls: Vec<FileScroll>,
     /// Whether the files contain all scrolls at numeric coordinates.
     pub numeric: bool,
     /// Whether the files contain all scrolls at named coordinates.
@@ -30,6 +29,15 @@ pub struct FileContents {
     /// Whether the ranch has rejected a scroll. That scroll may be the replacement for one that the
     /// files lack.
     pub has_refused: bool,
+}
+
+/// A scroll in the files.
+struct FileScroll {
+    /// The key of `at`, which is much faster to compare.
+    key: Vec<u8>,
+    at: Coordinate,
+    /// Whether the ranch must have the scroll.
+    is_stored: bool,
 }
 
 /// Differences between a phext and its files.
@@ -44,12 +52,12 @@ pub struct Differences {
 impl FileContents {
     /// Adds a scroll of a file.
     pub fn add(&mut self, at: Coordinate, is_stored: bool) {
-        self.scrolls.push((at, is_stored));
+        self.scrolls.push(FileScroll { key: at.to_key(), at, is_stored });
     }
 
     /// Whether the phext must be compared with the files at all.
     pub fn needs_comparison(&self) -> bool {
-        self.numeric || self.named || self.scrolls.iter().any(|(_, is_stored)| *is_stored)
+        self.numeric || self.named || self.scrolls.iter().any(|scroll| scroll.is_stored)
     }
 
     /// Whether the files have no scroll.
@@ -68,8 +76,8 @@ impl FileContents {
     /// # Errors
     /// When the phext cannot be listed.
     pub async fn compare(mut self, scrolls: &PhextClient) -> Result<Differences, ClientError> {
-        self.scrolls.sort_unstable();
-        let has_numeric = self.scrolls.first().is_some_and(|(at, _)| at.is_numeric());
+        self.scrolls.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        let has_numeric = self.scrolls.first().is_some_and(|scroll| scroll.at.is_numeric());
         let mut after = (!self.numeric && !has_numeric).then(|| LAST_NUMERIC.to_string());
         let mut comparison = Comparison::new(self);
         loop {
@@ -105,10 +113,10 @@ impl Comparison {
     fn listed(&mut self, entry: Entry) {
         // A scroll whose coordinate this version cannot parse must not be deleted.
         let Ok(at) = Coordinate::parse(&entry.coordinate) else { return };
-        let scrolls = &self.contents.scrolls;
-        let first = scrolls.partition_point(|(known, _)| *known < at);
+        let (scrolls, key) = (&self.contents.scrolls, at.to_key());
+        let first = scrolls.partition_point(|known| known.key < key);
         // A file may contain a coordinate several times.
-        let same = scrolls[first..].iter().take_while(|(known, _)| *known == at).count();
+        let same = scrolls[first..].iter().take_while(|known| known.key == key).count();
         self.is_listed[first..first + same].fill(true);
         if same == 0 && self.contents.covers(&at, entry.media_type.is_some()) {
             self.others.push(entry);
@@ -121,7 +129,7 @@ impl Comparison {
     fn end(mut self) -> Differences {
         // Earlier cluster versions store and list some paths with padding.
         let scrolls = self.contents.scrolls.iter().zip(&mut self.is_listed);
-        for ((at, _), is_listed) in scrolls.filter(|(_, is_listed)| !**is_listed) {
+        for (FileScroll { at, .. }, is_listed) in scrolls.filter(|(_, is_listed)| !**is_listed) {
             *is_listed = at.to_padded().is_some_and(|padded| self.padded.remove(&padded));
         }
         self.others.retain(|entry| {
@@ -129,8 +137,8 @@ impl Comparison {
             at.is_ok_and(|at| !is_padded(&at) || self.padded.contains(&at))
         });
         let scrolls = self.contents.scrolls.into_iter().zip(self.is_listed);
-        let missing = scrolls.filter(|((_, is_stored), is_listed)| *is_stored && !is_listed);
-        let missing = missing.map(|((at, _), _)| at).collect();
+        let missing = scrolls.filter(|(scroll, is_listed)| scroll.is_stored && !is_listed);
+        let missing = missing.map(|(scroll, _)| scroll.at).collect();
         Differences { missing, others: self.others }
     }
 }

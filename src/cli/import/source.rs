@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ranch_proto::Coordinate;
 use ranch_proto::phext::{
-    Checksum, DEFAULT_PHEXT, PhextReader, PhextWriter, SCROLL_BYTES_MAX, is_delimiter,
+    Checksum, DEFAULT_PHEXT, PhextReader, PhextWriter, SCROLL_BYTES_MAX, find_delimiter,
 };
 use ranch_proto::text_file::{self, UTF8_MARK, Utf16};
 
@@ -16,7 +16,7 @@ use super::super::api::Contents;
 use super::super::error::CliError;
 use super::super::jsonl::Line;
 use super::super::{platform, text_folder};
-use super::folder::TextFolder;
+use super::folder::{FolderFile, TextFolder};
 use super::{ImportError, Totals};
 
 /// Size of the read buffer.
@@ -129,7 +129,7 @@ impl Input {
         let (mut part, mut piece) = (self.open()?, vec![0; PIECE]);
         loop {
             let read = part.read(&mut piece)?;
-            if read == 0 || piece[..read].iter().any(|&byte| is_delimiter(byte)) {
+            if read == 0 || find_delimiter(&piece[..read]).is_some() {
                 return Ok(read > 0);
             }
         }
@@ -202,15 +202,15 @@ impl Source {
 
     /// Reads the whole file to verify it and to count its scrolls.
     pub fn measure(&self) -> Result<Totals, CliError> {
+        if let SourceFormat::Folder(folder) = &self.form {
+            return Ok(folder.totals);
+        }
         let mut extent = Totals::default();
         let (mut writer, mut text_so_far) = (PhextWriter::new(), Vec::new());
         let mut checksum = Checksum::new();
         for scroll in self.scrolls()? {
             let Scroll { at, contents, .. } = scroll?;
-            let is_lossy = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
-            extent.scrolls += 1;
-            extent.bytes += contents.bytes.len() as u64;
-            extent.with_lost_text += u64::from(contents.text().is_some_and(is_lossy));
+            extent = extent.plus(Totals::of(&contents));
             if let (SourceFormat::Phext, Coordinate::Numeric(at)) = (&self.form, at) {
                 text_so_far.clear();
                 // The scrolls are in order, so this cannot fail.
@@ -279,7 +279,7 @@ enum TextIter<'a> {
     Phext(PhextTexts),
     Lines(std::iter::Enumerate<io::Split<BufReader<FileRange>>>),
     One(Option<(Coordinate, FileRange)>),
-    Folder(std::slice::Iter<'a, (Coordinate, PathBuf)>),
+    Folder(std::slice::Iter<'a, FolderFile>),
 }
 
 impl ScrollIter<'_> {
@@ -318,9 +318,9 @@ impl ScrollIter<'_> {
                 Ok(contents.map(|contents| Scroll { phext, at, contents }))
             }
             TextIter::Folder(files) => {
-                let Some((at, path)) = files.next() else { return Ok(None) };
-                let bytes = fs::read(path).map_err(CliError::file("read", path))?;
-                Ok(Some(Scroll { phext, at: at.clone(), contents: Contents::new(bytes) }))
+                let Some(file) = files.next() else { return Ok(None) };
+                let contents = Contents::new(file.contents()?);
+                Ok(Some(Scroll { phext, at: file.at.clone(), contents }))
             }
         }
     }
@@ -369,7 +369,7 @@ fn contents_of(
     });
     let contents = match text_file::decode_marked(&bytes) {
         Ok(text) if text.is_empty() => return Ok(None),
-        Ok(text) if !text.bytes().any(is_delimiter) => Contents::new(text.into_owned()),
+        Ok(text) if find_delimiter(text.as_bytes()).is_none() => Contents::new(text.into_owned()),
         _ if may_be_file => Contents::new(bytes),
         Ok(_) => {
             let reason =
