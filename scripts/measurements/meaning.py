@@ -7,14 +7,13 @@ the router.
 """
 
 import hashlib
-import os
 import random
 from argparse import ArgumentParser
 from functools import partial
 from itertools import accumulate
 from urllib.parse import urlencode
 
-from .support.cluster import Ranch, start_ranch
+from .support.cluster import start_ranch
 from .support.common import add_count, median_ms, percentile, row
 from .support.corpus import WORDS
 from .support.embeddings import enable, serve, wait_for_vectors
@@ -22,13 +21,6 @@ from .support.searches import wait_for_index
 
 QUESTIONS = 100
 COMPONENTS = [f"{byte - 127.5}" for byte in range(256)]
-
-
-def processor_ms(ranch: Ranch) -> float:
-    """Sum the processor time of all processes."""
-    stats = [(process / "stat").read_text().rpartition(")")[2] for process in ranch.processes()]
-    ticks = sum(int(ticks) for stat in stats for ticks in stat.split()[11:13])
-    return ticks * 1000 / os.sysconf("SC_CLK_TCK")
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -65,10 +57,10 @@ def main(passages: int, per_scroll: int, dimensions: int) -> None:
         row("search", "median ms", "p95 ms", "processor ms")
         for name, meaning in [("by words", "false"), ("by words and meaning", "true")]:
             search = f"search?match=auto&limit=10&meaning={meaning}&"
-            before = processor_ms(ranch)
+            before = ranch.processor_seconds()
             times = [
                 median_ms(partial(tenant.send, search + urlencode({"q": q}))) for q in questions
             ]
-            processor = (processor_ms(ranch) - before) / QUESTIONS
+            processor = (ranch.processor_seconds() - before) * 1000 / QUESTIONS
             row(name, percentile(times, 50), percentile(times, 95), processor)
         row("memory, MiB", ranch.memory_mib())

@@ -128,6 +128,12 @@ class Ranch:
         children = [pid for file in lists for pid in file.read_text().split()]
         return [Path(f"/proc/{pid}") for pid in [self.pid, *children]]
 
+    def processor_seconds(self) -> float:
+        """Sum the processor time of all processes."""
+        stats = [(process / "stat").read_text().rpartition(")")[2] for process in self.processes()]
+        ticks = sum(int(ticks) for stat in stats for ticks in stat.split()[11:13])
+        return ticks / os.sysconf("SC_CLK_TCK")
+
     def memory_mib(self) -> float:
         """Sum the resident memory of all processes, without mapped files."""
         statuses = [(process / "status").read_text() for process in self.processes()]

@@ -1,6 +1,5 @@
 """A ranch whose nodes are started and stopped one by one."""
 
-import os
 import secrets
 import subprocess
 from collections.abc import Iterable, Iterator
@@ -40,11 +39,6 @@ class Processes(Ranch):
     def processes(self) -> list[Path]:
         """List the directories of the nodes and the router in /proc."""
         return [Path(f"/proc/{one.pid}") for one in [*self.nodes.values(), self._router] if one]
-
-    def processor_seconds(self) -> float:
-        """Sum the processor time of all processes."""
-        stats = [(one / "stat").read_text().rsplit(")", 1)[1].split() for one in self.processes()]
-        return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
     def _serve(self, words: str) -> subprocess.Popen[bytes]:
         command, environment = [absolute(self.binary), *words.split()], self.environment()
