@@ -87,13 +87,14 @@ bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, 
 SEED ?= 1000
 SEEDS ?= 1000
 
-model: deps ## Compare the router and the store with the model: make model SEED=1 SEEDS=10000.
-	RANCH_MODEL_SEEDS=$(SEED)+$(SEEDS) NEXTEST_PROFILE=model scripts/nextest --test generated --no-capture chosen_seeds --run-ignored only
-
-# `release` takes minutes to build, and is for long campaigns.
+# The profile of `make model` and `make sim`. `release` takes minutes to build, and is for long campaigns.
 SIM_PROFILE ?= dev
 
 # `--test` enables the same features as in `make test`, so no library is built twice.
+model: deps ## Compare the router and the store with the model: make model SEED=1 SEEDS=10000.
+	cargo build --workspace --locked --quiet --profile $(SIM_PROFILE) --bin ranch-model --test tidy
+	$(CARGO_TARGET_DIR)/$(SIM_PROFILE:dev=debug)/ranch-model --seed $(SEED) --seeds $(SEEDS) $(ARGS)
+
 sim: deps ## Simulate clusters under load and faults: make sim ARGS="--seed 1 --seeds 1000".
 	cargo build --workspace --locked --quiet --profile $(SIM_PROFILE) --bin ranch-sim --test simulation
 	$(CARGO_TARGET_DIR)/$(SIM_PROFILE:dev=debug)/ranch-sim $(ARGS)

@@ -243,14 +243,7 @@ impl Bug {
                 workspace.simulation(*seeds),
             ),
             Catcher::Model { seeds } => (
-                workspace.cargo([
-                    "test",
-                    "--workspace",
-                    "--locked",
-                    "--test",
-                    "generated",
-                    "--no-run",
-                ]),
+                workspace.cargo(["build", "--workspace", "--locked", "--test", "generated"]),
                 workspace.model(*seeds),
             ),
         };
@@ -335,9 +328,8 @@ impl Workspace {
     }
 
     fn model(&self, seeds: u64) -> Step {
-        let step = self.cargo(["test", "--workspace", "--locked", "--test", "generated"]);
-        step.args(["--", "--ignored", "chosen_seeds"])
-            .env("RANCH_MODEL_SEEDS", format!("0+{seeds}"))
+        let step = Step::new(self.target.join("debug/ranch-model")).within(&self.tree);
+        step.args(["--seeds", &seeds.to_string(), "--fail-fast"])
     }
 
     fn tmp(&self) -> PathBuf {

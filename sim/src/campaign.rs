@@ -40,6 +40,8 @@ pub struct Campaign {
     pub jobs: Option<NonZero<usize>>,
     /// Whether the first failure ends the campaign.
     pub fail_fast: bool,
+    /// Real time after which no further seed starts.
+    pub time_limit: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -80,9 +82,14 @@ impl Campaign {
         cores.sort_by_key(|core| *core != current);
         let jobs = self.jobs.map_or_else(std::thread::available_parallelism, Ok)?.get();
         let (seeds, totals) = (Mutex::new(self.seeds.clone()), Mutex::new(Totals::default()));
+        let end = self.time_limit.map(|limit| real_time(ClockId::Monotonic).saturating_add(limit));
+        let is_over = || {
+            end.is_some_and(|end| real_time(ClockId::Monotonic) >= end)
+                || (self.fail_fast && !totals.lock().failed.is_empty())
+        };
         let work = |core: usize| -> io::Result<()> {
             stay_on_core(core)?;
-            while !self.fail_fast || totals.lock().failed.is_empty() {
+            while !is_over() {
                 let Some(seed) = seeds.lock().next() else { break };
                 let report = self.run_seed(seed, scratch)?;
                 totals.lock().add(seed, report);

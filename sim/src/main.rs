@@ -3,6 +3,7 @@
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Parser;
 use ranch_sim::campaign::Campaign;
@@ -21,6 +22,9 @@ struct Args {
     /// Number of consecutive seeds.
     #[arg(long, value_name = "COUNT", default_value = "1")]
     seeds: NonZero<u64>,
+    /// Start no further seed after this time.
+    #[arg(long, value_name = "SECONDS")]
+    seconds: Option<u64>,
     /// Write faults, packets and log messages to this file, one seed after the other.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
@@ -39,12 +43,13 @@ struct Args {
 }
 
 fn main() -> ExitCode {
-    let Args { seed, seeds, trace, log, jobs, fail_fast, child } = Args::parse();
+    let Args { seed, seeds, seconds, trace, log, jobs, fail_fast, child } = Args::parse();
     let passed = if child {
         simulate::run(seed, trace.as_deref(), log).map(|()| true)
     } else {
         let seeds = seed..=seed.saturating_add(seeds.get() - 1);
-        Campaign { seeds, trace, log, jobs, fail_fast }.run()
+        let time_limit = seconds.map(Duration::from_secs);
+        Campaign { seeds, trace, log, jobs, fail_fast, time_limit }.run()
     };
     match passed {
         Ok(true) => ExitCode::SUCCESS,

@@ -37,6 +37,10 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("ranch-chaos", &["ranch-api", "ranch-model", "ranch-proto"]),
     ("ranch-model", &[]),
     (
+        "ranch-model-store",
+        &["ranch-chaos", "ranch-model", "ranch-proto", "ranch-router", "ranch-store"],
+    ),
+    (
         "ranch-sim",
         &[
             "ranch-backup",
@@ -72,10 +76,6 @@ const TEST_DEPENDENCIES: &[(&str, &str)] = &[
     ("ranch", "ranch-chaos"),
     ("ranch", "ranch-model"),
     ("ranch", "ranch-store"),
-    ("ranch-model", "ranch-chaos"),
-    ("ranch-model", "ranch-proto"),
-    ("ranch-model", "ranch-router"),
-    ("ranch-model", "ranch-store"),
     ("ranch-router", "ranch-store"),
     ("ranch-sim", "ranch-raft"),
 ];

@@ -60,16 +60,7 @@ impl Driver for SimulatedDriver {
     }
 
     async fn send(&mut self, request: &Request) -> Result<Response, String> {
-        let method = request.method.parse().map_err(|_| "an invalid method")?;
-        let headers: Vec<_> =
-            request.headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let sent = self.client.send(method, &request.target, &headers, request.body.clone()).await;
-        let response = sent.map_err(|error| error.to_string())?;
-        let header = |name: &http::HeaderName| {
-            (name.as_str().to_owned(), response.header(name.as_str()).to_owned())
-        };
-        let headers = response.headers.keys().map(header).collect();
-        Ok(Response { status: response.status, headers, body: response.body.to_vec() })
+        self.client.send_for_model(request).await
     }
 
     fn now_ms(&self) -> u64 {

@@ -1,11 +1,10 @@
 //! Nothing stays outside: each route and each kind of command is generated, or listed here with a
 //! reason.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::fmt::{self, Debug, Write as _};
 
 use ranch_model::Coverage;
+use ranch_model_store::applied;
 use serde_json::Value;
 
 /// Reasons, each with the routes to which it applies. A final `*` stands for any rest.
@@ -127,24 +126,6 @@ const COMMANDS_NOT_GENERATED: &[(&str, &[&str])] = &[
     ("issues tokens of OAuth: `router/tests/http`", &["meta AddGrant", "meta RenewGrant"]),
 ];
 
-thread_local! {
-    static APPLIED: RefCell<BTreeSet<String>> = RefCell::default();
-}
-
-/// Records the name of a variant of one of the enums that [`check_commands`] reads.
-pub fn note_applied(family: &str, variant: &impl Debug) {
-    /// Stops the formatting before the fields.
-    struct Name(String);
-    impl fmt::Write for Name {
-        fn write_str(&mut self, text: &str) -> fmt::Result {
-            text.chars().all(char::is_alphabetic).then(|| self.0.push_str(text)).ok_or(fmt::Error)
-        }
-    }
-    let mut name = Name(format!("{family} "));
-    let _ = write!(name, "{variant:?}");
-    APPLIED.with_borrow_mut(|applied| applied.insert(name.0));
-}
-
 pub fn check_routes(description: &Value, coverage: &Coverage) {
     let mut routes = Vec::new();
     for (path, operations) in description["paths"].as_object().unwrap() {
@@ -158,16 +139,16 @@ pub fn check_routes(description: &Value, coverage: &Coverage) {
     check(&routes, &generated.collect(), ROUTES_NOT_GENERATED);
 }
 
-/// Checks the commands that this thread has applied.
+/// Checks the commands that this process has applied.
 pub fn check_commands() {
-    let shard = include_str!("../../../proto/schema/shard.proto");
+    let shard = include_str!("../../../../proto/schema/shard.proto");
     let families = [
-        ("shard", include_str!("../../../proto/src/command.rs"), "pub enum CommandKind"),
+        ("shard", include_str!("../../../../proto/src/command.rs"), "pub enum CommandKind"),
         ("op", shard.split_once("message Op {").unwrap().1, "enum Kind"),
-        ("range", include_str!("../../../proto/schema/range.proto"), "enum Kind"),
+        ("range", include_str!("../../../../proto/schema/range.proto"), "enum Kind"),
         (
             "meta",
-            include_str!("../../../proto/schema/meta.proto")
+            include_str!("../../../../proto/schema/meta.proto")
                 .split_once("message MetaCommand {")
                 .unwrap()
                 .1,
@@ -183,7 +164,7 @@ pub fn check_commands() {
         kinds.extend(lines.map(|line| format!("{family} {}", variant_name(line))));
     }
     kinds.retain(|kind| !kind.ends_with(" Unspecified"));
-    APPLIED.with_borrow(|applied| check(&kinds, applied, COMMANDS_NOT_GENERATED));
+    check(&kinds, &applied::kinds(), COMMANDS_NOT_GENERATED);
 }
 
 /// The name that a line of an enum in Rust, or of an enum or oneof in protobuf, has in Rust.

@@ -1,5 +1,5 @@
-//! The driver of the store: a router and [`LocalShards`] on the thread of the test, which therefore
-//! has the lowered limits.
+//! The driver of the store: a router and `LocalShards` on the thread of the caller, which
+//! therefore has the lowered limits.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -27,12 +27,14 @@ use ranch_store::{
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::complete::note_applied;
+use crate::applied::note_applied;
 
 pub const ADMIN_KEY: &str = "the-admin-key-of-the-model";
 const SHARD: GroupId = GroupId(1);
 /// The time of day when the clock shows 0.
 const EPOCH_MS: u64 = 1_772_366_400_000;
+/// A file system in memory, where an fsync takes no time.
+const MEMORY_DIR: &str = "/dev/shm";
 
 pub struct LocalShards {
     pub clock_ms: Arc<AtomicU64>,
@@ -54,7 +56,8 @@ struct Machines {
 
 impl LocalShards {
     pub fn start(scroll_max_bytes: u64) -> Arc<Self> {
-        let (dir, clock_ms) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(1_000)));
+        let dir = tempfile::tempdir_in(MEMORY_DIR).or_else(|_| tempfile::tempdir()).unwrap();
+        let clock_ms = Arc::new(AtomicU64::new(1_000));
         let clock = Arc::clone(&clock_ms);
         let clocks = BootClocks::new(1, move || clock.load(Relaxed));
         let store =

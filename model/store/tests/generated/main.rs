@@ -1,0 +1,29 @@
+//! Compares the router and the state machines with the model, with fixed seeds.
+
+// The support code is test code, but clippy exempts only functions marked as tests.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+mod complete;
+
+use ranch_model::Setup;
+use ranch_model_store::campaign::{Campaign, block_on};
+use ranch_model_store::driver::{StoreDriver, environment};
+
+#[test]
+fn fixed_seeds_agree_with_the_model() {
+    let (seeds, without) = (0..100, Vec::new());
+    let totals = Campaign { seeds, without, jobs: 1, fail_fast: true, time_limit: None }.run();
+    assert!(totals.failed.is_empty(), "{totals}");
+    let coverage = totals.coverage;
+    let skipped: u64 = coverage.skipped.values().sum();
+    assert!(10 * skipped < coverage.operations, "too many operations are unspecified");
+    assert!(2 * coverage.refused < coverage.operations, "too many operations are refused");
+    for status in [200, 201, 206, 304, 400, 401, 403, 404, 409, 410, 412, 413, 416, 422, 507] {
+        assert!(coverage.statuses.contains(&status), "no operation got {status}");
+    }
+    complete::check_commands();
+    let description = block_on(async {
+        StoreDriver::start(&Setup::random(0, &environment())).await.openapi_description().await
+    });
+    complete::check_routes(&description, &coverage);
+}
