@@ -48,6 +48,8 @@ pub enum Limit {
     PurgedEntries,
     /// Memory for the newest log entries, in bytes.
     LogCacheBytes,
+    /// Size of a segment file of the log, in bytes.
+    SegmentBytes,
     /// The newest format that the binary supports. Lowering it simulates an earlier release.
     Format,
 }

@@ -52,7 +52,7 @@ impl Default for LogOptions {
             queue_bytes_max: 32 << 20,
             cache_bytes_max: Limit::LogCacheBytes.of(16 << 20),
             read_bytes_max: 1 << 20,
-            segment_bytes: 4 << 20,
+            segment_bytes: Limit::SegmentBytes.of(4 << 20),
             write_buffer_bytes: 8 << 20,
             compaction_bytes_per_s: rocks::WRITE_BYTES_PER_S,
         }

@@ -22,7 +22,7 @@ use crate::cluster::{ADMIN_KEY, Host, base_config, node_config};
 /// Minimum size of a piece of a move or snapshot in runs with large tenants, in bytes.
 const FOLDER_TRANSFER_BYTES_MIN: u64 = 8_000;
 /// The limits that a run may lower, each with its range.
-const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
+const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 14] = [
     (Limit::RequestIdBytes, 100..=5_000),
     (Limit::HistoryBytes, 300..=10_000),
     (Limit::Deletions, 2..=8),
@@ -36,6 +36,7 @@ const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 13] = [
     (Limit::EntriesInFlight, 1..=2),
     (Limit::PurgedEntries, 1..=16),
     (Limit::LogCacheBytes, 100..=20_000),
+    (Limit::SegmentBytes, 32_768..=524_288),
 ];
 /// A quota that no load reaches, in KiB.
 pub const AMPLE_QUOTA_KB: u32 = 1 << 20;
