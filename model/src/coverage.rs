@@ -25,8 +25,8 @@ pub struct Coverage {
     pub skipped: BTreeMap<&'static str, u64>,
     /// Sessions that have stopped early, by reason.
     pub abandoned: BTreeMap<&'static str, u64>,
-    /// The pairs of features that one operation has used, the lesser one first.
-    pub pairs: BTreeSet<(Feature, Feature)>,
+    /// For each feature, those that one operation has used together with it.
+    partners: [Features; Feature::ALL.len()],
 }
 
 impl Coverage {
@@ -36,7 +36,9 @@ impl Coverage {
         self.requests += other.requests;
         self.routes.extend(&other.routes);
         self.statuses.extend(&other.statuses);
-        self.pairs.extend(&other.pairs);
+        for (all, more) in self.partners.iter_mut().zip(other.partners) {
+            *all = all.union(more);
+        }
         for (all, more) in
             [(&mut self.skipped, &other.skipped), (&mut self.abandoned, &other.abandoned)]
         {
@@ -65,17 +67,24 @@ impl Coverage {
         self.statuses.insert(status);
         let features: Features = of_request(op).chain(of_state(tenant)).collect();
         for one in features.iter() {
-            self.pairs
-                .extend(features.iter().filter(|other| one < *other).map(|other| (one, other)));
+            self.partners[one as usize] = self.partners[one as usize].union(features);
         }
+    }
+
+    /// The pairs of features that one operation has used, the lesser one first.
+    pub fn pairs(&self) -> BTreeSet<(Feature, Feature)> {
+        let pairs = Feature::ALL.iter().zip(self.partners).flat_map(|(one, partners)| {
+            partners.iter().filter(move |other| one < other).map(move |other| (*one, other))
+        });
+        pairs.collect()
     }
 
     /// A table with a row and a column for each feature, and a mark for each pair that has met.
     pub fn table_of_pairs(&self) -> String {
         let rows = Feature::ALL.iter().enumerate().map(|(number, one)| {
-            let marks = Feature::ALL.iter().map(|other| match (one.min(other), one.max(other)) {
-                (one, other) if one == other => "  \\",
-                (one, other) if self.pairs.contains(&(*one, *other)) => "  x",
+            let marks = Feature::ALL.iter().map(|other| match other {
+                _ if one == other => "  \\",
+                _ if self.partners[number].has(*other) => "  x",
                 _ => "  .",
             });
             format!("{number:2} {:16}{}", format!("{one:?}"), marks.collect::<String>())
@@ -159,7 +168,10 @@ fn of_state(tenant: &Tenant) -> impl Iterator<Item = Feature> {
     let scrolls: Vec<_> = tenant.scrolls().collect();
     let is_awkward = |place: &Place| place.address.spelled().starts_with("./");
     let caused = |cause| scrolls.iter().any(|scroll| scroll.cause == Some(cause));
-    let has_link = |it: &&Change| it.content.as_ref().is_some_and(|it| it.bytes.contains(&b'['));
+    // A generated text has its link after its first words.
+    let has_link = |it: &&Change| {
+        it.content.as_ref().is_some_and(|it| it.bytes.iter().take(16).any(|it| *it == b'['))
+    };
     let present = [
         (Feature::Quota, tenant.quota().is_some()),
         (Feature::Retention, tenant.retention().seconds.is_some()),

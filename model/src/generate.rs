@@ -12,6 +12,7 @@ use crate::op::{
     OWNER, Op, Place, Query, Revision, Rule, Transfer, Verb,
 };
 use crate::spec::Tenant;
+use crate::spec::expiry::Span;
 use names::{AWKWARD_WORDS, PLAIN_WORDS};
 use setup::Feature::{
     self, Appends, AwkwardNames, Batches, Conditions, Erasure, Expiry, Exports, Faults, Files,
@@ -48,7 +49,7 @@ const KINDS: &[Kind] = &[
     (Some(Quota), 1, |_| Action::Admin(Admin::Usage)),
     (Some(Quota), 2, |draw| draw.quota()),
     (Some(Retention), 1, |draw| draw.retention()),
-    (Some(Scopes), 1, |draw| draw.change_keys()),
+    (Some(Scopes), 2, |draw| draw.change_keys()),
 ];
 
 pub struct Generator {
@@ -62,6 +63,8 @@ pub struct Generator {
     has_huge_texts: bool,
     /// The operations that had an idempotency key.
     keyed: Vec<Op>,
+    /// The next operations, the last one first.
+    planned: Vec<Op>,
 }
 
 /// The generator while it makes one operation.
@@ -94,6 +97,7 @@ impl Generator {
             places_wanted: pick(&mut rng, &[2, 4, 8, 16]),
             has_huge_texts: rng.u8(..16) == 0,
             keyed: Vec::new(),
+            planned: Vec::new(),
             rng,
         }
     }
@@ -126,6 +130,31 @@ impl Generator {
     }
 
     pub fn next(&mut self, tenant: &Tenant) -> Op {
+        if let Some(op) = self.planned.pop() {
+            return op;
+        }
+        let op = self.choose(tenant);
+        let Some(quota) = self.tight_quota(&op, tenant) else { return op };
+        let set_quota = |quota| Op::new(Action::Admin(Admin::SetQuota(quota)));
+        self.planned = vec![set_quota(tenant.quota()), op];
+        set_quota(Some(quota))
+    }
+
+    /// Sometimes a quota that the result of a write just fits, or just exceeds. Random quotas
+    /// rarely have this size, at which the order of the changes within an operation matters.
+    fn tight_quota(&mut self, op: &Op, tenant: &Tenant) -> Option<u64> {
+        let percent = if matches!(op.action, Action::Folder { .. }) { 25 } else { 2 };
+        let is_cheap = !self.environment.has_faults && self.environment.propagation_ms == 0;
+        if !(is_cheap && self.draw(tenant).uses(Quota, percent)) {
+            return None;
+        }
+        let expected = tenant.expect(op, Span { start_ms: 0, end_ms: 0 }).ok()?;
+        let (before, after) = (tenant.used(), expected.used);
+        let quota = pick(&mut self.rng, &[before.max(after), after, after.saturating_sub(1)]);
+        (quota > 1 && !expected.effect.changes.is_empty()).then_some(quota)
+    }
+
+    fn choose(&mut self, tenant: &Tenant) -> Op {
         let earlier = self.keyed.len().checked_sub(self.rng.usize(1..=3));
         if let Some(earlier) = earlier.filter(|_| self.rng.u8(..100) < 8) {
             let earlier = self.keyed[earlier].clone();

@@ -82,7 +82,9 @@ impl Shape {
             _ if value == UNREPORTED => true,
             Self::Any => true,
             Self::Is(expected) => expected == value,
-            Self::Text(text) => value.as_str() == Some(&*String::from_utf8_lossy(&text.bytes)),
+            Self::Text(Content { bytes, .. }) => value.as_str().is_some_and(|text| {
+                text.as_bytes() == &**bytes || text == String::from_utf8_lossy(bytes)
+            }),
             Self::Between(low, high) => value.as_u64().is_some_and(|it| *low <= it && it <= *high),
             Self::OneOf(shapes) => shapes.iter().any(|shape| shape.fits(value)),
             Self::Fields(fields) => fields.iter().all(|(name, shape)| shape.fits(&value[name])),

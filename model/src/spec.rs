@@ -84,6 +84,8 @@ pub struct Expected {
     /// The statuses with which it may be refused. A refusal has no effect.
     pub refusals: Vec<u16>,
     pub effect: Effect,
+    /// Bytes that count towards the quota after the effect.
+    pub used: u64,
 }
 
 /// What a successful operation does.
@@ -154,7 +156,7 @@ impl Tenant {
             Err(Stop::Unspecified(reason)) => return Err(reason),
             answer => answer.ok().filter(|_| !call.is_refused),
         };
-        Ok(Expected { success, refusals: call.refusals, effect: call.effect })
+        Ok(Expected { success, refusals: call.refusals, effect: call.effect, used: call.used })
     }
 
     /// Applies the effect of an operation that has succeeded with this response.

@@ -1,5 +1,7 @@
 //! Generates addresses, patterns and texts from so few words that operations collide.
 
+use std::sync::LazyLock;
+
 use super::setup::Feature;
 use super::{Draw, pick};
 use crate::op::{Content, Phext, Place, Selection};
@@ -29,6 +31,16 @@ const COORDINATES: &[&str] = &[
 const PHEXTS: [Phext; 2] = ["index", "index2"];
 const TEXTS: &[&str] =
     &["hay ", "hay ", "oats ", "Horse hay ", "tâche ", "tache oats\n", "\"haystack\" "];
+/// The numbers in a text of more than 1 MiB.
+const NUMBERS_MAX: usize = 170_000;
+
+/// `1 2 3 ` and so on, up to `last`.
+fn numbers_up_to(last: usize) -> &'static str {
+    static ALL: LazyLock<String> =
+        LazyLock::new(|| (1..=NUMBERS_MAX).map(|number| number.to_string() + " ").collect());
+    let digits: usize = (0..6).map(|power| (last + 1).saturating_sub(10_usize.pow(power))).sum();
+    &ALL[..digits + last]
+}
 
 impl Draw<'_> {
     pub(super) fn phext(&mut self) -> Phext {
@@ -92,7 +104,11 @@ impl Draw<'_> {
         if self.chance(20) {
             return (phext, "*".to_owned());
         }
-        let prefix = self.prefix(&address);
+        // A name that ends before a dot is that of a sibling, and must not select this address.
+        let dots: Vec<_> = address.name().match_indices('.').map(|(at, _)| at).collect();
+        let end = self.rng.choice(dots).filter(|_| address.is_path() && self.chance(15));
+        let sibling = end.map(|end| Address::Path(address.name()[..end].to_owned()));
+        let prefix = self.prefix(sibling.as_ref().unwrap_or(&address));
         if prefix.starts_with("./") || !self.uses(Feature::Wildcards, 40) {
             return (phext, prefix);
         }
@@ -139,7 +155,7 @@ impl Draw<'_> {
     pub(super) fn text(&mut self) -> Content {
         let numbers = if self.uses(Feature::LongTexts, 25) {
             let is_huge = self.has_huge_texts && self.chance(10);
-            if is_huge { 170_000 } else { pick(self.rng, &[1_038, 1_100, 2_000, 3_000, 9_000]) }
+            if is_huge { NUMBERS_MAX } else { pick(self.rng, &[1_038, 1_100, 2_000, 3_000, 9_000]) }
         } else {
             pick(self.rng, &[0, 0, 0, 20, 100])
         };
@@ -147,10 +163,7 @@ impl Draw<'_> {
         if self.uses(Feature::Links, 50) {
             text.extend(link_to(&self.any_place().address));
         }
-        for number in 1..=numbers {
-            text.push_str(&number.to_string());
-            text.push(' ');
-        }
+        text.push_str(numbers_up_to(numbers));
         Content::text(&text)
     }
 }
