@@ -30,6 +30,7 @@ mod snapshot;
 mod state_machine;
 
 pub use compat::change_backfill::PREPARED_SCROLLS_MAX;
+pub use db::changed_keys::MoveBacklog;
 pub use db::erasure::Erasure;
 pub use db::machine::ApplyResult;
 pub use db::options::StateOptions;

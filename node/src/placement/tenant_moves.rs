@@ -3,6 +3,7 @@
 
 mod copy;
 mod mover;
+mod pause;
 mod throttle;
 
 use std::collections::{BTreeMap, HashMap};
@@ -21,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::Interval;
 
 use self::mover::Mover;
+use self::pause::Clients;
 use self::throttle::Throttles;
 use crate::disaster_recovery::reconcile::is_recovering;
 use crate::replicas::Replicas;
@@ -43,6 +45,7 @@ pub(crate) struct MoveReports {
     /// The tenants that have a mover, and whether each is large.
     movers: Mutex<HashMap<String, bool>>,
     pub(crate) throttles: Throttles,
+    pub(crate) clients: Clients,
 }
 
 impl MoveReports {
@@ -165,10 +168,12 @@ pub(crate) async fn propose_step(
     let frees_space =
         matches!(step, Step::Release(_) | Step::Resume(_) | Step::Discard(_) | Step::Reopen(_));
     handler.replicas.admission.admit(group, || frees_space)?;
-    shard.propose(command, 1, None).await.map(reply::Body::Command)
+    let mut result = shard.propose(command, 1, None).await?;
+    result.has_clients = handler.tenant_moves.clients.are_active(Instant::now());
+    Ok(reply::Body::Command(result))
 }
 
-/// Hashes rows that this shard has received of a tenant.
+/// Hashes rows that this shard has received of a tenant, in a turn of that tenant.
 pub(crate) async fn hash_rows(
     replicas: &Replicas,
     group: GroupId,
@@ -177,20 +182,11 @@ pub(crate) async fn hash_rows(
     if !ranch_proto::ids::is_tenant_id(&range.tenant) {
         return Err(ShardError::invalid("malformed tenant id"));
     }
-    replicas.core(group).ok_or(ShardError::NoReplica)?.read_barrier().await?;
-    let store = Arc::clone(&replicas.context.store);
-    let (result, hashed) = tokio::sync::oneshot::channel();
-    let hash = move || {
-        let hash = ranch_store::hash_tenant_rows(&store, group, &range);
-        drop(store);
-        // Sending fails if the mover has given up, which is harmless.
-        let _ = result.send(hash);
-    };
-    ranch_store::background::spawn(format!("move-{group}"), hash).map_err(unavailable)?;
-    let hash = hashed.await.map_err(unavailable)?.map_err(unavailable)?;
-    Ok(reply::Body::TenantRowsHash(hash.to_vec().into()))
-}
-
-fn unavailable(error: impl std::error::Error) -> ShardError {
-    ShardError::unavailable(error.to_string())
+    let shard = replicas.shard(group).ok_or(ShardError::NoReplica)?;
+    shard.core().read_barrier().await?;
+    let (store, tenant) = (Arc::clone(&replicas.context.store), range.tenant.clone());
+    let hashing = shard.read_in_background(&tenant, move |_| {
+        Ok(ranch_store::hash_tenant_rows(&store, group, &range)?)
+    });
+    Ok(reply::Body::TenantRowsHash(hashing.await?.to_vec().into()))
 }

@@ -329,6 +329,7 @@ impl RequestHandler {
         {
             return Err(ShardError::invalid("only the leader of a shard proposes this command"));
         }
+        self.tenant_moves.clients.note_request();
         let delay = self.tenant_moves.throttles.admit(&command.tenant);
         let delay = delay.inspect_err(|_| context.tenant_load.reject(&command.tenant))?;
         if !delay.is_zero() {
@@ -389,6 +390,9 @@ impl RequestHandler {
     ) -> HandlerResult {
         let shard = self.replicas.shard(group).ok_or(ShardError::NoReplica)?;
         self.verifier.check(group)?;
+        if !read.tenant.is_empty() {
+            self.tenant_moves.clients.note_request();
+        }
         match &read.kind {
             Some(read_request::Kind::Usages(_)) if read.tenant.is_empty() => {
                 return Box::pin(self.calls.read_usages(&shard, read)).await.map(reply::Body::Read);

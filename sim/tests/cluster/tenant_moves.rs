@@ -107,3 +107,40 @@ fn a_tenant_that_writes_faster_than_it_is_copied_moves() {
         assert!(ranch.logged("throttling a tenant that moves") > 0);
     });
 }
+
+/// The tenant has 16 pieces, and each takes more than 10 ms.
+#[test]
+fn a_move_pauses_only_while_other_tenants_send_requests() {
+    simulate(async |ranch| {
+        let (mut tenant, via) = ranch.first_tenant().await;
+        let (other, text) = (tenant.group, "x".repeat(256 << 10));
+        for _ in 0..16 {
+            ranch.call(tenant.append(&text)).await;
+        }
+        let bystander = Tenant::on(other, "bystander");
+        ranch.set_fsync_ms(10);
+        let mut times = Vec::new();
+        // The first move still expects requests after the appends.
+        for (to, has_clients) in [(GroupId(2), false), (other, false), (GroupId(2), true)] {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            let read = async {
+                let mut tick = ticker(Duration::from_millis(100));
+                loop {
+                    for node in NODES {
+                        // A request counts even if it is rejected.
+                        let _ = ranch.ask(node, bystander.usage(true)).await;
+                    }
+                    tick.tick().await;
+                }
+            };
+            let began = tokio::time::Instant::now();
+            tenant = tokio::select! {
+                moved = move_tenant(ranch, via, &tenant, to) => moved,
+                () = read, if has_clients => unreachable!("the reads never end"),
+            };
+            times.push(began.elapsed());
+        }
+        let paused_ms = times[2].saturating_sub(times[1]).as_millis();
+        assert!((200..1_500).contains(&paused_ms), "{times:?}");
+    });
+}

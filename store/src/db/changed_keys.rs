@@ -2,7 +2,7 @@
 //! The keys are only in memory: if they are lost, the move starts again.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -11,8 +11,13 @@ use ranch_proto::keys::{self, Transfer};
 
 use crate::error::StateError;
 
-/// Maximum memory of the changed keys of one tenant, in bytes.
+/// Maximum memory of the changed keys of all tenants of a node, in bytes. Writes that were admitted
+/// before the backlog was full can reach it, and the move then starts again.
 const BYTES_MAX: usize = 32 << 20;
+/// Memory from which the backlog is full, in bytes.
+const FULL_BYTES: usize = BYTES_MAX / 2;
+/// Memory that the keys of a tenant may use whatever other tenants do, in bytes.
+const OWN_BYTES: usize = 256 << 10;
 /// Memory of a key besides its bytes.
 const KEY_OVERHEAD_BYTES: usize = 48;
 
@@ -21,13 +26,15 @@ const KEY_OVERHEAD_BYTES: usize = 48;
 pub(crate) struct KeyTrackers {
     has_any: AtomicBool,
     trackers: Mutex<Vec<Weak<KeyTracker>>>,
+    node_bytes: Arc<AtomicUsize>,
 }
 
 impl KeyTrackers {
     /// Tracks a tenant in all batches that begin from now on, until the result is dropped.
     pub(crate) fn register(&self, group: GroupId, tenant: &str) -> Arc<KeyTracker> {
-        let changes = Mutex::default();
-        let tracker = Arc::new(KeyTracker { group, tenant: tenant.to_owned(), changes });
+        let (tenant, changes) = (tenant.to_owned(), Mutex::default());
+        let backlog = MoveBacklog { node_bytes: Arc::clone(&self.node_bytes), ..<_>::default() };
+        let tracker = Arc::new(KeyTracker { group, tenant, backlog, changes });
         let mut trackers = self.trackers.lock();
         trackers.push(Arc::downgrade(&tracker));
         self.has_any.store(true, SeqCst);
@@ -47,8 +54,37 @@ impl KeyTrackers {
     /// Fails the trackers of a group whose rows have changed without a batch.
     pub(crate) fn invalidate(&self, group: GroupId) {
         for tracker in self.of(group) {
-            tracker.changes.lock().fail("a snapshot has replaced its rows");
+            tracker.fail(&mut tracker.changes.lock(), "a snapshot has replaced its rows");
         }
+    }
+}
+
+/// The memory of the keys whose rows a move has yet to send again. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct MoveBacklog {
+    bytes: Arc<AtomicUsize>,
+    /// The same for all moves of the node.
+    node_bytes: Arc<AtomicUsize>,
+}
+
+impl MoveBacklog {
+    /// Whether the tenant's writes must wait until the move has sent more rows.
+    pub fn is_full(&self) -> bool {
+        self.exceeds(FULL_BYTES)
+    }
+
+    fn exceeds(&self, node_bytes: usize) -> bool {
+        self.node_bytes.load(SeqCst) > node_bytes && self.bytes.load(SeqCst) > OWN_BYTES
+    }
+
+    fn add(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes, SeqCst);
+        self.node_bytes.fetch_add(bytes, SeqCst);
+    }
+
+    fn remove(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes, SeqCst);
+        self.node_bytes.fetch_sub(bytes, SeqCst);
     }
 }
 
@@ -57,6 +93,7 @@ impl KeyTrackers {
 pub(crate) struct KeyTracker {
     pub(crate) group: GroupId,
     pub(crate) tenant: String,
+    pub(crate) backlog: MoveBacklog,
     changes: Mutex<Changes>,
 }
 
@@ -68,23 +105,34 @@ struct Changes {
     failure: Option<&'static str>,
 }
 
-impl Changes {
-    fn add(&mut self, key: Vec<u8>) {
-        let bytes = key.len() + KEY_OVERHEAD_BYTES;
-        if self.failure.is_none() && self.keys.insert(key) {
-            self.bytes += bytes;
-        }
-        if self.bytes > BYTES_MAX {
-            self.fail("it writes faster than its rows are copied");
-        }
-    }
-
-    fn fail(&mut self, reason: &'static str) {
-        *self = Self { failure: Some(reason), ..Self::default() };
+impl Drop for KeyTracker {
+    fn drop(&mut self) {
+        self.backlog.remove(self.backlog.bytes.load(SeqCst));
     }
 }
 
 impl KeyTracker {
+    fn add(&self, changes: &mut Changes, key: Vec<u8>) {
+        let bytes = key.len() + KEY_OVERHEAD_BYTES;
+        if changes.failure.is_none() && changes.keys.insert(key) {
+            changes.bytes += bytes;
+            self.backlog.add(bytes);
+            if self.backlog.exceeds(BYTES_MAX) {
+                self.fail(changes, "it writes faster than its rows are copied");
+            }
+        }
+    }
+
+    fn fail(&self, changes: &mut Changes, reason: &'static str) {
+        self.backlog.remove(changes.bytes);
+        *changes = Changes { failure: Some(reason), ..Changes::default() };
+    }
+
+    /// Removes a key that [`KeyTracker::take`] has returned from the backlog.
+    pub(crate) fn release(&self, key: &[u8]) {
+        self.backlog.remove(key.len() + KEY_OVERHEAD_BYTES);
+    }
+
     /// Takes the keys that have changed since the last call. The view that `open_view` opens
     /// includes exactly the batches that changed these keys, and all earlier batches.
     pub(crate) fn take<V>(
@@ -126,7 +174,7 @@ impl BatchKeys {
     pub(super) fn note_range(&self, low: &[u8]) {
         let owner = keys::tenant_of(low).map(|(_, tenant)| tenant);
         for (tracker, _) in self.0.iter().filter(|(it, _)| owner == Some(it.tenant.as_bytes())) {
-            tracker.changes.lock().fail("a range of its rows was deleted");
+            tracker.fail(&mut tracker.changes.lock(), "a range of its rows was deleted");
         }
     }
 
@@ -134,11 +182,11 @@ impl BatchKeys {
     pub(super) fn publish<T>(mut self, write: impl FnOnce() -> T) -> T {
         let changed = self.0.iter_mut().filter(|(_, keys)| !keys.is_empty());
         let locked: Vec<_> =
-            changed.map(|(tracker, keys)| (tracker.changes.lock(), keys)).collect();
+            changed.map(|(tracker, keys)| (&**tracker, tracker.changes.lock(), keys)).collect();
         let written = write();
-        for (mut changes, keys) in locked {
+        for (tracker, mut changes, keys) in locked {
             for key in std::mem::take(keys) {
-                changes.add(key);
+                tracker.add(&mut changes, key);
             }
         }
         written

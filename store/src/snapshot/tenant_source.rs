@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use crate::background;
 use crate::db::applied::{decode_applied, last_index};
-use crate::db::changed_keys::KeyTracker;
+use crate::db::changed_keys::{KeyTracker, MoveBacklog};
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -81,6 +81,11 @@ impl TenantSource {
         Self { shard, tracker, pieces: None, sequence: 0, digest: 0 }
     }
 
+    /// The changes that have not been read yet.
+    pub fn backlog(&self) -> MoveBacklog {
+        self.tracker.backlog.clone()
+    }
+
     /// Starts a pass on a thread of its own. The previous pass must have been read to its end.
     pub fn begin(&mut self, pass: MovePass) -> Result<(), StateError> {
         let (out, pieces) = mpsc::channel(2);
@@ -137,6 +142,7 @@ fn read_pass(
             RowSender { out, age_ms, rows: Vec::new(), bytes: 0, piece: MovePiece::Changed };
         for key in changed {
             sender.push(&key, view.get(&key)?.as_deref())?;
+            tracker.release(&key);
         }
         if pass == MovePass::Last {
             return send_last_rows(&view, group, &range, sender);

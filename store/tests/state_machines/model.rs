@@ -76,7 +76,7 @@ impl Model {
     fn keyed(&mut self, stamp_ms: u64, command: &Command) -> CommandResult {
         let Some(idempotency) = &command.idempotency else {
             let results = self.ops(stamp_ms, command);
-            return CommandResult { results, repeated_request: false, index: 0, range: None };
+            return CommandResult { results, ..CommandResult::default() };
         };
         let key = (command.tenant.clone(), idempotency.key.clone());
         match self.keys.get(&key) {
@@ -85,7 +85,7 @@ impl Model {
             }
             Some(_) => {
                 let results = vec![refused(OpStatus::OpKeyReused, 0); command.ops.len()];
-                return CommandResult { results, repeated_request: false, index: 0, range: None };
+                return CommandResult { results, ..CommandResult::default() };
             }
             None => {}
         }
@@ -96,13 +96,13 @@ impl Model {
         if command.ops.iter().zip(&results).any(effect) {
             self.keys.insert(key, (idempotency.content.clone(), results.clone()));
         }
-        CommandResult { results, repeated_request: false, index: 0, range: None }
+        CommandResult { results, ..CommandResult::default() }
     }
 
     fn repeat(&self, command: &Command, mut results: Vec<OpResult>) -> CommandResult {
         if results.len() != command.ops.len() {
             let results = vec![refused(OpStatus::OpInvalid, 0); command.ops.len()];
-            return CommandResult { results, repeated_request: false, index: 0, range: None };
+            return CommandResult { results, ..CommandResult::default() };
         }
         for (op, result) in command.ops.iter().zip(&mut results) {
             result.text = None;
@@ -119,7 +119,7 @@ impl Model {
                 }
             }
         }
-        CommandResult { results, repeated_request: true, index: 0, range: None }
+        CommandResult { results, repeated_request: true, ..CommandResult::default() }
     }
 
     fn ops(&mut self, stamp_ms: u64, command: &Command) -> Vec<OpResult> {
@@ -316,8 +316,7 @@ fn answers(
     stamp_ms: u64,
     sent: &[SentCommand],
 ) -> Vec<CommandResult> {
-    let staged =
-        CommandResult { results: vec![ok(0, 0)], repeated_request: false, index: 0, range: None };
+    let staged = CommandResult { results: vec![ok(0, 0)], ..CommandResult::default() };
     let each = sent.iter().flat_map(|(command, cut)| {
         let parts = if *cut { in_parts(command).len() - 1 } else { 0 };
         let whole = model.command(stamp_ms, command);

@@ -120,6 +120,22 @@ fn writes_during_the_copy_arrive_and_revisions_and_history_continue() {
 }
 
 #[test]
+fn the_moves_of_a_node_share_the_memory_for_changed_keys() {
+    let mut moving = Move::begin();
+    assert!(moving.pass(MovePass::Copy));
+    let other = TenantSource::open(moving.source.reader(), "ann");
+    let folder = format!("{}/", "a".repeat(250)).repeat(4);
+    // The keys take about 10 MiB.
+    let writes = || (0..5_000).map(|n| write(&format!("{folder}{n}"), "x")).collect();
+    run(&mut moving.source, routed(0, writes()));
+    assert!(!moving.rows.backlog().is_full());
+    run(&mut moving.source, Command { tenant: "ann".into(), ..command(writes()) });
+    assert!(moving.rows.backlog().is_full() && other.backlog().is_full());
+    moving.pass(MovePass::CatchUp);
+    assert!(!moving.rows.backlog().is_full() && !other.backlog().is_full());
+}
+
+#[test]
 fn a_retry_that_crosses_the_switch_is_applied_once() {
     let mut moving = Move::begin();
     moving.pass(MovePass::Copy);

@@ -1,6 +1,7 @@
 //! One attempt of a move, up to the switch: copies the rows, compares them, catches up, holds the
 //! tenant's requests, and sends the last rows.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
@@ -12,6 +13,7 @@ use ranch_raft::ShardGroup;
 use ranch_store::{MovePass, MovePiece, TenantSource};
 
 use super::mover::{MoveError, Mover};
+use super::pause;
 use super::throttle::{LONG_ROUND, Throttle};
 use crate::disaster_recovery::reconcile::is_recovering;
 
@@ -42,7 +44,7 @@ impl Mover {
             (progress.attempt, progress.total_bytes) = (self.record.attempt, bytes);
         });
         let mut rows = TenantSource::open(self.source.reader(), tenant);
-        let throttle = self.handler.tenant_moves.throttles.register(tenant);
+        let throttle = self.handler.tenant_moves.throttles.register(tenant, rows.backlog());
         tokio::try_join!(self.step(from, Step::Prepare(true)), self.step(to, Step::Begin(true)))?;
         self.send_pass(&mut rows, &throttle, MovePass::Copy).await?;
         self.report(|progress| {
@@ -93,23 +95,37 @@ impl Mover {
                 MovePiece::Copied(moved) => {
                     let bytes = moved.encoded_len() as u64;
                     self.handler.replicas.context.snapshots.throttle(bytes).await;
+                    let sent = Instant::now();
                     self.step(to, Step::Rows(moved)).await?;
                     self.report(|progress| {
                         progress.copied_bytes += bytes;
                         progress.total_bytes = progress.total_bytes.max(progress.copied_bytes);
                     });
+                    self.yield_to_clients(rows, sent.elapsed()).await;
                 }
                 MovePiece::Hash(range, expected) => {
                     let found = self.call(to, request::Body::HashTenantRows(range)).await?;
                     if !matches!(found, reply::Body::TenantRowsHash(hash) if hash == expected[..]) {
                         return Err(MoveError::RowsDiffer);
                     }
+                    self.yield_to_clients(rows, piece_began.elapsed()).await;
                 }
             }
             piece_began = Instant::now();
         }
         throttle.end_round();
         Ok(began.elapsed())
+    }
+
+    /// Pauses after a piece that took this long, if other requests may have waited for it. Changed
+    /// rows are sent without pauses, because the tenant may be waiting for them.
+    async fn yield_to_clients(&self, rows: &TenantSource, took: Duration) {
+        let has_clients = self.target_has_clients.load(Relaxed)
+            || self.handler.tenant_moves.clients.are_active(Instant::now());
+        let is_large = || estimated_bytes(&self.source, &self.record.tenant) > SMALL_BYTES_MAX;
+        if has_clients && !rows.backlog().is_full() && is_large() {
+            tokio::time::sleep(pause::after(took)).await;
+        }
     }
 
     /// Whether this node's directory shows that the attempt will not switch.

@@ -2,6 +2,7 @@
 //! act on it, and each step can be repeated.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use ranch_proto::schema::{
@@ -54,6 +55,8 @@ pub(super) struct Mover {
     pub(super) record: TenantMove,
     /// The epoch of the directory at that time.
     epoch: u64,
+    /// Whether the leader of the target had clients when it last replied.
+    pub(super) target_has_clients: AtomicBool,
 }
 
 impl Mover {
@@ -62,7 +65,7 @@ impl Mover {
         source: ShardGroup,
         record: TenantMove,
     ) -> Self {
-        Self { handler, source, record, epoch: 0 }
+        Self { handler, source, record, epoch: 0, target_has_clients: AtomicBool::new(false) }
     }
 
     /// Runs until the attempt is over or a step fails, and returns the id of the tenant.
@@ -188,6 +191,9 @@ impl Mover {
             reply::Body::Command(result)
                 if result.results.first().is_some_and(|it| it.status() == OpStatus::OpOk) =>
             {
+                if group.0 == self.record.to {
+                    self.target_has_clients.store(result.has_clients, Relaxed);
+                }
                 Ok(())
             }
             _ => Err(MoveError::Refused { group }),

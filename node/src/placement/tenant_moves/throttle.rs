@@ -3,7 +3,7 @@
 //!
 //! A *round* sends the rows that have changed since the previous round began. A throttled tenant
 //! may send half as many commands as the mover can keep up with, so each round takes about half as
-//! long as the one before.
+//! long as the one before. While its changed keys use up their memory, the tenant may send none.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_proto::ShardError;
+use ranch_store::MoveBacklog;
 
 /// Maximum delay of a command. It is shorter than a router's first attempt, so that the router gets
 /// a rejection, which leaves no doubt about the outcome.
@@ -46,9 +47,10 @@ impl Throttles {
     }
 
     /// Counts the commands of a tenant until the result is dropped.
-    pub(super) fn register<'a>(&'a self, tenant: &'a str) -> Throttle<'a> {
+    pub(super) fn register<'a>(&'a self, tenant: &'a str, backlog: MoveBacklog) -> Throttle<'a> {
         let mut tenants = self.tenants.lock();
         let pace = Arc::clone(tenants.entry(tenant.to_owned()).or_default());
+        pace.lock().backlog = backlog;
         self.has_any.store(true, Relaxed);
         Throttle { throttles: self, tenant, pace }
     }
@@ -94,6 +96,7 @@ struct Pace {
     /// Number of commands since the latest round began.
     commands: u32,
     round: Option<Round>,
+    backlog: MoveBacklog,
 }
 
 #[derive(Default)]
@@ -120,6 +123,9 @@ impl Round {
 impl Pace {
     /// The delay of a command; `None` if it would be too long.
     fn admit(&mut self, now: Instant) -> Option<Duration> {
+        if self.backlog.is_full() {
+            return None;
+        }
         let start = self.next.map_or(now, |next| next.max(now));
         let delay = Some(start - now).filter(|delay| *delay <= DELAY_MAX)?;
         self.next = Some(start + self.interval);
@@ -192,7 +198,7 @@ mod tests {
     #[test]
     fn only_the_moving_tenant_is_throttled_and_only_during_the_attempt() {
         let throttles = Throttles::default();
-        let throttle = throttles.register("will");
+        let throttle = throttles.register("will", MoveBacklog::default());
         throttle.pace.lock().interval = Duration::from_hours(1);
         assert_eq!(throttles.admit("will"), Ok(Duration::ZERO));
         assert!(matches!(throttles.admit("will"), Err(ShardError::Overloaded { .. })));
