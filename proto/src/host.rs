@@ -4,6 +4,7 @@
 //! installs a [`Simulator`] on each of its threads. Without one, every function here does what its
 //! counterpart in `std` or tokio does.
 
+mod processor_time;
 mod tcp;
 mod threads;
 
@@ -18,6 +19,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 
+pub use self::processor_time::processor_time;
 pub use self::tcp::{Listener, Socket, TcpListener, TcpStream};
 pub use self::threads::{Thread, block_on, block_on_for, sleep, spawn_blocking, spawn_thread};
 use crate::boot_clock::BootClocks;

@@ -91,6 +91,8 @@ pub enum Feature {
     CompleteRestores,
     /// Idempotency keys also cover `keep_ttl`, lists of conditions, and the `at` of a restore.
     CompleteRequestHashes,
+    /// An entry forgets few request ids and idempotency keys, and drops few earlier versions.
+    ShortCleanups,
     /// Nodes search for any word of a question, and tenants have languages.
     Questions,
     /// A search for all words can include the titles of scrolls.
@@ -166,6 +168,7 @@ impl Feature {
             | Self::LossMarks
             | Self::ConfirmedTime
             | Self::KeptPrefixes
+            | Self::ShortCleanups
             | Self::TitleSearch
             | Self::Embeddings
             | Self::CompleteRestores

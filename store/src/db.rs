@@ -2,6 +2,7 @@
 
 pub(crate) mod applied;
 pub(crate) mod apply_barrier;
+mod apply_times;
 mod base_level;
 pub(crate) mod batch;
 pub(crate) mod block_sums;

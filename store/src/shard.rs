@@ -534,6 +534,7 @@ impl Machine for ShardMachine {
         if entry.version >= Feature::CommandAge.since() {
             self.dedup.begin_refusing(index, entry.version);
         }
+        self.idempotency_keys.begin_entry(index, entry.version, time.age_ms, batch)?;
         if index.is_multiple_of(BATCH_ALIGNMENT) {
             for component in self.components() {
                 component.delete_expired(time.age_ms, batch)?;
@@ -550,7 +551,7 @@ impl Machine for ShardMachine {
                 if must_wait { postponed() } else { self.apply_command(command, time, batch)? };
             results.push(CommandResult { index, ..result });
         }
-        self.dedup.end_entry(index, stamp_ms, batch);
+        self.dedup.end_entry(index, entry.version, stamp_ms, batch);
         batch.count_held_bytes(self.executor.take_loaded_bytes());
         Ok(ApplyResult::Commands(results))
     }

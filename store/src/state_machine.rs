@@ -6,6 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, StreamExt};
 use ranch_proto::host;
@@ -16,7 +17,7 @@ use ranch_proto::schema::{LogId, SnapshotMeta, StoredMembership};
 
 use crate::db::applied::{decode_applied, nothing_applied};
 use crate::db::batch::{ApplyBatch, SLOW_BYTES};
-use crate::db::machine::{ApplyResult, BATCH_ALIGNMENT, Machine};
+use crate::db::machine::{ApplyResult, Machine, SHORT_ALIGNMENT};
 use crate::db::progress::Progress;
 use crate::db::rows_read;
 use crate::db::run_blocking::run_blocking;
@@ -55,6 +56,8 @@ pub struct StateMachine {
     applied: SnapshotMeta,
     membership_changed: bool,
     batch_bytes_max: usize,
+    /// The processor time of each proposal in the current batch, for metrics.
+    entry_times: Vec<Duration>,
 }
 
 impl StateMachine {
@@ -123,6 +126,7 @@ impl StateMachine {
             applied,
             membership_changed: false,
             batch_bytes_max: 0,
+            entry_times: Vec::new(),
         })
     }
 
@@ -223,7 +227,10 @@ impl StateMachine {
                 let apply = || {
                     rows_read::measure(|| self.machine.apply(entry.log_id.index, proposal, batch))
                 };
-                if is_slow { run_blocking(apply)? } else { apply()? }
+                let (answer, took) =
+                    host::processor_time(|| if is_slow { run_blocking(apply) } else { apply() });
+                self.entry_times.push(took);
+                answer?
             }
             Payload::Membership(membership) => {
                 batch.count_entry(0);
@@ -255,7 +262,7 @@ impl StateMachine {
             Payload::Normal(proposal) => self.machine.begins_batch(proposal),
             Payload::Blank(_) | Payload::Membership(_) => false,
         };
-        index.is_multiple_of(BATCH_ALIGNMENT)
+        index.is_multiple_of(SHORT_ALIGNMENT)
             || self.progress.barriers().is_just_before(index)
             || is_required
     }
@@ -278,7 +285,12 @@ impl StateMachine {
     }
 
     fn commit(&mut self, batch: ApplyBatch) -> Result<(), StateError> {
-        if batch.is_slow() { run_blocking(|| self.write(batch)) } else { self.write(batch) }
+        let (written, took) = host::processor_time(|| {
+            if batch.is_slow() { run_blocking(|| self.write(batch)) } else { self.write(batch) }
+        });
+        self.store.apply_times.record(&self.entry_times, took);
+        self.entry_times.clear();
+        written
     }
 
     fn write(&mut self, mut batch: ApplyBatch) -> Result<(), StateError> {

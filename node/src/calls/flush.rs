@@ -15,8 +15,8 @@ use crate::replicas::Replicas;
 
 /// Time between two flushes.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum tenants in one command, so that it fits into a log entry.
-const TENANTS_MAX: usize = 1_000;
+/// Maximum tenants in one command, so that its entry is applied in a few milliseconds.
+const TENANTS_MAX: usize = 256;
 /// Timeout for writing the counts. After a timeout, they may be lost.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Fraction of its quota at which a warning is logged for a tenant.

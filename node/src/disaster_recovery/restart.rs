@@ -24,7 +24,7 @@ use crate::tasks::{Outcome, Task, TaskError};
 /// Time between two steps of the recovery of the meta group.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum tenants in one entry.
-const ENTRY_TENANTS_MAX: usize = 1_000;
+const ENTRY_TENANTS_MAX: usize = 256;
 
 /// Carries out a recovery that this node has prepared or takes part in.
 pub(crate) struct Restart {

@@ -23,6 +23,8 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// tenants has a shorter retention.
 const RECHECK_MS: u64 = 10 * 60_000;
 const RECHECK_MIN_MS: u64 = 5_000;
+/// Maximum commands for one tenant in a round, so that the other shards get their turn.
+const PASSES_MAX: usize = 8;
 
 /// The retentions that differ from the default, in milliseconds.
 #[derive(Default)]
@@ -90,7 +92,7 @@ impl Task for ExpireHistory {
                 is_confirmed: replicas.wall_clocks.is_confirmed(&nodes, now),
                 cluster_version: replicas.context.feed.version().get(),
             };
-            match expire(&shard, time, Arc::clone(&retentions.by_tenant)).await {
+            match expire(&shard, time, &retentions.by_tenant).await {
                 Ok(0) => {
                     checked_ms.insert(group, now_ms);
                 }
@@ -102,8 +104,26 @@ impl Task for ExpireHistory {
     }
 }
 
-/// Proposes the commands that are due, one at a time. Returns their number.
+/// Proposes the commands that are due, and repeats this while they drop versions, because each
+/// drops only a few. Returns the number of commands in the last pass.
 async fn expire(
+    shard: &ShardGroup,
+    time: LeaderTime,
+    history_ms: &Arc<HashMap<String, u64>>,
+) -> Result<usize, ShardError> {
+    let mut count = 0;
+    for _ in 0..PASSES_MAX {
+        let bytes_before = shard.reader().history_bytes();
+        count = propose_due(shard, time, Arc::clone(history_ms)).await?;
+        if count == 0 || shard.reader().history_bytes() >= bytes_before {
+            break;
+        }
+    }
+    Ok(count)
+}
+
+/// Proposes the commands that are due, one at a time. Returns their number.
+async fn propose_due(
     shard: &ShardGroup,
     time: LeaderTime,
     history_ms: Arc<HashMap<String, u64>>,

@@ -9,7 +9,7 @@ use prost::Message as _;
 use ranch_proto::CommandKind;
 use ranch_proto::range::step_copy_bytes;
 use ranch_proto::schema::read_request::Kind;
-use ranch_proto::schema::{Command, measure_phext, op};
+use ranch_proto::schema::{Command, measure_phext, move_step, op};
 
 /// Work of one operation, without its text.
 const OPERATION: Duration = Duration::from_micros(10);
@@ -19,6 +19,10 @@ const BYTES_PER_US: u64 = 64;
 const READ_BYTES: u64 = 4 << 10;
 /// Work of dropping expired versions of a tenant.
 const EXPIRY: Duration = Duration::from_millis(5);
+/// Work of deleting a tenant that has moved. A small one is deleted row by row.
+const REMOVAL: Duration = Duration::from_millis(2);
+/// Rows of a moving tenant that take as long as one operation.
+const ROWS_PER_OPERATION: usize = 4;
 /// Minimum work of a step of a range operation, so that no further command joins its entry.
 const RANGE_MIN: Duration = Duration::from_millis(8);
 /// Maximum work of a small command, which never waits for a turn: 16 KiB, or 24 operations.
@@ -62,9 +66,18 @@ pub(crate) fn of_command(command: &Command) -> Duration {
         }
         CommandKind::DropCopies => RANGE_MIN,
         CommandKind::ExpireHistory if !command.tenant.is_empty() => EXPIRY,
+        CommandKind::MoveStep(step) => match &step.step {
+            Some(move_step::Step::Rows(moved)) => {
+                of_write(moved.rows.len() / ROWS_PER_OPERATION, bytes())
+            }
+            Some(move_step::Step::Release(_) | move_step::Step::Discard(_)) => REMOVAL,
+            _ => of_write(1, bytes()),
+        },
         CommandKind::Trial(trial) => of_write(trial.ops.len(), bytes()),
         CommandKind::Ops(ops) => {
-            let reads = ops.iter().filter(|op| op.kind() == op::Kind::Read).count();
+            // An expired scroll is rarely in the cache, and the history keeps its text.
+            let is_read = |kind| matches!(kind, op::Kind::Read | op::Kind::Expire);
+            let reads = ops.iter().filter(|op| is_read(op.kind())).count();
             of_write(ops.len(), bytes() + reads as u64 * READ_BYTES)
         }
         _ => of_write(1, bytes()),

@@ -12,6 +12,9 @@ use crate::error::StateError;
 /// An entry whose index is a multiple of this begins a batch on every replica. The database then
 /// has all rows of earlier entries, so all replicas find the same expired rows.
 pub(crate) const BATCH_ALIGNMENT: u64 = 256;
+/// The same for rows that expire in large numbers, and so must be deleted more often.
+pub(crate) const SHORT_ALIGNMENT: u64 = 16;
+const _: () = assert!(BATCH_ALIGNMENT.is_multiple_of(SHORT_ALIGNMENT));
 
 /// Defines what entries mean. Implementations read no clock and no randomness: the same entries
 /// make the same rows on every replica.

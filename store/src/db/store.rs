@@ -20,6 +20,7 @@ use ranch_proto::tenant_cache::TenantCache;
 use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
 
 use crate::db::applied::decode_applied;
+use crate::db::apply_times::ApplyTimes;
 use crate::db::block_sums::{self, BlockSums};
 use crate::db::changed_keys::KeyTrackers;
 use crate::db::large_command_permit::LargeCommandLimiter;
@@ -55,6 +56,7 @@ pub struct StateStore {
     machines: Mutex<HashMap<GroupId, Weak<Progress>>>,
     large_commands: Arc<LargeCommandLimiter>,
     pub(crate) key_trackers: KeyTrackers,
+    pub(crate) apply_times: ApplyTimes,
     /// Limits the memory of apply batches, however many groups have entries to apply.
     pub(crate) large_batches: Arc<tokio::sync::Semaphore>,
     pub(crate) search_indexes: IndexCache,
@@ -125,6 +127,7 @@ impl StateStore {
             machines: Mutex::default(),
             large_commands: Arc::default(),
             key_trackers: KeyTrackers::default(),
+            apply_times: ApplyTimes::default(),
             large_batches: Arc::new(tokio::sync::Semaphore::new(options.large_batches_max)),
             search_indexes: IndexCache::new(root.to_owned(), options.search_index_bytes),
             block_sums: TenantCache::new(block_sums::CACHE_BYTES),
@@ -277,7 +280,8 @@ impl StateStore {
 
     /// Metrics of the database.
     pub fn metrics(&self) -> Vec<MetricFamily> {
-        [metrics::families("state", &self.db), vec![self.search_indexes.metric()]].concat()
+        let own = vec![self.search_indexes.metric(), self.apply_times.metric()];
+        [metrics::families("state", &self.db), own].concat()
     }
 
     pub(crate) fn register(&self, progress: &Arc<Progress>) {

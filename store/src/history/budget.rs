@@ -3,6 +3,7 @@
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Command;
 
+use crate::db::meter::ROW_WORK;
 use crate::db::totals_rows::ChangeTotals;
 use crate::history::clock::Expiry;
 
@@ -13,6 +14,19 @@ pub const HISTORY_QUOTA_DIVISOR: u64 = 10;
 pub const HISTORY_BYTES_MIN: u64 = 64 << 20;
 /// Multiple of a tenant's quota or size that its history may take during a restore.
 const PINNED_FACTOR: u64 = 3;
+/// Work after which an entry drops no further version: a few milliseconds.
+const SLICE_WORK: u64 = 2_048 * ROW_WORK;
+/// The same limit while the history exceeds its budget.
+const URGENT_WORK: u64 = 4 * SLICE_WORK;
+/// Work that a large command may spend on each of its operations instead, so that it drops as many
+/// versions as it adds.
+const OPERATION_WORK: u64 = 8 * ROW_WORK;
+/// Bytes of keys after which a command deletes no further text that is too large for the history.
+/// Later trims delete the remaining ones.
+const TEXT_KEY_BYTES_MAX: usize = 512 << 10;
+
+// The following limits apply to entries without `Feature::ShortCleanups`.
+
 /// Maximum changes whose versions one command may drop, plus two for each of its operations. This
 /// bounds the time that a command takes after the budget has shrunk.
 const DROPPED_MAX: usize = 1_024;
@@ -38,6 +52,21 @@ pub(crate) struct Budget {
     is_legacy: bool,
     /// Whether `Feature::KeptPrefixes` applies.
     keeps_prefixes: bool,
+    /// Number of operations of the command.
+    operations: u64,
+    /// The work of the entry's earlier trims; `None` without `Feature::ShortCleanups`.
+    entry_work: Option<u64>,
+}
+
+/// What a trim has done so far.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TrimCost {
+    /// Number of dropped changes.
+    pub(crate) changes: usize,
+    /// Bytes of the keys and change rows that it adds to the batch.
+    pub(crate) written_bytes: usize,
+    /// Its work, in the unit of [`crate::db::meter`].
+    pub(crate) work: u64,
 }
 
 impl Budget {
@@ -48,6 +77,8 @@ impl Budget {
         dropped_max: usize::MAX,
         is_legacy: true,
         keeps_prefixes: false,
+        operations: 0,
+        entry_work: None,
     };
 
     /// The budget of a tenant that uses `used_bytes`, and has recently used up to `peak_bytes`. The
@@ -80,7 +111,7 @@ impl Budget {
     /// Drops expired versions only.
     pub(crate) fn unlimited(expiry: Expiry) -> Self {
         let dropped_max = EXTRA_DROPPED_MAX;
-        Self { bytes: u64::MAX, expiry, dropped_max, is_legacy: false, keeps_prefixes: false }
+        Self { bytes: u64::MAX, expiry, dropped_max, is_legacy: false, ..Self::NONE }
     }
 
     fn of_command(command: &Command, bytes: u64, expiry: Expiry, is_legacy: bool) -> Self {
@@ -89,7 +120,13 @@ impl Budget {
         } else {
             (bytes, DROPPED_MAX + 2 * command.ops.len())
         };
-        Self { bytes, expiry, dropped_max, is_legacy, keeps_prefixes: false }
+        let operations = command.ops.len() as u64;
+        Self { bytes, expiry, dropped_max, is_legacy, operations, ..Self::NONE }
+    }
+
+    /// Limits the work of all trims of an entry, of which `entry_work` is already done.
+    pub(crate) fn after_work(self, entry_work: Option<u64>) -> Self {
+        Self { entry_work, ..self }
     }
 
     pub(crate) fn keeping_prefixes(self, keeps_prefixes: bool) -> Self {
@@ -112,15 +149,28 @@ impl Budget {
         !self.is_legacy && totals.history_bytes > self.bytes && cost > self.trimmed_bytes()
     }
 
-    /// Whether a command that has already dropped `changes` and `bytes` may drop another version.
-    pub(crate) fn allows_more(self, changes: usize, bytes: u64) -> bool {
-        changes < self.dropped_max || (changes < EXTRA_DROPPED_MAX && bytes < EXTRA_BYTES_MAX)
+    /// Whether a trim that has already freed `freed_bytes` may drop another version.
+    pub(crate) fn allows_more(
+        self,
+        cost: TrimCost,
+        freed_bytes: u64,
+        totals: &ChangeTotals,
+    ) -> bool {
+        let Some(entry_work) = self.entry_work else {
+            let has_extra = cost.changes < EXTRA_DROPPED_MAX && freed_bytes < EXTRA_BYTES_MAX;
+            return (cost.changes < self.dropped_max || has_extra)
+                && self.allows_writing(cost.written_bytes);
+        };
+        let urgent_work = URGENT_WORK.max(self.operations * OPERATION_WORK);
+        let is_urgent = totals.history_bytes > self.bytes;
+        entry_work + cost.work < if is_urgent { urgent_work } else { SLICE_WORK }
     }
 
-    /// Whether a command may drop more versions after its trimming has added `written_bytes` to the
-    /// batch.
+    /// Whether a command may drop more versions after it has added `written_bytes` to the batch
+    /// for that purpose.
     pub(crate) fn allows_writing(self, written_bytes: usize) -> bool {
-        self.is_legacy || written_bytes < WRITTEN_BYTES_MAX
+        let max = if self.entry_work.is_some() { TEXT_KEY_BYTES_MAX } else { WRITTEN_BYTES_MAX };
+        self.is_legacy || written_bytes < max
     }
 
     /// Whether to drop a version that was replaced at `stamp_ms`. The history had `bytes_before`

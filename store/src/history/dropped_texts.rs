@@ -21,6 +21,9 @@ use crate::history::earlier_versions::{EarlierVersion, TextPlace};
 use crate::scrolls::batch_scrolls::ScrollMeta;
 use crate::scrolls::stored_text::StoredText;
 
+/// Maximum number of versions that are examined to find one that fits. Each is a row to read.
+const EXAMINED_MAX: usize = 8_192;
+
 /// The versions that appends of the current batch have replaced, oldest first, by the keys of their
 /// headers. The database does not have their rows yet.
 #[derive(Default)]
@@ -40,7 +43,7 @@ impl SharedVersions {
     }
 
     /// The length of the longest version that shares the rows of `text`, fits into `room`, and was
-    /// replaced after `history_start`; 0 if there is none.
+    /// replaced after `history_start`; 0 if the last [`EXAMINED_MAX`] versions include none.
     pub(super) fn longest(
         &self,
         store: &StateStore,
@@ -52,9 +55,12 @@ impl SharedVersions {
         if room < rows.written.into() {
             return Ok(0);
         }
-        // The database may still have rows that the current batch has dropped.
-        let check = |version: &EarlierVersion| {
-            if version.place != TextPlace::Parts(rows) || version.until <= history_start {
+        let mut examined = 0;
+        let mut check = |version: &EarlierVersion| {
+            examined += 1;
+            // The database may still have rows that the current batch has dropped.
+            let is_kept = version.place == TextPlace::Parts(rows) && version.until > history_start;
+            if !is_kept || examined > EXAMINED_MAX {
                 ControlFlow::Break(0)
             } else if u64::from(version.length) <= room {
                 ControlFlow::Break(version.length)
@@ -62,7 +68,7 @@ impl SharedVersions {
                 ControlFlow::Continue(())
             }
         };
-        let mut found = self.0.get(scroll).into_iter().flatten().rev().try_for_each(check);
+        let mut found = self.0.get(scroll).into_iter().flatten().rev().try_for_each(&mut check);
         if found.is_continue() {
             let bounds = keys::version_bounds(scroll, 0, text.revision);
             View::Latest(store).for_each_reverse(bounds, |key, row| {

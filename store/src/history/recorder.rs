@@ -26,11 +26,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
+use crate::db::meter::ROW_WORK;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::ChangeTotals;
 use crate::db::view::View;
 use crate::error::StateError;
-use crate::history::budget::Budget;
+use crate::history::budget::{Budget, TrimCost};
 use crate::history::change_log::{ChangeLog, Stored};
 use crate::history::change_rows::{
     ChangeKind, ChangeRow, DeletionRow, Details, VersionRow, VersionText,
@@ -47,6 +48,10 @@ const DELETIONS_KEPT: u64 = 4_096;
 /// On average, one of this many overwritten small versions gets a row. To find a version, a reader
 /// looks up about this many records of the journal.
 const VERSIONS_PER_ROW: u64 = 8;
+/// Work of a trim apart from its changes: it seeks the journal, and rewrites a page.
+const TRIM_WORK: u64 = 64 * ROW_WORK;
+/// Work of reading a record of the journal, without its bytes.
+const RECORD_WORK: u64 = ROW_WORK / 4;
 
 pub(crate) fn deletions_kept() -> u64 {
     Limit::Deletions.of(DELETIONS_KEPT)
@@ -285,8 +290,8 @@ impl History {
     }
 
     /// Drops the oldest versions of a tenant that is at this revision, until it is within its
-    /// budget, or the budget allows no more for the current command. Returns the bytes of keys and
-    /// change rows that it has added to the batch, and the time of the last dropped change.
+    /// budget, or the budget allows no more for the current command. Returns its cost, and the
+    /// time of the last dropped change.
     pub(crate) fn trim(
         &mut self,
         name: &str,
@@ -294,16 +299,15 @@ impl History {
         totals: &mut ChangeTotals,
         budget: Budget,
         batch: &mut ApplyBatch,
-    ) -> Result<(usize, Option<u64>), StateError> {
+    ) -> Result<(TrimCost, Option<u64>), StateError> {
         let start = totals.journal_start();
         let mut trimming = Trimming {
             group: self.group,
             name,
             budget,
             bytes_before: totals.history_bytes,
-            dropped: 0,
+            cost: TrimCost { work: TRIM_WORK, ..TrimCost::default() },
             last_ms: None,
-            written_bytes: 0,
             totals,
             deleted_rows: Vec::new(),
             still_needed: BTreeMap::new(),
@@ -316,7 +320,7 @@ impl History {
         while continues && let Some(record) = Record::take(&mut pending)? {
             continues = trimming.visit(record, Stored::InJournal)?;
         }
-        let trimmed = (trimming.written_bytes, trimming.last_ms);
+        let trimmed = (trimming.cost, trimming.last_ms);
         trimming.finish(batch);
         if continues {
             totals.history_since_ms = 0;
@@ -344,12 +348,9 @@ struct Trimming<'a> {
     budget: Budget,
     /// Bytes of the history at the beginning.
     bytes_before: u64,
-    /// Changes dropped so far.
-    dropped: usize,
+    cost: TrimCost,
     /// Time of the last dropped change.
     last_ms: Option<u64>,
-    /// Bytes of the keys and change rows that were collected so far.
-    written_bytes: usize,
     totals: &'a mut ChangeTotals,
     /// Keys of the rows to delete.
     deleted_rows: Vec<Vec<u8>>,
@@ -363,14 +364,14 @@ impl Trimming<'_> {
     fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
         let row = ChangeRow::decode(record.change)?;
         let freed = self.bytes_before - self.totals.history_bytes;
-        if !self.budget.allows_more(self.dropped, freed)
-            || !self.budget.allows_writing(self.written_bytes)
+        if !self.budget.allows_more(self.cost, freed, self.totals)
             || !self.budget.drops(row.stamp_ms, self.totals, self.bytes_before)
         {
             self.totals.history_since_ms = row.stamp_ms;
             return Ok(false);
         }
-        self.dropped += 1;
+        self.cost.changes += 1;
+        self.cost.work += RECORD_WORK + (record.change.len() + record.text.len()) as u64;
         self.last_ms = Some(row.stamp_ms);
         self.totals.history_start = record.revision;
         if row.replaced > 0 {
@@ -385,7 +386,7 @@ impl Trimming<'_> {
         match (row.kind, stored) {
             (ChangeKind::Delete, Stored::InOwnRow) => self.delete_change(record.revision),
             (ChangeKind::Write | ChangeKind::Append, Stored::InJournal) => {
-                self.written_bytes += record.change.len();
+                self.count_row(record.change.len());
                 self.still_needed.insert(record.revision, record.change.to_vec());
             }
             _ => {}
@@ -405,6 +406,7 @@ impl Trimming<'_> {
         } else {
             // The text may be the rest of a dropped one. The key is not counted, because a trim
             // must end where it does on nodes of cluster version 4.
+            self.cost.work += ROW_WORK;
             self.deleted_rows.push(marker);
         }
         StoredText::new(&scroll, rows, row.kept_bytes).keys().for_each(|key| self.delete(key));
@@ -415,8 +417,13 @@ impl Trimming<'_> {
     }
 
     fn delete(&mut self, key: Vec<u8>) {
-        self.written_bytes += key.len();
+        self.count_row(key.len());
         self.deleted_rows.push(key);
+    }
+
+    fn count_row(&mut self, bytes: usize) {
+        self.cost.written_bytes += bytes;
+        self.cost.work += ROW_WORK + bytes as u64;
     }
 
     /// Adds the collected puts and deletions to the batch. Key order makes this faster.

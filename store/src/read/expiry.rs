@@ -16,8 +16,8 @@ use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::tenant_clock::{TenantClock, due_in_ms, ttl_ms};
 
 /// Maximum scrolls that one command deletes, and the maximum bytes of their names.
-const SCROLLS_MAX: usize = 512;
-const NAME_BYTES_MAX: usize = 128 << 10;
+const SCROLLS_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 32 << 10;
 /// Time after which a tenant is checked again if none of its expired scrolls could be deleted.
 const RETRY_MS: u64 = 250;
 /// Maximum time without an entry while scrolls wait to expire. If all machines of a shard reboot

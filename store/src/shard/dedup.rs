@@ -36,6 +36,13 @@ const DEDUP_BYTES_MAX: usize = 32 << 20;
 const OPS_MIN: usize = 4_096;
 /// Memory of a request id and the outcome of a single operation, in bytes.
 const COMMAND_BYTES: usize = 96;
+/// Number of request ids after which an entry forgets no further ones for their age. The first
+/// entry after a pause would otherwise forget the whole window. An entry adds at most a quarter of
+/// this number.
+const FORGOTTEN_IDS_MAX: usize = 1_024;
+/// Number of maps among which the ids are divided. A map moves all its ids when it grows, and a
+/// full window has 350,000.
+const MAPS: usize = 32;
 
 const VERSION: u8 = 1;
 
@@ -45,7 +52,7 @@ const FORGOTTEN_KEY: u64 = u64::MAX;
 /// The request ids of recent commands, with their outcomes.
 pub(super) struct DedupWindow {
     group: GroupId,
-    seen: HashMap<RequestId, Outcome>,
+    seen: Outcomes,
     entries: VecDeque<Entry>,
     ops: usize,
     bytes: usize,
@@ -56,6 +63,28 @@ pub(super) struct DedupWindow {
     current: Vec<RequestId>,
     /// Buffer for encoding.
     row: Vec<u8>,
+}
+
+/// The outcomes of commands by their request ids, which are random.
+#[derive(Debug, Default, PartialEq)]
+struct Outcomes([HashMap<RequestId, Outcome>; MAPS]);
+
+impl Outcomes {
+    fn map_of(id: &RequestId) -> usize {
+        usize::from(id.0[15]) % MAPS
+    }
+
+    fn get(&self, id: &RequestId) -> Option<&Outcome> {
+        self.0[Self::map_of(id)].get(id)
+    }
+
+    fn insert(&mut self, id: RequestId, outcome: Outcome) {
+        self.0[Self::map_of(&id)].insert(id, outcome);
+    }
+
+    fn remove(&mut self, id: &RequestId) {
+        self.0[Self::map_of(id)].remove(id);
+    }
 }
 
 struct Entry {
@@ -71,7 +100,7 @@ impl DedupWindow {
     pub(super) fn load(store: &StateStore, group: GroupId) -> Result<Self, StateError> {
         let mut window = Self {
             group,
-            seen: HashMap::new(),
+            seen: Outcomes::default(),
             entries: VecDeque::new(),
             ops: 0,
             bytes: 0,
@@ -155,13 +184,21 @@ impl DedupWindow {
     }
 
     /// Writes the row of the current entry, and forgets the oldest entries.
-    pub(super) fn end_entry(&mut self, index: u64, stamp_ms: u64, batch: &mut ApplyBatch) {
+    pub(super) fn end_entry(
+        &mut self,
+        index: u64,
+        version: u32,
+        stamp_ms: u64,
+        batch: &mut ApplyBatch,
+    ) {
         if !self.current.is_empty() {
             self.store_entry(index, stamp_ms, batch);
         }
         let bytes_max = Limit::RequestIdBytes.of(DEDUP_BYTES_MAX);
+        let is_short = version >= Feature::ShortCleanups.since();
+        let mut ids_left = if is_short { FORGOTTEN_IDS_MAX } else { usize::MAX };
         while let Some(first) = self.entries.front() {
-            let old = first.stamp_ms.saturating_add(DEDUP_WINDOW_MS) < stamp_ms;
+            let old = ids_left > 0 && first.stamp_ms.saturating_add(DEDUP_WINDOW_MS) < stamp_ms;
             let spare = self.ops - first.ops >= OPS_MIN;
             let full = match self.forgotten {
                 None => self.ops > DEDUP_OPS_MAX,
@@ -180,6 +217,7 @@ impl DedupWindow {
                 *forgotten = first.index.max(*forgotten);
                 self.forgotten_changed = true;
             }
+            ids_left = ids_left.saturating_sub(first.ids.len());
             self.ops -= first.ops;
             self.bytes -= first.bytes;
             self.entries.pop_front();
@@ -243,7 +281,7 @@ mod tests {
     fn add(window: &mut DedupWindow, index: u64, ops: usize, batch: &mut ApplyBatch) {
         let id = RequestId(u128::from(index).to_be_bytes());
         window.remember(id, Outcome::of(&vec![OpResult::default(); ops]));
-        window.end_entry(index, index, batch);
+        window.end_entry(index, 1, index, batch);
     }
 
     #[test]

@@ -2,17 +2,19 @@
 //! disk.
 //!
 //! Each key has a row under its tenant, and another row that orders it by expiry. The shard's age
-//! decides at each look-up whether the key has expired. [`Component::delete_expired`] only frees
-//! the space.
+//! decides at each look-up whether the key has expired. [`IdempotencyKeys::begin_entry`] only
+//! frees the space.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
+use ranch_proto::versions::Feature;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
+use crate::db::machine::{BATCH_ALIGNMENT, SHORT_ALIGNMENT};
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
@@ -20,9 +22,9 @@ use crate::shard::outcome::Outcome;
 
 /// How long an idempotency key is remembered: twice the promised ten minutes, as clocks may differ.
 pub const IDEMPOTENCY_MS: u64 = 20 * 60 * 1000;
-/// Maximum keys deleted at once, which bounds the time of one deletion. The limit exceeds the
-/// number of keys that can arrive between two deletions.
-const DELETED_MAX: usize = 16_384;
+/// Maximum keys that a deletion removes for each entry since the previous deletion. Entries have
+/// fewer commands than this, except under overload.
+const DELETED_PER_ENTRY: u64 = 64;
 
 const VERSION: u8 = 1;
 
@@ -139,10 +141,29 @@ impl IdempotencyKeys {
         batch.delete(keys::idempotent_expiry(self.group, expires_ms, tenant, key));
         batch.delete(keys::idempotent(self.group, tenant, key));
     }
-}
 
-impl Component for IdempotencyKeys {
-    fn delete_expired(&mut self, age_ms: u64, batch: &mut ApplyBatch) -> Result<(), StateError> {
+    /// Deletes some expired keys, if the entry begins a batch on every replica.
+    pub(super) fn begin_entry(
+        &mut self,
+        index: u64,
+        version: u32,
+        age_ms: u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let is_short = version >= Feature::ShortCleanups.since();
+        let interval = if is_short { SHORT_ALIGNMENT } else { BATCH_ALIGNMENT };
+        if !index.is_multiple_of(interval) {
+            return Ok(());
+        }
+        self.delete_expired(age_ms, interval * DELETED_PER_ENTRY, batch)
+    }
+
+    fn delete_expired(
+        &mut self,
+        age_ms: u64,
+        deleted_max: u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
         let (low, high) = keys::idempotent_expiry_bounds(self.group, age_ms);
         let low = low.max(std::mem::take(&mut self.deleted_to));
         if low >= high {
@@ -150,11 +171,14 @@ impl Component for IdempotencyKeys {
             return Ok(());
         }
         let mut deleted = 0;
-        let mut deleted_to = high.clone();
+        // Continues to the first key that has not expired, so that deletions read nothing until
+        // that key is due.
+        let (_, end) = keys::kind_bounds(self.group, Kind::IdempotentExpiry);
+        let mut deleted_to = end.clone();
         let mut generations =
             Generations { store: &self.store, group: self.group, known: HashMap::new() };
-        self.store.for_each((low, high), |expiry_key, generation| {
-            if deleted == DELETED_MAX {
+        self.store.for_each((low, end), |expiry_key, generation| {
+            if deleted == deleted_max || expiry_key >= high.as_slice() {
                 deleted_to = expiry_key.to_vec();
                 return Ok(false);
             }
@@ -179,7 +203,9 @@ impl Component for IdempotencyKeys {
         self.deleted_to = deleted_to;
         Ok(())
     }
+}
 
+impl Component for IdempotencyKeys {
     /// Expiry rows belong to the group: they stay until they expire.
     fn forget_tenant(&mut self, tenant: &str) {
         let (low, high) = keys::tenant_bounds(Kind::Idempotent, self.group, tenant);

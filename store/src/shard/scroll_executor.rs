@@ -35,6 +35,7 @@ use crate::db::component::Component;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::{ChangeTotals, PhextRow, SizeTotals, UsageRow};
 use crate::error::StateError;
+use crate::history::budget::TrimCost;
 use crate::history::change_waiters::Waiters;
 use crate::history::recorder::History;
 use crate::scrolls::batch_scrolls::{BatchScrolls, ScrollMeta, Undo, UploadedText};
@@ -76,8 +77,8 @@ pub(super) struct ScrollExecutor {
     records_phext_changes: bool,
     /// Bytes that the current entry has loaded; see [`entry_load`].
     entry_bytes: u64,
-    /// Bytes that the current entry has added to the batch by trimming histories.
-    trimmed_bytes: usize,
+    /// What the current entry has spent on trimming histories.
+    trimmed: TrimCost,
     /// The uploaded text of the current command's only operation. The operation itself has only the
     /// beginning of the text.
     upload: Option<UploadedText>,
@@ -190,7 +191,7 @@ impl ScrollExecutor {
             records_changes: false,
             records_phext_changes: false,
             entry_bytes: 0,
-            trimmed_bytes: 0,
+            trimmed: TrimCost::default(),
             upload: None,
         })
     }
@@ -200,7 +201,7 @@ impl ScrollExecutor {
     pub(super) fn begin_entry(&mut self, version: u32, records_changes: bool, text_rows: bool) {
         self.version = version;
         self.scrolls.has_text_rows = text_rows;
-        (self.entry_bytes, self.trimmed_bytes) = (0, 0);
+        (self.entry_bytes, self.trimmed) = (0, TrimCost::default());
         self.exact_paths = version >= Feature::ExactPaths.since();
         self.records_changes = records_changes;
         self.records_phext_changes = text_rows || version >= Feature::ScrollCounts.since();

@@ -238,14 +238,14 @@ fn neither_wall_clocks_nor_new_leaders_shorten_the_time() {
 #[test]
 fn many_scrolls_expire_in_steps_between_those_of_other_tenants() {
     let mut node = Node::new();
-    let many = (0..1_200).map(|number| expiring(1_000, write(&format!("n/{number}"), "x")));
+    let many = (0..300).map(|number| expiring(1_000, write(&format!("n/{number}"), "x")));
     node.propose(command(many.collect()));
     node.propose(Command {
         tenant: "ann".into(),
         ..command(vec![expiring(1_500, write("a", "x"))])
     });
     node.pass(2_000);
-    let expected = [(TENANT, 512), ("ann", 1), (TENANT, 512), (TENANT, 176)];
+    let expected = [(TENANT, 128), ("ann", 1), (TENANT, 128), (TENANT, 44)];
     assert_eq!(node.expire(), expected.map(|(tenant, count)| (tenant.to_owned(), count)));
     assert_eq!(node.reader.scrolls(), 0);
 }

@@ -7,6 +7,7 @@
 mod appends;
 mod calls;
 mod changes;
+mod cleanups;
 mod cluster_versions;
 mod costs;
 mod crash;

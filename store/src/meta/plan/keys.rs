@@ -1,5 +1,7 @@
 //! API keys: adding and revoking them.
 
+use std::collections::HashSet;
+
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{KeyRecord, Record, RemoveKey, Revocation, Role, record::Entity};
@@ -111,21 +113,21 @@ pub(super) fn new_keys(
     keys: Vec<KeyRecord>,
     stamp_ms: u64,
 ) -> Result<Vec<Record>, Refusal> {
-    let mut names: Vec<String> =
-        directory.all_keys_of(owner).map(|key| key.key_id.clone()).collect();
-    let mut hashes: Vec<KeyHash> = Vec::new();
+    let new_names: HashSet<&String> = keys.iter().map(|key| &key.key_id).collect();
+    let old_names = directory.all_keys_of(owner).map(|key| &key.key_id);
+    let mut names: HashSet<String> =
+        old_names.filter(|name| new_names.contains(name)).cloned().collect();
+    let mut hashes = HashSet::new();
     let mut records = Vec::with_capacity(keys.len());
     for key in keys {
         let hash = check_key(&key, owner)?;
-        if directory.has_key(&hash) || hashes.contains(&hash) {
+        if directory.has_key(&hash) || !hashes.insert(hash) {
             return Err(Refusal::exists("this key is in use already"));
         }
-        if names.contains(&key.key_id) {
+        if !names.insert(key.key_id.clone()) {
             let name = &key.key_id;
             return Err(Refusal::exists(format!("there is a key named {name} already")));
         }
-        names.push(key.key_id.clone());
-        hashes.push(hash);
         let withdrawn = directory.withdrawn_keys.get(&key.hash[..]).cloned();
         records.push(put(Entity::Key(KeyRecord { created_ms: stamp_ms, ..key })));
         if let Some(withdrawn) = withdrawn {

@@ -1,5 +1,7 @@
 //! Tenants restored from backups. They are disabled until all of their data is there.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
@@ -121,14 +123,15 @@ fn with_salts(cluster: &ClusterRecord, salts: &[Bytes]) -> Result<Option<Cluster
 /// backup has as revoked stay revoked, too.
 fn keys(directory: &Directory, owner: &str, keys: &[KeyRecord]) -> Result<Vec<Record>, Refusal> {
     let mut records: Vec<Record> = Vec::with_capacity(keys.len());
-    for (at, key) in keys.iter().enumerate() {
+    let mut hashes = HashSet::new();
+    for key in keys {
         let hash = check_key(key, owner)?;
         let is_revoked = directory.key_by_hash(&hash).is_some_and(|known| known.revoked)
             || directory.withdrawn_keys.contains_key(&key.hash[..]);
         if is_revoked && directory.allows(Feature::Revocations) {
             continue;
         }
-        if directory.has_key(&hash) || keys[..at].iter().any(|other| other.hash == key.hash) {
+        if directory.has_key(&hash) || !hashes.insert(hash) {
             let name = &key.key_id;
             return Err(Refusal::exists(format!("the key {name} of {owner} is in use already")));
         }

@@ -1,6 +1,8 @@
 //! Tenants: adding them on the shard that the ring assigns, changing them, and deleting them in
 //! steps.
 
+use std::collections::HashSet;
+
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::placement::ShardRing;
@@ -83,8 +85,8 @@ pub(super) fn set(
         ..tenant
     };
     check_restored(&tenant)?;
-    let has = |key: &KeyRecord| directory.keys_of(&tenant.id).any(|old| old.hash == key.hash);
-    let missing = request.keys.into_iter().filter(|key| !has(key)).collect();
+    let held: HashSet<&[u8]> = directory.keys_of(&tenant.id).map(|key| &key.hash[..]).collect();
+    let missing = request.keys.into_iter().filter(|key| !held.contains(&key.hash[..])).collect();
     let keys = new_keys(directory, &tenant.id, missing, stamp_ms)?;
     if keys.is_empty() && tenant == *known {
         return Ok(Plan::unchanged(Entity::Tenant(tenant)));

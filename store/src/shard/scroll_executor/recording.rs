@@ -8,14 +8,15 @@ use super::{ScrollChange, ScrollExecutor, TextChange};
 use crate::db::batch::ApplyBatch;
 use crate::db::totals_rows::{ChangeTotals, UsageRow};
 use crate::error::StateError;
-use crate::history::budget::Budget;
+use crate::history::budget::{Budget, TrimCost};
 use crate::history::change_rows::{ChangeKind, Details, VERSION_COST};
 use crate::history::clock::Expiry;
 use crate::history::recorder::Change;
 use crate::scrolls::batch_scrolls::OldText;
 use crate::scrolls::row_writer::NewText;
 
-/// Bytes of keys and change rows after which an entry begins no further trim.
+/// Bytes of keys and change rows after which an entry without `Feature::ShortCleanups` begins no
+/// further trim.
 const ENTRY_TRIM_BYTES_MAX: usize = 1 << 20;
 
 impl ScrollExecutor {
@@ -157,10 +158,11 @@ impl ScrollExecutor {
         };
         let mut changes = usage.change_totals();
         let budget = budget.keeping_prefixes(self.allows(Feature::KeptPrefixes));
+        let budget = budget.after_work(self.trim_work());
         let deleted_bytes = self.history.write(&command.tenant, &mut changes, budget, batch)?;
         self.entry_bytes += deleted_bytes as u64;
         self.tenants.set(tenant, UsageRow { changes: Some(changes), ..usage });
-        if budget.is_exceeded(&changes) && self.may_trim() {
+        if self.should_trim(budget, &changes) {
             self.trim_history(tenant, &command.tenant, budget, batch)?;
         }
         Ok(())
@@ -177,18 +179,31 @@ impl ScrollExecutor {
             return Ok(());
         }
         let tenant = self.tenant(name)?;
-        let budget = Budget::unlimited(expiry);
+        let budget = Budget::unlimited(expiry).after_work(self.trim_work());
         let usage = self.tenants.get(tenant);
         let is_pinned = usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms));
-        if budget.is_exceeded(&usage.change_totals()) && !is_pinned && self.may_trim() {
+        if !is_pinned && self.should_trim(budget, &usage.change_totals()) {
             self.trim_history(tenant, name, budget, batch)?;
         }
         Ok(())
     }
 
-    /// Whether the current entry may drop more versions. Otherwise a later entry drops them.
-    fn may_trim(&self) -> bool {
-        !self.scrolls.has_text_rows || self.trimmed_bytes < ENTRY_TRIM_BYTES_MAX
+    /// The work of the current entry's trims, if its version limits them by their work.
+    fn trim_work(&self) -> Option<u64> {
+        let is_limited = self.scrolls.has_text_rows && self.allows(Feature::ShortCleanups);
+        is_limited.then_some(self.trimmed.work)
+    }
+
+    /// Whether versions must be dropped, and the current entry may do it. Otherwise a later entry
+    /// drops them.
+    fn should_trim(&self, budget: Budget, totals: &ChangeTotals) -> bool {
+        let has_room = || match self.trim_work() {
+            Some(_) => budget.allows_more(TrimCost::default(), 0, totals),
+            None => {
+                !self.scrolls.has_text_rows || self.trimmed.written_bytes < ENTRY_TRIM_BYTES_MAX
+            }
+        };
+        budget.is_exceeded(totals) && has_room()
     }
 
     /// Drops old versions of a tenant, given by the slot of its totals and its name.
@@ -201,9 +216,10 @@ impl ScrollExecutor {
     ) -> Result<(), StateError> {
         let mut usage = self.tenants.get(tenant);
         if let Some(changes) = &mut usage.changes {
-            let (bytes, last_ms) =
+            let (cost, last_ms) =
                 self.history.trim(name, usage.revision, changes, budget, batch)?;
-            self.trimmed_bytes += bytes;
+            self.trimmed.written_bytes += cost.written_bytes;
+            self.trimmed.work += cost.work;
             if let (Some(sizes), Some(last_ms)) = (&mut usage.sizes, last_ms) {
                 sizes.history_start_ms = last_ms;
             }
