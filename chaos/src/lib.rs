@@ -7,6 +7,7 @@
 
 pub mod bad_day;
 pub mod bugs;
+mod cgroup;
 pub mod check;
 pub mod client;
 pub mod cluster;

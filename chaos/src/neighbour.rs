@@ -1,13 +1,19 @@
 //! A noisy neighbour (R14): a loud tenant runs beside the quiet tenant of the workload. The run
-//! consists of turns. In the first turn, the quiet tenant is alone. In each further turn, the loud
-//! tenant runs one load.
+//! consists of turns. In the first turn, the quiet tenant is alone. In each further turn, a new
+//! loud tenant runs one load, so that no load depends on the data of another.
 //!
 //! The loud tenant's clients have their own thread, so that they do not delay the quiet ones.
 
+mod apply_times;
+mod folders;
 mod loads;
+mod patterns;
+mod tenant;
+mod tenant_move;
 mod traffic;
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -19,19 +25,15 @@ use crate::error::HarnessError;
 use crate::footprint;
 use crate::ranch::Ranch;
 use crate::workload::RunningWorkload;
+use apply_times::ApplyTimes;
 pub use loads::LoudLoad;
-use loads::LoudTenant;
+use tenant::LoudTenant;
 pub use traffic::Achieved;
 
-/// Length of the first turn, as a multiple of the others. All other latencies are compared with
-/// those of this turn.
-const ALONE_TURNS: u32 = 2;
 /// Pause after a load. Work for clients that have left must end within a second.
 const COOL_DOWN: Duration = Duration::from_millis(1_500);
 /// Pause between two requests on new connections.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
-/// Quota of the loud tenant, which no load reaches.
-const QUOTA_MB: f64 = 4_096.0;
 
 /// The section `[neighbour]` of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -39,14 +41,21 @@ const QUOTA_MB: f64 = 4_096.0;
 pub struct Neighbour {
     /// The loads, in the order of their turns.
     pub loads: Vec<LoudLoad>,
-    /// Number of scrolls of 200 bytes in the phext that is imported and downloaded.
+    /// Number of scrolls of 200 bytes that are imported, downloaded, moved or expire. The smaller
+    /// folders have a tenth of this number.
     pub notes: u32,
     /// Number of scrolls of 900 KB that are appended to.
     pub large_scrolls: u32,
+    /// Number of watches that each have a key with a scope.
+    pub scoped_watches: u32,
+    /// Size of the tenant that moves, in MiB.
+    pub moved_mib: u32,
     /// `[limits] memory_mb` of each node.
     pub node_memory_mb: u64,
     /// `[limits] memory_mb` of the router.
     pub router_memory_mb: u64,
+    /// A control group in which the kernel enforces these limits.
+    pub cgroup: Option<PathBuf>,
 }
 
 /// What happened in one turn. Times are on the clock of the history.
@@ -64,13 +73,16 @@ pub struct Turn {
     pub node_peak_mib: Option<u64>,
     /// The highest resident memory of the router; `None` if it has ended.
     pub router_peak_mib: Option<u64>,
+    /// An upper bound of the processor time of any entry while the load ran and in the pause after
+    /// it, in milliseconds; `None` if the nodes do not report it.
+    pub apply_ms_max: Option<f64>,
 }
 
 impl Neighbour {
     /// Length of a run, in turns.
     #[must_use]
     pub fn turns(&self) -> u32 {
-        ALONE_TURNS + self.loads.len() as u32
+        1 + self.loads.len() as u32
     }
 
     /// Sets the memory limits of a ranch that has not started yet. They are environment variables,
@@ -82,6 +94,12 @@ impl Neighbour {
             node.set_env(MEMORY, Some(&self.node_memory_mb.to_string()));
             // The replicas contain gigabytes when they are compared at the end.
             node.set_env("RANCH_STORAGE_VERIFY_RATE_MB_S", Some("1000"));
+            if let Some(parent) = &self.cgroup {
+                node.cap_memory(parent, self.node_memory_mb)?;
+            }
+        }
+        if let Some(parent) = &self.cgroup {
+            ranch.router().cap_memory(parent, self.router_memory_mb)?;
         }
         ranch.router().set_env(MEMORY, Some(&self.router_memory_mb.to_string()));
         Ok(())
@@ -92,12 +110,11 @@ impl Neighbour {
 pub(crate) async fn run(
     neighbour: &Neighbour,
     ranch: &mut Ranch,
-    (quiet, quiet_key): (&RunningWorkload, &str),
+    (quiet, quiet_id, quiet_key): (&RunningWorkload, &str, &str),
     duration: Duration,
     say: impl Fn(String),
 ) -> Result<Vec<Turn>, HarnessError> {
-    let key = ranch.add_tenant_with(loads::TENANT, QUOTA_MB, None).await?;
-    let tenant = LoudTenant::new(ranch, key, neighbour);
+    let length = duration / neighbour.turns();
     let nodes = ranch.node_pids();
     let router: Vec<u32> = ranch.router().pid().into_iter().collect();
     let mut turns = Vec::new();
@@ -108,7 +125,10 @@ pub(crate) async fn run(
         nodes.iter().chain(&router).copied().for_each(footprint::reset_peak);
         let is_over = AtomicBool::new(false);
         let playing = async {
-            let turn = play(load, &tenant, quiet, duration / neighbour.turns()).await;
+            let turn = match load {
+                None => Ok(play_alone(ranch, quiet, length).await),
+                Some(load) => play(load, neighbour, ranch, (quiet, quiet_id), length).await,
+            };
             is_over.store(true, Relaxed);
             turn
         };
@@ -126,25 +146,31 @@ pub(crate) async fn run(
     Ok(turns)
 }
 
+async fn play_alone(ranch: &Ranch, quiet: &RunningWorkload, length: Duration) -> Turn {
+    let (before, began_us) = (ApplyTimes::ask(ranch).await, quiet.elapsed_us());
+    tokio::time::sleep(length).await;
+    let measured_us = began_us..quiet.elapsed_us();
+    let apply_ms_max = ApplyTimes::ask(ranch).await.longest_ms_since(&before);
+    Turn { measured_us, apply_ms_max, ..Turn::default() }
+}
+
 /// Prepares and runs a load.
 async fn play(
-    load: Option<LoudLoad>,
-    tenant: &LoudTenant,
-    quiet: &RunningWorkload,
+    load: LoudLoad,
+    neighbour: &Neighbour,
+    ranch: &Ranch,
+    (quiet, quiet_id): (&RunningWorkload, &str),
     length: Duration,
 ) -> Result<Turn, HarnessError> {
-    let Some(load) = load else {
-        let began_us = quiet.elapsed_us();
-        tokio::time::sleep(length * ALONE_TURNS).await;
-        return Ok(Turn { measured_us: began_us..quiet.elapsed_us(), ..Turn::default() });
-    };
-    let (preparing, running) = (tenant.clone(), tenant.clone());
-    let traffic = on_own_thread(async move || preparing.prepare(load).await).await??;
-    let began_us = quiet.elapsed_us();
-    let achieved = on_own_thread(async move || traffic.run(&running, length).await).await?;
+    let tenant = LoudTenant::add(ranch, load, quiet_id).await?;
+    let (preparing, sizes) = (tenant.clone(), neighbour.clone());
+    let traffic = on_own_thread(async move || load.prepare(&preparing, &sizes).await).await??;
+    let (before, began_us) = (ApplyTimes::ask(ranch).await, quiet.elapsed_us());
+    let achieved = on_own_thread(async move || traffic.run(&tenant, length).await).await?;
     let measured_us = began_us..quiet.elapsed_us();
     tokio::time::sleep(COOL_DOWN).await;
-    Ok(Turn { load: Some((load, achieved)), measured_us, ..Turn::default() })
+    let apply_ms_max = ApplyTimes::ask(ranch).await.longest_ms_since(&before);
+    Ok(Turn { load: Some((load, achieved)), measured_us, apply_ms_max, ..Turn::default() })
 }
 
 /// Makes requests of the quiet tenant and health checks on new connections, and returns their

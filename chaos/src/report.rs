@@ -65,7 +65,9 @@ pub fn command(plan: &Plan) -> String {
     let Plan { scenario, seed, .. } = plan;
     let only = if scenario.only.is_empty() { "" } else { " --only " };
     let (name, names) = (&scenario.name, scenario.only.join(","));
-    format!("ranch-chaos run {name} --seed {seed} --minutes {minutes:.2}{only}{names}")
+    let cgroup = scenario.neighbour.as_ref().and_then(|neighbour| neighbour.cgroup.as_ref());
+    let cgroup = cgroup.map(|dir| format!(" --cgroup {}", dir.display())).unwrap_or_default();
+    format!("ranch-chaos run {name} --seed {seed} --minutes {minutes:.2}{only}{names}{cgroup}")
 }
 
 /// Saves history, faults, picture, verdict and logs in a directory.

@@ -125,6 +125,7 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
         keyed_percent: load.keyed_percent,
         large_bytes: load.large_bytes,
         rate_per_s: load.rate_per_s.map(f64::from),
+        open_loop: load.open_loop,
         flood: load.flood,
         watchers: load.watchers,
         ballast_bytes,
@@ -139,7 +140,7 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     let before = Footprint::of(ranch.node_pids());
     let mut turns = Vec::new();
     if let Some(neighbour) = &plan.scenario.neighbour {
-        let quiet = (&running, first_key.as_str());
+        let quiet = (&running, first_tenant.as_str(), first_key.as_str());
         turns = neighbour::run(neighbour, &mut ranch, quiet, plan.duration, &say).await?;
     }
     let (mut faults, recoveries) = disaster::run(plan, &mut ranch, &running, &say).await?;

@@ -11,7 +11,7 @@ use crate::disaster::Disaster;
 use crate::error::HarnessError;
 use crate::fault::{FaultKind, FaultSpec, Need, Target, clock};
 use crate::growth::Growth;
-use crate::neighbour::Neighbour;
+use crate::neighbour::{LoudLoad, Neighbour};
 use crate::workload::Mix;
 use crate::world::World;
 use crate::world::network::NODES_MAX;
@@ -225,6 +225,8 @@ pub struct Load {
     pub large_bytes: u64,
     /// Requests per second of all clients together; unlimited if absent.
     pub rate_per_s: Option<u32>,
+    /// Whether any idle client sends the next request of that rate.
+    pub open_loop: bool,
     /// Quota of each tenant in KiB; 1 GiB if absent.
     pub quota_kb: Option<u32>,
     /// Permitted calls per second of each tenant; unlimited if absent.
@@ -276,6 +278,7 @@ impl Default for Load {
             keyed_percent: 50,
             large_bytes: 8 << 10,
             rate_per_s: None,
+            open_loop: false,
             quota_kb: None,
             tenant_rate_per_s: None,
             flood: 0,
@@ -365,6 +368,11 @@ impl Scenario {
             }
             Some(neighbour) if has_faults || neighbour.loads.is_empty() => {
                 return Err(wrong("[neighbour] needs loads, and excludes faults".to_owned()));
+            }
+            Some(neighbour)
+                if neighbour.loads.contains(&LoudLoad::TenantMove) && scenario.ranch.shards < 2 =>
+            {
+                return Err(wrong("tenant-move needs `shards = 2` or more in [ranch]".to_owned()));
             }
             _ => {}
         }

@@ -62,9 +62,12 @@ pub struct Workload {
     pub keyed_percent: u32,
     /// Maximum text size of an import in bytes.
     pub large_bytes: u64,
-    /// Requests per second of all clients together, sent whether or not earlier ones were answered.
-    /// If absent, each client sends its next request when the last one was answered.
+    /// Requests per second of all clients together. A client that is late catches up. If absent,
+    /// each client sends its next request when the last one was answered.
     pub rate_per_s: Option<f64>,
+    /// Whether any idle client sends the next request of that rate. A slow response then delays no
+    /// other request, unless all clients are waiting.
+    pub open_loop: bool,
     /// Number of additional clients that only send the largest batches.
     pub flood: u32,
     /// Maximum number of tenants with a watcher.
@@ -96,6 +99,7 @@ impl Workload {
             keyed_percent: 0,
             large_bytes: 8 << 10,
             rate_per_s: None,
+            open_loop: false,
             flood: 0,
             watchers: 1,
             watch_events_max: 2_000,
@@ -146,6 +150,8 @@ struct Shared {
     stop: AtomicBool,
     acked: AtomicU64,
     failed: AtomicU64,
+    /// When the latest request of an open loop is due, in microseconds.
+    due_us: AtomicU64,
     /// Number of batches of the flood that were answered or have failed.
     flood_batches: AtomicU64,
     /// The time of the last acknowledged write of each tenant, in microseconds.

@@ -98,9 +98,12 @@ async fn moving_tenants() {
 /// R1, R2, R3, R4, R14, with the loads that need no stored data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loud_tenant() {
-    let loads = vec!["batches".to_owned(), "watches".to_owned()];
-    let scenario = Scenario::find("noisy-neighbour").unwrap().restrict(loads).unwrap();
-    check_scenario(scenario, 5, Duration::from_secs(12)).await;
+    let loads = ["batches", "watches", "folders", "tenant-move"].map(str::to_owned);
+    let mut scenario = Scenario::find("noisy-neighbour").unwrap().restrict(loads.into()).unwrap();
+    (scenario.workload.clients, scenario.workload.rate_per_s) = (40, Some(40));
+    let neighbour = scenario.neighbour.as_mut().unwrap();
+    (neighbour.notes, neighbour.moved_mib) = (3_000, 2);
+    check_scenario(scenario, 5, Duration::from_secs(9)).await;
 }
 
 /// R1, R2, R3, R4, with a survivor that is behind, and during a move of a shard.

@@ -1,36 +1,29 @@
 //! The loads of the loud tenant: the data that each needs, and the requests that it sends. Bodies
 //! are built beforehand, so that the clients take little processor time from the ranch.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::process::Command;
 
-use super::Neighbour;
+use super::tenant::{LoudTenant, random_text};
 use super::traffic::{Request, Traffic};
-use crate::client::{Client, escape, resource};
+use super::{Neighbour, folders, patterns, tenant_move};
+use crate::client::{escape, resource};
 use crate::error::HarnessError;
-use crate::ranch::Ranch;
-use crate::wait::until;
 
-pub(super) const TENANT: &str = "loud";
-/// Maximum time for a request of the loud tenant, and for storing a scroll with retries.
-const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const BATCH_OPERATIONS: u32 = 9_000;
-const NOTE_BYTES: usize = 200;
+pub(super) const NOTE_BYTES: usize = 200;
 const LARGE_SCROLL_BYTES: usize = 900_000;
 const LARGEST_SCROLL_MIB: usize = 64;
 const STALLED_DOWNLOADS: u64 = 300;
 /// Maximum number of watches: twice the default of `[limits] max_connections`.
 const WATCHES_MAX: u64 = 8_192;
 /// Number of file descriptors that the watches must leave for the rest of the harness.
-const FILES_RESERVED: u64 = 512;
+const FILES_RESERVED: u64 = 1_024;
+/// Assumed time to store a scroll that expires, so that most are stored before their deadline.
+const STORE_TIME: Duration = Duration::from_micros(70);
 
 /// A load of the loud tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -54,6 +47,22 @@ pub enum LoudLoad {
     Regex,
     /// As many watches as the router accepts.
     Watches,
+    /// Moves, restores, copies and deletes a folder of 10,000 scrolls.
+    Folders,
+    /// The same with paths of 1,000 bytes and texts of 4 KiB.
+    LongFolders,
+    /// Moves, restores and deletes a folder of 100,000 scrolls.
+    LargeFolders,
+    /// 8 clients send lists and dry runs with patterns that are slow to match.
+    Patterns,
+    /// 1,000 keys with different scopes watch with such patterns, and a client writes.
+    ScopedWatches,
+    /// 4 clients begin to copy folders of large texts, and leave before the response.
+    AbandonedCopies,
+    /// 100,000 scrolls expire together.
+    Expiry,
+    /// A tenant of 1 GiB moves to the shard of the quiet tenant while it writes.
+    TenantMove,
 }
 
 impl LoudLoad {
@@ -70,6 +79,14 @@ impl LoudLoad {
             Self::StalledDownloads => "stalled-downloads",
             Self::Regex => "regex",
             Self::Watches => "watches",
+            Self::Folders => "folders",
+            Self::LongFolders => "long-folders",
+            Self::LargeFolders => "large-folders",
+            Self::Patterns => "patterns",
+            Self::ScopedWatches => "scoped-watches",
+            Self::AbandonedCopies => "abandoned-copies",
+            Self::Expiry => "expiry",
+            Self::TenantMove => "tenant-move",
         }
     }
 
@@ -77,141 +94,126 @@ impl LoudLoad {
     #[must_use]
     pub fn unit(self) -> &'static str {
         match self {
-            Self::Import => "scrolls/s",
+            Self::Import
+            | Self::Folders
+            | Self::LongFolders
+            | Self::LargeFolders
+            | Self::Expiry => "scrolls/s",
             Self::AtomicBatches | Self::Batches => "writes/s",
-            Self::LargeWrites => "MiB/s",
+            Self::LargeWrites | Self::TenantMove => "MiB/s",
             Self::Appends => "appends/s",
             Self::Exports => "phexts/s",
             Self::Regex => "searches/s",
+            Self::Patterns => "requests/s",
+            Self::ScopedWatches => "events/s",
+            Self::AbandonedCopies => "copies/s",
             Self::StalledDownloads | Self::Watches => "open",
         }
     }
-}
 
-/// The loud tenant's access to a ranch.
-#[derive(Clone, Debug)]
-pub(super) struct LoudTenant {
-    pub router: SocketAddr,
-    key: String,
-    binary: PathBuf,
-    notes_file: PathBuf,
-    notes: u32,
-    large_scrolls: u32,
-}
-
-impl LoudTenant {
-    pub fn new(ranch: &Ranch, key: String, neighbour: &Neighbour) -> Self {
-        Self {
-            router: ranch.addr(),
-            key,
-            binary: ranch.binary().to_owned(),
-            notes_file: ranch.dir().join("notes.phext"),
-            notes: neighbour.notes,
-            large_scrolls: neighbour.large_scrolls,
-        }
-    }
-
-    pub fn client(&self) -> Client {
-        Client::new(self.router, Some(&self.key)).with_limit(REQUEST_TIMEOUT)
-    }
-
-    /// Stores the data that a load needs, and builds its requests.
-    pub async fn prepare(&self, load: LoudLoad) -> Result<Traffic, HarnessError> {
-        Ok(match load {
-            LoudLoad::Import => {
-                self.write_notes_file()?;
+    /// Stores the data that the load needs, and builds its requests.
+    pub(super) async fn prepare(
+        self,
+        tenant: &LoudTenant,
+        sizes: &Neighbour,
+    ) -> Result<Traffic, HarnessError> {
+        let notes = sizes.notes;
+        Ok(match self {
+            Self::Import => {
+                write_notes_file(tenant, notes)?;
                 Traffic::Import
             }
-            LoudLoad::AtomicBatches => small_writes(true),
-            LoudLoad::Batches => small_writes(false),
-            LoudLoad::LargeWrites => large_writes(),
-            LoudLoad::Appends => self.appends().await?,
-            LoudLoad::Exports => {
-                self.store_notes().await?;
+            Self::AtomicBatches => small_writes(true),
+            Self::Batches => small_writes(false),
+            Self::LargeWrites => large_writes(),
+            Self::Appends => appends(tenant, sizes.large_scrolls).await?,
+            Self::Exports => {
+                store_notes(tenant, notes).await?;
                 let targets = ["/api/v2/get?p=notes", "/api/v2/checksum?p=notes"];
                 Traffic::Repeat(targets.repeat(4).into_iter().map(Request::get).collect())
             }
-            LoudLoad::StalledDownloads => {
-                self.store_notes().await?;
+            Self::StalledDownloads => {
+                store_notes(tenant, notes).await?;
                 Traffic::Hold { target: "/api/v2/get?p=notes", count: STALLED_DOWNLOADS }
             }
-            LoudLoad::Regex => self.searches().await?,
-            LoudLoad::Watches => {
+            Self::Regex => searches(tenant).await?,
+            Self::Watches => {
                 let count = raise_open_files().saturating_sub(FILES_RESERVED).min(WATCHES_MAX);
                 Traffic::Hold { target: "/api/v2/watch", count }
             }
+            Self::Folders => folders::short(tenant, notes / 10).await?,
+            Self::LongFolders => folders::long(tenant, notes / 10).await?,
+            Self::LargeFolders => folders::large(tenant, notes).await?,
+            Self::Patterns => patterns::lists(tenant, notes / 10).await?,
+            Self::ScopedWatches => {
+                raise_open_files();
+                patterns::watches(tenant, sizes.scoped_watches).await?
+            }
+            Self::AbandonedCopies => folders::abandoned_copies(tenant).await?,
+            Self::Expiry => expiry(tenant, notes).await?,
+            Self::TenantMove => tenant_move::prepare(tenant, sizes.moved_mib).await?,
         })
     }
+}
 
-    /// Imports the file of notes into a phext. Scrolls that the phext has are kept.
-    pub async fn import(&self, phext: &str) -> Result<(), HarnessError> {
-        let mut command = Command::new(&self.binary);
-        command.arg("import").arg(&self.notes_file).args(["--phext", phext]);
-        command.env("RANCH_URL", format!("http://{}", self.router)).env("RANCH_KEY", &self.key);
-        let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
-        let output = output.map_err(HarnessError::io("starting ranch import"))?;
-        if output.status.success() {
-            return Ok(());
-        }
-        let reason = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        Err(HarnessError::Tool { tool: "ranch import".to_owned(), reason })
+fn write_notes_file(tenant: &LoudTenant, notes: u32) -> Result<(), HarnessError> {
+    const SCROLL_BREAK: u8 = 0x17;
+    const SECTION_BREAK: u8 = 0x18;
+    let mut text = random_text(notes as usize * NOTE_BYTES, b"abcdefghijklmnopqrstuvwxyz ");
+    for (number, note) in text.chunks_exact_mut(NOTE_BYTES).enumerate().skip(1) {
+        note[0] = if number % 500 == 0 { SECTION_BREAK } else { SCROLL_BREAK };
     }
+    let doing = format!("writing {}", tenant.notes_file.display());
+    std::fs::write(&tenant.notes_file, text).map_err(HarnessError::io(doing))
+}
 
-    fn write_notes_file(&self) -> Result<(), HarnessError> {
-        const SCROLL_BREAK: u8 = 0x17;
-        const SECTION_BREAK: u8 = 0x18;
-        let mut text =
-            random_text(self.notes as usize * NOTE_BYTES, b"abcdefghijklmnopqrstuvwxyz ");
-        for (number, note) in text.chunks_exact_mut(NOTE_BYTES).enumerate().skip(1) {
-            note[0] = if number % 500 == 0 { SECTION_BREAK } else { SCROLL_BREAK };
-        }
-        let doing = format!("writing {}", self.notes_file.display());
-        std::fs::write(&self.notes_file, text).map_err(HarnessError::io(doing))
-    }
+async fn store_notes(tenant: &LoudTenant, notes: u32) -> Result<(), HarnessError> {
+    write_notes_file(tenant, notes)?;
+    tenant.import("notes").await
+}
 
-    async fn store_notes(&self) -> Result<(), HarnessError> {
-        let first = self.client().read("notes", &coordinate(1)).await;
-        if first.is_ok_and(|response| response.status == 200) {
-            return Ok(());
-        }
-        self.write_notes_file()?;
-        self.import("notes").await
-    }
+/// Stores a text in the first `count` scrolls of a phext.
+async fn store(
+    tenant: &LoudTenant,
+    phext: &str,
+    count: u32,
+    text: &Bytes,
+) -> Result<(), HarnessError> {
+    let write = |at| Request::put(resource("write", phext, &coordinate(at)), text.clone());
+    tenant.send_all((1..=count).map(write)).await
+}
 
-    /// Stores a text in the first `count` scrolls of a phext.
-    async fn store(&self, phext: &str, count: u32, text: Bytes) -> Result<(), HarnessError> {
-        let mut client = self.client();
-        for at in (1..=count).map(coordinate) {
-            let written = until("a write of the loud tenant", REQUEST_TIMEOUT, async || {
-                let response = client.write(phext, &at, text.clone()).await.ok()?;
-                (response.status == 200).then_some(())
-            });
-            written.await?;
-        }
-        Ok(())
-    }
+async fn appends(tenant: &LoudTenant, scrolls: u32) -> Result<Traffic, HarnessError> {
+    let text = random_text(LARGE_SCROLL_BYTES, b"0123456789abcdef");
+    store(tenant, "logs", scrolls, &text.into()).await?;
+    let line = "x".repeat(99) + "\n";
+    let append = |at| json!({"op": "append", "p": "logs", "c": coordinate(at), "text": line});
+    let ops: Vec<Value> = (1..=scrolls).map(append).collect();
+    let requests = [true, false, true, false].map(|atomic| Request::batch(&ops, atomic));
+    Ok(Traffic::Repeat(requests.into()))
+}
 
-    async fn appends(&self) -> Result<Traffic, HarnessError> {
-        let text = random_text(LARGE_SCROLL_BYTES, b"0123456789abcdef");
-        self.store("logs", self.large_scrolls, text.into()).await?;
-        let line = "x".repeat(99) + "\n";
-        let append = |at| json!({"op": "append", "p": "logs", "c": coordinate(at), "text": line});
-        let ops: Vec<Value> = (1..=self.large_scrolls).map(append).collect();
-        let requests = [true, false, true, false].map(|atomic| Request::batch(&ops, atomic));
-        Ok(Traffic::Repeat(requests.into()))
-    }
+async fn searches(tenant: &LoudTenant) -> Result<Traffic, HarnessError> {
+    store(tenant, "hay", 16, &random_text(136 << 10, b"ab").into()).await?;
+    let search =
+        |expression: &str| Request::get(&format!("/api/v2/search?p=hay&re={}", escape(expression)));
+    let mut requests: Vec<_> = (0..15).map(|_| search(r"\w*a.{900}\b\d")).collect();
+    // Only one client, because the router compiles a tenant's expressions one after the other.
+    // With more, no search would reach a node before its deadline.
+    requests.push(search(&r"[\s\S]".repeat(170)));
+    Ok(Traffic::Repeat(requests))
+}
 
-    async fn searches(&self) -> Result<Traffic, HarnessError> {
-        self.store("hay", 16, random_text(136 << 10, b"ab").into()).await?;
-        let search = |expression: &str| {
-            Request::get(&format!("/api/v2/search?p=hay&re={}", escape(expression)))
-        };
-        let mut requests: Vec<_> = (0..15).map(|_| search(r"\w*a.{900}\b\d")).collect();
-        // Only one client, because the router compiles a tenant's expressions one after the other.
-        // With more, no search would reach a node before its deadline.
-        requests.push(search(&r"[\s\S]".repeat(170)));
-        Ok(Traffic::Repeat(requests))
-    }
+/// Stores scrolls with the same deadline, and waits for it.
+async fn expiry(tenant: &LoudTenant, scrolls: u32) -> Result<Traffic, HarnessError> {
+    let deadline = Instant::now() + STORE_TIME * scrolls;
+    let write = |number: u32, text: &str| {
+        let ttl_s = deadline.saturating_duration_since(Instant::now()).as_secs() + 1;
+        json!({"op": "write", "c": format!("sessions/{number}"), "text": text, "ttl_s": ttl_s})
+    };
+    tenant.store(scrolls, NOTE_BYTES, write).await?;
+    tokio::time::sleep_until(deadline.into()).await;
+    Ok(Traffic::Expire)
 }
 
 fn small_writes(atomic: bool) -> Traffic {
@@ -226,22 +228,14 @@ fn small_writes(atomic: bool) -> Traffic {
 fn large_writes() -> Traffic {
     let text = Bytes::from(random_text(1 << 20, b"0123456789abcdef").repeat(LARGEST_SCROLL_MIB));
     let write = |client| Request {
-        method: Method::PUT,
-        target: resource("write", "large", &coordinate(client)),
-        body: text.clone(),
         amount: |_| LARGEST_SCROLL_MIB as u64,
+        ..Request::put(resource("write", "large", &coordinate(client)), text.clone())
     };
     Traffic::Repeat((1..=4).map(write).collect())
 }
 
 fn coordinate(scroll: u32) -> String {
     format!("1.1.1/1.1.1/1.1.{scroll}")
-}
-
-/// The same text in every run. It is random, so that compression does not make it small.
-fn random_text(bytes: usize, alphabet: &[u8]) -> Vec<u8> {
-    let mut rng = fastrand::Rng::with_seed(1);
-    (0..bytes).map(|_| alphabet[rng.usize(..alphabet.len())]).collect()
 }
 
 /// Raises this process's limit of open files as far as possible, and returns it.

@@ -10,9 +10,9 @@ use http::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use super::loads::{LoudTenant, TENANT};
-use crate::client::{Client, Response};
-use crate::ranch::ADMIN_KEY;
+use super::tenant::LoudTenant;
+use super::{folders, patterns, tenant_move};
+use crate::client::{Client, ClientError, Response};
 use crate::wait::until;
 
 /// Pause after a request that failed.
@@ -43,8 +43,16 @@ pub(super) struct Request {
 }
 
 impl Request {
+    pub fn new(method: Method, target: String) -> Self {
+        Self { method, target, body: Bytes::new(), amount: |_| 1 }
+    }
+
     pub fn get(target: &str) -> Self {
-        Self { method: Method::GET, target: target.to_owned(), body: Bytes::new(), amount: |_| 1 }
+        Self::new(Method::GET, target.to_owned())
+    }
+
+    pub fn put(target: String, body: Bytes) -> Self {
+        Self { body, ..Self::new(Method::PUT, target) }
     }
 
     pub fn batch(ops: &[Value], atomic: bool) -> Self {
@@ -56,6 +64,10 @@ impl Request {
             amount: |response| response.text().matches("\"status\":200").count() as u64,
         }
     }
+
+    pub async fn send(&self, client: &mut Client) -> Result<Response, ClientError> {
+        client.send(self.method.clone(), &self.target, &[], self.body.clone()).await
+    }
 }
 
 /// The clients of a load.
@@ -66,17 +78,41 @@ pub(super) enum Traffic {
     Repeat(Vec<Request>),
     /// Opens up to `count` responses, and does not read their bodies.
     Hold { target: &'static str, count: u64 },
+    /// One client sends these requests one after the other, all of them at least once.
+    Cycle(Vec<Request>),
+    /// A client for each folder copies it, and leaves early.
+    AbandonCopies(Vec<String>),
+    /// A watch for each pair of key and target, and a client that repeats `write`.
+    Watch { watches: Vec<(String, String)>, write: Request },
+    /// No client: the scrolls of the tenant expire.
+    Expire,
+    /// Moves the tenant, which has this size.
+    Move { mib: u32 },
 }
 
 #[derive(Default)]
-struct Tally {
+pub(super) struct Tally {
     amount: AtomicU64,
     failures: AtomicU64,
     first_failure: OnceLock<String>,
 }
 
 impl Tally {
-    async fn fail(&self, reason: String) {
+    pub fn add(&self, amount: u64) {
+        self.amount.fetch_add(amount, Relaxed);
+    }
+
+    /// Sends a request, and returns its amount. That is 0 for a failure, which is counted.
+    pub async fn send(&self, client: &mut Client, request: &Request) -> u64 {
+        match request.send(client).await {
+            Ok(response) if response.status == 200 => return (request.amount)(&response),
+            Ok(response) => self.fail(response.status.to_string()).await,
+            Err(error) => self.fail(error.to_string()).await,
+        }
+        0
+    }
+
+    pub async fn fail(&self, reason: String) {
         self.failures.fetch_add(1, Relaxed);
         self.first_failure.get_or_init(|| reason);
         tokio::time::sleep(AFTER_FAILURE).await;
@@ -84,7 +120,8 @@ impl Tally {
 }
 
 impl Traffic {
-    /// Runs the clients for `length`, or until one has succeeded if that takes longer.
+    /// Runs the clients for `length`, or until one has succeeded or a long job is done if that
+    /// takes longer.
     pub async fn run(self, tenant: &LoudTenant, length: Duration) -> Achieved {
         let tally = Arc::<Tally>::default();
         let is_rate = !matches!(self, Self::Hold { .. });
@@ -111,8 +148,33 @@ impl Traffic {
                     ));
                 }
             }
+            Self::Cycle(requests) => {
+                let mut client = tenant.client();
+                for (sent, request) in requests.iter().cycle().enumerate() {
+                    if sent >= requests.len() && began.elapsed() >= length {
+                        break;
+                    }
+                    tally.add(tally.send(&mut client, request).await);
+                }
+            }
+            Self::AbandonCopies(folders) => {
+                for folder in folders {
+                    clients.spawn(folders::abandon(tenant.client(), folder, Arc::clone(&tally)));
+                }
+            }
+            Self::Watch { watches, write } => {
+                for (key, target) in watches {
+                    let client = Client::new(tenant.router, Some(&key));
+                    clients.spawn(patterns::watch(client, target, Arc::clone(&tally)));
+                }
+                clients.spawn(repeat(tenant.client(), write, Arc::clone(&tally)));
+            }
+            Self::Expire => {
+                clients.spawn(count_scrolls(tenant.clone(), Arc::clone(&tally)));
+            }
+            Self::Move { mib } => tenant_move::run(tenant, mib, &tally).await,
         }
-        tokio::time::sleep(length).await;
+        tokio::time::sleep(length.saturating_sub(began.elapsed())).await;
         if tally.amount.load(Relaxed) == 0 {
             let success = async || (tally.amount.load(Relaxed) > 0).then_some(());
             // The verdict reports a load that has achieved nothing.
@@ -137,32 +199,25 @@ async fn import(tenant: LoudTenant, tally: Arc<Tally>) {
     }
 }
 
-/// Counts imported scrolls while the imports run, because the last import does not finish.
+/// Counts the scrolls that appear or disappear, for loads that have no response for each.
 async fn count_scrolls(tenant: LoudTenant, tally: Arc<Tally>) {
-    let mut admin = Client::new(tenant.router, Some(ADMIN_KEY));
-    let target = format!("/api/v2/admin/tenants/{TENANT}/stats");
+    let mut admin = tenant.admin();
+    let target = tenant.admin_target("stats");
     let mut first = None;
     loop {
         if let Ok(response) = admin.get(&target).await
             && let Ok(stats) = serde_json::from_slice::<Value>(&response.body)
             && let Some(scrolls) = stats["scrolls"].as_u64()
         {
-            tally.amount.store(scrolls.saturating_sub(*first.get_or_insert(scrolls)), Relaxed);
+            tally.amount.store(scrolls.abs_diff(*first.get_or_insert(scrolls)), Relaxed);
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
 async fn repeat(mut client: Client, request: Request, tally: Arc<Tally>) {
-    let Request { method, target, body, amount } = request;
     loop {
-        match client.send(method.clone(), &target, &[], body.clone()).await {
-            Ok(response) if response.status == 200 => {
-                tally.amount.fetch_add(amount(&response), Relaxed);
-            }
-            Ok(response) => tally.fail(response.status.to_string()).await,
-            Err(error) => tally.fail(error.to_string()).await,
-        }
+        tally.add(tally.send(&mut client, &request).await);
     }
 }
 
@@ -171,7 +226,7 @@ async fn hold(client: Client, target: &str, count: u64, tally: Arc<Tally>) {
     while (streams.len() as u64) < count {
         let failure = match client.events(target, &[]).await {
             Ok(stream) if stream.status == 200 => {
-                tally.amount.fetch_add(1, Relaxed);
+                tally.add(1);
                 streams.push(stream);
                 continue;
             }

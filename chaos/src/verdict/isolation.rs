@@ -1,5 +1,6 @@
 //! R14: beside a loud tenant, no request of the quiet tenant fails, and no process exceeds its
-//! memory limit. Latencies are reported but not judged, because they depend on the machine.
+//! memory limit. Latencies and the times of entries are reported but not judged, because they
+//! depend on the machine.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -61,8 +62,8 @@ pub fn table(turns: &[Turn], history: &[Operation]) -> String {
         latency(&operations, 0.99).as_secs_f64() * 1e3
     };
     let Some(alone_ms) = turns.first().map(p99_ms) else { return String::new() };
-    let mut table = "  load               requests  failed   p99 ms  × alone  node MiB  \
-                     router MiB  loud tenant\n"
+    let mut table = "  load               requests  failed   p99 ms  × alone  entry ms  \
+                     node MiB  router MiB  loud tenant\n"
         .to_owned();
     for turn in turns {
         let mib =
@@ -77,11 +78,12 @@ pub fn table(turns: &[Turn], history: &[Operation]) -> String {
         // Writing to a String cannot fail.
         let _ = writeln!(
             table,
-            "  {:<17}  {:>8}  {:>6}  {p99_ms:>7.1}  {:>7.1}  {:>8}  {:>10}  {}",
+            "  {:<17}  {:>8}  {:>6}  {p99_ms:>7.1}  {:>7.1}  {:>8}  {:>8}  {:>10}  {}",
             name(turn),
             sent_in(history, &turn.measured_us).count(),
             failures(turn, history).len(),
             p99_ms / alone_ms,
+            turn.apply_ms_max.map_or_else(|| "-".to_owned(), |ms| format!("≤{ms:.0}")),
             mib(turn.node_peak_mib),
             mib(turn.router_peak_mib),
             loud.as_deref().unwrap_or("-"),
@@ -145,8 +147,9 @@ mod tests {
             whole_us: 10 * SECOND..20 * SECOND,
             measured_us: 12 * SECOND..18 * SECOND,
             failed_probes: Vec::new(),
-            node_peak_mib: Some(1_024),
+            node_peak_mib: Some(512),
             router_peak_mib: Some(512),
+            apply_ms_max: Some(7.0),
         };
         let acked = |second, ms| write(second, ms, Outcome::Acked { revision: second });
         (vec![alone, import], vec![acked(1, 4), acked(11, 9_000), acked(13, 400)])
@@ -167,7 +170,7 @@ mod tests {
         let row: Vec<_> = table.lines().last().unwrap().split_whitespace().collect();
         assert_eq!(
             row,
-            ["import", "1", "0", "400.0", "100.0", "1024", "512", "50000", "scrolls/s"]
+            ["import", "1", "0", "400.0", "100.0", "≤7", "512", "512", "50000", "scrolls/s"]
         );
     }
 
@@ -179,7 +182,7 @@ mod tests {
             (verdict(|_, history| history.push(refused)), "1 requests of others failed"),
             (verdict(|_, history| history.push(unknown)), "1 requests of others failed"),
             (verdict(|turn, _| turn.failed_probes.push("503".into())), "such as 503"),
-            (verdict(|turn, _| turn.node_peak_mib = Some(1_025)), "a node exceeded"),
+            (verdict(|turn, _| turn.node_peak_mib = Some(513)), "a node exceeded"),
             (verdict(|turn, _| turn.router_peak_mib = Some(513)), "the router exceeded"),
             (verdict(|turn, _| turn.node_peak_mib = None), "a node has ended"),
         ] {

@@ -78,12 +78,19 @@ impl Worker {
     pub async fn run(mut self, shared: Arc<Shared>) -> Vec<Operation> {
         let mut operations = Vec::new();
         let mut due = tokio::time::Instant::now();
+        let began = tokio::time::Instant::from_std(self.began);
         while !shared.stop.load(Relaxed) {
             if let Some(rate) = self.workload.rate_per_s {
                 // Requests arrive independently of each other and of the speed of the answers.
-                let mean_s = f64::from(self.workload.clients) / rate;
+                let Workload { open_loop, clients, .. } = *self.workload;
+                let mean_s = f64::from(if open_loop { 1 } else { clients }) / rate;
                 let wait_s = -mean_s * (1.0 - self.rng.f64()).ln();
-                due += Duration::from_secs_f64(wait_s.min(60.0));
+                let wait = Duration::from_secs_f64(wait_s.min(60.0));
+                if open_loop {
+                    let previous_us = shared.due_us.fetch_add(wait.as_micros() as u64, Relaxed);
+                    due = began + Duration::from_micros(previous_us);
+                }
+                due += wait;
                 tokio::time::sleep_until(due).await;
             }
             if self.workload.canary && self.number == 0 && operations.len() % CANARY == CANARY - 1 {
