@@ -23,7 +23,7 @@ export RANCH_BINARY ?=
 # cargo builds jemalloc with make, which would inherit DESTDIR and install the library there.
 unexport MAKEFLAGS
 
-.PHONY: help up build install check test test-helm test-tls verify fix docs reference bench model sim chaos soak campaign bugs deny dist test-dist deps tools
+.PHONY: help up build install check test test-helm test-tls verify fix docs reference request-costs bench model sim chaos soak campaign bugs deny dist test-dist deps tools
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,6 +79,9 @@ docs: ## Build the manual as a site, and check its links.
 reference: deps ## Generate the references of commands and settings, and the man pages.
 	cargo build --workspace --locked --quiet --bin ranch --test tidy
 	scripts/reference $(CARGO_TARGET_DIR)/debug/ranch
+
+request-costs: deps ## Record the counts of a small write and read, which a test guards.
+	RANCH_RECORD_COSTS=$(CURDIR)/sim/tests/cluster/request_costs.txt scripts/nextest --test cluster request_costs
 
 bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).
 	$(CARGO_TARGET_DIR)/release/ranch bench $(ARGS)

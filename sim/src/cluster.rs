@@ -20,6 +20,7 @@ use ranch_proto::host::Cost;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Request;
 
+use crate::counters::Counter;
 use crate::servers;
 use crate::world::World;
 use crate::world::process::Ending;
@@ -259,6 +260,11 @@ impl Cluster {
         self.world.network.lock().delay(from, to, time.as_millis() as u64);
     }
 
+    /// Gives all further packets the shortest latency instead of a random one.
+    pub fn fix_latency(&self) {
+        self.world.network.lock().has_fixed_latency = true;
+    }
+
     /// Holds back one direction of the open connections for some time. New connections work.
     pub fn stall_connections(&self, from: Host, to: Host, time: Duration) {
         self.trace(format_args!("stall connections {from} > {to} for {time:?}"));
@@ -344,6 +350,11 @@ impl Cluster {
     /// The highest costs of an entry on any node since the last call.
     pub fn take_costs(&self) -> BTreeMap<Cost, u64> {
         std::mem::take(&mut self.world.costs.lock())
+    }
+
+    /// A count of the process on a machine, since its start; 0 if none runs.
+    pub fn count(&self, host: Host, counter: Counter) -> u64 {
+        self.world.process(host).map_or(0, |process| process.counters.get(counter))
     }
 
     /// Writes a line to the trace.

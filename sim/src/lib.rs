@@ -8,6 +8,7 @@
 
 pub mod campaign;
 pub mod cluster;
+pub mod counters;
 pub mod run;
 pub mod script;
 mod servers;

@@ -45,6 +45,7 @@ pub(crate) struct Network {
     cuts: BTreeSet<(Host, Host)>,
     delays_ms: BTreeMap<(Host, Host), u64>,
     powered_off: BTreeSet<Host>,
+    pub(crate) has_fixed_latency: bool,
     pub(crate) request_filter: Option<RequestFilter>,
 }
 
@@ -188,7 +189,9 @@ impl Network {
 
     pub(super) fn send(&mut self, from: EndId, kind: Kind) {
         let route = (self.ends[from].host, self.ends[from ^ 1].host);
-        let latency_ms = fastrand::u64(LATENCY_MS) + self.delays_ms.get(&route).unwrap_or(&0);
+        let base_ms =
+            if self.has_fixed_latency { *LATENCY_MS.start() } else { fastrand::u64(LATENCY_MS) };
+        let latency_ms = base_ms + self.delays_ms.get(&route).unwrap_or(&0);
         let end = &mut self.ends[from];
         if let Kind::Data(bytes) = &kind
             && from.is_multiple_of(2)

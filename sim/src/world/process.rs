@@ -30,6 +30,7 @@ use super::machine::{self, DISK_BYTES};
 use super::threads::Threads;
 use super::{World, socket};
 use crate::cluster::Host;
+use crate::counters::{Counter, Counters};
 
 /// The time of day at which every simulation begins: 2030-01-01, in milliseconds since 1970.
 const START_OF_TIME_MS: u64 = 1_893_456_000_000;
@@ -65,6 +66,7 @@ pub(crate) struct Process {
     pub(crate) abandon: Notify,
     /// Set when a node has opened its data.
     pub(crate) shards: OnceLock<Arc<LocalShards>>,
+    pub(crate) counters: Counters,
     state: Mutex<State>,
 }
 
@@ -99,6 +101,7 @@ impl Process {
             stop: Notify::new(),
             abandon: Notify::new(),
             shards: OnceLock::new(),
+            counters: Counters::default(),
             state: Mutex::new(State { clock_ms: world.now_ms(), ..State::default() }),
         }));
         process.spawn_task(process.threads.schedule(&world.pool));
@@ -121,6 +124,13 @@ impl Process {
     /// The process whose code runs on this thread.
     pub(super) fn current() -> Option<&'static Self> {
         CURRENT.get()
+    }
+
+    /// Adds to a count of the process whose code runs on this thread.
+    pub(super) fn count(counter: Counter, count: u64) {
+        if let Some(process) = Self::current() {
+            process.counters.add(counter, count);
+        }
     }
 
     fn make_current(process: Option<&'static Self>) {
@@ -170,10 +180,10 @@ impl Process {
             }
             tokio::time::sleep_until(at(until_ms)).await;
         };
-        match local {
+        self.counters.count_allocations(|| match local {
             Some(local) => local.block_on(&self.runtime, run),
             None => self.runtime.block_on(run),
-        }
+        });
         Self::make_current(None);
     }
 
@@ -289,6 +299,7 @@ impl Simulator for Process {
     }
 
     fn sync_log(&self) {
+        self.counters.add(Counter::LogSyncs, 1);
         self.state.lock().unsynced.clear();
     }
 
@@ -301,6 +312,12 @@ impl Simulator for Process {
     }
 
     fn record_cost(&self, cost: Cost, count: u64) {
+        if cost == Cost::RowsRead {
+            self.counters.add(Counter::RowsRead, count);
+        } else if cost == Cost::BytesHeld {
+            self.counters.add(Counter::StateWrites, 1);
+            self.counters.add(Counter::StateBytes, count);
+        }
         let mut costs = self.world.costs.lock();
         let peak = costs.entry(cost).or_default();
         *peak = count.max(*peak);

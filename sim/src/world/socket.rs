@@ -14,6 +14,7 @@ use super::World;
 use super::network::{Backlog, EndId, Kind, State};
 use super::process::Process;
 use crate::cluster::Host;
+use crate::counters::Counter;
 
 /// Maximum bytes that a socket has sent and its peer has not read.
 const WINDOW_BYTES: usize = 256 << 10;
@@ -116,6 +117,7 @@ impl AsyncRead for SimulatedSocket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        Process::count(Counter::SocketPolls, 1);
         ready!(self.poll_peek(cx))?;
         let mut network = self.world.network.lock();
         let (received, before) = (&mut network.ends[self.id].received, buffer.filled().len());
@@ -163,6 +165,8 @@ impl AsyncWrite for SimulatedSocket {
         let count = bytes.len();
         if count > 0 {
             end.unread_bytes += count;
+            Process::count(Counter::Messages, 1);
+            Process::count(Counter::SentBytes, count as u64);
             network.send(self.id, Kind::Data(bytes.into()));
         }
         Poll::Ready(Ok(count))

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::process::Process;
+use crate::counters::Counter;
 
 /// One in this many threads starts late, which varies the order of events.
 const LATE_START_ODDS: u32 = 8;
@@ -194,6 +195,7 @@ impl Threads {
     fn resume(&self, thread: &Thread, pool: &Pool) {
         let Worker { thread: real, turn } = &thread.worker;
         *turn.parked.lock() = None;
+        Process::count(Counter::ThreadWakeUps, 1);
         turn.pass(true, real);
         if turn.parked.lock().is_none() {
             self.all.lock().retain(|other| !Arc::ptr_eq(&other.signal, &thread.signal));

@@ -18,6 +18,7 @@ mod partitions;
 mod ranch;
 mod reads;
 mod recovery;
+mod request_costs;
 mod sleep;
 mod tenant;
 mod tenant_moves;
