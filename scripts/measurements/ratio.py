@@ -3,11 +3,11 @@
 The speed of a shared machine changes within seconds. So both clusters keep their load generator
 for the whole measurement, and the generators take turns of a tenth of a second. The layout of
 tenants and files also varies, so each round has new clusters. The table has the median and range
-of the rate of RANCH divided by that of the baseline. Fails if a router responds with an
-error, or if a generator ends early.
+of the rate of RANCH divided by that of the baseline, and likewise of the processor time that
+router and nodes take for a request. Fails if a router responds with an error, or if a generator
+ends early.
 """
 
-import re
 import signal
 import subprocess
 import time
@@ -15,9 +15,9 @@ from argparse import ArgumentParser
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import product
+from typing import NamedTuple
 
-from .support.bench import add_load_arguments, workload
-from .support.client import Tenant
+from .support.bench import add_load_arguments, answered, workload
 from .support.cluster import BINARY, Ranch, start_ranch
 from .support.common import add_baseline, row, spread
 
@@ -27,14 +27,11 @@ PAUSE_S = 0.06
 KEYS = 100
 
 
-def responses(ranch: Ranch, mode: str) -> int:
-    """Count the responses to reads or writes so far."""
-    metrics = Tenant(ranch.port, ranch.admin_key).send("metrics").decode()
-    series = rf'ranch_http_request_seconds_count{{endpoint="{mode}",status="(\w+)"}} (\d+)'
-    counts = dict(re.findall(series, metrics))
-    if set(counts) - {"2xx"}:
-        raise RuntimeError(counts)
-    return int(counts.get("2xx", 0))
+class Result(NamedTuple):
+    """The speed of a cluster, or the ratios of two clusters."""
+
+    rate: float
+    processor_time: float
 
 
 @contextmanager
@@ -52,11 +49,11 @@ def paused_load(ranch: Ranch, mode: str, clients: int) -> Iterator[subprocess.Po
             raise RuntimeError("ranch bench has ended early")
 
 
-def rates(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list[float]:
-    """Measure the requests per second of each cluster."""
+def measure(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list[Result]:
+    """Measure the requests per second of each cluster, and its processor time for each."""
     with ExitStack() as stack:
         loads = [stack.enter_context(paused_load(ranch, mode, clients)) for ranch in ranches]
-        before = [responses(ranch, mode) for ranch in ranches]
+        before = [(answered(ranch, mode), ranch.processor_seconds()) for ranch in ranches]
         running_s = [0.0 for _ in ranches]
         while min(running_s) < seconds:
             for number, load in enumerate(loads):
@@ -66,8 +63,11 @@ def rates(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list[f
                 load.send_signal(signal.SIGSTOP)
                 running_s[number] += time.monotonic() - began
                 time.sleep(PAUSE_S)
-        measured = zip(ranches, before, running_s, strict=True)
-        return [(responses(ranch, mode) - count) / took for ranch, count, took in measured]
+        results = []
+        for ranch, (count, used_s), took in zip(ranches, before, running_s, strict=True):
+            requests = answered(ranch, mode) - count
+            results.append(Result(requests / took, (ranch.processor_seconds() - used_s) / requests))
+        return results
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -78,15 +78,15 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def main(baseline: str, rounds: int, seconds: int, clients: list[int], modes: list[str]) -> None:
     """Print the ratio for each mode and number of clients."""
-    ratios: dict[tuple[str, int], list[float]] = {case: [] for case in product(modes, clients)}
+    ratios: dict[tuple[str, int], list[Result]] = {case: [] for case in product(modes, clients)}
     for _ in range(rounds):
         with (
             start_ranch(log_level="info") as ours,
             start_ranch(binary=baseline, log_level="info") as theirs,
         ):
             for (mode, count), each in ratios.items():
-                rate, baseline_rate = rates([ours, theirs], mode, count, seconds)
-                each.append(rate / baseline_rate)
-    row("", "clients", "Ranch / baseline")
+                new, old = measure([ours, theirs], mode, count, seconds)
+                each.append(Result(new.rate / old.rate, new.processor_time / old.processor_time))
+    row("", "clients", "rate, Ranch / baseline", "processor time, Ranch / baseline")
     for (mode, count), each in ratios.items():
-        row(f"{mode}s", count, spread(each))
+        row(f"{mode}s", count, *map(spread, zip(*each, strict=True)))

@@ -36,6 +36,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("ranch-chaos", &["ranch-api", "ranch-model", "ranch-proto"]),
     ("ranch-model", &[]),
+    ("ranch-floor", &[]),
     (
         "ranch-model-store",
         &["ranch-chaos", "ranch-model", "ranch-proto", "ranch-router", "ranch-store"],
@@ -81,8 +82,8 @@ const TEST_DEPENDENCIES: &[(&str, &str)] = &[
 ];
 /// Libraries that only some crates may use.
 const RESTRICTED: [(&str, &[&str]); 2] = [
-    ("rocksdb", &["ranch-store", "ranch-raft"]),
-    ("openraft", &["ranch-raft", "ranch-node", "ranch-sim"]),
+    ("rocksdb", &["ranch-store", "ranch-raft", "ranch-floor"]),
+    ("openraft", &["ranch-raft", "ranch-node", "ranch-sim", "ranch-floor"]),
 ];
 /// Functions that the state machines must not call: applying a command must have the same result on
 /// every replica, and when it is repeated.

@@ -1,7 +1,9 @@
 """The load of `ranch bench`."""
 
+import re
 from argparse import ArgumentParser
 
+from .client import Tenant
 from .cluster import Ranch
 from .common import add_count, positive
 
@@ -25,6 +27,16 @@ def workload(mode: str, clients: int, keys: int) -> str:
     tenants = min(clients, TENANTS)
     words = f"--mode {mode} --clients {clients} --tenants {tenants} --keys {tenants * keys}"
     return f"{words} --keep-tenants"
+
+
+def answered(ranch: Ranch, mode: str) -> int:
+    """Count the responses to reads or writes so far."""
+    metrics = Tenant(ranch.port, ranch.admin_key).send("metrics").decode()
+    series = rf'ranch_http_request_seconds_count{{endpoint="{mode}",status="(\w+)"}} (\d+)'
+    counts = dict(re.findall(series, metrics))
+    if set(counts) - {"2xx"}:
+        raise RuntimeError(counts)
+    return int(counts.get("2xx", 0))
 
 
 def fill(ranch: Ranch, mib: int) -> None:

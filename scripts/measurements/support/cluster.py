@@ -7,7 +7,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -40,6 +40,12 @@ def output_of(process: subprocess.Popen[bytes]) -> bytes:
     if process.returncode:
         raise subprocess.CalledProcessError(process.returncode, process.args, output)
     return output
+
+
+def processor_seconds(processes: Iterable[Path]) -> float:
+    """Sum the processor time of processes, given their directories in /proc."""
+    stats = [(one / "stat").read_text().rsplit(")", 1)[1].split() for one in processes]
+    return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
 
 
 def configuration(
@@ -128,11 +134,13 @@ class Ranch:
         children = [pid for file in lists for pid in file.read_text().split()]
         return [Path(f"/proc/{pid}") for pid in [self.pid, *children]]
 
-    def processor_seconds(self) -> float:
-        """Sum the processor time of all processes."""
-        stats = [(process / "stat").read_text().rpartition(")")[2] for process in self.processes()]
-        ticks = sum(int(ticks) for stat in stats for ticks in stat.split()[11:13])
-        return ticks / os.sysconf("SC_CLK_TCK")
+    def processor_seconds(self, command: str = "") -> float:
+        """Sum the processor time of all processes, or of those of one command, such as `node`."""
+        return processor_seconds(
+            one
+            for one in self.processes()
+            if command in ("", (one / "cmdline").read_text().split("\0")[1])
+        )
 
     def memory_mib(self) -> float:
         """Sum the resident memory of all processes, without mapped files."""
