@@ -16,6 +16,7 @@ use ranch_search::{Index, IndexError, Storage};
 
 use crate::db::search_index_space::IndexSpace;
 use crate::db::totals_rows::UsageRow;
+use crate::db::vector_copies::VectorCopies;
 use crate::error::{ReadError, StateError};
 
 /// Time without a search after which an index is dropped, in seconds.
@@ -40,6 +41,8 @@ pub(crate) enum IndexingError {
     Cancelled,
     #[error("the search index does not match the scrolls")]
     Mismatch,
+    #[error("a temporary file is unreadable or damaged")]
+    Damaged,
     #[error(transparent)]
     Index(#[from] IndexError),
     #[error(transparent)]
@@ -68,6 +71,8 @@ impl TenantIndex {
 #[derive(Debug)]
 pub(crate) struct IndexCache {
     entries: Mutex<HashMap<IndexKey, Entry>>,
+    /// These share the space of the indexes.
+    pub(crate) vectors: VectorCopies,
     space: IndexSpace,
     /// Held by the one thread that builds or merges an index.
     building: Mutex<()>,
@@ -87,6 +92,7 @@ impl IndexCache {
     pub(crate) fn new(dir: PathBuf, memory_bytes: usize) -> Self {
         Self {
             entries: Mutex::default(),
+            vectors: VectorCopies::default(),
             space: IndexSpace::new(dir, memory_bytes),
             building: Mutex::default(),
             is_closed: AtomicBool::new(memory_bytes == 0),
@@ -119,6 +125,31 @@ impl IndexCache {
         let has_failed = entries.get(key).is_some_and(|entry| entry.index.is_none());
         entries.entry(key.clone()).or_default();
         (!has_failed).then_some(permit)
+    }
+
+    /// Permits the caller to copy the vectors of a tenant, if a search has asked for that.
+    pub(crate) fn begin_copy(&self, key: &IndexKey) -> Option<MutexGuard<'_, ()>> {
+        let is_wanted = || self.is_enabled() && self.vectors.is_wanted(key);
+        // The first check keeps other searches from taking the lock, which would delay a build.
+        is_wanted().then(|| self.building.try_lock()).flatten().filter(|_| is_wanted())
+    }
+
+    /// Stores a segment of a copy of vectors. Indexes save more time, so they keep half of the
+    /// space for themselves.
+    pub(crate) fn store_copy(
+        &self,
+        key: &IndexKey,
+        bytes: Vec<u8>,
+        memory: usize,
+    ) -> Result<Box<dyn Storage>, IndexingError> {
+        if !self.is_enabled() || !self.vectors.is_tracked(key) {
+            return Err(IndexingError::Cancelled);
+        }
+        let reservation =
+            self.space.reserve(bytes.len(), memory).filter(|_| self.space.is_half_free());
+        self.space
+            .store(bytes, reservation.ok_or(IndexingError::NoSpace)?)
+            .map_err(IndexingError::Write)
     }
 
     /// Sets or drops the index of a tenant, unless its entry was removed meanwhile.
@@ -189,6 +220,7 @@ impl IndexCache {
     /// Drops the indexes of a shard, including one that is being built.
     pub(crate) fn remove_group(&self, group: GroupId) {
         self.entries.lock().retain(|key, _| key.0 != group);
+        self.vectors.remove_if(|key| key.0 == group);
     }
 
     /// Cancels builds permanently, and waits until the current one has ended.

@@ -25,6 +25,7 @@ pub(crate) struct IndexSpace {
     dir: PathBuf,
     memory: Arc<Semaphore>,
     disk: Arc<Semaphore>,
+    memory_bytes: usize,
 }
 
 /// The space of one segment, until it is dropped.
@@ -50,7 +51,12 @@ impl IndexSpace {
     pub(crate) fn new(dir: PathBuf, memory_bytes: usize) -> Self {
         let limit = |bytes: usize| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
         let disk = limit(memory_bytes.saturating_mul(DISK_PER_MEMORY));
-        Self { dir, memory: limit(memory_bytes), disk }
+        Self { dir, memory: limit(memory_bytes), disk, memory_bytes }
+    }
+
+    pub(crate) fn is_half_free(&self) -> bool {
+        let free = self.memory.available_permits();
+        free.min(self.disk.available_permits() / DISK_PER_MEMORY) >= self.memory_bytes / 2
     }
 
     /// Reserves space for a segment that stores `stored` bytes and needs `memory` bytes besides.

@@ -14,6 +14,7 @@ mod candidates;
 mod indexed;
 mod indexer;
 mod meaning;
+mod vector_copy;
 
 use std::ops::{ControlFlow, Range};
 use std::panic::resume_unwind;
@@ -93,7 +94,11 @@ pub(crate) fn search(
         may_continue,
     };
     let by_words = || searcher.by_words(&query);
-    if request.meaning { meaning::search(&searcher, &query, by_words) } else { by_words() }
+    if request.meaning {
+        meaning::search(&searcher, &cache.vectors, &query, by_words)
+    } else {
+        by_words()
+    }
 }
 
 /// One search in one view of a tenant.

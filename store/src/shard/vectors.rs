@@ -49,6 +49,9 @@ impl ShardMachine {
                 }
             }
             rows.put_state(state, batch);
+            let changed = command.scrolls.iter();
+            let changed = changed.map(|it| keys::vector_bounds(group, tenant, &it.scroll));
+            store.search_indexes.vectors.record(&(group, tenant.into()), state.sequence, changed);
         }
         self.changed_vectors.push(tenant.to_owned());
         batch.close();
@@ -68,15 +71,14 @@ pub(super) fn erase(
         return Ok(());
     }
     let is_current = rows.header(scroll)?.is_some_and(|header| header.revision <= state.embedded);
-    if !is_current {
-        let outdated = rows.ids(scroll)?;
-        for id in &outdated {
-            rows.delete(scroll, id, batch);
-        }
-        let passages = state.passages.saturating_sub(outdated.len() as u64);
-        // The new sequence number also rejects the vectors that the model is computing now.
-        rows.put_state(&VectorState { sequence: state.sequence + 1, passages, ..state }, batch);
+    let outdated = if is_current { Vec::new() } else { rows.ids(scroll)? };
+    for id in &outdated {
+        rows.delete(scroll, id, batch);
     }
+    let passages = state.passages.saturating_sub(outdated.len() as u64);
+    // The new sequence number rejects the vectors that the model is computing now, and makes nodes
+    // drop their packed copies.
+    rows.put_state(&VectorState { sequence: state.sequence + 1, passages, ..state }, batch);
     batch.mark_for_erasure(keys::vector_bounds(rows.group, rows.tenant, scroll));
     batch.mark_for_erasure(keys::tenant_bounds(Kind::VectorOwner, rows.group, rows.tenant));
     Ok(())

@@ -83,6 +83,19 @@ fn with(ops: Vec<Op>) -> Replica {
     replica
 }
 
+fn erasure(path: &str) -> Command {
+    let range = RangeOp {
+        kind: range_op::Kind::EraseHistory.into(),
+        phext: PHEXT.into(),
+        from: path.into(),
+        limit: ATOMIC_SCROLLS_MAX,
+        ..RangeOp::default()
+    };
+    let id = || Bytes::from(RequestId::random().0.to_vec());
+    let idempotency = Some(Idempotency { key: id(), content: id() });
+    Command { range: Some(Box::new(range)), idempotency, ..command(Vec::new()) }
+}
+
 /// A text with this many passages.
 fn book(passages: usize) -> String {
     let chapter = |n| format!("# chapter {n}\nIt has enough text for a passage.\n");
@@ -121,6 +134,56 @@ fn a_copied_vector_tells_a_scoped_key_nothing() {
     assert_eq!(found(), 0);
     catch_up(&mut replica, OPTIONS);
     assert_eq!(found(), 1);
+}
+
+#[test]
+fn a_packed_copy_changes_no_result_and_ends_with_an_erasure() {
+    let text = |n: usize| format!("{} {n}", ["apple", "banana", "cherry"][n % 3]);
+    let mut replica = with(vec![write("m/book", &book(4_100))]);
+    replica.run(2, command((0..300).map(|n| write(&format!("n/{n}"), &text(n))).collect()));
+    catch_up(&mut replica, OPTIONS);
+    let results = |replica: &Replica| {
+        let searches = [("avocado", "*"), ("berry", "n/"), ("cat", "m/"), ("date", "n/7")];
+        searches.map(|(query, pattern)| {
+            let request = SearchScrolls {
+                query: Some(Query::Any(query.into())),
+                pattern: ranch_proto::Pattern::parse(pattern).unwrap().to_wire(),
+                limit: 100,
+                meaning: true,
+                query_vector: Some(QueryVector { model: OPTIONS.model, vector: vector(query) }),
+                ..SearchScrolls::default()
+            };
+            replica.reader().search(TENANT, &request, 0, &|| true).unwrap()
+        })
+    };
+    let copy = |replica: &Replica| {
+        results(replica);
+        replica.reader().maintain_search_index(TENANT);
+        assert_eq!(replica.store().vector_copy_count(), 1);
+    };
+    let plain = results(&replica);
+    copy(&replica);
+    assert_eq!(results(&replica), plain);
+
+    let changes = [("a/first", "almond"), ("n/7", "damson"), ("n/8", "beet"), ("z/last", "anise")];
+    let changes = changes.map(|(path, text)| write(path, text));
+    replica.run(3, command([&changes[..], &[delete("n/0"), delete("n/1")]].concat()));
+    catch_up(&mut replica, OPTIONS);
+    replica.store().expire_search_indexes(false);
+    let with_changes = results(&replica);
+    assert_eq!((replica.store().vector_copy_count(), with_changes[3].hits.len()), (1, 1));
+    replica.store().expire_search_indexes(true);
+    assert_eq!(replica.store().vector_copy_count(), 0);
+    assert_eq!(results(&replica), with_changes);
+
+    replica.store().expire_search_indexes(false);
+    let clear = storing(StoreVectors { clear: true, ..StoreVectors::default() });
+    for removal in [erasure("n/7"), clear] {
+        copy(&replica);
+        replica.run(4, removal);
+        replica.store().expire_search_indexes(false);
+        assert_eq!(replica.store().vector_copy_count(), 0);
+    }
 }
 
 #[test]
@@ -174,16 +237,7 @@ fn an_erasure_removes_stored_vectors_and_rejects_those_on_their_way() {
     replica.run(2, command(vec![write("x", "secret again")]));
     let (late, _) = plan(&replica, OPTIONS);
     replica.run(3, command(vec![write("x", "public")]));
-    let range = RangeOp {
-        kind: range_op::Kind::EraseHistory.into(),
-        phext: PHEXT.into(),
-        from: "x".into(),
-        limit: ATOMIC_SCROLLS_MAX,
-        ..RangeOp::default()
-    };
-    let id = || Bytes::from(RequestId::random().0.to_vec());
-    let idempotency = Some(Idempotency { key: id(), content: id() });
-    replica.run(4, Command { range: Some(Box::new(range)), idempotency, ..command(Vec::new()) });
+    replica.run(4, erasure("x"));
     assert_eq!(store(&mut replica, late), OpStatus::OpAborted);
     assert_eq!(count(&replica), 0);
     assert_eq!(catch_up(&mut replica, OPTIONS), 1);

@@ -11,7 +11,7 @@ use ranch_proto::scope::Scope;
 use ranch_proto::value::BodyRow;
 use ranch_search::{Index, SegmentBuilder, cut};
 
-use super::{Texts, file_name, name};
+use super::{Texts, file_name, name, vector_copy};
 use crate::db::search_index_cache::{IndexCache, IndexKey, IndexingError, TenantIndex};
 use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
@@ -41,6 +41,8 @@ impl StateStore {
         self.search_indexes.tick(scarce, |(group, tenant), index| {
             usage_row(&View::Latest(self), *group, tenant).is_ok_and(|now| index.precedes(&now))
         });
+        let version = |key: &IndexKey| vector_copy::version(&View::Latest(self), key);
+        self.search_indexes.vectors.tick(|key| version(key).filter(|_| !scarce));
     }
 
     /// Number of tenants with a search index.
@@ -67,6 +69,7 @@ pub(crate) fn maintain_index(store: &StateStore, key: &IndexKey) {
             Err(error) => cache.fail(key, &error),
         }
     }
+    vector_copy::maintain(store, key);
 }
 
 /// Indexes the texts that a tenant has in one view.

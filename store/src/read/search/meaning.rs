@@ -19,16 +19,19 @@ use ranch_search::{
     NEIGHBOURS_MAX, Neighbour, Neighbours, Request, Shortlist, Vector, passages,
 };
 
-use super::{Searcher, Texts};
+use super::{Searcher, Texts, vector_copy};
+use crate::db::packed_rows::{PackedReader, Visit};
+use crate::db::search_index_cache::IndexingError;
+use crate::db::vector_copies::{VectorCopies, VectorCopy, VectorVersion};
 use crate::error::{ReadError, StateError};
 use crate::history::change_log::ChangeLog;
 use crate::history::change_rows::ChangeRow;
 use crate::read::changes;
 use crate::scrolls::vector_rows::{VectorRows, decode_vector, hash_of, split_key};
 
-/// Vectors from which a second thread saves more time than it takes to start.
-const HELP_PASSAGES_MIN: u64 = 4_096;
-/// Vectors between two checks of the time, which take about a millisecond.
+/// Vectors from which a second thread and a packed copy are worth their cost.
+const MANY_PASSAGES: u64 = 4_096;
+/// Vectors between two checks of the time, which take up to a millisecond.
 const ROWS_PER_CHECK: u32 = 2_048;
 /// Number of scrolls without vectors up to which they are counted exactly.
 const PENDING_MAX: u32 = 1_000;
@@ -45,6 +48,7 @@ pub(crate) fn embedded_text(rows: VectorRows<'_>, scroll: &[u8]) -> Result<Vec<u
 /// Makes a page by meaning. Without a vector for the query, `by_words` makes it.
 pub(super) fn search(
     searcher: &Searcher<'_>,
+    copies: &VectorCopies,
     query: &Request<'_>,
     by_words: impl FnOnce() -> Result<SearchReply, ReadError>,
 ) -> Result<SearchReply, ReadError> {
@@ -57,7 +61,7 @@ pub(super) fn search(
     }
     let pattern = Pattern::from_wire(&request.pattern)?;
     let pattern = (pattern != Pattern::ALL).then_some(pattern);
-    let scrolls = Scrolls { searcher: *searcher, rows, model, pattern, state };
+    let scrolls = Scrolls { searcher: *searcher, copies, rows, model, pattern, state };
     let mut status = MeaningStatus { pending: scrolls.pending()?, ..MeaningStatus::default() };
     let stored = scrolls.state.dimensions as usize;
     let page = match (MeaningSearch::new(query), Vector::decode(&vector)) {
@@ -89,6 +93,7 @@ pub fn wrong_dimensions(found: usize, stored: usize) -> String {
 /// The scrolls that a request selects, with their vectors.
 struct Scrolls<'a> {
     searcher: Searcher<'a>,
+    copies: &'a VectorCopies,
     rows: VectorRows<'a>,
     model: u64,
     pattern: Option<Pattern>,
@@ -110,7 +115,7 @@ impl Scrolls<'_> {
             Ok(self.neighbour(key, &mut similarities)?.map(|found| found.closest))
         };
         let scan = || self.neighbours(query);
-        let needs_help = self.state.passages >= HELP_PASSAGES_MIN && host::simulator().is_none();
+        let needs_help = self.state.passages >= MANY_PASSAGES && host::simulator().is_none();
         thread::scope(|scope| {
             let start =
                 || thread::Builder::new().name("search".into()).spawn_scoped(scope, scan).ok();
@@ -127,19 +132,54 @@ impl Scrolls<'_> {
     /// Compares all vectors, as long as there is time.
     fn neighbours(&self, query: Vector<'_>) -> Result<Neighbours, ReadError> {
         let VectorRows { view, group, tenant } = self.rows;
-        let bounds = keys::tenant_bounds(Kind::Vector, group, tenant);
-        let (scroll_at, mut rows) = (bounds.0.len(), view.rows(bounds));
+        let mut rows = view.rows(keys::tenant_bounds(Kind::Vector, group, tenant));
+        let mut database = |start: &[u8], visit: Visit<'_>| -> Result<(), StateError> {
+            rows.seek(start);
+            while let Some((key, row)) = rows.item()
+                && visit(key, row)?
+            {
+                rows.next();
+            }
+            rows.status().map_err(StateError::engine("read rows"))
+        };
+        let (generation, sequence) = (self.searcher.usage.generation, self.state.sequence);
+        let key = &(group, tenant.to_owned());
+        if self.state.passages >= MANY_PASSAGES
+            && let Some(VectorCopy { rows: Some(packed), changed, .. }) =
+                self.copies.get(key, VectorVersion { generation, sequence })
+        {
+            let mut copy = PackedReader::new(&packed);
+            let found = self.compare::<IndexingError>(query, |start, visit| {
+                vector_copy::scan((&mut copy, &changed), &mut database, start, visit)
+            });
+            match found {
+                Ok(found) => return Ok(found),
+                Err(IndexingError::Read(error)) => return Err(error),
+                Err(IndexingError::State(error)) => return Err(error.into()),
+                Err(error) => self.copies.fail(key, &error),
+            }
+        }
+        self.compare::<ReadError>(query, |start, visit| Ok(database(start, visit)?))
+    }
+
+    /// `scan` visits the rows of vectors from a key on.
+    fn compare<E: From<ReadError> + From<StateError>>(
+        &self,
+        query: Vector<'_>,
+        mut scan: impl FnMut(&[u8], Visit<'_>) -> Result<(), E>,
+    ) -> Result<Neighbours, E> {
+        let scroll_at =
+            keys::tenant_bounds(Kind::Vector, self.rows.group, self.rows.tenant).0.len();
         let mut found = Neighbours { lowest: 1.0, ..Neighbours::default() };
         let (mut scroll, mut is_selected, mut similarities) = (Vec::new(), false, Vec::new());
         let mut visited = 0_u32;
-        'ranges: for (mut low, mut high) in self.searcher.candidates(&[])?.into_ranges() {
+        for (mut low, mut high) in self.searcher.candidates(&[])?.into_ranges() {
             keys::set_kind(&mut low, Kind::Vector);
             keys::set_kind(&mut high, Kind::Vector);
-            rows.seek(low);
-            while let Some((key, row)) = rows.item() {
+            scan(&low, &mut |key, row| {
                 let (owner, id) = split_key(key)?;
                 if owner >= high.as_slice() {
-                    break;
+                    return Ok(false);
                 }
                 if owner[scroll_at..] != scroll {
                     self.offer(&scroll, &mut similarities, &mut found.best)?;
@@ -155,13 +195,12 @@ impl Scrolls<'_> {
                     similarities.push((similarity, hash));
                 }
                 visited += 1;
-                if visited.is_multiple_of(ROWS_PER_CHECK) && !self.may_continue() {
-                    found.is_partial = true;
-                    break 'ranges;
-                }
-                rows.next();
+                found.is_partial = visited.is_multiple_of(ROWS_PER_CHECK) && !self.may_continue();
+                Ok(!found.is_partial)
+            })?;
+            if found.is_partial {
+                break;
             }
-            rows.status().map_err(StateError::engine("read rows"))?;
         }
         self.offer(&scroll, &mut similarities, &mut found.best)?;
         Ok(found)
