@@ -78,6 +78,11 @@ impl<T> FairQueue<T> {
         self.size == 0
     }
 
+    /// The space that all items occupy.
+    pub(crate) fn size(&self) -> u64 {
+        self.size
+    }
+
     /// Adds an item that occupies `size`, or returns it if its flow has used up its share of the
     /// space.
     pub(crate) fn push(&mut self, flow: Flow, work: Duration, size: u64, item: T) -> Result<(), T> {

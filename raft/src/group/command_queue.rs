@@ -5,6 +5,9 @@
 //! while they keep arriving, only a few milliseconds of bulk work are in flight. Within each queue,
 //! tenants take turns by work. Under pressure, bulk commands wait first. They get their turn again
 //! once small commands have done a comparable amount of work.
+//!
+//! An entry costs as much as several small commands. So while a group is busy, small commands are
+//! held until its entries in flight are applied, and then share one entry.
 
 use std::time::{Duration, Instant};
 
@@ -15,6 +18,12 @@ use crate::admission::{FairQueue, Flow, work};
 
 /// Maximum entries of each class in flight. At this limit, commands wait for the next entry.
 const IN_FLIGHT_MAX: usize = 4;
+/// Small commands in flight from which further ones are held. Fewer clients never wait.
+const BUSY_COMMANDS: usize = 3;
+/// Number of held commands that are worth an entry of their own.
+const HELD_COMMANDS_MAX: u64 = 64;
+/// Maximum time after an entry for which small commands are held. Slower entries overlap.
+const HOLD_TIME_MAX: Duration = Duration::from_millis(10);
 /// Maximum number of commands in one entry.
 const COMMANDS_MAX: usize = 256;
 /// An entry with this much work gets no further command. This work corresponds to less than 512
@@ -51,12 +60,14 @@ pub(super) struct Pressure {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryCost {
     class: Class,
+    commands: usize,
     pub(super) work: Duration,
 }
 
 struct ClassQueue<T> {
     waiting: FairQueue<(Duration, T)>,
     entries_in_flight: usize,
+    commands_in_flight: usize,
     work_in_flight: Duration,
 }
 
@@ -67,6 +78,8 @@ pub(super) struct CommandQueue<T> {
     shared_until: Option<Instant>,
     /// Work that small commands may still do before the waiting bulk commands get their turn.
     small_allowance: Duration,
+    /// The end of the time in which small commands may be held.
+    hold_end: Option<Instant>,
 }
 
 impl<T> CommandQueue<T> {
@@ -75,6 +88,7 @@ impl<T> CommandQueue<T> {
         let queue = || ClassQueue {
             waiting: FairQueue::new(commands_max as u64),
             entries_in_flight: 0,
+            commands_in_flight: 0,
             work_in_flight: Duration::ZERO,
         };
         Self {
@@ -82,6 +96,7 @@ impl<T> CommandQueue<T> {
             bulk: queue(),
             shared_until: None,
             small_allowance: ENTRY_WORK_TARGET,
+            hold_end: None,
         }
     }
 
@@ -104,6 +119,19 @@ impl<T> CommandQueue<T> {
         self.shared_until = Some(now + SHARED_FOR);
     }
 
+    /// If small commands are held: the time at which the caller must call [`Self::end_hold`]. They
+    /// are not held while bulk commands wait, which would overtake them.
+    pub(super) fn held_until(&self) -> Option<Instant> {
+        let is_held = self.small.commands_in_flight >= BUSY_COMMANDS
+            && (1..HELD_COMMANDS_MAX).contains(&self.small.waiting.size())
+            && !self.has_bulk();
+        self.hold_end.filter(|_| is_held)
+    }
+
+    pub(super) fn end_hold(&mut self) {
+        self.hold_end = None;
+    }
+
     /// The class of the next entry; `None` if no command may be proposed now.
     pub(super) fn next_class(&self, pressure: Pressure) -> Option<Class> {
         let is_ready = |queue: &ClassQueue<T>| {
@@ -116,7 +144,7 @@ impl<T> CommandQueue<T> {
         if self.has_bulk() && self.small_allowance.is_zero() && self.bulk.entries_in_flight == 0 {
             return Some(Class::Bulk);
         }
-        if is_ready(&self.small) {
+        if is_ready(&self.small) && self.held_until().is_none() {
             return Some(Class::Small);
         }
         let has_room = is_ready(&self.bulk)
@@ -130,7 +158,8 @@ impl<T> CommandQueue<T> {
     pub(super) fn take_entry(&mut self, class: Class) -> (Vec<T>, EntryCost) {
         let target = if class == Class::Bulk { self.bulk_target() } else { ENTRY_WORK_TARGET };
         let queue = self.class(class);
-        let (mut entry, mut work) = (Vec::new(), Duration::ZERO);
+        let capacity = COMMANDS_MAX.min(queue.waiting.size() as usize);
+        let (mut entry, mut work) = (Vec::with_capacity(capacity), Duration::ZERO);
         while entry.len() < COMMANDS_MAX
             && work < target
             && let Some((added, command)) = queue.waiting.pop()
@@ -138,20 +167,26 @@ impl<T> CommandQueue<T> {
             work += added;
             entry.push(command);
         }
+        let commands = entry.len();
         queue.entries_in_flight += 1;
+        queue.commands_in_flight += commands;
         queue.work_in_flight += work;
         if class == Class::Bulk {
             self.small_allowance = work.clamp(ENTRY_WORK_TARGET, BULK_BACKLOG_MAX);
-        } else if self.has_bulk() {
-            self.small_allowance = self.small_allowance.saturating_sub(work);
+        } else {
+            self.hold_end = Some(Instant::now() + HOLD_TIME_MAX);
+            if self.has_bulk() {
+                self.small_allowance = self.small_allowance.saturating_sub(work);
+            }
         }
-        (entry, EntryCost { class, work })
+        (entry, EntryCost { class, commands, work })
     }
 
     /// Records that an entry was applied or has failed.
     pub(super) fn complete(&mut self, cost: EntryCost) {
         let queue = self.class(cost.class);
         queue.entries_in_flight -= 1;
+        queue.commands_in_flight -= cost.commands;
         queue.work_in_flight -= cost.work;
     }
 
@@ -207,6 +242,28 @@ mod tests {
         let mut queue = queue_of(&[BULK, BULK, SMALL, BULK, SMALL]);
         assert_eq!(entries(&mut queue, Pressure::default()), [vec![2, 4], vec![0, 1], vec![3]]);
         assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn a_busy_group_holds_small_commands_for_a_limited_time() {
+        let mut queue = queue_of(&[]);
+        let add = |queue: &mut CommandQueue<usize>, work, count| {
+            (0..count).for_each(|number| queue.push(Flow::new("t", 1), work, number).unwrap());
+            entries(queue, Pressure::default()).concat().len()
+        };
+        assert_eq!([2, 1, 1].map(|count| add(&mut queue, SMALL, count)), [2, 1, 0]);
+        assert!(queue.held_until().is_some_and(|end| end <= Instant::now() + HOLD_TIME_MAX));
+        queue.end_hold();
+        assert_eq!((add(&mut queue, SMALL, 0), queue.held_until()), (1, None));
+
+        let mut queue = queue_of(&[SMALL; 3]);
+        let (_, cost) = queue.take_entry(Class::Small);
+        assert_eq!(add(&mut queue, SMALL, 5), 0);
+        queue.complete(cost);
+        assert_eq!(add(&mut queue, SMALL, 0), 5);
+        assert_eq!([63, 1, 1].map(|count| add(&mut queue, SMALL, count)), [0, 64, 0]);
+        queue.push(Flow::new("t", 1), BULK, 9).unwrap();
+        assert_eq!(entries(&mut queue, Pressure::default()), [[0], [9]]);
     }
 
     #[test]

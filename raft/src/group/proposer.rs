@@ -71,7 +71,8 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
 }
 
 struct QueuedCommand<C: EntryCodec> {
-    command: C::Command,
+    /// Boxed, because the command moves through several queues.
+    command: Box<C::Command>,
     flow: Flow,
     work: Duration,
     arrived: Instant,
@@ -146,6 +147,7 @@ impl<C: EntryCodec> Proposer<C> {
         weight: u32,
         deadline: Option<Instant>,
     ) -> Result<C::Outcome, ShardError> {
+        let command = Box::new(command);
         let size = C::size(&command);
         if size > C::COMMAND_BYTES_MAX {
             let detail = format!("a command of {size} bytes is too large for a log entry");
@@ -205,6 +207,14 @@ fn stamp_after(previous_ms: u64, now_ms: u64) -> u64 {
     }
 }
 
+/// Never completes without a time.
+async fn sleep_until(time: Option<Instant>) {
+    match time {
+        Some(time) => tokio::time::sleep_until(time.into()).await,
+        None => std::future::pending().await,
+    }
+}
+
 /// The proposer's task.
 struct Batcher<C: EntryCodec> {
     codec: C,
@@ -233,6 +243,7 @@ impl<C: EntryCodec> Batcher<C> {
             let has_room = !is_paused && self.waiting.next_class(self.pressure).is_some();
             let has_work = !self.waiting.is_empty() || !self.in_flight.is_empty();
             let has_backlog = self.pressure.backlog >= POLLED_BACKLOG_MIN;
+            let held_until = self.waiting.held_until();
             tokio::select! {
                 biased;
                 Some((result, replies, cost)) = self.in_flight.next() => {
@@ -248,18 +259,24 @@ impl<C: EntryCodec> Batcher<C> {
                 _ = ticks.tick(), if self.waiting.has_bulk() || (has_work && has_backlog) => {
                     self.check_pressure().await;
                 }
+                () = sleep_until(held_until) => self.waiting.end_hold(),
                 () = std::future::ready(()), if has_room => {
                     self.core.wake().await;
-                    while let Ok(received) = commands.try_recv() {
-                        self.enqueue(received);
-                    }
+                    self.enqueue_arrived(&mut commands);
                     self.propose_next().await;
                 }
                 received = commands.recv() => {
                     let Some(received) = received else { return };
                     self.enqueue(received);
+                    self.enqueue_arrived(&mut commands);
                 }
             }
+        }
+    }
+
+    fn enqueue_arrived(&mut self, commands: &mut mpsc::Receiver<Submission<C>>) {
+        while let Ok(received) = commands.try_recv() {
+            self.enqueue(received);
         }
     }
 
@@ -326,7 +343,7 @@ impl<C: EntryCodec> Batcher<C> {
                 }
                 let expires = queued.propose_before;
                 writes.push(PendingWrite { tenant_hash: tenant_hash(tenant), expires });
-                commands.push(queued.command);
+                commands.push(*queued.command);
                 replies.push(reply);
             }
         }
