@@ -2,9 +2,10 @@
 
 use std::future::poll_fn;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
@@ -87,6 +88,13 @@ struct State {
     writer: Option<Waker>,
 }
 
+/// Wakes at the moment when a task that yields now would continue; at once outside of a runtime.
+fn wake_after_ready_tasks(waker: &Waker) {
+    if pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(waker)).is_ready() {
+        waker.wake_by_ref();
+    }
+}
+
 impl WriteQueue {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self {
@@ -101,7 +109,7 @@ impl WriteQueue {
     /// limit, but only by one append each, since a group has only one writer.
     pub(super) async fn wait_for_capacity(&self) {
         while self.is_full() {
-            let mut capacity = std::pin::pin!(self.capacity.notified());
+            let mut capacity = pin!(self.capacity.notified());
             // Registers before the second check, so that a release in between is not missed.
             capacity.as_mut().enable();
             if self.is_full() {
@@ -120,17 +128,23 @@ impl WriteQueue {
     }
 
     /// Queues a write. Never blocks on the disk.
+    ///
+    /// An append wakes the writer only after the other ready tasks have run. One message often has
+    /// appends for several groups, which then share an fsync.
     pub(super) fn push(&self, write: Write) -> Result<(), QueueClosed> {
-        let bytes = write.bytes();
+        let (bytes, is_append) = (write.bytes(), matches!(write, Write::Append { .. }));
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(QueueClosed);
         }
         self.bytes.fetch_add(bytes, Relaxed);
         state.writes.push(write);
-        if let Some(writer) = state.writer.take() {
-            drop(state);
-            writer.wake();
+        let writer = state.writer.clone();
+        drop(state);
+        match writer {
+            Some(writer) if is_append => wake_after_ready_tasks(&writer),
+            Some(writer) => writer.wake(),
+            None => {}
         }
         Ok(())
     }
@@ -144,6 +158,7 @@ impl WriteQueue {
                 state.writer = Some(cx.waker().clone());
                 return Poll::Pending;
             }
+            state.writer = None;
             std::mem::swap(&mut state.writes, writes);
             Poll::Ready(!writes.is_empty())
         }))
@@ -168,5 +183,28 @@ impl WriteQueue {
 
     pub(super) fn is_closed(&self) -> bool {
         self.state.lock().is_closed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A future that is dropped need not wake anybody, so this depends on how tokio yields.
+    #[tokio::test(start_paused = true)]
+    async fn a_deferred_wake_up_arrives_after_the_task_has_paused() {
+        struct Counter(AtomicUsize);
+
+        impl std::task::Wake for Counter {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Relaxed);
+            }
+        }
+
+        let wakes = Arc::new(Counter(AtomicUsize::new(0)));
+        wake_after_ready_tasks(&Arc::clone(&wakes).into());
+        assert_eq!(wakes.0.load(Relaxed), 0);
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        assert_eq!(wakes.0.load(Relaxed), 1);
     }
 }
