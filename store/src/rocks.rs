@@ -30,10 +30,16 @@ const RATE_FAIRNESS: i32 = 10;
 /// instead of one: see docs/decisions/017.
 pub const WRITE_BYTES_PER_S: u64 = 128 << 20;
 
+/// Makes a write buffer remember its last insertion for each group and kind of row, which are the
+/// first five bytes of a key. The next row of that kind usually belongs next to it.
+const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.5";
+
 /// Common options: few background threads, a rate limit for flushes and compactions, and little
 /// logging.
 pub fn options(bytes_per_s: u64) -> Options {
-    let mut options = Options::default();
+    let mut defaults = Options::default();
+    // The bindings have no setter for this option. It affects only the speed.
+    let mut options = defaults.get_options_from_string(INSERT_HINTS).unwrap_or(defaults);
     options.set_max_background_jobs(2);
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     let bytes_per_s = i64::try_from(bytes_per_s).unwrap_or(i64::MAX);
@@ -60,4 +66,14 @@ pub fn open(options: &Options, path: &Path) -> Result<DB, rocksdb::Error> {
     let db = DB::open(options, path)?;
     background::lower_compaction_priority();
     Ok(db)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rocksdb_accepts_the_insert_hints() {
+        assert_eq!(Options::default().get_options_from_string(INSERT_HINTS).err(), None);
+    }
 }

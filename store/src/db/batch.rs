@@ -26,6 +26,9 @@ const BYTES_MAX: usize = 4 << 20;
 const RESERVED_BYTES: usize = 16 << 10;
 /// Size of an entry or a batch that can have thousands of operations, in bytes.
 pub(crate) const SLOW_BYTES: usize = 128 << 10;
+/// Size of a batch from which writing it is worth a switch to another thread, in bytes. The batch
+/// of a follower with a hundred small writes stays below it.
+pub(crate) const SLOW_WRITE_BYTES: usize = 512 << 10;
 
 /// Collects the rows of a run of entries.
 pub(crate) struct ApplyBatch {
@@ -94,7 +97,7 @@ impl ApplyBatch {
 
     /// Whether writing the batch would delay other tasks noticeably.
     pub(crate) fn is_slow(&self) -> bool {
-        self.permit.is_some() || self.bytes() >= SLOW_BYTES
+        self.permit.is_some() || self.bytes() >= SLOW_WRITE_BYTES
     }
 
     /// Whether the batch must be written now.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use ranch_proto::host;
 use rocksdb::{DB, ErrorKind, WriteBatch, WriteOptions};
 
-use crate::db::batch::SLOW_BYTES;
+use crate::db::batch::SLOW_WRITE_BYTES;
 use crate::db::run_blocking::run_blocking;
 
 /// Time between two attempts to write while the database waits for disk space.
@@ -76,7 +76,7 @@ impl Writer {
     }
 
     pub(crate) fn write(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
-        let is_large = batch.size_in_bytes() >= SLOW_BYTES;
+        let is_large = batch.size_in_bytes() >= SLOW_WRITE_BYTES;
         if !is_large && self.large_writes.load(Relaxed) == 0 {
             // Write a copy, because a write consumes its batch even if it fails.
             match db.write_opt(WriteBatch::from_data(batch.data()), &self.failing_if_stalled) {
