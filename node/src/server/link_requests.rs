@@ -1,14 +1,14 @@
 //! The requests that one link is serving.
 //!
-//! Each request is polled once in the order of arrival, which queues appends at their replica in
+//! Each request is first polled in the order of arrival, which queues appends at their replica in
 //! that order. Requests without an immediate answer then wait together. Requests are polled outside
 //! of tokio's task budget: once the budget is used up, a poll returns before it has queued
 //! anything, and a later append would overtake it.
 //!
-//! The reads and commands of tenants have further rules, so that no tenant blocks the link. Each
-//! flow has a share of the memory for pending requests. A request makes no progress while earlier
-//! replies of its flow fill their share of the outgoing queue. It is dropped when its caller
-//! cancels it, or no longer waits for it.
+//! The reads and commands of tenants start after their whole message is decoded. They have further
+//! rules, so that no tenant blocks the link. Each flow has a share of the memory for pending
+//! requests. A request makes no progress while earlier replies of its flow fill their share of the
+//! outgoing queue. It is dropped when its caller cancels it, or no longer waits for it.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -101,18 +101,19 @@ impl LinkRequests {
         Ok(Admitted { id, flow, bytes, timeout, is_read_only: is_read_only(request) })
     }
 
-    /// Polls a request for the first time.
+    /// Polls a request for the first time. That of a tenant starts in [`Self::finish_next`]: it
+    /// rarely ends at once, and would be polled again only to register its waker.
     pub(super) fn start(&mut self, admitted: Admitted, answer: BoxFuture<'static, Reply>) {
         let answer = tokio::task::unconstrained(answer);
-        let mut running = if admitted.flow.is_tenant() {
+        if admitted.flow.is_tenant() {
             let (handle, registration) = AbortHandle::new_pair();
             self.cancellable.insert(admitted.id, handle);
             let limited = within_limits(self.out.clone(), admitted, answer);
             let reply = Abortable::new(limited, registration);
-            reply.map(move |reply| (admitted, reply.ok().flatten())).boxed()
-        } else {
-            answer.map(move |reply| (admitted, Some(reply))).boxed()
-        };
+            self.pending.push(reply.map(move |reply| (admitted, reply.ok().flatten())).boxed());
+            return;
+        }
+        let mut running = answer.map(move |reply| (admitted, Some(reply))).boxed();
         match running.as_mut().now_or_never() {
             Some((admitted, reply)) => self.finish(admitted, reply),
             None => self.pending.push(running),

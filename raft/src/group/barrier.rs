@@ -99,13 +99,16 @@ impl Barrier {
     pub(super) async fn wait(&self, tenant: Option<u64>) -> Result<(), ShardError> {
         let arrived = std::time::Instant::now();
         let announced = self.wait_for_round().await?;
+        if self.progress.applied() >= announced && self.pending.is_empty() {
+            return Ok(());
+        }
         let applied = async {
             self.pending.wait_for_overdue(tenant, arrived).await;
             if self.progress.applied() < announced {
                 Box::pin(self.wait_for_announced(tenant, announced)).await;
             }
         };
-        timeout(APPLY_TIMEOUT, applied).await.map_err(|_| not_applied())
+        Box::pin(timeout(APPLY_TIMEOUT, applied)).await.map_err(|_| not_applied())
     }
 
     async fn wait_for_announced(&self, tenant: Option<u64>, announced: u64) {

@@ -6,6 +6,7 @@ mod restart;
 mod submit;
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -49,15 +50,26 @@ pub enum GroupError {
 
 /// A running replica. Cheap to clone.
 #[derive(Clone)]
-pub struct GroupCore {
+pub struct GroupCore(Arc<Parts>);
+
+impl Deref for GroupCore {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0
+    }
+}
+
+/// What the clones of a [`GroupCore`] share. Each Raft message takes a clone.
+pub struct Parts {
     group: GroupId,
     replica: ReplicaId,
     raft: RaftHandle,
     latest_vote: LatestVote,
     barrier: Barrier,
     pending: Arc<PendingProposals>,
-    election_timer: Arc<ElectionTimer>,
-    apply_lag: Arc<Mutex<ApplyLag>>,
+    election_timer: ElectionTimer,
+    apply_lag: Mutex<ApplyLag>,
     progress: Arc<Progress>,
     members: Arc<dyn Members>,
 }
@@ -93,18 +105,18 @@ impl GroupCore {
             followers: followers.clone(),
         };
         let barrier = Barrier::start(group, leadership, Arc::clone(&progress));
-        Ok(Self {
+        Ok(Self(Arc::new(Parts {
             group,
             replica,
             raft,
             latest_vote,
             barrier,
             pending,
-            election_timer: Arc::default(),
-            apply_lag: Arc::default(),
+            election_timer: ElectionTimer::default(),
+            apply_lag: Mutex::default(),
             progress,
             members: Arc::new(followers),
-        })
+        })))
     }
 
     /// Starts taking part in elections and replication.

@@ -81,6 +81,10 @@ impl PendingProposals {
         is_in_time.then(|| PendingProposal { proposals: Arc::clone(self), number })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.borrow().is_empty()
+    }
+
     /// Forgets the entries of leaderships before `leader`, whose first entry has been applied here.
     pub(super) fn settle_before(&self, leader: LeaderId) {
         self.remove(|entry| entry.leader < leader);

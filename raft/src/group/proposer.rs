@@ -96,7 +96,7 @@ impl<C: EntryCodec> QueuedCommand<C> {
 pub(super) struct Proposer<C: EntryCodec> {
     queue: mpsc::Sender<Submission<C>>,
     admission: Arc<Admission>,
-    core: Arc<GroupCore>,
+    core: GroupCore,
     pause: Arc<ProposalPause>,
 }
 
@@ -105,7 +105,7 @@ impl<C: EntryCodec> Clone for Proposer<C> {
         Self {
             queue: self.queue.clone(),
             admission: Arc::clone(&self.admission),
-            core: Arc::clone(&self.core),
+            core: self.core.clone(),
             pause: Arc::clone(&self.pause),
         }
     }
@@ -131,7 +131,7 @@ impl<C: EntryCodec> Proposer<C> {
             pause: Arc::clone(&pause),
         };
         tokio::spawn(batcher.run(commands));
-        Self { queue, admission, core: Arc::new(core.clone()), pause }
+        Self { queue, admission, core: core.clone(), pause }
     }
 
     /// Pauses the proposals of this group.

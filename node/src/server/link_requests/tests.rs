@@ -128,6 +128,7 @@ async fn pages_are_read_only_as_fast_as_they_are_sent() {
     }
     assert_eq!(pages_read.load(Relaxed), 4);
     start(&mut requests, 100, &read("quiet", 0), async { reply_of(1) });
+    requests.finish_next().await;
     assert_eq!(next_frame(&mut sent).await.id, 100);
     let finishing = async { while requests.finish_next().await.is_some() {} };
     let ((), pages) = tokio::join!(finishing, sent.by_ref().take(PAGES as usize).count());
@@ -139,6 +140,7 @@ async fn oversized_reply_fails_only_its_request() {
     let (mut requests, mut sent) = link();
     let mut error_of = async |request| {
         start(&mut requests, 1, &request, async { reply_of(MESSAGE_BYTES_MAX) });
+        requests.finish_next().await;
         match next_frame(&mut sent).await.body {
             Some(frame::Body::Reply(Reply { body: Some(reply::Body::Refusal(refusal)) })) => {
                 ShardError::from(refusal)
