@@ -12,7 +12,7 @@ use ranch_proto::config::NodeConfig;
 use ranch_proto::host;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};
+use ranch_raft::group::{FastNodes, GroupOptions, MetaGroup, ShardGroup};
 use ranch_raft::log::LogStore;
 use ranch_raft::{Admission, GroupCore};
 use ranch_store::{DamageMarker, MetaFeed, StateMachine, StateStore};
@@ -53,6 +53,7 @@ pub(crate) struct NodeContext {
     pub(crate) leaders: LeaderTracker,
     pub(crate) raft_config: Arc<openraft::Config>,
     pub(crate) tenant_load: TenantLoad,
+    pub(crate) fast_nodes: FastNodes,
     pub(crate) tasks: Arc<TaskRecords>,
     /// Maximum requests in the queue of a group.
     pub(crate) queue_max: usize,
@@ -257,6 +258,7 @@ impl Replicas {
             admission: Arc::clone(&self.context.work_admission),
             version: self.context.feed.version().clone(),
             tenant_load: self.context.tenant_load.clone(),
+            fast_nodes: self.context.fast_nodes.clone(),
         }
     }
 

@@ -33,6 +33,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::core::{RaftHandle, not_leader};
+use super::fast_nodes::{FastNodes, is_majority};
 use super::pending_proposals::PendingProposals;
 use crate::log::LatestVote;
 use crate::types::{TypeConfig, Vote};
@@ -51,8 +52,7 @@ const VOTES_TIMEOUT: Duration = Duration::from_millis(100);
 /// Time after a [`VOTES_TIMEOUT`] during which only heartbeats are used, because the followers'
 /// latency may always be that high.
 const VOTES_BACKOFF: Duration = Duration::from_secs(1);
-/// Maximum wait for the followers that confirmed the last round. After that, all followers are
-/// asked.
+/// Maximum wait for the followers on [`FastNodes`]. After that, all followers are asked.
 const PREFERRED_TIMEOUT: Duration = Duration::from_millis(20);
 /// One in this many rounds asks all followers, to find the fastest ones.
 const ASK_ALL_ROUNDS: u64 = 64;
@@ -143,13 +143,8 @@ fn not_applied() -> ShardError {
 }
 
 async fn run_rounds<F: Followers>(leadership: Leadership<F>, mut waiters: mpsc::Receiver<Waiter>) {
-    let mut confirmer = Confirmer {
-        leadership,
-        ready_vote: None,
-        heartbeats_until: None,
-        last_majority: BTreeSet::new(),
-        rounds: 0,
-    };
+    let mut confirmer =
+        Confirmer { leadership, ready_vote: None, heartbeats_until: None, rounds: 0 };
     let mut round = Vec::new();
     while waiters.recv_many(&mut round, ROUND_MAX).await > 0 {
         let result = confirmer.confirm().await;
@@ -167,6 +162,7 @@ pub(super) struct Leadership<F> {
     pub(super) latest_vote: LatestVote,
     pub(super) pending: Arc<PendingProposals>,
     pub(super) followers: F,
+    pub(super) fast_nodes: FastNodes,
 }
 
 /// Confirms leadership, once in each round.
@@ -177,8 +173,6 @@ struct Confirmer<F> {
     ready_vote: Option<Vote>,
     /// Until this time, only heartbeats are used.
     heartbeats_until: Option<Instant>,
-    /// The replicas that confirmed the last round by votes.
-    last_majority: BTreeSet<u64>,
     rounds: u64,
 }
 
@@ -215,15 +209,19 @@ impl<F: Followers> Confirmer<F> {
         if self.heartbeats_until.is_some_and(|until| Instant::now() < until) {
             return false;
         }
-        let Leadership { latest_vote, followers, .. } = &self.leadership;
+        let Leadership { replica, latest_vote, followers, fast_nodes, .. } = &self.leadership;
         self.rounds += 1;
-        if self.rounds.is_multiple_of(ASK_ALL_ROUNDS) {
-            self.last_majority.clear();
-        }
+        let preferred = if self.rounds.is_multiple_of(ASK_ALL_ROUNDS) {
+            BTreeSet::new()
+        } else {
+            fast_nodes.choose(replica.0, &voters)
+        };
         let confirmed = async {
-            let majority = still_leads(vote, &voters, &self.last_majority, followers).await;
+            let majority = still_leads(vote, &voters, &preferred, followers).await;
             let Some(majority) = majority else { return false };
-            self.last_majority = majority;
+            if !majority.is_subset(&preferred) {
+                fast_nodes.promote(&majority);
+            }
             true
         };
         let confirmed = timeout(VOTES_TIMEOUT, confirmed).await;
@@ -277,11 +275,6 @@ async fn still_leads<F: Followers>(
         }
     }
     Some(following)
-}
-
-/// Whether `replicas` contains a majority of each set.
-fn is_majority(sets: &[BTreeSet<u64>], replicas: &BTreeSet<u64>) -> bool {
-    !sets.is_empty() && sets.iter().all(|set| set.intersection(replicas).count() * 2 > set.len())
 }
 
 /// Waits until the read index is applied here.

@@ -103,6 +103,7 @@ impl GroupCore {
             latest_vote: latest_vote.clone(),
             pending: Arc::clone(&pending),
             followers: followers.clone(),
+            fast_nodes: options.fast_nodes.clone(),
         };
         let barrier = Barrier::start(group, leadership, Arc::clone(&progress));
         Ok(Self(Arc::new(Parts {

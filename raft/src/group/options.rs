@@ -7,6 +7,7 @@ use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ReplicaId};
 
+use super::fast_nodes::FastNodes;
 use crate::admission::Admission;
 
 /// Timeouts of Raft, in milliseconds.
@@ -37,6 +38,8 @@ pub struct GroupOptions {
     pub version: ClusterVersion,
     /// The node's counters of work, waiting time and rejections.
     pub tenant_load: TenantLoad,
+    /// Shared by all groups of the node.
+    pub fast_nodes: FastNodes,
 }
 
 /// openraft's configuration, the same for all groups of a node.
