@@ -16,6 +16,7 @@
 //! other keys, so callers must also check [`Pattern::matches`].
 
 pub(crate) mod arms;
+mod automaton;
 pub(crate) mod words;
 
 use std::fmt;
@@ -25,11 +26,16 @@ use crate::coordinate::{
     self, BoundedText, CLASS_NAMED, CLASS_NUMERIC, Component, Coordinate, PATH_MARK, unescape,
 };
 use arms::{Arms, Part};
-use words::Word;
+use words::{Word, Words};
 
 /// Precedes a pattern or prefix in messages and records if it has the meaning of
 /// `Feature::LiteralPaths`. Earlier versions reject the character, so they cannot misread the text.
 pub(crate) const WIRE_MARK: char = '\u{5}';
+
+/// Work of a match besides that for the bytes of the path, in the unit of [`Pattern::work`].
+const MATCH_WORK: u64 = 200;
+/// Work to compare one byte of a coordinate with arms.
+const ARMS_WORK_PER_BYTE: u64 = 4;
 
 /// Inclusive lower and exclusive upper bound of a range of encoded coordinates. Without an upper
 /// bound, the range includes all keys from the lower one on.
@@ -44,7 +50,7 @@ enum Form {
     /// At least one of the readings is present.
     Readings {
         text: String,
-        words: Option<Vec<Word>>,
+        words: Option<Words>,
         arms: Option<Arms>,
     },
     Old(OldPattern),
@@ -168,11 +174,43 @@ impl Pattern {
             Form::All => true,
             Form::Old(old) => old.matches(coordinate),
             Form::Readings { text, words, arms } => match coordinate.path() {
-                Some(path) => words.as_deref().is_some_and(|words| words::begin(words, &path)),
+                Some(path) => words.as_ref().is_some_and(|words| words.begin(&path)),
                 None => arms.as_ref().is_some_and(|arms| {
                     arms.begin(coordinate) && (!text.ends_with('/') || arms.are_whole(coordinate))
                 }),
             },
+        }
+    }
+
+    /// An estimate of the most work that one match takes, in about nanoseconds. `path_bytes` is the
+    /// length of the path or of its key. Replicas must agree on the result, so only a new cluster
+    /// version may change it.
+    #[must_use]
+    pub fn work(&self, path_bytes: usize) -> u64 {
+        if matches!(self.0, Form::All) {
+            return 0;
+        }
+        let per_byte = self.words().map_or(ARMS_WORK_PER_BYTE, Words::work_per_byte);
+        MATCH_WORK + per_byte * path_bytes as u64
+    }
+
+    /// An estimate of the memory of the parsed pattern, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let text = match &self.0 {
+            Form::All => return size_of::<Self>(),
+            Form::Readings { text, .. } | Form::Old(OldPattern { text, .. }) => text,
+        };
+        let parts = text.split(['.', '/', ';']).take(3 * coordinate::COMPONENTS_MAX).count();
+        let words = self.words().map_or(0, Words::memory_bytes);
+        // The text is also stored as words and as arms.
+        size_of::<Self>() + 3 * text.len() + 2 * parts * size_of::<Part>() + words
+    }
+
+    fn words(&self) -> Option<&Words> {
+        match &self.0 {
+            Form::All => None,
+            Form::Readings { words, .. } | Form::Old(OldPattern { words, .. }) => words.as_ref(),
         }
     }
 
@@ -225,7 +263,7 @@ impl Pattern {
         };
         let own: Vec<Word> = folder.split('/').map(|word| Word::Literal(word.into())).collect();
         // No pattern contains a NUL, so only a wildcard that matches every word matches this one.
-        if words::begin(words, &format!("{folder}/\0")) {
+        if words.begin(&format!("{folder}/\0")) {
             FolderOverlap::Whole
         } else if words.starts_with(&own) && arms.is_none() {
             FolderOverlap::Within
@@ -289,7 +327,7 @@ fn read_arms(given: &str) -> Option<Arms> {
 }
 
 /// The reading as words. `is_arms` says whether the text also has the other reading.
-fn read_words(text: &str, is_arms: bool, has_wildcards: bool) -> Option<Vec<Word>> {
+fn read_words(text: &str, is_arms: bool, has_wildcards: bool) -> Option<Words> {
     if is_arms && text.ends_with(';') {
         return None;
     }

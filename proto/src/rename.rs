@@ -8,6 +8,11 @@ use crate::compat::OldPrefix;
 use crate::coordinate::{self, Coordinate, PATH_MARK};
 use crate::pattern::{Pattern, PatternError, WIRE_MARK};
 
+/// Work to make a target besides that for its bytes, in the unit of [`Pattern::work`].
+const TARGET_WORK: u64 = 1_000;
+/// Work to print, normalize and parse one byte of a target.
+const TARGET_WORK_PER_BYTE: u64 = 16;
+
 /// The source and target of a move or copy.
 #[derive(Clone, Debug)]
 pub struct Rename {
@@ -122,6 +127,17 @@ impl Rename {
             Prefixes::Literal { .. } if is_shared => self.sources.matches_legacy(at),
             Prefixes::Literal { .. } => self.sources.matches(at),
         }
+    }
+
+    /// As [`Pattern::work`], for [`Rename::selects`] and [`Rename::target`] together.
+    #[must_use]
+    pub fn work(&self, path_bytes: usize) -> u64 {
+        let prefix_bytes = match &self.prefixes {
+            Prefixes::Literal { to, .. } => to.name.len(),
+            Prefixes::Old { to, .. } => to.text.len(),
+        };
+        let target = TARGET_WORK + TARGET_WORK_PER_BYTE * (path_bytes + prefix_bytes) as u64;
+        self.sources.work(path_bytes) + target
     }
 
     /// The new address of a source; `None` if there is no valid one.

@@ -22,13 +22,13 @@ const UPGRADED_MARK: char = '\u{4}';
 const NO_COORDINATE: &str = "1.1.1.1;";
 
 /// A set of scrolls; cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Scope {
     /// `None` for all scrolls.
     rules: Option<Arc<[Rule]>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 struct Rule {
     /// Empty for all phexts.
     phext: String,
@@ -155,6 +155,41 @@ impl Scope {
         self.rules(phext).any(|rule| rule.selects(&coordinate))
     }
 
+    /// As [`Pattern::work`], for [`Scope::contains`].
+    pub fn work(&self, path_bytes: usize) -> u64 {
+        let of_rule = |rule: &Rule| match &rule.old {
+            None => rule.pattern.work(path_bytes),
+            // The earlier meaning parses the path again, and matches it three times.
+            Some(old) => rule.pattern.work(path_bytes) + 4 * old.work(path_bytes),
+        };
+        self.all_rules().iter().map(of_rule).sum()
+    }
+
+    /// An estimate of the memory of the parsed rules, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let of_rule = |rule: &Rule| {
+            let old = rule.old.as_ref().map_or(0, Pattern::memory_bytes);
+            size_of::<Rule>() + rule.phext.len() + rule.pattern.memory_bytes() + old
+        };
+        self.all_rules().iter().map(of_rule).sum()
+    }
+
+    /// As [`Scope::narrow`], for all phexts at once. Each range comes with the phext of its rule,
+    /// which is empty for all phexts. The ranges may overlap.
+    pub fn narrow_by_rule(&self, ranges: &[KeyRange]) -> Vec<(&str, KeyRange)> {
+        if self.is_all() {
+            return ranges.iter().map(|range| ("", range.clone())).collect();
+        }
+        let mut narrowed = Vec::new();
+        for rule in self.all_rules() {
+            for own in rule.pattern.key_ranges() {
+                let common = ranges.iter().filter_map(|range| intersect(range, &own));
+                narrowed.extend(common.map(|range| (rule.phext.as_str(), range)));
+            }
+        }
+        narrowed
+    }
+
     /// Whether all scrolls of a phext are in the scope.
     pub fn contains_phext(&self, phext: &str) -> bool {
         self.is_all() || self.rules(phext).any(|rule| rule.pattern == Pattern::ALL)
@@ -192,8 +227,12 @@ impl Scope {
         common.flatten().collect()
     }
 
+    fn all_rules(&self) -> &[Rule] {
+        self.rules.as_deref().unwrap_or_default()
+    }
+
     fn rules(&self, phext: &str) -> impl Iterator<Item = &Rule> {
-        let rules = self.rules.as_deref().unwrap_or_default().iter();
+        let rules = self.all_rules().iter();
         rules.filter(move |rule| rule.phext.is_empty() || rule.phext == phext)
     }
 }

@@ -4,7 +4,7 @@
 use super::path_of;
 use crate::coordinate::{self, Component, Coordinate, is_arm_separator, unescape};
 use crate::pattern::arms::{self, Arms, Part, is_prefix};
-use crate::pattern::words::{self, Word};
+use crate::pattern::words::{self, Word, Words};
 
 /// The first arm of every path.
 const PATH_ROOT: [Component; 2] = [Component::Number(1), Component::Number(1)];
@@ -15,7 +15,7 @@ pub(crate) struct OldPattern {
     /// The pattern as versions before `Feature::ExactPaths` read it, if those versions accept it.
     form: Option<Form>,
     /// The words with which matching paths begin, if the text can be read as a path.
-    words: Option<Vec<Word>>,
+    pub(crate) words: Option<Words>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -50,7 +50,8 @@ impl OldPattern {
     /// `agent.*` is a useful pattern in those versions, but `*.md` is not.
     pub(crate) fn needs_wildcards(&self) -> bool {
         let is_extension = self.text.rsplit('/').next().is_some_and(|last| last.starts_with("*."));
-        (self.form.is_none() || is_extension) && self.words.iter().flatten().any(Word::is_wildcard)
+        (self.form.is_none() || is_extension)
+            && self.words.as_ref().is_some_and(|words| words.iter().any(Word::is_wildcard))
     }
 
     pub(crate) fn matches(&self, coordinate: &Coordinate) -> bool {
@@ -131,7 +132,7 @@ impl OldPattern {
     }
 
     fn has_path(&self, path: &str) -> bool {
-        self.words.as_deref().is_some_and(|words| words::begin(words, path))
+        self.words.as_ref().is_some_and(|words| words.begin(path))
     }
 
     /// Whether the pattern's arms can match coordinates that represent paths, whose first arm is

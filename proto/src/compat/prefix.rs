@@ -10,7 +10,7 @@ use crate::pattern::{Pattern, PatternError};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OldPrefix {
     /// Without a separator at the end. Empty for a whole phext.
-    text: String,
+    pub(crate) text: String,
     /// Whether it ends with a slash, and so excludes the scroll at `text`.
     is_folder: bool,
 }

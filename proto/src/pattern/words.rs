@@ -1,13 +1,32 @@
 //! A pattern as the words of a path, with wildcards.
 
+use std::hash::{Hash, Hasher};
+use std::ops::Deref;
+use std::slice;
+
+use super::automaton::Automaton;
 use crate::coordinate::{self, CLASS_NAMED, Component, NamedCoordinate};
+
+/// Work to decode and print one byte of a path, in the unit of `Pattern::work`.
+const BYTE_WORK: u64 = 4;
+/// Work of one step of an automaton.
+const STEP_WORK: u64 = 2;
+/// Memory of a word besides its text, in bytes.
+const WORD_BYTES: usize = 40;
+
+/// The words of a pattern, and the automaton that matches them.
+#[derive(Clone, Debug)]
+pub(crate) struct Words {
+    list: Vec<Word>,
+    automaton: Automaton,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Word {
     Literal(Box<str>),
     /// `*`, which matches any word.
     Any,
-    /// A word in which each `*` matches any characters. No two stars are adjacent.
+    /// A word in which each `*` matches any characters.
     Glob(Box<str>),
     /// `**`, which matches any number of words.
     Folders,
@@ -27,22 +46,62 @@ impl Word {
         match self {
             Self::Literal(word) => **word == *actual,
             Self::Any | Self::Folders => true,
-            // At least every second byte of a glob must occur in the word.
-            Self::Glob(glob) => {
-                glob.len() / 2 <= actual.len() && matches_glob(glob, actual).is_some()
-            }
+            Self::Glob(_) => Automaton::new(slice::from_ref(self)).begins(actual),
         }
     }
 }
 
+impl Words {
+    fn new(list: Vec<Word>) -> Self {
+        Self { automaton: Automaton::new(&list), list }
+    }
+
+    /// Whether a path begins with these words.
+    pub(crate) fn begin(&self, path: &str) -> bool {
+        self.automaton.begins(path)
+    }
+
+    /// The work to match one byte of a path.
+    pub(crate) fn work_per_byte(&self) -> u64 {
+        BYTE_WORK + STEP_WORK * self.automaton.steps_per_byte() as u64
+    }
+
+    /// The memory besides the texts of the words, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.list.len() * WORD_BYTES + self.automaton.memory_bytes()
+    }
+}
+
+impl Deref for Words {
+    type Target = [Word];
+
+    fn deref(&self) -> &[Word] {
+        &self.list
+    }
+}
+
+impl PartialEq for Words {
+    fn eq(&self, other: &Self) -> bool {
+        self.list == other.list
+    }
+}
+
+impl Eq for Words {}
+
+impl Hash for Words {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.list.hash(state);
+    }
+}
+
 /// Parses the words of a normalized path. Without `has_globs`, `*` within a word is a character.
-pub(crate) fn parse(text: &str, has_globs: bool) -> Option<Vec<Word>> {
+pub(crate) fn parse(text: &str, has_globs: bool) -> Option<Words> {
     let path = if text.ends_with('/') { format!("{text}*") } else { text.to_owned() };
     coordinate::check_path(&path).ok()?;
     let word = |word: &str| match word {
         "*" => Word::Any,
         "**" => Word::Folders,
-        _ if has_globs && word.contains('*') => Word::Glob(without_repeated_stars(word)),
+        _ if has_globs && word.contains('*') => Word::Glob(word.into()),
         _ => Word::Literal(word.into()),
     };
     let mut words: Vec<_> = path.split('/').map(word).collect();
@@ -50,24 +109,16 @@ pub(crate) fn parse(text: &str, has_globs: bool) -> Option<Vec<Word>> {
     if words.last() == Some(&Word::Folders) {
         words.push(Word::Any);
     }
-    Some(words)
-}
-
-/// Between the stars of the result, each piece consumes at least one character of a word. So the
-/// time to match a word depends on the length of this word, and not on the number of stars.
-fn without_repeated_stars(glob: &str) -> Box<str> {
-    let mut characters: Vec<char> = glob.chars().collect();
-    characters.dedup_by(|later, earlier| (*later, *earlier) == ('*', '*'));
-    characters.into_iter().collect()
+    Some(Words::new(words))
 }
 
 /// Parses the words of a normalized path that has no wildcards.
-pub(crate) fn parse_literal(text: &str) -> Option<Vec<Word>> {
+pub(crate) fn parse_literal(text: &str) -> Option<Words> {
     let folder = text.strip_suffix('/');
     let path = folder.unwrap_or(text);
     coordinate::check_path(path).ok()?;
     let words = path.split('/').map(|word| Word::Literal(word.into()));
-    Some(words.chain(folder.map(|_| Word::Any)).collect())
+    Some(Words::new(words.chain(folder.map(|_| Word::Any)).collect()))
 }
 
 /// Whether a text of numbers clearly names a folder or the beginning of a word.
@@ -100,7 +151,7 @@ pub(crate) fn key_prefixes(words: &[Word]) -> Vec<Vec<u8>> {
 }
 
 /// Whether one of the paths that earlier versions stored at a coordinate begins with these words.
-pub(crate) fn begin_shared(words: &[Word], named: &NamedCoordinate) -> bool {
+pub(crate) fn begin_shared(words: &Words, named: &NamedCoordinate) -> bool {
     if let Some(stored) = named.path_words() {
         let is_same = |(word, stored): (&Word, &Component)| match word {
             Word::Literal(word) => Component::parse(word).as_ref() == Some(stored),
@@ -115,28 +166,8 @@ pub(crate) fn begin_shared(words: &[Word], named: &NamedCoordinate) -> bool {
         Word::Literal(word) => named.has_arm(index, word),
         other => *other == Word::Any,
     };
-    named.unpadded().iter().any(|path| begin(words, path))
+    named.unpadded().iter().any(|path| words.begin(path))
         || (words.len() <= 3 && words.iter().enumerate().all(is_arm))
-}
-
-/// Whether a path begins with these words. Each word of the path is compared at most once with each
-/// word of the pattern, of which there are at most `WORDS_MAX`.
-pub(crate) fn begin(words: &[Word], path: &str) -> bool {
-    let mut rest = path.split('/');
-    // Taking the earliest match of each run of words leaves the most words for the later runs.
-    for (index, run) in words.split(|word| *word == Word::Folders).enumerate() {
-        loop {
-            let mut actual = rest.clone();
-            if run.iter().all(|word| actual.next().is_some_and(|actual| word.matches(actual))) {
-                rest = actual;
-                break;
-            }
-            if index == 0 || rest.next().is_none() {
-                return false;
-            }
-        }
-    }
-    true
 }
 
 /// Whether a path may begin with both lists of words.
@@ -148,27 +179,4 @@ pub(crate) fn may_overlap(one: &[Word], other: &[Word]) -> bool {
         (Word::Literal(word), other) | (other, Word::Literal(word)) => other.matches(word),
         _ => true,
     })
-}
-
-/// `None` if the word does not match.
-fn matches_glob(glob: &str, word: &str) -> Option<()> {
-    let mut pieces = glob.split('*');
-    let mut rest = word.strip_prefix(pieces.next()?)?.strip_suffix(pieces.next_back()?)?;
-    for piece in pieces {
-        rest = rest.split_once(piece)?.1;
-    }
-    Some(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn repeated_stars_cost_no_more_than_one() {
-        let many = "*".repeat(100);
-        assert_eq!(parse(&format!("**/{many}a{many}"), true), parse("**/*a*", true));
-        let only_stars = parse(&many, true).unwrap();
-        assert!(begin(&only_stars, "a") && only_stars[0].is_wildcard());
-    }
 }

@@ -9,6 +9,8 @@ mod coordinate;
 mod grant;
 mod keys;
 #[cfg(test)]
+mod matching;
+#[cfg(test)]
 mod old_pattern;
 #[cfg(test)]
 mod path;
