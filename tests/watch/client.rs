@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ranch_proto::schema::ListChanges;
+use futures_util::FutureExt as _;
+use ranch_proto::schema::{ListChanges, ScopeRule};
+use ranch_proto::scope::Scope;
 use ranch_proto::{Coordinate, Pattern};
-use ranch_router::change_feeds::{Position, SharedChange, Window};
+use ranch_router::change_feeds::{Filter, Position, SharedChange, Subscription, Window};
 use ranch_router::error::ApiError;
 
-use crate::tenant::{State, Tenant};
+use crate::tenant::{PHEXT, State, Tenant};
 
 /// Deletions that a client may miss without the history, as `docs/api.md` promises.
 const DELETIONS_KEPT: usize = 4_096;
@@ -26,13 +28,14 @@ struct Watch {
     position: Position,
     began_at: u64,
     is_resumed: bool,
-    /// Whether it has been consistent, and so has joined the feed.
-    has_joined: bool,
+    /// Present once it has been consistent.
+    subscription: Option<Subscription>,
 }
 
 pub struct Client {
     every: bool,
     pattern: Pattern,
+    rules: Vec<ScopeRule>,
     mirror: State,
     /// The id of the last event received.
     id: String,
@@ -47,10 +50,12 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(every: bool, pattern: &str) -> Self {
+    pub fn new(every: bool, pattern: &str, scope: &[&str]) -> Self {
+        let rule = |text: &&str| ScopeRule { pattern: (*text).to_owned(), ..ScopeRule::default() };
         Self {
             every,
             pattern: Pattern::parse(pattern).unwrap(),
+            rules: scope.iter().map(rule).collect(),
             mirror: State::new(),
             id: "0".to_owned(),
             listing: (0, 0),
@@ -81,20 +86,20 @@ impl Client {
     }
 
     /// Lets the router send the next changes, from the feed or from a page with this limit.
-    pub fn fetch(&mut self, tenant: &Tenant, feed: Option<&Window>, limit: u32) {
+    pub fn fetch(&mut self, tenant: &Tenant, limit: u32) {
         let mut watch = self.watch.take().unwrap_or_else(|| self.connect(tenant));
         let position = &mut watch.position;
         if position.revision() == 0 {
             self.listing = (tenant.generation, tenant.revision());
         }
-        let recent =
-            feed.filter(|_| watch.has_joined).and_then(|feed| feed.after(position.revision()));
-        let taken = recent.and_then(|recent| position.take(&recent));
+        let recent = watch.subscription.as_ref().and_then(|feed| feed.after(position.revision()));
+        let taken = recent.and_then(|recent| position.take(recent));
         if taken.is_some() {
             // The feed has replaced writes, after which the client needs every deletion.
             self.listing.1 = 0;
         }
-        let read = || position.accept(tenant.page(&ListChanges { limit, ..position.request() }));
+        let list = ListChanges { limit, ..position.request() };
+        let read = || position.accept(tenant.page_within(&self.rules, &list));
         match taken.map_or_else(read, Ok) {
             Ok(changes) => self.in_transit.extend(changes.into_iter().map(Event::Change)),
             Err(ApiError::ChangesGone { .. }) => {
@@ -105,19 +110,48 @@ impl Client {
             Err(error) => panic!("{error}"),
         }
         if watch.position.is_consistent() {
-            watch.has_joined = true;
             let (revision, began_at) = (watch.position.revision(), watch.began_at);
             self.in_transit.push_back(Event::Mark { revision, began_at });
         }
         self.watch = Some(watch);
     }
 
+    /// Lets the watch take further changes from a feed.
+    pub fn join(&mut self, feed: &Window) {
+        let filter = Arc::new(Filter::of_pattern("", self.pattern.clone(), self.scope()));
+        if let Some(watch) = &mut self.watch {
+            watch.subscription.get_or_insert_with(|| feed.subscribe(&filter));
+        }
+    }
+
+    /// Sends a bookmark if the feed has not woken the watch.
+    pub fn bookmark(&mut self) {
+        let Some(Watch { position, began_at, subscription: Some(feed), .. }) = &mut self.watch
+        else {
+            return;
+        };
+        if !position.is_consistent() || feed.wait(position.revision()).now_or_never().is_some() {
+            return;
+        }
+        let recent = feed.after(position.revision()).unwrap();
+        assert!(recent.changes.is_empty(), "a change has not woken its watcher");
+        position.skip(recent);
+        assert!(position.is_consistent());
+        self.listing.1 = 0;
+        let (revision, began_at) = (position.revision(), *began_at);
+        self.in_transit.push_back(Event::Mark { revision, began_at });
+    }
+
+    fn scope(&self) -> Scope {
+        Scope::of_request(&self.rules).unwrap()
+    }
+
     fn connect(&self, tenant: &Tenant) -> Watch {
         let (every, pattern) = (self.every, self.pattern.to_string());
         let list = ListChanges { every, pattern, texts: true, ..ListChanges::default() };
-        let position = Position::new(self.id.parse().unwrap(), list, self.pattern.clone());
+        let position = Position::new(self.id.parse().unwrap(), list);
         let is_resumed = position.revision() > 0;
-        Watch { position, began_at: tenant.revision(), is_resumed, has_joined: false }
+        Watch { position, began_at: tenant.revision(), is_resumed, subscription: None }
     }
 
     /// The conditions for status 410 in `docs/api.md`.
@@ -138,8 +172,10 @@ impl Client {
                 Some(Event::Mark { revision, began_at }) => {
                     assert!(revision >= began_at, "{revision} is older than the watch");
                     let mut expected = tenant.state_at(revision);
-                    expected
-                        .retain(|path, _| self.pattern.matches(&Coordinate::parse(path).unwrap()));
+                    expected.retain(|path, _| {
+                        let at = Coordinate::parse(path).unwrap();
+                        self.pattern.matches(&at) && self.scope().contains(PHEXT, &at.to_key())
+                    });
                     assert_eq!(self.mirror, expected, "the mirror differs at revision {revision}");
                     self.id = revision.to_string();
                     self.marks += 1;

@@ -8,18 +8,26 @@
 #![allow(clippy::unwrap_used)]
 
 mod client;
+mod filters;
 mod tenant;
 
 use proptest::prelude::*;
 use ranch_proto::schema::{ListChanges, op::Kind};
-use ranch_router::change_feeds::{Recent, Window};
+use ranch_proto::shares::{Owner, Shares};
+use ranch_router::change_feeds::{Delivery, Window};
 
 use crate::client::Client;
 use crate::tenant::{History, State, Tenant};
 
 const PATHS: [&str; 6] = ["a/one", "a/two", "a/three", "b/one", "b/two", "README.md"];
-/// `every` and `in` of each client.
-const CLIENTS: [(bool, &str); 4] = [(false, "*"), (true, "*"), (false, "a/"), (true, "a/")];
+/// `every`, `in` and the scope of each client.
+const CLIENTS: [(bool, &str, &[&str]); 5] = [
+    (false, "*", &[]),
+    (true, "*", &[]),
+    (false, "a/", &[]),
+    (true, "a/", &[]),
+    (false, "**/t*", &["b/", "a/two"]),
+];
 const PLAIN: usize = 0;
 const EVERY: usize = 1;
 const FEED_CHANGES_MAX: usize = 4;
@@ -42,6 +50,8 @@ enum Step {
         limit: u32,
         received: usize,
     },
+    /// The wait of a client times out.
+    Bookmark(usize),
     Disconnect(usize),
     Reset(usize),
 }
@@ -49,14 +59,13 @@ enum Step {
 struct World {
     tenant: Tenant,
     backup: State,
-    /// With the revision up to which it is complete.
-    feed: Option<(Window, u64)>,
+    feed: Option<Window>,
     clients: [Client; CLIENTS.len()],
 }
 
 impl World {
     fn after(steps: impl IntoIterator<Item = Step>) -> Self {
-        let clients = CLIENTS.map(|(every, pattern)| Client::new(every, pattern));
+        let clients = CLIENTS.map(|(every, pattern, scope)| Client::new(every, pattern, scope));
         let mut world = Self { tenant: Tenant::new(), backup: State::new(), feed: None, clients };
         steps.into_iter().for_each(|step| world.run(step));
         world
@@ -81,25 +90,28 @@ impl World {
             Step::Feed(limit) => self.read_feed(limit),
             Step::Fetch { client, limit, received } => {
                 let client = &mut self.clients[client];
-                client.fetch(&self.tenant, self.feed.as_ref().map(|(window, _)| window), limit);
+                client.fetch(&self.tenant, limit);
                 client.receive(&self.tenant, received);
-                if let (None, Some(revision)) = (&self.feed, client.consistent_at()) {
-                    self.feed = Some((Window::new(revision, FEED_CHANGES_MAX), revision));
+                if let Some(revision) = client.consistent_at() {
+                    let new = || Window::new(revision, FEED_CHANGES_MAX);
+                    client.join(self.feed.get_or_insert_with(new));
                 }
             }
+            Step::Bookmark(client) => self.clients[client].bookmark(),
             Step::Disconnect(client) => self.clients[client].disconnect(),
             Step::Reset(client) => self.clients[client].reset(),
         }
     }
 
     fn read_feed(&mut self, limit: u32) {
-        let Some((window, end)) = &mut self.feed else { return };
-        let reply = self.tenant.page(&ListChanges { limit, ..Window::request(*end, true) });
+        let Some(window) = &self.feed else { return };
+        let reply = self.tenant.page(&ListChanges { limit, ..window.request(true) });
         if reply.too_old {
-            self.end_watches();
-        } else if reply.complete_to > *end {
-            *end = reply.complete_to;
-            window.add(Recent::try_from(reply).unwrap());
+            return self.end_watches();
+        }
+        let memory = Shares::new(1 << 30, 0, 1);
+        if let Some(mut delivery) = Delivery::begin(window, reply, memory, Owner::Admin) {
+            while !delivery.run(0, true).unwrap() {}
         }
     }
 
@@ -145,6 +157,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         10 => limit().prop_map(Step::Feed),
         50 => (client(), limit(), received)
             .prop_map(|(client, limit, received)| Step::Fetch { client, limit, received }),
+        10 => client().prop_map(Step::Bookmark),
         10 => client().prop_map(Step::Disconnect),
         5 => client().prop_map(Step::Reset),
         2 => Just(Step::Backup),

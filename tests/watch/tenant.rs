@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use prost::Message as _;
 use ranch_proto::schema::{
     ChangesReply, Command, GetVersion, ListChanges, LogId, Op, OpResult, OpStatus, Restored,
-    RestoredTotals, ShardEntry, TenantGeneration, entry::Payload, get_version::At, op::Kind,
+    RestoredTotals, ScopeRule, ShardEntry, TenantGeneration, entry::Payload, get_version::At,
+    op::Kind,
 };
 use ranch_proto::versions::FORMATS;
 use ranch_proto::{Coordinate, GroupId, RequestId};
 use ranch_store::{ApplyResult, Entry, ShardReader, StateMachine, StateOptions, StateStore};
 
 const TENANT: &str = "will";
-const PHEXT: &str = "index";
+pub const PHEXT: &str = "index";
 /// A quota with which the history keeps a few versions, in bytes.
 const SMALL_QUOTA: u64 = 2_000;
 /// Revisions that a restore skips.
@@ -55,7 +56,11 @@ impl Tenant {
     }
 
     pub fn page(&self, list: &ListChanges) -> ChangesReply {
-        self.reader.changes(TENANT, list, false).unwrap()
+        self.page_within(&[], list)
+    }
+
+    pub fn page_within(&self, scope: &[ScopeRule], list: &ListChanges) -> ChangesReply {
+        self.reader.within(scope).unwrap().changes(TENANT, list, false).unwrap()
     }
 
     pub fn revision(&self) -> u64 {

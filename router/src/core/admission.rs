@@ -10,7 +10,7 @@ use ranch_proto::shares::{Owner, Share};
 use crate::core::app::App;
 use crate::core::auth::Identity;
 use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
+use crate::core::forward::{ForwardError, RequestKey};
 use crate::http::body::Incoming;
 use crate::http::connection::{BUFFER_MAX, STREAM_WINDOW};
 use crate::http::connection_limit::Slot;
@@ -61,7 +61,7 @@ impl<'a> Admission<'a> {
         head: &Parts,
         body: &Incoming,
     ) -> Result<(), ApiError> {
-        self.take_memory(app, Owner::tenant(OAUTH), head, body)
+        self.take_memory(app, Owner::tenant(OAUTH), 0, head, body)
     }
 
     fn take_shares(
@@ -81,18 +81,24 @@ impl<'a> Admission<'a> {
             app.metrics.turned_away();
             return Err(ApiError::TooManyConnections);
         }
-        self.take_memory(app, owner, head, body)
+        let scope_bytes = match identity {
+            Some(Identity::Tenant(caller)) => caller.shard.key.map_or(0, RequestKey::scope_bytes),
+            _ => 0,
+        };
+        self.take_memory(app, owner, scope_bytes, head, body)
     }
 
     fn take_memory(
         &mut self,
         app: &App,
         owner: Owner,
+        scope_bytes: u64,
         head: &Parts,
         body: &Incoming,
     ) -> Result<(), ApiError> {
         self.lasting_bytes = REQUEST_BYTES + HEAD_COPIES * head_bytes(head);
-        let bytes = self.lasting_bytes + read_ahead_bytes(body, head.version == Version::HTTP_2);
+        let read_ahead = read_ahead_bytes(body, head.version == Version::HTTP_2);
+        let bytes = self.lasting_bytes + scope_bytes + read_ahead;
         let share = app.budget.requests.try_take(owner, bytes);
         self.share = Some(share.ok_or(ForwardError::Overloaded)?);
         Ok(())

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use ranch_proto::host;
 use ranch_proto::shares::{Owner, Share, Shares};
 
+use crate::core::forward::ForwardError;
 use crate::core::tenant_loads;
 use crate::http::SMALL_BYTES;
 use crate::options::Options;
@@ -31,6 +32,8 @@ pub struct Budget {
     pub read_buffers: Shares,
     /// Memory for request bodies, their parsed form, and assembled texts.
     pub texts: Shares,
+    /// Memory for the recent changes that watchers share.
+    pub changes: Shares,
     /// Temporary files with responses.
     pub files: Shares,
     /// Memory for responses that are made page by page.
@@ -53,7 +56,8 @@ impl Budget {
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get) as u64;
         Self {
             requests: Shares::new(sixteenths(2), REQUESTS_RESERVE_BYTES, 7),
-            read_buffers: Shares::new(sixteenths(2), 0, 7),
+            read_buffers: Shares::new(sixteenths(3) / 2, 0, 7),
+            changes: Shares::new(sixteenths(1) / 2, 0, 3),
             // A tenant may take two thirds. With 512 MiB, the remaining third has room for the
             // largest scroll.
             texts: Shares::new(sixteenths(7), 0, 2),
@@ -72,6 +76,16 @@ impl Budget {
     /// Takes memory for the pages of a response.
     pub async fn pages(&self, owner: Owner, bytes: u64) -> Result<Share, BudgetExhausted> {
         self.in_time(self.pages.take(owner, bytes)).await
+    }
+
+    /// As [`Budget::pages`], but returns `None` instead of waiting.
+    pub fn try_pages(&self, owner: Owner, bytes: u64) -> Option<Share> {
+        self.pages.try_take(owner, bytes)
+    }
+
+    /// Takes further memory for the state of a request, or rejects the request.
+    pub fn lasting(&self, owner: Owner, bytes: usize) -> Result<Share, ForwardError> {
+        self.requests.try_take(owner, bytes as u64).ok_or(ForwardError::Overloaded)
     }
 
     /// Grows a share, see [`Share::grow`].

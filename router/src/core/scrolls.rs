@@ -2,6 +2,7 @@
 //! this, so that limits, conditions and headers are the same everywhere.
 
 pub(crate) mod expiry;
+mod feed_reader;
 pub(crate) mod files;
 pub(crate) mod history;
 pub(crate) mod links;

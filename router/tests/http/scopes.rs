@@ -214,7 +214,37 @@ async fn watchers_with_and_without_a_scope_each_get_their_changes() {
         }
     }
     let others: Vec<_> = texts.iter().map(|text| text.matches("other/").count()).collect();
-    assert_eq!(others, [0, 2, 0], "{texts:?}");
+    assert_eq!(others, [0, 2, 0], "a watcher gets a change outside its scope: {texts:?}");
+}
+
+#[tokio::test]
+async fn watchers_with_different_scopes_share_one_reader() {
+    let router = Router::start().await;
+    let mut streams = Vec::new();
+    for number in 0..30 {
+        let body = json!({"role": "ro", "scope": [{"in": format!("agents/{number}/")}]});
+        let made = router.client(ADMIN).post(KEYS, body.to_string()).await.json();
+        let agent = router.client(made["key"].as_str().unwrap());
+        let stream = agent.begin(Method::GET, "/api/v2/watch", "").await.unwrap().into_body();
+        streams.push(stream);
+    }
+    let mut await_text = async |number: usize, awaited: &str| {
+        let next = http_body_util::BodyExt::frame(&mut streams[number]);
+        let frame = timeout(Duration::from_secs(10), next).await.unwrap().unwrap().unwrap();
+        let text = std::str::from_utf8(frame.data_ref().unwrap()).unwrap();
+        assert!(text.contains(awaited), "{text}");
+    };
+    for number in 0..30 {
+        await_text(number, "event: ready").await;
+    }
+    router.learn_leaders().await;
+    for number in 0..30 {
+        let path = format!("agents/{number}/todo");
+        succeed(&router.client(WILL), &format!("PUT write/{path} x")).await;
+        await_text(number, &path).await;
+    }
+    let calls = router.shards.take_calls().len();
+    assert!(calls <= 3 * 30, "{calls} calls for 30 writes");
 }
 
 /// Before exact paths, `agents/anna/1` and `agents/anna` were one scroll.

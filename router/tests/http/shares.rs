@@ -94,6 +94,19 @@ async fn streams_of_one_connection_count_against_the_memory() {
 }
 
 #[tokio::test]
+async fn the_patterns_of_watches_count_against_the_memory() {
+    let router = Router::with(Options { memory_bytes: 8 << 20, ..Router::options() }).await;
+    let client = Client::http2(router.addr, WILL);
+    let path = format!("/api/v2/watch?in=**/{}x", format!("{}/", "*a".repeat(100)).repeat(5));
+    let mut watches = Vec::new();
+    for _ in 0..40 {
+        watches.push(client.begin(Method::GET, &path, "").await.unwrap());
+    }
+    assert_eq!((watches[0].status().as_u16(), watches[39].status().as_u16()), (200, 503));
+    assert_others_are_served(&router).await;
+}
+
+#[tokio::test]
 async fn unread_responses_without_a_key_are_limited() {
     let router = Router::with(Options { memory_bytes: 8 << 20, ..Router::options() }).await;
     let client = Pool::builder(TokioExecutor::new())

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use ranch_api::changes::{self, ChangeCause, ChangeOp};
 use ranch_proto::Coordinate;
+use ranch_proto::coordinate::PATH_BYTES_MAX;
 use ranch_proto::schema::{Change, ChangeKind};
+use ranch_proto::shares::Share;
 
 use super::Cursor;
 use crate::core::forward::ForwardError;
@@ -62,7 +64,7 @@ impl SharedChange {
         // Neither writing to a Vec nor serializing this struct can fail.
         serde_json::to_writer(&mut event, &data).map_err(|_| ForwardError::InvalidReply)?;
         event.extend_from_slice(END);
-        let event = event.into();
+        let event = event.into_boxed_slice().into();
         let media_type = change.media_type().map(str::to_owned);
         let Change { revision, phext, length, modified_ms, .. } = change;
         Ok(Self {
@@ -92,5 +94,17 @@ impl SharedChange {
     /// Its size in bytes.
     pub fn size(&self) -> usize {
         self.event.len()
+    }
+
+    /// An estimate of its memory, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        // The names in the event are also stored in parsed form.
+        2 * size_of::<Self>() + self.size() + self.size().min(PATH_BYTES_MAX)
+    }
+
+    /// Keeps a share of memory until the last watcher has sent the event.
+    #[must_use]
+    pub fn counted(self, share: Share) -> Self {
+        Self { event: share.attach(self.event), ..self }
     }
 }

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use ranch_proto::Pattern;
 use ranch_proto::schema::{ChangesReply, ListChanges};
 
 use super::{Cursor, Recent, SharedChange};
@@ -18,15 +17,14 @@ use crate::core::forward::ForwardError;
 pub struct Position {
     /// The client's request. Its `after` is the revision that the client has reached.
     list: ListChanges,
-    pattern: Pattern,
     /// `None` until the shard has replied, because an earlier watch may have omitted changes.
     target: Option<u64>,
 }
 
 impl Position {
     /// The position of a client that continues at a cursor, and wants what `list` describes.
-    pub fn new(cursor: Cursor, list: ListChanges, pattern: Pattern) -> Self {
-        let mut position = Self { list, pattern, target: None };
+    pub fn new(cursor: Cursor, list: ListChanges) -> Self {
+        let mut position = Self { list, target: None };
         position.move_to(cursor);
         position
     }
@@ -97,39 +95,23 @@ impl Position {
     }
 
     /// Advances the position over the changes that a feed has after [`Self::revision`], and returns
-    /// those that the client wants. Returns `None` if the shard must be asked instead.
-    pub fn take(&mut self, recent: &Recent) -> Option<Vec<Arc<SharedChange>>> {
+    /// them. Returns `None` if the shard must be asked instead.
+    pub fn take(&mut self, recent: Recent) -> Option<Vec<Arc<SharedChange>>> {
         let target = self.target?;
-        let revisions = recent.complete_to - self.list.after;
-        if revisions == 0 && !self.is_consistent() {
+        if recent.complete_to == self.list.after && !self.is_consistent() {
             return None;
         }
-        let mut selected = Vec::new();
-        for change in &recent.changes {
-            if self.matches(change)? {
-                selected.push(Arc::clone(change));
-            }
-        }
-        if (recent.changes.len() as u64) < revisions {
-            self.target = Some(target.max(recent.as_of));
-        }
+        self.target = Some(target.max(recent.as_of));
         // A feed includes writes that later changes have replaced.
         (self.list.after, self.list.deletions_after) = (recent.complete_to, 0);
-        Some(selected)
+        Some(recent.changes)
     }
 
-    /// Whether the client asks for a change; `None` if only the shard can tell.
-    fn matches(&self, change: &SharedChange) -> Option<bool> {
-        if !self.list.phext.is_empty() && self.list.phext != change.phext {
-            return Some(false);
+    /// As [`Self::take`], but only if there is nothing to send, and the client stays consistent.
+    pub fn skip(&mut self, recent: Recent) {
+        if self.is_consistent() && recent.changes.is_empty() && recent.as_of <= recent.complete_to {
+            self.take(recent);
         }
-        if self.pattern.matches(&change.coordinate) {
-            return Some(true);
-        }
-        // A scroll that was stored before exact paths can have several paths, which only the shard
-        // knows.
-        let may_match = change.is_deletion && self.pattern.matches_legacy(&change.coordinate);
-        (!may_match).then_some(false)
     }
 
     /// A shard knows a tenant's generation only from its first change on.

@@ -1,19 +1,28 @@
-//! The newest changes of a tenant, which its watchers share.
+//! The newest changes that concern the watchers of a tenant, each with the filters that select it.
+//!
+//! Watchers with equal filters share one entry of the index. A watcher is woken only by a change
+//! that its filter selects, and has not fallen behind while the window has all of these changes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use ranch_proto::schema::{ChangesReply, ListChanges};
+use parking_lot::Mutex;
+use ranch_proto::limit::Limit;
+use ranch_proto::schema::{Change, ListChanges};
+use tokio::sync::watch;
 
 use super::SharedChange;
-use crate::core::forward::ForwardError;
+use super::filter::Filter;
+use super::filter_index::{FilterId, FilterIndex};
 
 /// Maximum size of a window with several changes, in bytes.
 const BYTES_MAX: usize = 1 << 20;
 /// Maximum size of several changes that a watcher takes at once, in bytes.
 const TAKE_BYTES_MAX: usize = 64 << 10;
+/// Maximum changes of a window.
+pub(super) const CHANGES_MAX: usize = 1_024;
 
-/// Consecutive changes of all scrolls, in order.
+/// Consecutive changes that a filter selects, in order.
 #[derive(Debug)]
 pub struct Recent {
     pub changes: Vec<Arc<SharedChange>>,
@@ -23,140 +32,247 @@ pub struct Recent {
     pub as_of: u64,
 }
 
-impl TryFrom<ChangesReply> for Recent {
-    type Error = ForwardError;
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Window(Arc<Mutex<State>>);
 
-    fn try_from(reply: ChangesReply) -> Result<Self, ForwardError> {
-        let changes = reply.changes.into_iter().map(|change| SharedChange::new(change, 0));
-        let changes = changes.map(|change| change.map(Arc::new)).collect::<Result<_, _>>()?;
-        Ok(Self { changes, complete_to: reply.complete_to, as_of: reply.revision })
-    }
+/// A filter that a window applies until this is dropped.
+#[derive(Debug)]
+pub struct Subscription {
+    window: Window,
+    id: FilterId,
+    last: watch::Receiver<u64>,
+}
+
+/// The last page that has omitted replaced changes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Omission {
+    pub(super) complete_to: u64,
+    /// See [`Recent::as_of`].
+    pub(super) as_of: u64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Watchers see the changes up to this revision.
+    end: u64,
+    /// The end of the page that is being added, which a new filter has missed.
+    next_end: u64,
+    omission: Omission,
+    entries: VecDeque<Entry>,
+    entries_max: usize,
+    bytes: usize,
+    ids: HashMap<Arc<Filter>, FilterId>,
+    groups: HashMap<FilterId, Group>,
+    index: FilterIndex,
+    last_id: FilterId,
+    /// The filters that the page concerns which is being added.
+    concerned: BTreeSet<FilterId>,
+    is_closed: bool,
 }
 
 #[derive(Debug)]
-pub struct Window {
-    /// All changes after this revision are in the window, up to `end`.
+struct Entry {
+    change: Arc<SharedChange>,
+    /// In order.
+    filters: Box<[FilterId]>,
+}
+
+/// The watchers that have one filter.
+#[derive(Debug)]
+struct Group {
+    filter: Arc<Filter>,
+    watchers: usize,
+    /// The window has all selected changes after this revision.
     start: u64,
-    end: u64,
-    /// See [`Recent::as_of`].
-    as_of: u64,
-    changes: VecDeque<Arc<SharedChange>>,
-    changes_max: usize,
-    bytes: usize,
+    /// No change after this revision concerns the filter.
+    last: watch::Sender<u64>,
 }
 
 impl Window {
     /// An empty window for the changes after a revision.
-    pub fn new(after: u64, changes_max: usize) -> Self {
-        let changes = VecDeque::new();
-        Self { start: after, end: after, as_of: after, changes, changes_max, bytes: 0 }
+    pub fn new(after: u64, entries_max: usize) -> Self {
+        let state = State { end: after, next_end: after, entries_max, ..State::default() };
+        Self(Arc::new(Mutex::new(state)))
     }
 
-    /// The request for the changes that follow a window's `end`.
-    pub fn request(end: u64, texts: bool) -> ListChanges {
-        // Ask for all deletions: a watcher may have received a scroll that was deleted before this
-        // request. 1 is early enough, because the first revision of a tenant is never a deletion.
-        ListChanges { after: end, deletions_after: 1, texts, every: true, ..ListChanges::default() }
-    }
-
-    /// Adds the next changes, and drops the oldest ones beyond the limits.
-    pub fn add(&mut self, recent: Recent) {
-        for change in recent.changes {
-            self.bytes += change.size();
-            self.changes.push_back(change);
+    /// The request for the changes that follow the window's end.
+    pub fn request(&self, texts: bool) -> ListChanges {
+        ListChanges {
+            after: self.end(),
+            // Ask for all deletions: a watcher may have received a scroll that was deleted before
+            // this request. 1 is early enough, because no tenant begins with a deletion.
+            deletions_after: 1,
+            // Watchers can take one page while the next one is added.
+            limit: Limit::FeedChanges.of(CHANGES_MAX).div_ceil(2) as u32,
+            texts,
+            every: true,
+            ..ListChanges::default()
         }
-        (self.end, self.as_of) = (recent.complete_to, recent.as_of);
-        while self.changes.len() > 1
-            && (self.changes.len() > self.changes_max || self.bytes > BYTES_MAX)
-            && let Some(oldest) = self.changes.pop_front()
+    }
+
+    /// The revision up to which the window is complete.
+    pub fn end(&self) -> u64 {
+        self.0.lock().end
+    }
+
+    /// Applies a filter to all further pages.
+    pub fn subscribe(&self, filter: &Arc<Filter>) -> Subscription {
+        let state = &mut *self.0.lock();
+        if state.is_closed {
+            return Subscription { window: self.clone(), id: 0, last: watch::channel(0).1 };
+        }
+        let id = *state.ids.entry(Arc::clone(filter)).or_insert_with(|| {
+            state.last_id += 1;
+            state.index.insert(state.last_id, filter);
+            state.last_id
+        });
+        let start = state.next_end;
+        let group = state.groups.entry(id).or_insert_with(|| Group {
+            filter: Arc::clone(filter),
+            watchers: 0,
+            start,
+            last: watch::Sender::new(start),
+        });
+        group.watchers += 1;
+        Subscription { window: self.clone(), id, last: group.last.subscribe() }
+    }
+
+    /// Drops the changes up to a revision.
+    pub fn drop_until(&self, revision: u64) {
+        let mut state = self.0.lock();
+        while state.entries.front().is_some_and(|entry| entry.change.revision <= revision) {
+            state.drop_oldest();
+        }
+    }
+
+    /// Ends all subscriptions, because no further changes follow.
+    pub(super) fn close(&self) {
+        *self.0.lock() = State { is_closed: true, ..State::default() };
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.0.lock().is_closed
+    }
+
+    /// Begins a page. Watchers see none of its changes before [`Window::end_page`].
+    pub(super) fn begin_page(&self, complete_to: u64) {
+        self.0.lock().next_end = complete_to;
+    }
+
+    /// The filters that must be tested for a change, in order.
+    pub(super) fn candidates(&self, change: &Change) -> Vec<(FilterId, Arc<Filter>)> {
+        let state = self.0.lock();
+        let filter_of = |id| Some((id, Arc::clone(&state.groups.get(&id)?.filter)));
+        state.index.find(change).into_iter().filter_map(filter_of).collect()
+    }
+
+    /// Adds the next change, and drops the oldest ones beyond the limits.
+    pub(super) fn add(&self, change: SharedChange, filters: Vec<FilterId>) {
+        let mut state = self.0.lock();
+        state.concerned.extend(&filters);
+        let entry = Entry { change: Arc::new(change), filters: filters.into() };
+        state.bytes += entry.bytes();
+        state.entries.push_back(entry);
+        while state.entries.len() > 1
+            && (state.entries.len() > state.entries_max || state.bytes > BYTES_MAX)
         {
-            self.bytes -= oldest.size();
-            self.start = oldest.revision;
+            state.drop_oldest();
         }
     }
 
-    /// The next changes after a revision; `None` if the window has dropped some of them.
+    /// Drops the oldest change. Returns false if there is none.
+    pub(super) fn drop_oldest(&self) -> bool {
+        self.0.lock().drop_oldest()
+    }
+
+    /// Makes the watchers of some filters read the changes up to a revision from the shard.
+    pub(super) fn refer_to_shard(&self, revision: u64, filters: &[FilterId]) {
+        let mut state = self.0.lock();
+        state.concerned.extend(filters);
+        state.raise_starts(revision, filters);
+    }
+
+    /// Shows the page to the watchers, and wakes those that it concerns.
+    pub(super) fn end_page(&self, omission: Option<Omission>) {
+        let mut state = self.0.lock();
+        state.end = state.next_end;
+        state.omission = omission.unwrap_or(state.omission);
+        for id in std::mem::take(&mut state.concerned) {
+            if let Some(group) = state.groups.get(&id) {
+                group.last.send_replace(state.end);
+            }
+        }
+    }
+}
+
+impl State {
+    fn drop_oldest(&mut self) -> bool {
+        let Some(oldest) = self.entries.pop_front() else { return false };
+        self.bytes -= oldest.bytes();
+        self.raise_starts(oldest.change.revision, &oldest.filters);
+        true
+    }
+
+    fn raise_starts(&mut self, revision: u64, filters: &[FilterId]) {
+        for id in filters {
+            if let Some(group) = self.groups.get_mut(id) {
+                group.start = group.start.max(revision);
+            }
+        }
+    }
+}
+
+impl Entry {
+    fn bytes(&self) -> usize {
+        self.change.size() + size_of_val(&*self.filters)
+    }
+}
+
+impl Subscription {
+    /// The next selected changes after a revision; `None` if the window lacks some of them.
     pub fn after(&self, revision: u64) -> Option<Recent> {
-        if revision < self.start {
+        let state = self.window.0.lock();
+        if revision < state.groups.get(&self.id)?.start {
             return None;
         }
-        let first = self.changes.partition_point(|change| change.revision <= revision);
-        let complete_to = self.end.max(revision);
-        let mut recent = Recent { changes: Vec::new(), complete_to, as_of: self.as_of };
+        let as_of = if revision < state.omission.complete_to { state.omission.as_of } else { 0 };
+        let complete_to = state.end.max(revision);
+        let mut recent = Recent { changes: Vec::new(), complete_to, as_of };
+        let first = state.entries.partition_point(|entry| entry.change.revision <= revision);
+        let visible = state.entries.range(first..).take_while(|it| it.change.revision <= state.end);
         let mut bytes = 0;
-        for change in self.changes.range(first..) {
-            bytes += change.size();
+        for entry in visible.filter(|entry| entry.filters.binary_search(&self.id).is_ok()) {
+            bytes += entry.change.size();
             if bytes > TAKE_BYTES_MAX
                 && let Some(last) = recent.changes.last()
             {
                 recent.complete_to = last.revision;
                 break;
             }
-            recent.changes.push(Arc::clone(change));
+            recent.changes.push(Arc::clone(&entry.change));
         }
         Some(recent)
     }
+
+    /// Waits until a change after a revision may concern the filter. Returns false if the window
+    /// gets no further changes.
+    pub async fn wait(&self, revision: u64) -> bool {
+        let mut last = self.last.clone();
+        last.wait_for(|last| *last > revision).await.is_ok()
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use ranch_proto::Coordinate;
-    use ranch_proto::schema::{Change, ChangeKind};
-
-    use super::*;
-
-    fn change(revision: u64, bytes: usize) -> Arc<SharedChange> {
-        let change = Change {
-            revision,
-            kind: ChangeKind::ChangeWrite.into(),
-            phext: "x".to_owned(),
-            coordinate: Coordinate::ORIGIN.to_key().into(),
-            length: bytes as u64,
-            text: Some(vec![b'x'; bytes].into()),
-            ..Change::default()
-        };
-        Arc::new(SharedChange::new(change, 0).unwrap())
-    }
-
-    fn up_to(complete_to: u64, changes: Vec<Arc<SharedChange>>) -> Recent {
-        Recent { changes, complete_to, as_of: complete_to }
-    }
-
-    fn revisions(recent: &Recent) -> Vec<u64> {
-        recent.changes.iter().map(|change| change.revision).collect()
-    }
-
-    #[test]
-    fn a_window_has_everything_after_its_start() {
-        let mut window = Window::new(5, 1_024);
-        assert!(window.after(4).is_none());
-        assert_eq!(window.after(5).unwrap().complete_to, 5);
-        window.add(up_to(9, vec![change(6, 1), change(8, 1)]));
-        let recent = window.after(5).unwrap();
-        assert_eq!((revisions(&recent), recent.complete_to), (vec![6, 8], 9));
-        assert_eq!(revisions(&window.after(6).unwrap()), [8]);
-        // A watcher that has read from the shard may be ahead.
-        assert_eq!(window.after(12).unwrap().complete_to, 12);
-    }
-
-    #[test]
-    fn old_changes_make_room_for_new_ones() {
-        let mut window = Window::new(0, 1_024);
-        window.add(up_to(2_000, (1..=2_000).map(|revision| change(revision, 1)).collect()));
-        assert!(window.after(975).is_none());
-        assert_eq!(window.after(976).unwrap().changes[0].revision, 977);
-        window.add(up_to(2_001, vec![change(2_001, BYTES_MAX)]));
-        assert_eq!(revisions(&window.after(2_000).unwrap()), [2_001], "the newest one stays");
-        assert!(window.after(1_999).is_none());
-    }
-
-    #[test]
-    fn a_watcher_takes_large_changes_one_by_one() {
-        let mut window = Window::new(0, 1_024);
-        window.add(up_to(4, vec![change(1, TAKE_BYTES_MAX), change(3, TAKE_BYTES_MAX)]));
-        let first = window.after(0).unwrap();
-        assert_eq!((revisions(&first), first.complete_to), (vec![1], 1));
-        let second = window.after(1).unwrap();
-        assert_eq!((revisions(&second), second.complete_to), (vec![3], 4));
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let mut state = self.window.0.lock();
+        let Some(group) = state.groups.get_mut(&self.id) else { return };
+        group.watchers -= 1;
+        if group.watchers == 0
+            && let Some(Group { filter, .. }) = state.groups.remove(&self.id)
+        {
+            state.index.remove(self.id, &filter);
+            state.ids.remove(&filter);
+        }
     }
 }

@@ -21,19 +21,33 @@ use ranch_proto::{Pattern, Shards};
 use super::{Forward, ForwardError, RequestKind, TenantLocation};
 use crate::core::hash::hash;
 
+/// Memory of a request for a rule of its scope, and for each byte of the rule, in bytes. A rule is
+/// parsed for reads and for writes, and is sent to the shard.
+const RULE_BYTES: usize = 2 << 10;
+const BYTES_PER_RULE_BYTE: usize = 20;
+
 /// The key with which a request is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestKey {
     hash: KeyHash,
     is_scoped: bool,
     is_grant: bool,
+    scope_bytes: u32,
 }
 
 impl RequestKey {
     /// `None` if the record is malformed.
     pub fn of(record: &KeyRecord) -> Option<Self> {
         let hash = KeyHash::from_slice(&record.hash)?;
-        Some(Self { hash, is_scoped: record.is_scoped(), is_grant: record.grant.is_some() })
+        let of_rule = |rule: &ScopeRule| RULE_BYTES + BYTES_PER_RULE_BYTE * rule.pattern.len();
+        let scope_bytes = record.scope.iter().map(of_rule).sum::<usize>() as u32;
+        let (is_scoped, is_grant) = (record.is_scoped(), record.grant.is_some());
+        Some(Self { hash, is_scoped, is_grant, scope_bytes })
+    }
+
+    /// The memory that the key's scope takes while a request waits for its shard, in bytes.
+    pub fn scope_bytes(self) -> u64 {
+        self.scope_bytes.into()
     }
 
     /// Whether the request has an access token instead of an API key.

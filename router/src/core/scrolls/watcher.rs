@@ -1,20 +1,24 @@
 //! Reads the changes of a tenant for one client, from the revision that the client has reached.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::Pattern;
-use ranch_proto::schema::{ChangesReply, ListChanges, ReadRequest, read_reply, read_request};
+use ranch_proto::schema::{ChangesReply, ListChanges, ReadRequest, op, read_reply, read_request};
+use ranch_proto::scope::Scope;
 use ranch_proto::shares::Share;
 use ranch_proto::versions::Feature;
+use tokio::time::Instant;
 
+use super::feed_reader::follow;
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::budget::PAGE_MEMORY_BYTES;
 use crate::core::call::Call;
 use crate::core::change_feeds::{
-    Cursor, Feed, FeedKey, Position, Publisher, Recent, SharedChange, Window,
+    Cursor, Feed, FeedKey, Filter, Position, Prefix, Recent, SharedChange, Subscription,
 };
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
@@ -23,41 +27,73 @@ use crate::core::forward::ForwardError;
 const PAGE: u32 = 256;
 /// Memory of a page and of its events, as a multiple of its encoded size.
 const RENDERED_FACTOR: u64 = 8;
-/// Maximum time that a reader waits at a shard for the next change.
-const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Interval at which a waiting reader checks whether another node leads the shard.
-const LEADER_CHECK: Duration = Duration::from_millis(250);
-/// Pause of a reader after an error.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
-/// Pause between the reads of a reader that has no permit to wait at the shard.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum size of a piece of a response that the memory of its request covers, in bytes.
+const SMALL_PIECE_BYTES: usize = 1 << 10;
 
 /// Follows the changes of a tenant for one client.
 pub struct Watcher {
     app: Arc<App>,
     caller: Caller,
     position: Position,
-    feed: Option<Arc<Feed>>,
+    wanted: Wanted,
+    filter: Arc<Filter>,
+    /// The memory of the filter.
+    memory: Share,
+    /// The epoch of the directory from which the filter has its scope.
+    epoch: u64,
+    feed: Option<(Arc<Feed>, Subscription)>,
     /// The memory of the last page from the shard, until the client asks for more.
     page: Option<Share>,
 }
 
+/// The scrolls that a client asks for.
+enum Wanted {
+    /// Those of the filter's pattern in this phext, or in all phexts if the name is empty.
+    Matches(String),
+    Prefixes(BTreeSet<Prefix>),
+}
+
+/// Why a watcher has stopped waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waited {
+    /// There may be changes for the client.
+    Changes,
+    Timeout,
+    /// The watch ends here, and the client must continue with a new request.
+    End,
+}
+
 impl Watcher {
     /// A watcher for the changes that `list` selects, starting at a cursor.
+    ///
+    /// # Errors
+    /// If the tenant's share of the router has no room for the pattern and the scope.
     pub fn new(
         call: &Call<'_>,
         caller: &Caller,
         from: Cursor,
         list: ListChanges,
         pattern: Pattern,
-    ) -> Self {
-        Self {
+    ) -> Result<Self, ApiError> {
+        let epoch = call.app.directory().read().epoch;
+        let filter = Filter::of_pattern(&list.phext, pattern, scope(call.app, caller)?);
+        Ok(Self {
             app: Arc::clone(call.app),
             caller: caller.clone(),
-            position: Position::new(from, ListChanges { limit: PAGE, ..list }, pattern),
+            wanted: Wanted::Matches(list.phext.clone()),
+            position: Position::new(from, ListChanges { limit: PAGE, ..list }),
+            memory: call.app.budget.lasting(caller.owner(), filter.memory_bytes())?,
+            filter: Arc::new(filter),
+            epoch,
             feed: None,
             page: None,
-        }
+        })
+    }
+
+    /// Lets only the changes with these prefixes end a wait. The client may still get others.
+    pub fn wait_only_for(&mut self, prefixes: BTreeSet<Prefix>) -> Result<(), ApiError> {
+        self.wanted = Wanted::Prefixes(prefixes);
+        self.replace_filter(self.filter.scope().clone())
     }
 
     /// Moves to the last revision, so that only later changes follow.
@@ -91,27 +127,75 @@ impl Watcher {
     /// If changes may be missing, or if the shard does not reply.
     pub async fn next(&mut self) -> Result<Vec<Arc<SharedChange>>, ApiError> {
         self.page = None;
-        if let Some(feed) = &self.feed {
+        if let Some((feed, _)) = &self.feed {
             feed.wait_for_turn().await;
-            let recent = feed.after(self.position.revision());
-            if let Some(changes) = recent.and_then(|recent| self.position.take(&recent)) {
-                return Ok(changes);
-            }
+        }
+        if let Some(changes) = self.recent()?.and_then(|recent| self.position.take(recent)) {
+            return Ok(changes);
         }
         let reply = self.read_page(self.position.request()).await?;
         self.position.accept(reply)
     }
 
-    /// Waits for further changes of the tenant. Returns false if the watch ends here and the client
-    /// must continue with a new request.
-    pub async fn wait(&mut self) -> bool {
+    /// Waits for a change that concerns the client. If there is none, the watcher passes the
+    /// changes of other scrolls, so that its revision stays recent.
+    pub async fn wait_until(&mut self, deadline: Instant) -> Waited {
         self.page = None;
-        let feed = self.feed.take().unwrap_or_else(|| self.join());
-        let feed = Arc::clone(self.feed.insert(feed));
-        tokio::select! {
-            has_changes = feed.wait(self.position.revision()) => has_changes,
-            () = self.app.feeds.closed() => false,
+        let (joined, revision) = (self.feed.take().unwrap_or_else(|| self.join()), self.revision());
+        let (_, subscription) = self.feed.insert(joined);
+        let waited = tokio::select! {
+            biased;
+            () = self.app.feeds.closed() => Waited::End,
+            has_changes = subscription.wait(revision) => {
+                return if has_changes { Waited::Changes } else { Waited::End };
+            }
+            () = tokio::time::sleep_until(deadline) => Waited::Timeout,
+        };
+        let Ok(recent) = self.recent() else { return Waited::End };
+        if let Some(recent) = recent {
+            self.position.skip(recent);
         }
+        waited
+    }
+
+    /// Copies parts of the last changes into one piece of a response. The piece counts as memory of
+    /// the tenant until it is sent.
+    pub async fn concat(&mut self, parts: &[&[u8]]) -> Result<Bytes, ApiError> {
+        let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        let share = match self.page.take() {
+            Some(page) => page,
+            None if bytes <= SMALL_PIECE_BYTES => return Ok(parts.concat().into()),
+            None => self.app.budget.pages(self.caller.owner(), bytes as u64).await?,
+        };
+        Ok(share.attach(parts.concat().into()))
+    }
+
+    /// The next changes in the feed; `None` if the shard must be asked.
+    fn recent(&mut self) -> Result<Option<Recent>, ApiError> {
+        // A new cluster version can change what the rules of a scope select.
+        if self.feed.is_some() && !self.filter.scope().is_all() {
+            let epoch = self.app.directory().read().epoch;
+            if epoch != self.epoch {
+                let scope = scope(&self.app, &self.caller)?;
+                if scope != *self.filter.scope() {
+                    self.replace_filter(scope)?;
+                }
+                self.epoch = epoch;
+            }
+        }
+        Ok(self.feed.as_ref().and_then(|(_, subscription)| subscription.after(self.revision())))
+    }
+
+    fn replace_filter(&mut self, scope: Scope) -> Result<(), ApiError> {
+        let filter = match &self.wanted {
+            Wanted::Matches(phext) => {
+                Filter::of_pattern(phext, self.filter.pattern().clone(), scope)
+            }
+            Wanted::Prefixes(prefixes) => Filter::of_prefixes(prefixes.clone(), scope),
+        };
+        self.memory = self.app.budget.lasting(self.caller.owner(), filter.memory_bytes())?;
+        (self.filter, self.feed) = (Arc::new(filter), None);
+        Ok(())
     }
 
     /// Reads changes within the tenant's memory for pages.
@@ -124,69 +208,21 @@ impl Watcher {
         Ok(reply)
     }
 
-    fn join(&self) -> Arc<Feed> {
+    fn join(&self) -> (Arc<Feed>, Subscription) {
         let texts = self.position.wants_texts();
         let (tenant, generation) = (self.caller.tenant.clone(), self.caller.shard.generation);
-        let (app, caller) = (Arc::clone(&self.app), self.caller.clone());
-        let start = |publisher| follow(app, caller, texts, publisher);
-        let key = FeedKey { tenant, generation, texts, scoped_key: self.caller.shard.scoped_key() };
-        self.app.feeds.join(key, self.revision(), start)
+        let start = |window| follow(Arc::clone(&self.app), self.caller.clone(), texts, window);
+        let key = FeedKey { tenant, generation, texts };
+        let feed = self.app.feeds.join(key, self.revision(), start);
+        let subscription = feed.subscribe(&self.filter);
+        (feed, subscription)
     }
 }
 
-/// Publishes the changes of a tenant as they happen. Returns when they cannot be read any more.
-async fn follow(app: Arc<App>, caller: Caller, texts: bool, publisher: Publisher) {
-    let mut generation = 0;
-    loop {
-        let permit = app.feeds.permit_to_wait();
-        let wait = match &permit {
-            Some(_) => WAIT_MAX.min(app.options.request_deadline / 2),
-            None => Duration::ZERO,
-        };
-        let wait_ms = wait.as_millis() as u32;
-        let list = ListChanges { generation, wait_ms, ..Window::request(publisher.end(), texts) };
-        let read = read_from_leader(&app, &caller, list).await;
-        drop(permit);
-        match read {
-            Ok(None) => {}
-            Ok(Some(reply)) if reply.too_old => return,
-            Ok(Some(reply)) => {
-                generation = reply.generation;
-                let is_idle = reply.changes.is_empty();
-                let Ok(recent) = Recent::try_from(reply) else { return };
-                publisher.publish(recent);
-                if is_idle && wait.is_zero() {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-            }
-            Err(ForwardError::Invalid | ForwardError::InvalidReply) => return,
-            Err(_) => tokio::time::sleep(ERROR_PAUSE).await,
-        }
-    }
-}
-
-/// Reads changes. Returns `None` if another node has begun to lead the shard meanwhile, because a
-/// former leader that is cut off from the others would never see a change.
-async fn read_from_leader(
-    app: &App,
-    caller: &Caller,
-    list: ListChanges,
-) -> Result<Option<ChangesReply>, ForwardError> {
-    let leader = || {
-        let shard = app.directory().read().tenants.get(&caller.tenant)?.shard;
-        app.leaders().leader(ranch_proto::GroupId(shard))
-    };
-    let first = leader();
-    let mut reading = std::pin::pin!(read_changes(app, caller, list));
-    loop {
-        if let Ok(reply) = tokio::time::timeout(LEADER_CHECK, reading.as_mut()).await {
-            return reply.map(Some);
-        }
-        let now = leader();
-        if first.is_some() && now.is_some() && now != first {
-            return Ok(None);
-        }
-    }
+/// The scrolls that a caller may read.
+fn scope(app: &App, caller: &Caller) -> Result<Scope, ForwardError> {
+    let permissions = app.forward.permissions(caller.shard)?;
+    Ok(permissions.map_or(Scope::ALL, |permissions| permissions.scope(op::Kind::Read).clone()))
 }
 
 /// Reads the last revision of a tenant. The reply has no changes.

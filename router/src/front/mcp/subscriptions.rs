@@ -5,6 +5,7 @@
 
 mod sessions;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use ranch_proto::phext::PhextName;
 use ranch_proto::schema::ListChanges;
+use ranch_proto::shares::Share;
 use ranch_proto::{Coordinate, Pattern};
 use rmcp::model::{ErrorData, JsonObject, RequestId, SubscriptionFilter};
 use serde_json::{Value, json};
@@ -22,9 +24,9 @@ use super::resources;
 use crate::core::app::App;
 use crate::core::auth::Caller;
 use crate::core::call::Call;
-use crate::core::change_feeds::SharedChange;
+use crate::core::change_feeds::Prefix;
 use crate::core::error::ApiError;
-use crate::core::scrolls::watcher::{self, Watcher};
+use crate::core::scrolls::watcher::{self, Waited, Watcher};
 use crate::http::response::{self, BodyError, EVENTS, Response};
 
 pub use sessions::{Sessions, begin_session, open, subscribe, unsubscribe};
@@ -33,6 +35,12 @@ pub use sessions::{Sessions, begin_session, open, subscribe, unsubscribe};
 const SUBSCRIPTION_ID: &str = "io.modelcontextprotocol/subscriptionId";
 /// Maximum resources of a stream.
 const RESOURCES_MAX: usize = 1_000;
+/// Maximum length of the id of a request for a stream, in bytes. Each notification repeats it.
+const ID_BYTES_MAX: usize = 256;
+/// Memory of a resource and of its notification, besides the copies of its URI, in bytes.
+const RESOURCE_BYTES: usize = 1 << 10;
+/// Number of copies of a URI in memory: in the session, in the stream, in prefixes and in events.
+const URI_COPIES: usize = 6;
 /// Interval of comments, by which clients notice a broken connection.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
 /// A server-sent event without content.
@@ -44,28 +52,25 @@ const ERROR_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Resource {
     uri: String,
-    phext: String,
-    /// `None` for the table of contents, which changes with each scroll of the phext.
-    coordinate: Option<Coordinate>,
+    /// The keys of its scroll, or only the phext for the table of contents.
+    prefixes: Vec<Prefix>,
+    /// The changes up to this revision precede the subscription.
+    since: u64,
 }
 
 impl Resource {
     fn parse(uri: &str) -> Option<Self> {
         let (phext, coordinate) = resources::parse(uri)?;
-        let coordinate = match coordinate.as_str() {
-            "" => None,
-            text => Some(Coordinate::parse(text).ok()?),
-        };
         let phext = PhextName::parse(&phext).ok()?.into_string();
-        Some(Self { uri: uri.to_owned(), phext, coordinate })
-    }
-
-    fn includes(&self, change: &SharedChange) -> bool {
-        // Earlier cluster versions store some paths with padding.
-        let is_changed = |at: &Coordinate| {
-            *at == change.coordinate || at.to_padded().as_ref() == Some(&change.coordinate)
+        let prefixes = if coordinate.is_empty() {
+            vec![Prefix::new(&phext, &[])]
+        } else {
+            let at = Coordinate::parse(&coordinate).ok()?;
+            // Earlier cluster versions store some paths with padding.
+            let padded = at.to_padded().filter(|padded| *padded != at);
+            padded.into_iter().chain([at]).map(|at| Prefix::new(&phext, &at.to_key())).collect()
         };
-        self.phext == change.phext && self.coordinate.as_ref().is_none_or(is_changed)
+        Some(Self { uri: uri.to_owned(), prefixes, since: 0 })
     }
 }
 
@@ -74,6 +79,8 @@ struct Follower {
     app: Arc<App>,
     watcher: Watcher,
     resources: Vec<Resource>,
+    /// The memory of the resources.
+    memory: Share,
     next_comment: Instant,
 }
 
@@ -88,13 +95,25 @@ enum StreamEvent {
 }
 
 impl Follower {
-    fn new(call: &Call<'_>, caller: &Caller) -> Self {
-        Self {
+    fn new(call: &Call<'_>, caller: &Caller) -> Result<Self, ApiError> {
+        Ok(Self {
             app: Arc::clone(call.app),
-            watcher: Watcher::new(call, caller, 0.into(), ListChanges::default(), Pattern::ALL),
+            watcher: Watcher::new(call, caller, 0.into(), ListChanges::default(), Pattern::ALL)?,
             resources: Vec::new(),
+            memory: call.app.budget.requests.empty(caller.owner()),
             next_comment: Instant::now() + COMMENT_INTERVAL,
-        }
+        })
+    }
+
+    /// Replaces the resources. Fails if the tenant's share of the router has no room for them.
+    fn follow(&mut self, resources: Vec<Resource>) -> Result<(), ApiError> {
+        let bytes = resources.iter().map(|it| RESOURCE_BYTES + URI_COPIES * it.uri.len()).sum();
+        self.memory.shrink_to(0);
+        self.memory = self.app.budget.lasting(self.memory.owner(), bytes)?;
+        self.watcher
+            .wait_only_for(resources.iter().flat_map(|it| it.prefixes.clone()).collect())?;
+        self.resources = resources;
+        Ok(())
     }
 
     /// Waits for the next event. Cancel-safe.
@@ -111,7 +130,7 @@ impl Follower {
             if self.resources.is_empty() {
                 // Without subscriptions, there is no need to read the changes of the tenant.
                 let _ = tokio::time::timeout_at(until, self.app.feeds.closed()).await;
-            } else if let Ok(uris) = tokio::time::timeout_at(until, self.updated()).await
+            } else if let Some(uris) = self.updated(until).await
                 && !uris.is_empty()
             {
                 return StreamEvent::Updated(uris);
@@ -119,27 +138,41 @@ impl Follower {
         }
     }
 
-    /// The resources that the next changes concern.
-    async fn updated(&mut self) -> Vec<String> {
-        if self.watcher.is_consistent() && !self.watcher.wait().await {
-            // The shared reader has ended. A new one follows, unless the router stops.
-            self.watcher.move_to(self.watcher.revision());
-            tokio::time::sleep(ERROR_PAUSE).await;
+    /// The resources that the next changes concern; `None` if there are no changes in time.
+    async fn updated(&mut self, until: Instant) -> Option<Vec<String>> {
+        if self.watcher.is_consistent() {
+            match self.watcher.wait_until(until).await {
+                Waited::Changes => {}
+                Waited::Timeout => return None,
+                Waited::End => {
+                    // A new reader replaces the shared one, unless the router stops.
+                    self.watcher.move_to(self.watcher.revision());
+                    tokio::time::sleep(ERROR_PAUSE).await;
+                }
+            }
         }
-        let changes = match self.watcher.next().await {
+        let changes = match tokio::time::timeout_at(until, self.watcher.next()).await.ok()? {
             Ok(changes) => changes,
             Err(ApiError::ChangesGone { revision }) => {
                 self.watcher.move_to(revision);
-                return self.resources.iter().map(|resource| resource.uri.clone()).collect();
+                return Some(self.resources.iter().map(|resource| resource.uri.clone()).collect());
             }
             Err(_) => {
                 tokio::time::sleep(ERROR_PAUSE).await;
-                return Vec::new();
+                return None;
             }
         };
-        let is_updated =
-            |resource: &&Resource| changes.iter().any(|change| resource.includes(change));
-        self.resources.iter().filter(is_updated).map(|resource| resource.uri.clone()).collect()
+        let mut revisions = HashMap::new();
+        for change in changes {
+            for key in [change.coordinate.to_key(), Vec::new()] {
+                revisions.insert(Prefix::new(&change.phext, &key), change.revision);
+            }
+        }
+        let is_updated = |resource: &&Resource| {
+            let mut changed = resource.prefixes.iter().filter_map(|prefix| revisions.get(prefix));
+            changed.any(|revision| *revision > resource.since)
+        };
+        Some(self.resources.iter().filter(is_updated).map(|it| it.uri.clone()).collect())
     }
 }
 
@@ -155,24 +188,24 @@ pub async fn listen(
         let message = "`params` must have the object \"notifications\", which says what to send";
         return Err(ErrorData::invalid_params(message, None));
     };
-    let mut uris = resource_subscriptions.unwrap_or_default();
+    let uris = resource_subscriptions.unwrap_or_default();
     if uris.len() > RESOURCES_MAX {
         let message = format!("a stream may have at most {RESOURCES_MAX} resources");
         return Err(ErrorData::invalid_params(message, None));
     }
-    let mut follower = Follower::new(call, caller);
+    if id.to_string().len() > ID_BYTES_MAX {
+        let message = format!("the id of this request may have at most {ID_BYTES_MAX} bytes");
+        return Err(ErrorData::invalid_request(message, None));
+    }
+    let followed: Vec<Resource> = uris.iter().filter_map(|uri| Resource::parse(uri)).collect();
     // The client is told which of its URIs are supported.
-    uris.retain(|uri| {
-        let resource = Resource::parse(uri);
-        follower.resources.extend(resource.clone());
-        resource.is_some()
-    });
+    let uris: Vec<String> = followed.iter().map(|resource| resource.uri.clone()).collect();
+    let refused = |error: ApiError| resources::protocol_error(&error);
+    let mut follower = Follower::new(call, caller).map_err(refused)?;
+    follower.follow(followed).map_err(refused)?;
     if !uris.is_empty() {
-        let begun = match watcher::check_version(call) {
-            Ok(()) => follower.watcher.skip_to_now().await,
-            refused => refused,
-        };
-        begun.map_err(|error| resources::protocol_error(&error))?;
+        watcher::check_version(call).map_err(refused)?;
+        follower.watcher.skip_to_now().await.map_err(refused)?;
     }
     let notifications =
         if uris.is_empty() { json!({}) } else { json!({ "resourceSubscriptions": uris }) };

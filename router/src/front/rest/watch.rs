@@ -21,7 +21,7 @@ use crate::core::describe::{
 };
 use crate::core::error::ApiError;
 use crate::core::scrolls;
-use crate::core::scrolls::watcher::{self, Watcher};
+use crate::core::scrolls::watcher::{self, Waited, Watcher};
 use crate::http::response::{self, BodyError, EVENTS, JSON, Pieces, Response};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -59,7 +59,7 @@ pub async fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiEr
         every: call.query.flag("every")?,
         ..ListChanges::default()
     };
-    let mut watcher = Watcher::new(call, caller, from.unwrap_or_default(), list, pattern);
+    let mut watcher = Watcher::new(call, caller, from.unwrap_or_default(), list, pattern)?;
     // The first page decides the status.
     let changes = if from.is_some() {
         watcher.next().await?
@@ -114,7 +114,7 @@ impl Events {
                 [change] => return Some(change.event().clone()),
                 changes => {
                     let events: Vec<&[u8]> = changes.iter().map(|one| &one.event()[..]).collect();
-                    return Some(events.concat().into());
+                    return self.watcher.concat(&events).await.ok();
                 }
             }
             if self.next_bookmark <= Instant::now() {
@@ -128,10 +128,10 @@ impl Events {
                 if let Some(name) = self.due_mark.take() {
                     return Some(self.mark(name));
                 }
-                match tokio::time::timeout_at(self.next_bookmark, self.watcher.wait()).await {
-                    Ok(true) => {}
-                    Ok(false) => return None,
-                    Err(_) => continue,
+                match self.watcher.wait_until(self.next_bookmark).await {
+                    Waited::Changes => {}
+                    Waited::End => return None,
+                    Waited::Timeout => continue,
                 }
             }
             self.changes = self.watcher.next().await.ok()?;
@@ -155,7 +155,7 @@ async fn poll(
     while changes.is_empty() {
         if watcher.is_consistent() {
             let is_over = Instant::now() >= deadline;
-            if is_over || tokio::time::timeout_at(deadline, watcher.wait()).await != Ok(true) {
+            if is_over || watcher.wait_until(deadline).await != Waited::Changes {
                 break;
             }
         }
@@ -167,23 +167,24 @@ async fn poll(
 /// One JSON document with the changes up to a revision at which the client's mirror is consistent.
 /// It is streamed, because there may be many.
 fn document(watcher: Watcher, changes: Changes) -> Pieces {
-    let start = (watcher, changes, b"{\"changes\":[".to_vec(), true);
-    Box::pin(stream::try_unfold(Some(start), |state| async move {
-        let Some((mut watcher, changes, mut piece, mut is_first)) = state else { return Ok(None) };
+    let failed = |error: ApiError| BodyError { reason: error.to_string() };
+    let start = (watcher, Some(changes), true);
+    Box::pin(stream::try_unfold(Some(start), move |state| async move {
+        let Some((mut watcher, first, mut is_empty)) = state else { return Ok(None) };
+        let (head, changes) = match first {
+            Some(changes) => ("{\"changes\":[", changes),
+            None => ("", watcher.next().await.map_err(failed)?),
+        };
+        let mut parts = vec![head.as_bytes()];
         for change in &changes {
-            if !std::mem::take(&mut is_first) {
-                piece.push(b',');
-            }
-            piece.extend_from_slice(change.json());
+            let comma = if std::mem::take(&mut is_empty) { "" } else { "," };
+            parts.extend([comma.as_bytes(), change.json()]);
         }
-        if watcher.is_consistent() {
-            let end = format!("],\"revision\":{}}}", watcher.revision());
-            piece.extend_from_slice(end.as_bytes());
-            return Ok(Some((Bytes::from(piece), None)));
-        }
-        let changes = watcher.next().await;
-        let changes = changes.map_err(|error| BodyError { reason: error.to_string() })?;
-        Ok(Some((piece.into(), Some((watcher, changes, Vec::new(), is_first)))))
+        let revision = watcher.revision();
+        let end = watcher.is_consistent().then(|| format!("],\"revision\":{revision}}}"));
+        parts.extend(end.as_deref().map(str::as_bytes));
+        let piece = watcher.concat(&parts).await.map_err(failed)?;
+        Ok::<_, BodyError>(Some((piece, end.is_none().then_some((watcher, None, is_empty)))))
     }))
 }
 

@@ -136,7 +136,7 @@ impl Notifications {
                     if self.follower.resources.is_empty() {
                         self.follower.watcher.move_to(revision);
                     }
-                    self.follower.resources = resources;
+                    self.follower.follow(resources).ok()?;
                     if self.accepts_ids {
                         return Some(format!("id: {}\ndata:\n\n", self.event_id()));
                     }
@@ -186,13 +186,16 @@ pub fn open(
     // Clients take this to mean that there is no stream for them.
     let session = session(call, caller).ok_or(ApiError::MethodNotAllowed { allowed: "POST" })?;
     let last = call.headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok());
+    // No router issues longer ids.
+    let last = last.filter(|id| id.len() <= EVENT_ID_MAX);
+    let follower = Follower::new(call, caller)?;
     let entry = OpenStream::new(sessions, session, last.and_then(Subscriptions::parse));
     let mut subscriptions = entry.subscriptions.subscribe();
     if !subscriptions.borrow().resources.is_empty() {
         subscriptions.mark_changed();
     }
     let notifications = Notifications {
-        follower: Follower::new(call, caller),
+        follower,
         subscriptions,
         accepts_ids: protocol::accepts_empty_events(call.headers),
         _entry: entry,
@@ -225,13 +228,13 @@ pub async fn subscribe(
     let now = now.map_err(|error| resources::protocol_error(&error.into()))?.revision;
     let mut fits = true;
     subscriptions.send_if_modified(|all| {
-        if all.resources.contains(&resource) {
+        if all.resources.iter().any(|known| known.uri == uri) {
             return false;
         }
         if all.resources.is_empty() {
             all.revision = now;
         }
-        all.resources.push(resource);
+        all.resources.push(Resource { since: now, ..resource });
         fits = all.event_id(u64::MAX).len() <= EVENT_ID_MAX;
         if !fits {
             all.resources.pop();

@@ -16,7 +16,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls;
 use crate::core::scrolls::history;
-use crate::core::scrolls::watcher::{self, Watcher};
+use crate::core::scrolls::watcher::{self, Waited, Watcher};
 use crate::http::date;
 
 /// Number of changes if the agent specifies no start.
@@ -108,7 +108,7 @@ pub async fn recent_changes(
     let list = ListChanges { phext, pattern: pattern.to_wire(), ..ListChanges::default() };
     let outcome = match after {
         Some(after) => {
-            let watcher = Watcher::new(call, caller, after, list, pattern);
+            let watcher = Watcher::new(call, caller, after, list, pattern)?;
             following(watcher, Duration::from_secs(wait)).await
         }
         None => latest(call, caller, list).await,
@@ -151,7 +151,7 @@ async fn following(mut watcher: Watcher, wait: Duration) -> Result<CallToolResul
         }
         if watcher.is_consistent() {
             let is_over = !list.items.is_empty() || Instant::now() >= deadline;
-            if is_over || tokio::time::timeout_at(deadline, watcher.wait()).await != Ok(true) {
+            if is_over || watcher.wait_until(deadline).await != Waited::Changes {
                 return Ok(list.finish_at(watcher.revision()));
             }
         }
