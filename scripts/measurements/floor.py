@@ -90,7 +90,7 @@ def main(programs: str | None, clients: int, seconds: int) -> None:
     """Print the floor and the cost of each stage."""
     if not programs:
         build = Path(__file__).parents[1] / "build"
-        command = "--features ranch-floor/programs --bin ranch-floor"
+        command = "--features programs --bin ranch-floor"
         subprocess.run([build, *command.split()], check=True)
         programs = f"{TARGET}/release/ranch-floor"
     count = seconds * 10_000
