@@ -46,7 +46,8 @@ async fn cycle(
     folder: &str,
     bytes: usize,
 ) -> Result<Vec<Request>, HarnessError> {
-    let write = |number, text: &str| json!({"op": "write", "c": format!("notes/{folder}n{number}"), "text": text});
+    let path = |number| format!("notes/{folder}n{number}");
+    let write = |number, text: &str| json!({"op": "write", "c": path(number), "text": text});
     tenant.store(scrolls, bytes, write).await?;
     let mark = Request::put("/api/v2/write/stored".to_owned(), Bytes::from("yes"));
     let stored = insist(&mut tenant.client(), &mark).await?.revision().unwrap_or(0);

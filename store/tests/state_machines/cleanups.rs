@@ -77,10 +77,11 @@ fn expired_idempotency_keys_are_deleted_little_by_little_also_after_a_restart() 
 
 /// A replica with this many earlier versions of one size, and the bytes that each of them counts.
 fn with_versions(count: usize, bytes: usize) -> (Replica, u64) {
-    let (mut replica, text) = (Replica::new(), "x".repeat(bytes));
-    let writes = || (0..500).map(|n| write(&format!("notes/{n:03}"), &text)).collect();
-    for _ in 0..=count / 500 {
-        replica.run(START, command(writes()));
+    let mut replica = Replica::new();
+    for round in 0..=count / 500 {
+        let text = format!("{round:0bytes$}");
+        let writes = (0..500).map(|n| write(&format!("notes/{n:03}"), &text));
+        replica.run(START, command(writes.collect()));
     }
     let each = replica.reader().history_bytes() / count as u64;
     (replica, each)
@@ -92,7 +93,7 @@ fn history_bytes(replica: &mut Replica) -> u64 {
 
 #[test]
 fn an_entry_drops_few_expired_versions_and_fewer_large_ones() {
-    for (count, bytes, dropped_max) in [(6_000, 1, 2_000), (2_000, 4_000, 500)] {
+    for (count, bytes, dropped_max) in [(6_000, 2, 2_000), (2_000, 4_000, 500)] {
         let (mut replica, each) = with_versions(count, bytes);
         let expire = Command { expire_history: true, history_ms: Some(1), ..command(Vec::new()) };
         let step = |replica: &mut Replica| {
@@ -106,7 +107,7 @@ fn an_entry_drops_few_expired_versions_and_fewer_large_ones() {
 
 #[test]
 fn a_history_beyond_its_budget_is_dropped_faster_but_not_at_once() {
-    let (mut replica, each) = with_versions(15_000, 1);
+    let (mut replica, each) = with_versions(15_000, 2);
     let mut numbers = 0..500;
     let step = |replica: &mut Replica| {
         let deletion = delete(&format!("notes/{:03}", numbers.next().unwrap()));

@@ -152,7 +152,8 @@ fn small_versions_are_in_blob_files_which_compactions_do_not_rewrite() {
     assert!(metric(replica.store(), "ranch_rocksdb_sst_bytes") < 0.2 * bytes);
 }
 
-/// After the budget has shrunk, one write drops 4 MiB, but from 1,026 to 4,096 changes.
+/// After the budget has shrunk, one write of cluster version 4 drops 4 MiB, but from 1,026 to 4,096
+/// changes. [`crate::cleanups`] tests the limits of later versions.
 #[test]
 fn a_write_drops_a_limited_number_of_versions() {
     for (bytes, writes, dropped) in
@@ -164,7 +165,8 @@ fn a_write_drops_a_limited_number_of_versions() {
             replica.run(1_000, command((first..first + 100).map(op).collect()));
         }
         let before = replica.reader().history_bytes();
-        replica.run(2_000, within(10_000, vec![op(writes)]));
+        let shrinking = entry(2_000, vec![within(10_000, vec![op(writes)])]);
+        replica.apply(&[ShardEntry { version: 4, ..shrinking }]);
         let each = VERSION_COST + bytes as u64;
         let freed = before + each - replica.reader().history_bytes();
         // The first change replaced nothing.
