@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Bounds};
 use ranch_proto::schema::SnapshotMeta;
-use rocksdb::WriteBatch;
+use rocksdb::{ErrorKind, WriteBatch};
 
 use crate::db::applied::encode_applied;
 use crate::db::changed_keys::BatchKeys;
@@ -16,6 +16,7 @@ use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
 use crate::db::reclaim::RemovedRanges;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
+use crate::db::view::for_each_row;
 use crate::error::StateError;
 
 /// Maximum entries in a batch.
@@ -145,14 +146,25 @@ impl ApplyBatch {
     ) -> Result<(), StateError> {
         /// Bytes of rows from which a range tombstone is cheaper.
         const FEW_BYTES_MAX: usize = 64 << 10;
+        /// The same for consecutive rows that are deleted, but not yet compacted away. Their number
+        /// differs between replicas, but both ways of deleting leave the same rows.
+        const SKIPPED_MAX: u64 = 4_096;
 
         let (mut found, mut bytes) = (Vec::new(), 0);
-        store.for_each(bounds.clone(), |key, value| {
+        let mut options = StateStore::range(bounds.clone());
+        options.set_max_skippable_internal_keys(SKIPPED_MAX);
+        let scanned = for_each_row(store.db().raw_iterator_opt(options), |key, value| {
             found.push(key.to_vec());
             bytes += key.len() + value.len();
             Ok(bytes <= FEW_BYTES_MAX)
-        })?;
-        if bytes > FEW_BYTES_MAX {
+        });
+        let is_large = match scanned {
+            Err(StateError::Engine { source, .. }) if source.kind() == ErrorKind::Incomplete => {
+                true
+            }
+            scanned => scanned.map(|()| bytes > FEW_BYTES_MAX)?,
+        };
+        if is_large {
             self.delete_range(bounds);
         } else if had_rows || !found.is_empty() {
             for key in found {

@@ -9,6 +9,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::CommandParts;
 use ranch_store::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
+use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
 use crate::changes::text_at;
 use crate::journal::rows_of;
@@ -133,6 +134,24 @@ fn the_moves_of_a_node_share_the_memory_for_changed_keys() {
     assert!(moving.rows.backlog().is_full() && other.backlog().is_full());
     moving.pass(MovePass::CatchUp);
     assert!(!moving.rows.backlog().is_full() && !other.backlog().is_full());
+}
+
+#[test]
+fn the_source_removes_a_tenant_without_reading_all_its_deleted_rows() {
+    let options = ranch_store::StateOptions { write_buffer_bytes: 64 << 20, ..options() };
+    let mut source = Replica::with(options);
+    let paths = || (0..12_000).map(|n| format!("deleted/{n}"));
+    run(&mut source, routed(0, paths().map(|path| write(&path, "x")).collect()));
+    run(&mut source, routed(0, paths().map(|path| delete(&path)).collect()));
+    run(&mut source, routed(0, vec![write(A, "1")]));
+    step(&mut source, Step::Hold(true));
+    set_perf_stats(PerfStatsLevel::EnableCount);
+    let mut context = PerfContext::default();
+    context.reset();
+    step(&mut source, Step::Release(2));
+    let skipped = context.metric(PerfMetric::InternalDeleteSkippedCount);
+    assert!((1..20_000).contains(&skipped), "{skipped} of 24,000 headers and bodies");
+    assert_eq!([Kind::Header, Kind::Body].map(|kind| rows_of(&source, kind)), [0, 0]);
 }
 
 #[test]
