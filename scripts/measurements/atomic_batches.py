@@ -17,16 +17,24 @@ from .support.common import add_baseline, add_count, row, spread
 RETRY_PAUSE_S = 0.05
 
 
+def is_accepted(client: Client, message: bytes) -> bool:
+    """Send a request, and return false if the ranch is overloaded."""
+    try:
+        client.exchange(message)
+    except RuntimeError as error:
+        if error.args[0].startswith((b"HTTP/1.1 429", b"HTTP/1.1 503", b"HTTP/1.1 504")):
+            return False
+        raise
+    return True
+
+
 def repeat(port: int, message: bytes, end: float) -> int:
     """Send a request until the time `end`, and return how often it has succeeded."""
     client, successes = Client(port), 0
     while time.monotonic() < end:
-        try:
-            client.exchange(message)
+        if is_accepted(client, message):
             successes += 1
-        except RuntimeError as error:
-            if not error.args[0].startswith((b"HTTP/1.1 429", b"HTTP/1.1 503", b"HTTP/1.1 504")):
-                raise
+        else:
             time.sleep(RETRY_PAUSE_S)
             client = Client(port)
     return successes
