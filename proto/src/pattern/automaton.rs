@@ -1,5 +1,5 @@
-//! Matches the words of a pattern with the beginning of a path, in time that is linear in the length
-//! of the path.
+//! Matches the words of a pattern with the beginning of a path, in time that is linear in the
+//! length of the path.
 //!
 //! The method is Shift-And (Baeza-Yates and Gonnet, 1992): each literal byte of the pattern is a
 //! state of a nondeterministic automaton, and one machine instruction advances 64 states. Nodes and

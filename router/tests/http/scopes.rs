@@ -224,7 +224,7 @@ async fn watchers_with_different_scopes_share_one_reader() {
     for number in 0..30 {
         let body = json!({"role": "ro", "scope": [{"in": format!("agents/{number}/")}]});
         let made = router.client(ADMIN).post(KEYS, body.to_string()).await.json();
-        let agent = router.client(made["key"].as_str().unwrap());
+        let agent = router.client(made["api_key"].as_str().unwrap());
         let stream = agent.begin(Method::GET, "/api/v2/watch", "").await.unwrap().into_body();
         streams.push(stream);
     }

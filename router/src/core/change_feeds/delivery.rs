@@ -1,5 +1,5 @@
-//! Adds one page of changes to a window: tests the filters that the index finds for each change, and
-//! formats the changes that some filter selects.
+//! Adds one page of changes to a window: tests the filters that the index finds for each change,
+//! and formats the changes that some filter selects.
 //!
 //! A tenant decides how many filters it has and how costly they are. So a delivery proceeds in
 //! slices of work, and holds no lock while it tests filters.
