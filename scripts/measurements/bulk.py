@@ -22,6 +22,7 @@ from .support.common import add_baseline, add_count, row
 from .support.corpus import WORDS
 
 NOTE_BYTES = 1_000
+IN_MEMORY = "/dev/shm"  # noqa: S108 (only the parent of a temporary directory)
 # Time in which followers apply the last entries, in seconds.
 CATCH_UP_S = 0.3
 
@@ -84,7 +85,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_baseline(parser)
     add_count(parser, "--notes", 100_000, "files")
     add_count(parser, "--runs", 1, "runs for each median")
-    parser.add_argument("--folder", default="/dev/shm", help="place of the folders (/dev/shm)")
+    parser.add_argument("--folder", default=IN_MEMORY, help=f"place of the folders ({IN_MEMORY})")
 
 
 def main(baseline: str | None, notes: int, runs: int, folder: str) -> None:
