@@ -80,8 +80,13 @@ reference: deps ## Generate the references of commands and settings, and the man
 	cargo build --workspace --locked --quiet --bin ranch --test tidy
 	scripts/reference $(CARGO_TARGET_DIR)/debug/ranch
 
+REQUEST_COSTS = $(CURDIR)/sim/tests/cluster/request_costs.txt
+
 request-costs: deps ## Record the counts of a small write and read, which a test guards.
-	RANCH_RECORD_COSTS=$(CURDIR)/sim/tests/cluster/request_costs.txt scripts/nextest --test cluster request_costs
+	rm -f $(REQUEST_COSTS)
+	for seed in 1 2 3 4 5 6; do \
+		RANCH_SIM_SEED=$$seed RANCH_RECORD_COSTS=$(REQUEST_COSTS) scripts/nextest --test cluster request_costs || exit; \
+	done
 
 bench: build ## Measure throughput and latency of a running cluster (RANCH_URL, RANCH_KEY).
 	$(CARGO_TARGET_DIR)/release/ranch bench $(ARGS)

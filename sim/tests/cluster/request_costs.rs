@@ -1,10 +1,11 @@
 //! Guards the cost of a small write and a small read against slow growth.
 //!
 //! If a change needs a higher count, or has lowered one, `make request-costs` records the new ones.
+//! A seed always gives the same counts, but any change of the code acts like another seed. So the
+//! recorded counts are the highest of several seeds, which differ by a few percent.
 
 use std::alloc::System;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::Duration;
 use std::{env, fs};
 
@@ -21,8 +22,8 @@ use crate::ranch::{NODES, Ranch, simulate_with};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &COUNTING_ALLOCATOR;
 
-const RECORDED: &str = include_str!("request_costs.txt");
-/// The variable that names a file for the measured counts, which are then not compared.
+const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/request_costs.txt");
+/// The variable that names a file whose counts are raised to the measured ones, instead of a test.
 const RECORD_IN: &str = "RANCH_RECORD_COSTS";
 /// Factor by which a count may exceed its recorded value.
 const FACTOR_MAX: f64 = 1.03;
@@ -46,6 +47,9 @@ const OF_ALL: [Counter; 6] = [
 ];
 const OF_STORES: [Counter; 4] =
     [Counter::LogSyncs, Counter::RowsRead, Counter::StateWrites, Counter::StateBytes];
+
+/// The counts for one request, by name.
+type Table = BTreeMap<String, f64>;
 
 /// The counts so far that concern reads or writes, by name.
 async fn counts(ranch: &Ranch, writes: bool) -> Vec<(String, u64)> {
@@ -93,13 +97,12 @@ async fn add_tenants(admin: &mut Client) -> Vec<String> {
     keys
 }
 
-/// Returns a line for each count: its name, and its value for one request.
-async fn measure(ranch: &Ranch) -> String {
+async fn measure(ranch: &Ranch) -> Table {
     let keys = add_tenants(&mut ranch.start_router().await).await;
-    // With fixed times, every seed forms the same batches.
+    // With fixed times, all seeds form similar batches.
     ranch.cluster.fix_latency();
     ranch.set_fsync_ms(1);
-    let mut table = String::new();
+    let mut table = Table::new();
     for (clients, requests) in LOADS {
         let client = |key: &String| Client::new(ROUTER.http_addr(), Some(key));
         let mut all: Vec<_> = keys.iter().cycle().take(clients).map(client).collect();
@@ -115,32 +118,31 @@ async fn measure(ranch: &Ranch) -> String {
             for ((name, after), (_, before)) in counts(ranch, writes).await.iter().zip(before) {
                 let name = format!("{kind} of {clients:>2}: {name}");
                 let each = (after - before) as f64 / (clients * requests) as f64;
-                writeln!(table, "{name:<36} {each:>10.2}").unwrap();
+                table.insert(name, (each * 100.0).round() / 100.0);
             }
         }
     }
     table
 }
 
-fn parse(table: &str) -> BTreeMap<&str, f64> {
+fn parse(table: &str) -> Table {
     let pairs = table.lines().map(|line| line.rsplit_once(' ').unwrap());
-    pairs.map(|(name, value)| (name.trim_end(), value.parse().unwrap())).collect()
+    pairs.map(|(name, value)| (name.trim_end().to_owned(), value.parse().unwrap())).collect()
 }
 
 /// Describes the counts that are too high, or were never recorded.
-fn excesses(recorded: &str, measured: &str) -> Vec<String> {
-    let recorded = parse(recorded);
-    let excess = |(name, value): (&str, f64)| match recorded.get(name) {
+fn excesses(recorded: &Table, measured: &Table) -> Vec<String> {
+    let excess = |(name, &value): (&String, &f64)| match recorded.get(name) {
         Some(old) if value <= (old * FACTOR_MAX).max(old + NOISE) => None,
         Some(old) => Some(format!("{name} has risen from {old} to {value}")),
         None => Some(format!("{name} has no recorded value")),
     };
-    parse(measured).into_iter().filter_map(excess).collect()
+    measured.iter().filter_map(excess).collect()
 }
 
 #[test]
 fn a_count_may_rise_by_three_percent() {
-    let excess = |measured| excesses("a b  200.00\nc  0.00\n", measured);
+    let excess = |measured| excesses(&parse("a b  200.00\nc  0.00\n"), &parse(measured));
     assert_eq!(excess("a b 205.90\nc 0.01\n"), [""; 0]);
     assert_eq!(excess("a b 206.10\n"), ["a b has risen from 200 to 206.1"]);
     assert_eq!(excess("d 1.00\n"), ["d has no recorded value"]);
@@ -151,11 +153,17 @@ fn small_requests_cost_no_more_than_recorded() {
     let tune = |config: &mut Config| config.storage.flush_interval_ms = 60_000;
     simulate_with(tune, async |ranch| {
         let measured = measure(ranch).await;
-        assert!(parse(&measured)["write of  1: router Allocations"] > 1.0, "nothing is counted");
+        assert!(measured["write of  1: router Allocations"] > 1.0, "nothing is counted");
         if let Some(file) = env::var_os(RECORD_IN) {
-            return fs::write(file, measured).unwrap();
+            let earlier = parse(&fs::read_to_string(&file).unwrap_or_default());
+            let line = |(name, value): (&String, &f64)| {
+                format!("{name:<36} {:>10.2}", value.max(earlier.get(name).copied().unwrap_or(0.0)))
+            };
+            let lines: Vec<_> = measured.iter().map(line).collect();
+            return fs::write(file, lines.join("\n") + "\n").unwrap();
         }
-        let excesses = excesses(RECORDED, &measured).join("\n");
+        let recorded = parse(&fs::read_to_string(RECORDED).unwrap());
+        let excesses = excesses(&recorded, &measured).join("\n");
         assert!(excesses.is_empty(), "{excesses}\nif this is intended, run `make request-costs`");
     });
 }
