@@ -15,13 +15,16 @@ import resource
 import subprocess
 import time
 from argparse import ArgumentParser
-from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from .support.bench import answered, workload
 from .support.client import Tenant
 from .support.cluster import BINARY, TARGET, Ranch, free_ports, processor_seconds, start_ranch
 from .support.common import add_count, row
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 REPLICAS = 3
 KEYS = 100
