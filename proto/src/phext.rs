@@ -41,6 +41,7 @@ pub fn is_delimiter(byte: u8) -> bool {
 
 /// The position of the first delimiter.
 #[must_use]
+#[expect(clippy::needless_bitwise_bool, reason = "a branch would prevent SIMD instructions")]
 pub fn find_delimiter(bytes: &[u8]) -> Option<usize> {
     // A test without branches and early exits lets the compiler use SIMD instructions.
     let may_have = |block: &[u8; 32]| {

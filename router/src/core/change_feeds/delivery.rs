@@ -61,7 +61,8 @@ impl Delivery {
             let may_exceed = must_advance && work == 0;
             work += LOOKUP_WORK;
             if !candidates.is_empty() {
-                let bytes = change.coordinate.len() + change.text.as_ref().map_or(0, |it| it.len());
+                let bytes =
+                    change.coordinate.len() + change.text.as_ref().map_or(0, bytes::Bytes::len);
                 work += FORMAT_WORK + FORMAT_WORK_PER_BYTE * bytes as u64;
                 work += candidates.iter().map(|(_, filter)| filter.work(&change)).sum::<u64>();
             }

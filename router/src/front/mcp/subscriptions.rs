@@ -169,8 +169,8 @@ impl Follower {
             }
         }
         let is_updated = |resource: &&Resource| {
-            let mut changed = resource.prefixes.iter().filter_map(|prefix| revisions.get(prefix));
-            changed.any(|revision| *revision > resource.since)
+            let mut latest = resource.prefixes.iter().filter_map(|prefix| revisions.get(prefix));
+            latest.any(|revision| *revision > resource.since)
         };
         Some(self.resources.iter().filter(is_updated).map(|it| it.uri.clone()).collect())
     }
@@ -197,12 +197,12 @@ pub async fn listen(
         let message = format!("the id of this request may have at most {ID_BYTES_MAX} bytes");
         return Err(ErrorData::invalid_request(message, None));
     }
-    let followed: Vec<Resource> = uris.iter().filter_map(|uri| Resource::parse(uri)).collect();
+    let wanted: Vec<Resource> = uris.iter().filter_map(|uri| Resource::parse(uri)).collect();
     // The client is told which of its URIs are supported.
-    let uris: Vec<String> = followed.iter().map(|resource| resource.uri.clone()).collect();
+    let uris: Vec<String> = wanted.iter().map(|resource| resource.uri.clone()).collect();
     let refused = |error: ApiError| resources::protocol_error(&error);
     let mut follower = Follower::new(call, caller).map_err(refused)?;
-    follower.follow(followed).map_err(refused)?;
+    follower.follow(wanted).map_err(refused)?;
     if !uris.is_empty() {
         watcher::check_version(call).map_err(refused)?;
         follower.watcher.skip_to_now().await.map_err(refused)?;
