@@ -47,9 +47,10 @@ async fn start(role: &[&str], config: &Path, started: &str) -> String {
 async fn unencrypted_network_addresses_are_refused_or_cause_a_warning() {
     let place = Layout::default().prepare().unwrap();
     let on_loopback = fs::read_to_string(&place.config).unwrap();
-    // This address is reserved for documentation (RFC 5737), so the test opens no port to a
-    // network.
-    let on_network = on_loopback.replace(&place.nodes[1].addr.to_string(), "192.0.2.7:7102");
+    // Processes connect to the `addr` of a node, so it stays on loopback. Only node 2 would use its
+    // `bind`, and it never starts.
+    let name = "name = \"node2\"\n";
+    let on_network = on_loopback.replace(name, &format!("{name}bind = \"192.0.2.7:7102\"\n"));
     assert_ne!(on_network, on_loopback);
     let allowed = |text: &str| text.replace("allow_plaintext = false", "allow_plaintext = true");
     assert_ne!(allowed(&on_network), on_network);
@@ -58,7 +59,7 @@ async fn unencrypted_network_addresses_are_refused_or_cause_a_warning() {
         fs::write(&place.config, &on_network).unwrap();
         let refused = command(role, &place.config).output().await.unwrap();
         let message = refusal(&refused);
-        assert!(message.contains("[[node]] node2 addr is `192.0.2.7:7102`"), "{message}");
+        assert!(message.contains("[[node]] node2 bind is `192.0.2.7:7102`"), "{message}");
         assert!(message.contains("`ranch certs init` makes certificates"), "{message}");
         assert!(message.contains("`allow_plaintext = true` in [tls]"), "{message}");
 
@@ -66,7 +67,7 @@ async fn unencrypted_network_addresses_are_refused_or_cause_a_warning() {
         let message = start(role, &place.config, started).await;
         let warning = message.lines().find(|line| line.contains("UNPROTECTED")).expect("a warning");
         assert!(warning.contains("WARN"), "{warning}");
-        let open = "because of [tls] allow_plaintext: [[node]] node2 addr (192.0.2.7:7102). \
+        let open = "because of [tls] allow_plaintext: [[node]] node2 bind (192.0.2.7:7102). \
                     Anybody";
         assert!(warning.contains(open), "it names only this address: {warning}");
         assert!(warning.contains("`ranch certs init` creates certificates"), "{warning}");
