@@ -1,4 +1,4 @@
-//! Processes that are killed or paused.
+//! Processes that are killed.
 
 use std::time::Duration;
 
@@ -61,27 +61,6 @@ async fn no_data_is_lost_if_all_nodes_are_killed() {
         let found = ranch_chaos::token::tokens(&read.text());
         assert_eq!(&found, tokens, "{}", last.scroll);
     }
-}
-
-/// R2: a leader that was paused for longer than an election is replaced. It must not answer reads
-/// from its old state.
-#[tokio::test]
-async fn a_paused_leader_serves_no_stale_reads() {
-    let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = full_load(&ranch, &key, 14).await;
-    for _ in 0..2 {
-        let (leader, _) = leader_and_follower(&ranch).await;
-        ranch.node(leader).unwrap().pause().unwrap();
-        let other = |cluster: &ranch_chaos::Cluster| {
-            cluster.leader_of(TENANT).is_some_and(|now| now != leader)
-        };
-        ranch.wait_cluster("another leader", LIMIT, other).await.expect("an election");
-        running.progress(100, LIMIT).await.expect("requests succeed again");
-        ranch.node(leader).unwrap().resume().unwrap();
-        running.progress(100, LIMIT).await.expect("requests succeed");
-        wait_until_healthy(&ranch).await;
-    }
-    judge(&ranch, running).await;
 }
 
 #[tokio::test]

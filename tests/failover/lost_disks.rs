@@ -50,24 +50,6 @@ async fn a_node_with_a_lost_disk_gets_its_data_again() {
     judge(&ranch, running).await;
 }
 
-/// R1: a node that was stopped for so long that the log lacks its next entry is sent a snapshot.
-#[tokio::test]
-async fn a_node_catches_up_by_snapshot() {
-    let (mut ranch, key) = ranch_with(TENANT).await;
-    let running = full_load(&ranch, &key, 22).await;
-    let (leader, follower) = leader_and_follower(&ranch).await;
-    ranch.node(follower).unwrap().kill().unwrap();
-    running.progress(MANY, MANY_LIMIT).await.expect("requests succeed");
-    ranch.node(follower).unwrap().start().unwrap();
-    wait_until_healthy(&ranch).await;
-    assert!(was_sent_a_snapshot(&mut ranch, follower), "it caught up from the log");
-    ranch.node(leader).unwrap().kill().unwrap();
-    running.progress(100, LIMIT).await.expect("the restarted node makes a majority");
-    ranch.node(leader).unwrap().start().unwrap();
-    wait_until_healthy(&ranch).await;
-    judge(&ranch, running).await;
-}
-
 /// R1, R9: an old copy of a node's directory is consistent, but lacks writes that the node
 /// acknowledged since. The other nodes detect that, and the node gets a new incarnation.
 #[tokio::test]

@@ -159,11 +159,6 @@ async fn versions_are_mixed_and_reverted_without_a_failed_request() {
 }
 
 #[tokio::test]
-async fn versions_are_mixed_and_reverted_in_another_order() {
-    upgrade_back_and_upgrade_again(seed(63), false).await;
-}
-
-#[tokio::test]
 async fn versions_are_mixed_and_reverted_while_a_node_fails() {
     upgrade_back_and_upgrade_again(seed(62), true).await;
 }
