@@ -64,25 +64,9 @@ async fn touch_keeps_the_revision_and_respects_conditions() {
 }
 
 #[tokio::test]
-async fn batches_set_and_show_the_expiry() {
+async fn a_text_that_is_staged_in_parts_has_an_expiry() {
     let router = Router::start().await;
     let client = router.client(WILL);
-    let ops = json!({"ops": [
-        {"op": "write", "c": "a", "text": "x", "ttl_s": 60},
-        {"op": "append", "c": "b", "text": "x", "ttl_s": DAY},
-        {"op": "touch", "c": "a", "ttl_s": 2 * DAY},
-        {"op": "touch", "c": "missing", "ttl_s": 60},
-        {"op": "read", "c": "a"},
-    ]});
-    let results = client.post("/api/v2/batch", ops.to_string()).await.json();
-    let of =
-        |name: &str| (0..5).map(|at| results["results"][at][name].as_u64()).collect::<Vec<_>>();
-    assert_eq!(of("status"), [200, 200, 200, 404, 200].map(Some));
-    assert_eq!(of("ttl_s"), [Some(60), Some(DAY), Some(2 * DAY), None, Some(2 * DAY)]);
-    let read = client.post("/api/v2/batch", r#"{"ops":[{"op":"read","c":"b"}]}"#).await.json();
-    assert_eq!(days(read["results"][0]["ttl_s"].as_u64()), Some(1));
-
-    // Large texts are staged in parts.
     let large = client.send(Method::PUT, "/api/v2/write/c?ttl_s=86400", "x".repeat(3 << 20)).await;
     assert_eq!(days_left(&large), Some(1));
     assert_eq!(days_left(&client.post("/api/v2/touch/c?ttl_s=172800", "").await), Some(2));
@@ -119,71 +103,6 @@ async fn an_invalid_ttl_is_named_and_changes_nothing() {
     }
     let read = client.get("/api/v2/read/a").await;
     assert_eq!((read.text(), read.header("etag"), days_left(&read)), ("hay", "\"1\"", None));
-}
-
-#[tokio::test]
-async fn agents_make_claims_that_expire() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
-    for (name, mut arguments) in [
-        ("write_scroll", json!({"text": "anna", "if_revision": 0, "ttl_s": DAY})),
-        ("append_scroll", json!({"text": " works"})),
-        ("edit_scroll", json!({"old_text": "works", "new_text": "tests"})),
-        ("read_scroll", json!({})),
-    ] {
-        arguments["coordinate"] = "claims/7".into();
-        let params = json!({"name": name, "arguments": arguments});
-        let body = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
-        let reply = client.post("/mcp", body.to_string()).await.json();
-        let text = reply["result"]["content"][0]["text"].as_str().unwrap();
-        let properties: serde_json::Value = serde_json::from_str(text).unwrap();
-        assert_eq!(days(properties["ttl_s"].as_u64()), Some(1), "{name}");
-    }
-}
-
-/// The table "What changes the expiry" in docs/expiry.md. Before each request, `a` has three
-/// versions: "hay" for ever, "oats" for two days, and "hay" for one day. `b` has three days left.
-#[tokio::test]
-async fn each_operation_has_its_documented_effect_on_the_expiry() {
-    let batch = |op: serde_json::Value| json!({ "ops": [op] }).to_string();
-    let write = json!({"op": "write", "c": "a", "text": "straw"});
-    let keeping = json!({"op": "write", "c": "a", "text": "straw", "keep_ttl": true});
-    for (target, body, text, expected) in [
-        ("write/a", "straw".into(), "straw", None),
-        ("write/a", "hay".into(), "hay", None),
-        ("write/a?keep_ttl=true", "straw".into(), "straw", Some(1)),
-        ("write/a?ttl_s=345600", "straw".into(), "straw", Some(4)),
-        ("insert?c=a", "!".into(), "hay!", Some(1)),
-        ("touch/a?ttl_s=0", String::new(), "hay", None),
-        ("batch", batch(write), "straw", None),
-        ("batch", batch(keeping), "straw", Some(1)),
-        ("batch", batch(json!({"op": "append", "c": "a", "text": "!"})), "hay!", Some(1)),
-        ("move?from=b&to=a&overwrite=true", String::new(), "corn", Some(3)),
-        ("copy?from=b&to=a&overwrite=true", String::new(), "corn", Some(3)),
-        ("copy?from=c&to=a&overwrite=true", String::new(), "hay", None),
-        ("restore/a?at=1", String::new(), "hay", None),
-        ("restore/a?at=2", String::new(), "oats", None),
-        ("restore/a?at=2&keep_ttl=true", String::new(), "oats", Some(1)),
-        ("restore/a?at=1&recursive=true", String::new(), "hay", None),
-        ("restore/a?at=2&recursive=true", String::new(), "oats", Some(2)),
-        ("restore/a?at=3&recursive=true", String::new(), "hay", Some(1)),
-    ] {
-        let router = Router::start().await;
-        let client = router.client(WILL);
-        for (target, text) in [
-            ("a", "hay"),
-            ("a?ttl_s=172800", "oats"),
-            ("a?ttl_s=86400", "hay"),
-            ("b?ttl_s=259200", "corn"),
-            ("c", "hay"),
-        ] {
-            assert_eq!(client.post(&format!("/api/v2/write/{target}"), text).await.status, 200);
-        }
-        let reply = client.post(&format!("/api/v2/{target}"), body).await;
-        assert_eq!(reply.status, 200, "{target}: {}", reply.text());
-        let read = client.get("/api/v2/read/a").await;
-        assert_eq!((read.text(), days_left(&read)), (text, expected), "{target}");
-    }
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use http::Method;
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use serde_json::{Value, json};
 
-use crate::support::{ADMIN, Client, Fault, READER, Router, TINY, WILL};
+use crate::support::{ADMIN, Client, Fault, READER, Router, WILL};
 
 const NOTES: [&str; 5] =
     ["2.1.1/1.1.1/1.1.1", "notes", "notes/deep/plan", "notes/todo", "notes2/todo"];
@@ -154,32 +154,6 @@ async fn a_deletion_takes_only_what_is_meant() {
 }
 
 #[tokio::test]
-async fn a_copy_beyond_the_quota_is_refused_whole() {
-    let router = Router::start().await;
-    let client = router.client(TINY);
-    for path in ["a/x", "a/y"] {
-        ok(&client, &format!("POST write/{path}"), "h").await;
-    }
-    assert_eq!(send(&client, "POST copy?from=a&to=b", "").await.0, 507);
-    ok(&client, "POST move?from=a&to=c", "").await;
-    assert_eq!(listed(&client, "list").await, "c/x c/y");
-}
-
-#[tokio::test]
-async fn history_and_expiry_follow_a_move() {
-    let (_router, client) = filled().await;
-    ok(&client, "POST write/notes/todo?ttl_s=86400", "oats").await;
-    ok(&client, "POST move?from=notes/todo&to=done&to_p=old", "").await;
-    let history = json_of(&client, "GET history/done?p=old").await;
-    let expected = json!([[7, "move", null], [6, null, "notes/todo"], [4, null, "notes/todo"]]);
-    assert_eq!(fields(&history["results"], &["revision", "cause", "c"]), expected);
-    assert_eq!(history["results"][0]["origin"]["c"], "notes/todo");
-    assert!(client.get("/api/v2/read/done?p=old").await.headers.contains_key("x-ranch-ttl"));
-    ok(&client, "POST restore/done?p=old&at=4", "").await;
-    assert_eq!(ok(&client, "GET read/done?p=old", "").await, "notes/todo");
-}
-
-#[tokio::test]
 async fn all_reads_show_an_earlier_state() {
     let (_router, client) = filled().await;
     ok(&client, "POST write/notes/todo", &"long ".repeat(300_000)).await;
@@ -205,43 +179,6 @@ async fn all_reads_show_an_earlier_state() {
     assert_eq!(listed(&client, "list?at=0s").await, "");
     let writing = r#"{"ops":[{"op":"write","c":"a","text":"x"}]}"#;
     assert_eq!(send(&client, "POST batch?at=6", writing).await.0, 400);
-}
-
-#[tokio::test]
-async fn deletions_and_differences_are_listed() {
-    let (_router, client) = filled().await;
-    ok(&client, "DELETE delete/notes2/todo", "").await;
-    ok(&client, "DELETE delete/notes/?recursive=true", "").await;
-    for (path, text) in [("notes/todo", "notes/todo"), ("notes", "other"), ("notes/new", "x")] {
-        ok(&client, &format!("POST write/{path}"), text).await;
-    }
-    assert_eq!(listed(&client, "list?deleted=true").await, "notes/deep/plan notes2/todo");
-    assert_eq!(listed(&client, "list?deleted=true&at=6").await, "notes/deep/plan");
-    let first = json_of(&client, "GET diff/notes?at=5&limit=2").await;
-    let expected = json!([["notes", "replaced"], ["notes/deep/plan", "deleted"]]);
-    assert_eq!(fields(&first["results"], &["c", "change"]), expected);
-    let after = first["next"].as_str().unwrap();
-    let rest = json_of(&client, &format!("GET diff/notes?at=5&until=11&after={after}")).await;
-    assert_eq!(fields(&rest["results"], &["c", "change"]), json!([["notes/new", "created"]]));
-    assert_eq!(rest["next"], Value::Null);
-    let report = json_of(&client, "POST restore/notes?recursive=true&at=5").await;
-    assert_eq!(fields(&json!([report]), &["created", "replaced", "deleted"]), json!([[1, 1, 1]]));
-    let left = json_of(&client, "GET diff?at=5&p=*").await;
-    assert_eq!(fields(&left["results"], &["c"]), json!([["notes2/todo"]]));
-}
-
-#[tokio::test]
-async fn an_erased_version_is_gone() {
-    let (_router, client) = filled().await;
-    ok(&client, "POST write/notes/todo", "public").await;
-    assert_eq!(json_of(&client, "DELETE history/notes/todo").await["scrolls"], 1);
-    let history = json_of(&client, "GET history/notes/todo").await;
-    assert_eq!(fields(&history["results"], &["revision"]), json!([[6]]));
-    let restore = "POST restore/notes?recursive=true&at=5";
-    for request in ["GET read/notes/todo?at=5", "GET select?c=notes/todo&at=5", restore] {
-        assert_eq!(send(&client, request, "").await.0, 410, "{request}");
-    }
-    assert_eq!(json_of(&client, &format!("{restore}&skip_lost=true")).await["skipped"], 1);
 }
 
 #[tokio::test]

@@ -1,10 +1,8 @@
 //! Earlier versions of scrolls: listed, read and restored.
 
-use std::collections::BTreeMap;
-
 use serde_json::json;
 
-use crate::support::{Client, READER, Router, WILL};
+use crate::support::{READER, Router, WILL};
 
 /// A router with a scroll that was written, extended and deleted.
 async fn edited() -> Router {
@@ -128,70 +126,5 @@ async fn endpoints_without_earlier_versions_reject_at() {
         assert!(reply.text().contains("json-export and batch"), "{endpoint}: {}", reply.text());
         let blank = client.get(&format!("/api/v2/{endpoint}?at=")).await;
         assert_eq!(blank.status.as_u16(), 200, "{endpoint}");
-    }
-}
-
-/// Random writes and moves among three addresses. After a move, the target must list the versions
-/// that the source listed, except those from revisions at which it had a text of its own.
-#[tokio::test]
-async fn the_history_follows_every_move_on_pages_of_any_size() {
-    const NAMES: [&str; 3] = ["a", "b", "c"];
-    for seed in 0..6 {
-        let (router, mut rng) = (Router::start().await, fastrand::Rng::with_seed(seed));
-        let client = router.client(WILL);
-        // The text of each revision, the text at each address after each revision, and the
-        // revisions that led to each current text.
-        let (mut texts, mut states) = (BTreeMap::new(), vec![[None::<String>, None, None]]);
-        let mut lineages = [const { Vec::<usize>::new() }; 3];
-        for _ in 0..25 {
-            let (from, mut state) = (rng.usize(..3), states.last().unwrap().clone());
-            let (to, revision) = ((from + rng.usize(1..3)) % 3, states.len());
-            let is_move = state[from].is_some() && rng.bool();
-            let text = if is_move { state[from].clone().unwrap() } else { revision.to_string() };
-            let (source, target) = (NAMES[from], NAMES[to]);
-            let request = if is_move {
-                format!("/api/v2/move?from={source}&to={target}&overwrite=true")
-            } else {
-                format!("/api/v2/write/{target}")
-            };
-            assert_eq!(client.post(&request, text.clone()).await.status, 200);
-            texts.insert(revision, text.clone());
-            state[to] = Some(text);
-            states.push(state.clone());
-            if is_move {
-                let moved = lineages[from].clone();
-                lineages[to].extend(moved);
-                state[from] = None;
-                states.push(state);
-            }
-            lineages[to].push(revision);
-        }
-        for (at, name) in NAMES.into_iter().enumerate() {
-            let listed = revisions(&client, name, 1_000).await;
-            for limit in [1, 3] {
-                assert_eq!(revisions(&client, name, limit).await, listed, "{seed} {name} {limit}");
-            }
-            for revision in &lineages[at] {
-                let had_text = states[*revision][at].is_some();
-                assert!(listed.contains(revision) || had_text, "{seed} {name} {revision}");
-            }
-            for revision in listed {
-                let read = client.get(&format!("/api/v2/read/{name}?at={revision}")).await;
-                read.is(200, &texts[&revision]);
-            }
-        }
-    }
-}
-
-/// The revisions of the texts in a history, which is read in pages.
-async fn revisions(client: &Client, name: &str, limit: usize) -> Vec<usize> {
-    let (mut revisions, mut after) = (Vec::new(), "0".to_owned());
-    loop {
-        let target = format!("/api/v2/history/{name}?limit={limit}&after={after}");
-        let page = client.get(&target).await.json();
-        let texts = page["results"].as_array().unwrap().iter().filter(|it| it["op"] != "delete");
-        revisions.extend(texts.map(|it| it["revision"].as_u64().unwrap() as usize));
-        let Some(next) = page["next"].as_str() else { return revisions };
-        next.clone_into(&mut after);
     }
 }

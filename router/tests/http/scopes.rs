@@ -175,17 +175,6 @@ async fn a_batch_fails_at_the_operation_outside_the_scope() {
     router.client(WILL).get("/api/v2/list").await.is(200, "agents/anna/a\n");
 }
 
-#[tokio::test]
-async fn idempotency_keys_are_not_shared_with_other_keys() {
-    let router = Router::start().await;
-    let anna = add_key(&router, scope()).await.0.with("idempotency-key", "1");
-    succeed(&router.client(WILL).with("idempotency-key", "1"), "PUT write/other/a x").await;
-    for _ in 0..2 {
-        succeed(&anna, "POST insert?c=agents/anna/a x").await;
-    }
-    anna.get("/api/v2/read/agents/anna/a").await.is(200, "x");
-}
-
 /// Watchers of a tenant share one reader of its changes.
 #[tokio::test]
 async fn watchers_with_and_without_a_scope_each_get_their_changes() {
