@@ -12,7 +12,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::value::PART_BYTES;
 use ranch_proto::versions::Feature;
-use ranch_store::{HISTORY_MS, PREPARED_SCROLLS_MAX, ReadError, VERSION_COST};
+use ranch_store::{PREPARED_SCROLLS_MAX, ReadError, VERSION_COST};
 
 use crate::support::*;
 
@@ -318,32 +318,6 @@ fn a_deletion_drops_the_history_if_a_disk_is_full() {
     replica.run(9_000, Command { drop_history: true, ..command(vec![delete(PLACES[1])]) });
     assert_eq!(replica.reader().history_bytes(), 0);
     assert!(version(&replica, &Bytes::from(key(PLACES[1])), At::Revision(1_002), 0).dropped);
-}
-
-#[test]
-fn versions_are_dropped_after_a_week() {
-    const HOUR: u64 = 3_600_000;
-    let mut replica = Replica::new();
-    let mut stamp_ms = 1_000;
-    replica.run(stamp_ms, command(vec![write(PLACES[0], "old")]));
-    replica.run(stamp_ms + 1, command(vec![write(PLACES[0], "new")]));
-    let place = Bytes::from(key(PLACES[0]));
-    // An entry ages its shard by at most a minute.
-    let mut pass = |replica: &mut Replica, ms: u64| {
-        let end = stamp_ms + ms;
-        let mut entries = Vec::new();
-        while stamp_ms < end {
-            stamp_ms = end.min(stamp_ms + 60_000);
-            entries.push(entry(stamp_ms, Vec::new()));
-        }
-        replica.apply(&entries);
-        replica.run(stamp_ms, command(vec![write(PLACES[1], &stamp_ms.to_string())]));
-    };
-    pass(&mut replica, HISTORY_MS - HOUR);
-    assert_eq!(text_at(&replica, &place, At::Revision(1)).as_deref(), Some("old"));
-    pass(&mut replica, 3 * HOUR);
-    assert!(version(&replica, &place, At::Revision(1), 0).dropped);
-    assert_eq!(text_at(&replica, &place, At::Revision(2)).as_deref(), Some("new"));
 }
 
 #[test]

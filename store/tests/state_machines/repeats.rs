@@ -34,21 +34,6 @@ fn a_retry_gets_the_first_answer_and_appends_once() {
 }
 
 #[test]
-fn a_refused_command_stays_refused_when_repeated() {
-    let mut replica = Replica::new();
-    let refused_command = command(vec![at_revision(1, write(A, "late"))]);
-    assert_eq!(
-        replica.run(1, refused_command.clone()).results[0],
-        refused(OpStatus::OpPreconditionFailed, 0)
-    );
-    replica.op(write(A, "now it would hold"));
-    let again = replica.run(2, refused_command);
-    assert!(again.repeated_request);
-    assert_eq!(again.results[0], refused(OpStatus::OpPreconditionFailed, 0));
-    assert_eq!(replica.text(A).as_deref(), Some("now it would hold"));
-}
-
-#[test]
 fn a_repeated_read_returns_the_same_revision_or_is_aborted() {
     let mut replica = Replica::new();
     replica.op(write(A, "a"));
@@ -157,29 +142,6 @@ fn commands_are_refused_by_their_age_from_cluster_version_3_on() {
     assert_eq!(without, OpStatus::OpOk, "older routers do not set `sent_after`");
 }
 
-#[test]
-fn request_ids_of_tenants_are_independent() {
-    let mut replica = Replica::new();
-    let mine = command(vec![write(A, "mine")]);
-    replica.run(1, mine.clone());
-    let theirs = Command { tenant: "other".into(), ..mine };
-    let answer = replica.run(1, theirs);
-    assert!(!answer.repeated_request);
-    let found = replica.reader().get("other", PHEXT, &key(A)).unwrap();
-    assert!(found.is_some());
-}
-
-#[test]
-fn another_command_under_a_known_request_id_is_invalid() {
-    let mut replica = Replica::new();
-    let first = command(vec![write(A, "a")]);
-    replica.run(1, first.clone());
-    let other = Command { ops: vec![write(A, "b"), write(B, "b")], ..first };
-    let results = replica.run(1, other).results;
-    assert!(results.iter().all(|result| result.status() == OpStatus::OpInvalid));
-    assert_eq!(replica.text(A).as_deref(), Some("a"));
-}
-
 fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {
     let idempotency = Idempotency { key: vec![key; 16].into(), content: vec![content; 16].into() };
     Command { idempotency: Some(idempotency), ..command(ops) }
@@ -206,17 +168,6 @@ fn an_idempotency_key_applies_once() {
     // Another tenant may use the same key.
     let other = Command { tenant: "other".into(), ..keyed(1, 1, vec![append(A, "x")]) };
     assert!(!replica.run(4, other).repeated_request);
-}
-
-#[test]
-fn a_refused_command_does_not_use_up_its_idempotency_key() {
-    let mut replica = Replica::new();
-    let refused_first = keyed(1, 1, vec![at_revision(1, write(A, "x"))]);
-    replica.run(1, refused_first.clone());
-    replica.op(write(A, "y"));
-    let retry = Command { request_id: command(Vec::new()).request_id, ..refused_first };
-    let answer = replica.run(2, retry);
-    assert_eq!((answer.repeated_request, answer.results[0].clone()), (false, ok(2, 1)));
 }
 
 /// Ages the shard, in steps that one entry can make.

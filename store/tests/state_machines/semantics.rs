@@ -1,4 +1,4 @@
-//! Operations: their results, their effects, and when they are refused.
+//! Atomicity, usage, limits and malformed commands. `model.rs` checks the results of operations.
 
 use ranch_proto::schema::{Command, Idempotency, Op, OpStatus, Usage};
 use ranch_proto::value::{SCROLL_COST, SCROLL_MAX};
@@ -11,62 +11,6 @@ const B: &str = "1.1.1/1.1.1/1.1.2";
 
 fn usage(replica: &Replica) -> Usage {
     replica.reader().usage(TENANT).unwrap()
-}
-
-#[test]
-fn writing_replaces_and_an_empty_text_removes() {
-    let mut replica = Replica::new();
-    assert_eq!(replica.op(write(A, "one")), ok(1, 3));
-    assert_eq!(replica.op(write(A, "three")), ok(2, 5));
-    assert_eq!(replica.text(A).as_deref(), Some("three"));
-    assert_eq!(replica.op(write(A, "")), ok(3, 0));
-    assert_eq!(replica.text(A), None);
-    assert_eq!(replica.op(write(A, "")), ok(3, 0), "nothing to remove changes nothing");
-}
-
-#[test]
-fn appending_creates_and_adds() {
-    let mut replica = Replica::new();
-    assert_eq!(replica.op(append(A, "a")), ok(1, 1));
-    assert_eq!(replica.op(append(A, "bç")), ok(2, 3));
-    assert_eq!(replica.text(A).as_deref(), Some("abç"));
-    assert_eq!(replica.op(append(A, "")), ok(2, 0));
-    assert_eq!(replica.op(append(B, "")), ok(2, 0));
-    assert_eq!(replica.text(B), None);
-}
-
-#[test]
-fn deleting_returns_the_number_of_removed_bytes() {
-    let mut replica = Replica::new();
-    replica.op(write(A, "four"));
-    assert_eq!(replica.op(delete(A)), ok(2, 4));
-    assert_eq!(replica.op(delete(A)), ok(2, 0));
-    assert_eq!(replica.text(A), None);
-}
-
-#[test]
-fn reading_in_a_command_sees_the_ops_before_it() {
-    let mut replica = Replica::new();
-    let ops = vec![read(A), append(A, "x"), read(A), append(A, "y"), read(A), delete(A), read(A)];
-    let results = replica.run(1, command(ops)).results;
-    assert_eq!(results[0], ok(0, 0));
-    assert_eq!(results[2], ok_text(1, "x"));
-    assert_eq!(results[4], ok_text(2, "xy"));
-    assert_eq!(results[6], ok(0, 0));
-}
-
-#[test]
-fn preconditions_compare_the_revision_of_the_scroll() {
-    let mut replica = Replica::new();
-    let failed = |revision| refused(OpStatus::OpPreconditionFailed, revision);
-    assert_eq!(replica.op(at_revision(7, write(A, "x"))), failed(0));
-    assert_eq!(replica.op(at_revision(0, write(A, "x"))), ok(1, 1));
-    assert_eq!(replica.op(at_revision(0, write(A, "y"))), failed(1));
-    replica.op(write(B, "z"));
-    assert_eq!(replica.op(at_revision(2, delete(A))), failed(1));
-    assert_eq!(replica.op(at_revision(1, append(A, "y"))), ok(3, 1));
-    assert_eq!(replica.op(at_revision(3, read(A))), ok_text(3, "xy"));
-    assert_eq!(replica.op(at_revision(1, read(A))), failed(3));
 }
 
 #[test]
@@ -93,31 +37,6 @@ fn an_atomic_command_is_all_or_nothing() {
     // Only the request id is new.
     assert_eq!((usage(&replica), replica.rows().pairs), (before.0, before.1 + 1));
     assert_eq!(replica.op(append(A, "c")), ok(3, 1), "an aborted command uses no revision");
-}
-
-#[test]
-fn an_aborted_command_keeps_other_changes_of_its_batch() {
-    let mut replica = Replica::new();
-    let bad = vec![append(A, "2"), write(B, "2"), at_revision(9, delete(B))];
-    let entries = [
-        entry(1, vec![command(vec![append(A, "1")]), command(bad.clone())]),
-        entry(2, vec![command(vec![append(A, "3")]), command(bad)]),
-    ];
-    replica.apply(&entries);
-    assert_eq!(replica.text(A).as_deref(), Some("13"));
-    assert_eq!(replica.text(B), None);
-    assert_eq!(usage(&replica).storage_bytes, 2 + SCROLL_COST);
-}
-
-#[test]
-fn a_refused_independent_operation_does_not_affect_others() {
-    let mut replica = Replica::new();
-    let ops = vec![write(A, "a"), at_revision(9, write(A, "b")), append(A, "c")];
-    let results = replica.run(1, Command { independent: true, ..command(ops) }).results;
-    assert_eq!(results[0], ok(1, 1));
-    assert_eq!(results[1], refused(OpStatus::OpPreconditionFailed, 1));
-    assert_eq!(results[2], ok(2, 1));
-    assert_eq!(replica.text(A).as_deref(), Some("ac"));
 }
 
 #[test]
@@ -148,18 +67,6 @@ fn usage_is_exact() {
     replica.reopen();
     assert_eq!(usage(&replica), empty);
     assert_eq!(replica.reader().scrolls(), 0);
-}
-
-#[test]
-fn times_are_those_of_the_entries() {
-    let mut replica = Replica::new();
-    replica.run(100, command(vec![write(A, "a")]));
-    replica.run(200, command(vec![append(A, "b")]));
-    let (header, _) = replica.reader().get(TENANT, PHEXT, &key(A)).unwrap().unwrap();
-    assert_eq!((header.created_ms, header.modified_ms), (100, 200));
-    replica.run(300, command(vec![delete(A), write(A, "c")]));
-    let (header, _) = replica.reader().get(TENANT, PHEXT, &key(A)).unwrap().unwrap();
-    assert_eq!((header.created_ms, header.modified_ms, header.revision), (300, 300, 4));
 }
 
 fn limited(quota_bytes: u64, ops: Vec<Op>) -> Command {
