@@ -14,6 +14,7 @@ const CASES: &[Case] = &[
     // version: plain text without an Accept header
     ("GET", "version", "", 200, env!("CARGO_PKG_VERSION")),
     // load
+    ("GET", "load", "", 200, "Loaded index.phext"),
     ("GET", "load?p=notes", "", 200, "Loaded notes.phext"),
     ("GET", "load?p=gr%C3%BC%C3%9Fe+an+alle", "", 200, "Loaded grüße an alle.phext"),
     ("GET", "load?p=a/b", "", 403, "Forbidden: Invalid phext path"),
@@ -48,6 +49,11 @@ const CASES: &[Case] = &[
     ("POST", "update?p=one", "12345", 200, "Updated 5 bytes"),
     ("DELETE", "delete?p=one", "", 200, "Removed 5 bytes"),
     ("GET", "select?p=one", "", 200, ""),
+    // an update without a text deletes, also by GET; the default of p is index
+    ("GET", "update?s=home", "", 200, "Updated 4 bytes"),
+    ("GET", "select?p=index&c=1.1.1/1.1.1/1.1.1", "", 200, "home"),
+    ("GET", "update", "", 200, "Updated 0 bytes"),
+    ("GET", "select", "", 200, ""),
     // all of an empty phext
     ("GET", "toc?p=none", "", 200, "* 1.1.1/1.1.1/1.1.1: \n"),
     ("GET", "get?p=none", "", 200, ""),

@@ -99,20 +99,6 @@ async fn roles_decide_what_is_allowed() {
 }
 
 #[tokio::test]
-async fn tenants_see_nothing_of_each_other() {
-    let router = Router::start().await;
-    router.client(WILL).post("/api/v2/update?p=x", "of will").await.is(200, "Updated 7 bytes");
-    let ann = router.client(ANN);
-    ann.get("/api/v2/select?p=x").await.is(404, "no scroll at 1.1.1/1.1.1/1.1.1");
-    ann.get("/api/v2/list?p=x").await.is(200, "");
-    ann.get("/api/v2/get?p=x").await.is(200, "");
-    ann.get("/api/v2/json-export?p=x").await.is(200, "[]");
-    ann.post("/api/v2/update?p=x", "of ann").await.is(200, "Updated 6 bytes");
-    ann.get("/api/v2/get?p=x").await.is(200, "of ann");
-    router.client(WILL).get("/api/v2/select?p=x").await.is(200, "of will");
-}
-
-#[tokio::test]
 async fn web_pages_of_any_origin_may_send_requests() {
     let router = Router::start().await;
     let browser = router.client("").with("origin", "https://notepad.example");

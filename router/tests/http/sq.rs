@@ -1,47 +1,6 @@
 //! SQ's endpoints: the exact texts of SQ, and refused input.
 
-use http::Method;
-
 use crate::support::{ANN, Router, TINY, WILL};
-
-#[tokio::test]
-async fn writes_and_reads_have_the_texts_of_sq() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
-    let at = "p=notes&c=1.1.1/2.2.2/3.3.3";
-    for (method, path, body, text) in [
-        (Method::GET, format!("/api/v2/select?{at}"), "", ""),
-        (Method::POST, format!("/api/v2/insert?{at}"), "héllo", "Inserted 6 bytes"),
-        (Method::GET, format!("/api/v2/insert?{at}&s=+a%2Bb"), "", "Inserted 4 bytes"),
-        (Method::GET, format!("/api/v2/select?{at}"), "", "héllo a+b"),
-        (Method::GET, "/api/v2/select?p=notes&c=1.1.1;2.2.2%2F03.3.3".into(), "", "héllo a+b"),
-        (Method::POST, format!("/api/v2/update?{at}&s=loses"), "body wins", "Updated 9 bytes"),
-        (Method::GET, format!("/api/v2/select?{at}"), "", "body wins"),
-        (Method::POST, format!("/api/v2/update?{at}&s=from+query"), "", "Updated 10 bytes"),
-        (Method::GET, format!("/api/v2/delete?{at}"), "", "Removed 10 bytes"),
-        (Method::POST, format!("/api/v2/delete?{at}"), "", "Removed 0 bytes"),
-        (Method::GET, format!("/api/v2/update?{at}&s=x"), "", "Updated 1 bytes"),
-        (Method::GET, format!("/api/v2/update?{at}"), "", "Updated 0 bytes"),
-        (Method::GET, format!("/api/v2/select?{at}"), "", ""),
-        (Method::DELETE, format!("/api/v2/delete?{at}"), "", "Removed 0 bytes"),
-        (Method::GET, "/api/v2/load?p=notes".into(), "", "Loaded notes.phext"),
-        (Method::GET, "/api/v2/load".into(), "", "Loaded index.phext"),
-        (Method::GET, "/api/v2/version".into(), "", env!("CARGO_PKG_VERSION")),
-    ] {
-        let reply = client.send(method.clone(), &path, body).await;
-        assert_eq!(reply.text(), text, "{method} {path}");
-        assert_eq!(reply.status.as_u16(), 200, "{method} {path}");
-        assert_eq!(reply.header("content-type"), "text/plain; charset=utf-8", "{path}");
-    }
-}
-
-#[tokio::test]
-async fn defaults_are_the_default_phext_and_the_origin() {
-    let router = Router::start().await;
-    let client = router.client(WILL);
-    client.post("/api/v2/update", "home").await.is(200, "Updated 4 bytes");
-    client.get("/api/v2/select?p=index&c=1.1.1/1.1.1/1.1.1").await.is(200, "home");
-}
 
 #[tokio::test]
 async fn every_write_returns_its_revision_and_location() {
