@@ -18,9 +18,8 @@ mod transfer;
 mod vectors;
 
 pub use bounds::{
-    Bounds, changes_after, dedup_bounds, deletions_from, erasure, erasure_bounds,
-    idempotent_expiry_bounds, kind_bounds, meta_dedup_bounds, phext_bounds, shard_bounds,
-    tenant_bounds, tenant_rows, version_bounds,
+    Bounds, changes_after, deletions_from, erasure, erasure_bounds, idempotent_expiry_bounds,
+    kind_bounds, phext_bounds, shard_bounds, tenant_bounds, tenant_rows, version_bounds,
 };
 pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};
 pub use log::{
@@ -29,8 +28,8 @@ pub use log::{
 };
 pub use read::{
     ScrollKey, coordinate_part, last_number, read_calls, read_copy, read_erasure, read_expiry,
-    read_head, read_index, read_meta_record, read_phext, read_scroll, read_upload, read_usage,
-    scroll_part, split_scroll_part,
+    read_head, read_index, read_phext, read_scroll, read_upload, read_usage, scroll_part,
+    split_scroll_part,
 };
 pub use transfer::{Transfer, fence, moved_key, tenant_of, tenant_ranges, without_group};
 pub use vectors::{

@@ -1,8 +1,7 @@
 //! Ranges of state keys. Each range contains exactly the rows that its name describes.
 
 use super::{
-    KIND_AT, Kind, Owner, TEXT_END, built, change, dedup, deletion, ended_text, meta_dedup, start,
-    text, version,
+    KIND_AT, Kind, Owner, TEXT_END, built, change, deletion, ended_text, start, text, version,
 };
 use crate::ids::GroupId;
 
@@ -100,12 +99,6 @@ fn past_text(prefix: &[u8]) -> Vec<u8> {
     high
 }
 
-/// The dedup rows of log entries before `index`.
-#[must_use]
-pub fn dedup_bounds(group: GroupId, index: u64) -> Bounds {
-    (dedup(group, 0), dedup(group, index))
-}
-
 /// The expiry rows of idempotency keys that expire before `stamp_ms`.
 #[must_use]
 pub fn idempotent_expiry_bounds(group: GroupId, stamp_ms: u64) -> Bounds {
@@ -116,12 +109,6 @@ pub fn idempotent_expiry_bounds(group: GroupId, stamp_ms: u64) -> Bounds {
         })
     };
     (at(0), at(stamp_ms))
-}
-
-/// The meta group's dedup rows before `index`.
-#[must_use]
-pub fn meta_dedup_bounds(index: u64) -> Bounds {
-    (meta_dedup(0), meta_dedup(index))
 }
 
 /// The changes of a tenant after a revision.

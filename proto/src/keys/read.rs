@@ -131,13 +131,6 @@ pub fn read_upload(key: &[u8]) -> Result<(&str, [u8; 16]), KeyError> {
     if rest.is_empty() { Ok((tenant, *upload)) } else { Err(KeyError::Overlong { part: "id" }) }
 }
 
-/// Record type and id of a [`Kind::MetaRecord`] key.
-pub fn read_meta_record(key: &[u8]) -> Result<(u8, &[u8]), KeyError> {
-    let (_, rest) = rest(key, &[Kind::MetaRecord], "a directory record")?;
-    let (&record_type, id) = rest.split_first().ok_or(KeyError::Truncated { part: "type" })?;
-    Ok((record_type, id))
-}
-
 /// The part of a [`Kind::Header`] or [`Kind::Body`] key after the tenant: `phext 0x00 coordinate`.
 pub fn scroll_part(key: &[u8]) -> Result<&[u8], KeyError> {
     let (_, rest) = rest(key, &[Kind::Header, Kind::Body], "a scroll")?;

@@ -5,7 +5,7 @@ use super::DELIMITERS;
 /// Writes phext text. Its only state is the current coordinate, so exports can be streamed.
 ///
 /// A scroll far from the previous one needs many delimiters, possibly billions. If the size of the
-/// output is limited, check [`PhextWriter::delimiters_to`] before writing.
+/// output is limited, check [`delimiters_between`] before writing.
 #[derive(Clone, Debug)]
 pub struct PhextWriter {
     at: [u32; 9],
@@ -37,12 +37,6 @@ impl PhextWriter {
     #[must_use]
     pub fn new() -> Self {
         Self { at: [1; 9], is_occupied: false }
-    }
-
-    /// The number of delimiters between the current coordinate and `coordinate`.
-    #[must_use]
-    pub fn delimiters_to(&self, coordinate: [u32; 9]) -> u64 {
-        delimiters_between(self.at, coordinate)
     }
 
     /// Appends the delimiters up to `coordinate` and then `text` to `out`. The text must not

@@ -135,9 +135,6 @@ fn bounds_are_these_bytes() {
     assert_eq!(usage, pair(b"\0\0\0\x07\x10a", b"\0\0\0\x07\x10a\0"));
     let calls = keys::tenant_bounds(Kind::Calls, shard, "a");
     assert_eq!(calls, pair(b"\0\0\0\x07\x50a", b"\0\0\0\x07\x50a\0"));
-    let dedup = keys::dedup_bounds(shard, 9);
-    assert_eq!(dedup, (keys::dedup(shard, 0), keys::dedup(shard, 9)));
-    assert_eq!(keys::meta_dedup_bounds(9), (keys::meta_dedup(0), keys::meta_dedup(9)));
 }
 
 #[test]
@@ -159,8 +156,6 @@ fn state_keys_are_read_back() {
     let expiry = keys::idempotent_expiry(SHARD, MS, "will", &HASH);
     assert_eq!(keys::read_expiry(&expiry), Ok((MS, "will", HASH)));
     assert_eq!(keys::read_upload(&keys::upload(SHARD, "will", &HASH)), Ok(("will", HASH)));
-    let record = keys::meta_record(4, b"will");
-    assert_eq!(keys::read_meta_record(&record), Ok((4, &b"will"[..])));
 }
 
 #[test]
@@ -189,8 +184,6 @@ fn foreign_state_keys_are_refused() {
     assert_eq!(keys::read_upload(&upload), Err(KeyError::Overlong { part: "id" }));
     upload.truncate(upload.len() - 2);
     assert_eq!(keys::read_upload(&upload), Err(KeyError::Truncated { part: "id" }));
-    let record = keys::meta_record(4, b"");
-    assert_eq!(keys::read_meta_record(&record[..5]), Err(KeyError::Truncated { part: "type" }));
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn far_coordinates_are_counted_without_being_written() {
     let far = [u32::MAX; 9];
     assert_eq!(delimiters_between([1; 9], far), 9 * u64::from(u32::MAX - 1));
     assert_eq!(delimiters_between(far, [1; 9]), 0);
-    assert_eq!(PhextWriter::new().delimiters_to([1, 1, 1, 1, 1, 1, 3, 1, 5]), 2 + 4);
+    assert_eq!(delimiters_between([1; 9], [1, 1, 1, 1, 1, 1, 3, 1, 5]), 2 + 4);
 }
 
 #[test]
