@@ -3,46 +3,18 @@
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_chaos::layout::{Deployment, Layout, free_ports};
-use ranch_chaos::process::{Process, Recipe};
-use ranch_chaos::reaper::Reaper;
+use ranch_chaos::process::Process;
 use ranch_chaos::wait::until;
 use ranch_chaos::{Client, HarnessError};
 use serde_json::Value;
 
+use crate::support::up::{ready, up};
 use crate::support::{BINARY, assert_answer};
 
 const LIMIT: Duration = Duration::from_mins(2);
-
-/// Prepares `ranch up` with more arguments.
-fn up(deployment: &Deployment, more: &[&str]) -> Process {
-    let text = |path: &std::path::Path| path.to_string_lossy().into_owned();
-    let mut args = vec!["up".to_owned(), "--config".to_owned(), text(&deployment.config)];
-    args.extend(["--data-dir".to_owned(), text(&deployment.dir.path().join("data"))]);
-    args.extend(more.iter().map(|&word| word.to_owned()));
-    let recipe = Recipe {
-        wrapper: Vec::new(),
-        name: "up".to_owned(),
-        program: BINARY.into(),
-        args: args.into_iter().map(Into::into).collect(),
-        env: Vec::new(),
-        log: deployment.dir.path().join("up.log"),
-    };
-    Process::new(recipe, Arc::new(Reaper::start().unwrap()))
-}
-
-/// Waits until `up` has reported for the `nth` time that the ranch is ready.
-async fn ready(up: &mut Process, nth: usize) {
-    let is_ready = async || {
-        let starts = up.log().matches("Ctrl-C stops it.").count();
-        (starts >= nth || !up.is_running()).then_some(starts)
-    };
-    let starts = until("`ranch up` to be ready", LIMIT, is_ready).await;
-    assert!(starts.is_ok_and(|starts| starts >= nth), "{}", up.log());
-}
 
 /// Runs the last curl command that was printed.
 fn run_printed_example(up: &Process) -> String {

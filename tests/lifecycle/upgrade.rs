@@ -15,6 +15,7 @@ use ranch_chaos::{Client, Workload, check};
 use serde_json::Value;
 
 use crate::LIMIT;
+use crate::support::up::{ready, up};
 use crate::support::{BINARY, p999, refusal, stdout};
 
 /// A running `ranch up` with its directory.
@@ -26,31 +27,10 @@ struct RunningUp {
 impl RunningUp {
     async fn start(layout: &Layout) -> Self {
         let deployment = layout.prepare_with_certs(Path::new(BINARY)).unwrap();
-        let mut args: Vec<PathBuf> =
-            vec!["up".into(), "--config".into(), deployment.config.clone()];
-        args.extend(["--data-dir".into(), deployment.dir.path().join("data")]);
-        let recipe = Recipe {
-            wrapper: Vec::new(),
-            name: "up".to_owned(),
-            program: BINARY.into(),
-            args: args.into_iter().map(Into::into).collect(),
-            env: Vec::new(),
-            log: deployment.dir.path().join("up.log"),
-        };
-        let up = Process::new(recipe, Arc::new(Reaper::start().unwrap()));
-        let mut up = Self { deployment, up };
-        up.up.start().unwrap();
-        up.ready(1).await;
-        up
-    }
-
-    async fn ready(&mut self, nth: usize) {
-        let message = async || {
-            let message = self.up.log().matches("Ctrl-C stops it.").count();
-            (message >= nth || !self.up.is_running()).then_some(message)
-        };
-        let message = until("`ranch up` to be ready", LIMIT, message).await;
-        assert!(message.is_ok_and(|message| message >= nth), "{}", self.up.log());
+        let mut up = up(&deployment, &[]);
+        up.start().unwrap();
+        ready(&mut up, 1).await;
+        Self { deployment, up }
     }
 
     fn data(&self) -> PathBuf {
@@ -190,7 +170,7 @@ async fn ranch_up_does_not_restart_a_removed_node() {
     assert!(!up.up.log().contains("node4 exited"), "{}", up.up.log());
     assert!(up.up.stop(LIMIT).await.unwrap().success(), "{}", up.up.log());
     up.up.start().unwrap();
-    up.ready(2).await;
+    ready(&mut up.up, 2).await;
     let left = async || (up.up.log().matches(words).count() >= 2).then_some(());
     until("the node not to be restarted again", LIMIT, left).await.unwrap();
     assert!(up.up.stop(LIMIT).await.unwrap().success(), "{}", up.up.log());

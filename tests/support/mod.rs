@@ -4,6 +4,7 @@
 #![allow(dead_code)]
 
 pub mod programs;
+pub mod up;
 
 use std::ffi::OsStr;
 use std::process::Output;
