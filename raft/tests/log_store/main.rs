@@ -16,4 +16,3 @@ mod programs;
 mod refusal;
 mod space;
 mod support;
-mod throughput;

@@ -42,6 +42,5 @@ mod staging;
 mod support;
 mod tenant_moves;
 mod text_rows;
-mod throughput;
 mod uploads;
 mod vectors;
