@@ -43,15 +43,29 @@ QUICK_SUITES = pure scan state_machines log_store store_suite http watch generat
 check: deps verify ## Run the quick checks: verify, and the tests that start no cluster.
 	scripts/nextest --lib $(addprefix --test ,$(QUICK_SUITES)) $(ARGS)
 
+# These run side by side. The tests of the clients and of the explorer do not: each of them uses two
+# cores and asserts short times.
+UNTIMED_CHECKS = test-examples test-reference test-site test-dependencies
+.PHONY: $(UNTIMED_CHECKS)
+
 test: deps tools verify ## Run all checks of CI: verify, all tests, documentation examples, clients, explorer.
 	@scripts/deps clients proxies s3 docs
 	scripts/nextest $(ARGS)
 	NEXTEST_PROFILE=tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
-	cargo test --workspace --locked --doc --quiet
+	$(MAKE) --no-print-directory --jobs --output-sync $(UNTIMED_CHECKS)
 	RANCH_BINARY=$(CARGO_TARGET_DIR)/debug/ranch scripts/clients
 	RANCH_BINARY=$(CARGO_TARGET_DIR)/debug/ranch tests/explorer/check
+
+test-examples:
+	cargo test --workspace --locked --doc --quiet
+
+test-reference:
 	scripts/reference --check $(CARGO_TARGET_DIR)/debug/ranch
+
+test-site:
 	scripts/docs --optional $(SITE)
+
+test-dependencies:
 	scripts/deny bans licenses sources
 
 test-helm: build ## Test the Helm chart with a real API server, and its pods as processes. Needs root.
