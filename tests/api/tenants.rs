@@ -163,7 +163,7 @@ async fn a_purge_survives_a_crash_of_all_nodes() {
 
 /// A second router, which uses a tenants file.
 struct RouterWithFile {
-    process: Child,
+    _process: Child,
     addr: SocketAddr,
     dir: tempfile::TempDir,
 }
@@ -187,7 +187,7 @@ impl RouterWithFile {
         until("the second router", LIMIT, ready).await.unwrap();
         // A reload waits for the first synchronization of the file.
         Client::new(addr, Some(ADMIN_KEY)).call(Method::POST, "/api/v2/reload").await.unwrap();
-        Self { process, addr, dir }
+        Self { _process: process, addr, dir }
     }
 
     fn path(&self) -> PathBuf {
@@ -249,52 +249,6 @@ async fn changes_of_a_tenants_file_apply_under_load() {
         reader.await.unwrap();
     }
     assert_eq!(failed.load(Ordering::Relaxed), 0, "a reader failed");
-}
-
-/// Changes by an administrator persist if a router cannot write its tenants file, even after that
-/// router restarted.
-#[tokio::test]
-async fn changes_persist_if_the_tenants_file_cannot_be_written() {
-    let (ranch, _) = ranch_with("first").await;
-    let dir = tempfile::tempdir().unwrap();
-    let entry = |id: &str| json!({"id": id, "api_key": format!("the-key-of-{id}"), "quota_mb": 2});
-    let entries = ["one", "two", "three"].map(entry);
-    save(&dir.path().join("tenants.json"), &json!({"tenants": entries}));
-    // Directories with the names of the files make writes fail, also for root.
-    for name in [".tenants.json.ranch", ".tenants.json.ranch-new"] {
-        std::fs::create_dir(dir.path().join(name)).unwrap();
-    }
-    let mut second_router = RouterWithFile::start(&ranch, dir).await;
-    let mut admin_client = ranch.client(Some(ADMIN_KEY));
-    let known = async || {
-        let mut client = ranch.client(Some("the-key-of-three"));
-        (client.select("p", AT).await.unwrap().status == 200).then_some(())
-    };
-    until("the tenants of the file", LIMIT, known).await.unwrap();
-    let quota = json!({"quota_mb": 5});
-    assert_eq!(admin(&mut admin_client, Method::PATCH, "one", quota).await.0, 200);
-    assert_eq!(admin(&mut admin_client, Method::DELETE, "two", Value::Null).await.0, 200);
-    assert_eq!(
-        admin(&mut admin_client, Method::DELETE, "three?purge=true", Value::Null).await.0,
-        200
-    );
-    for restarted in [false, true] {
-        if restarted {
-            let RouterWithFile { mut process, dir, .. } = second_router;
-            process.kill().await.unwrap();
-            second_router = RouterWithFile::start(&ranch, dir).await;
-        }
-        let mut router = Client::new(second_router.addr, Some(ADMIN_KEY));
-        let answer = router.call(Method::POST, "/api/v2/reload").await.unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        assert!(answer.text().contains("cannot write changes"), "{}", answer.text());
-        let (_, one) = admin(&mut admin_client, Method::GET, "one", Value::Null).await;
-        assert_eq!(one["quota_mb"], 5.0, "restarted: {restarted}");
-        let (_, two) = admin(&mut admin_client, Method::GET, "two", Value::Null).await;
-        assert_eq!(two["status"], "disabled", "restarted: {restarted}");
-        let (three, _) = admin(&mut admin_client, Method::GET, "three", Value::Null).await;
-        assert_eq!(three, 404, "restarted: {restarted}");
-    }
 }
 
 /// A new ranch adds 500 tenants of a file quickly.

@@ -52,7 +52,7 @@ impl FileDirectory {
         std::fs::rename(aside, self.path()).unwrap();
     }
 
-    fn options(&self) -> Options {
+    pub fn options(&self) -> Options {
         Options { tenants_file: Some(self.path()), ..Router::options() }
     }
 }

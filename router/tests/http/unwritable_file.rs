@@ -112,6 +112,19 @@ async fn changes_persist_when_the_file_cannot_be_written() {
     }
 }
 
+#[tokio::test]
+async fn the_response_to_a_reload_has_the_warning() {
+    let place = FileDirectory::with(FILE);
+    Obstacle::Directory.stand_in(&place);
+    let router = Router::with(place.options()).await;
+    let admin = router.client(ADMIN);
+    assert_eq!(admin.post("/api/v2/reload", "").await.status, 200);
+    change_by_api(&router).await;
+    let reply = admin.post("/api/v2/reload", "").await;
+    assert_eq!(reply.status, 200);
+    assert!(reply.text().contains("cannot write changes"), "{}", reply.text());
+}
+
 /// A full disk leaves an empty sidecar.
 #[tokio::test]
 async fn changes_persist_when_the_sidecar_is_lost() {
