@@ -30,8 +30,8 @@ pub enum Limit {
     PageChanges,
     /// Size of a page of changes or scrolls, in bytes.
     PageBytes,
-    /// Number of addresses that a page of an earlier state examines.
-    PageAddresses,
+    /// Work after which a page of a read ends. A row counts as 1,024 and its bytes.
+    ReadSlice,
     /// Number of scrolls that a move, copy, deletion or restore changes in one step.
     StepScrolls,
     /// Number of changes that a router keeps for the watchers of a tenant.

@@ -19,6 +19,7 @@ pub(crate) mod options;
 pub(crate) mod packed_rows;
 pub(crate) mod progress;
 pub(crate) mod reclaim;
+pub(crate) mod rows;
 pub(crate) mod rows_read;
 pub(crate) mod run_blocking;
 pub(crate) mod search_index_cache;

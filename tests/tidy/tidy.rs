@@ -456,6 +456,21 @@ fn front_ends_are_independent_and_act_only_for_their_caller() {
     assert_none(&faults);
 }
 
+/// R14: an iterator of the database itself would do work that no meter counts.
+#[test]
+fn the_store_iterates_only_with_a_meter() {
+    let metered = ["store/src/db/rows.rs", "store/src/db/view.rs"];
+    let ways = ["iterator(", "iterator_opt(", "iterator_cf", "DBRawIterator", "DBIterator"];
+    let mut faults = Vec::new();
+    for Source { path, text } in files(&["rs"]) {
+        if path.starts_with("store/src/") && !metered.contains(&path.as_str()) {
+            let found = ways.iter().filter(|way| text.contains(**way));
+            faults.extend(found.map(|way| format!("{path} uses {way}; iterate through a View")));
+        }
+    }
+    assert_none(&faults);
+}
+
 /// Each module in a crate's `folder` with each path that it imports, without tests.
 fn imports(folder: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();

@@ -112,7 +112,7 @@ pub struct Limits {
     /// Of the pages that a router reads from a shard.
     pub page_changes: Option<u64>,
     pub page_bytes: Option<u64>,
-    pub page_addresses: Option<u64>,
+    pub read_slice: Option<u64>,
     /// Size from which a command is sent in parts.
     pub command_bytes: Option<u64>,
 }
@@ -128,7 +128,7 @@ impl Limits {
             scroll_bytes: lower(8, &[100, 5_000, 20_000]),
             page_changes: lower(2, &[1, 2, 5]),
             page_bytes: lower(2, &[1, 200, 5_000]),
-            page_addresses: lower(2, &[1, 2, 5]),
+            read_slice: lower(2, &[1_000, 6_000, 15_000]),
             command_bytes: lower(3, &[1_000, 8_000]),
         }
     }
@@ -141,7 +141,7 @@ impl Limits {
             &mut self.scroll_bytes,
             &mut self.page_changes,
             &mut self.page_bytes,
-            &mut self.page_addresses,
+            &mut self.read_slice,
             &mut self.command_bytes,
         ]
     }

@@ -63,7 +63,7 @@ fn lower(limits: Limits) {
         (Limit::StepScrolls, limits.atomic_scrolls),
         (Limit::PageChanges, limits.page_changes),
         (Limit::PageBytes, limits.page_bytes),
-        (Limit::PageAddresses, limits.page_addresses),
+        (Limit::ReadSlice, limits.read_slice),
         (Limit::CommandBytes, limits.command_bytes),
     ];
     let lowered: Vec<_> =

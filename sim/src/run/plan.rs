@@ -186,7 +186,7 @@ impl Plan {
             (Limit::HistoryBytes, setup.limits.history_bytes),
             (Limit::Deletions, setup.limits.deletions),
             (Limit::StepScrolls, setup.limits.atomic_scrolls),
-            (Limit::PageAddresses, setup.limits.page_addresses),
+            (Limit::ReadSlice, setup.limits.read_slice),
             (Limit::CommandBytes, setup.limits.command_bytes),
         ] {
             self.limits.retain(|(lowered, _)| *lowered != limit);

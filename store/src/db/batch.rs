@@ -16,7 +16,7 @@ use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
 use crate::db::reclaim::RemovedRanges;
 use crate::db::run_blocking::run_blocking;
 use crate::db::store::StateStore;
-use crate::db::view::for_each_row;
+use crate::db::view::View;
 use crate::error::StateError;
 
 /// Maximum entries in a batch.
@@ -153,7 +153,7 @@ impl ApplyBatch {
         let (mut found, mut bytes) = (Vec::new(), 0);
         let mut options = StateStore::range(bounds.clone());
         options.set_max_skippable_internal_keys(SKIPPED_MAX);
-        let scanned = for_each_row(store.db().raw_iterator_opt(options), |key, value| {
+        let scanned = View::Latest(store).rows_with(options).for_each(|key, value| {
             found.push(key.to_vec());
             bytes += key.len() + value.len();
             Ok(bytes <= FEW_BYTES_MAX)

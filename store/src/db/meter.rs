@@ -6,12 +6,19 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ranch_proto::limit::Limit;
+use ranch_proto::pattern::Pattern;
+use ranch_proto::scope::Scope;
+
 /// The work of finding or writing one row, without its bytes: about a microsecond.
 pub(crate) const ROW_WORK: u64 = 1024;
+/// The work after which a page of a read ends: about 15,000 small rows.
+const READ_SLICE: u64 = 16 << 20;
 
 /// The work that one job has done, and how much it may do before others get a turn.
 ///
-/// One thread at a time charges a meter. The counter is atomic only so that a view is `Sync`.
+/// The counter is atomic only so that a view is `Sync`. Threads that charge it at the same time can
+/// lose counts. Only those of a search do so, and a search ends by its deadline.
 #[derive(Debug)]
 pub(crate) struct Meter {
     slice: u64,
@@ -22,6 +29,11 @@ impl Meter {
     /// A meter that is spent after `slice` units of work.
     pub(crate) const fn new(slice: u64) -> Self {
         Self { slice, work: AtomicU64::new(0) }
+    }
+
+    /// A meter for one page of a read.
+    pub(crate) fn for_page() -> Self {
+        Self::new(Limit::ReadSlice.of(READ_SLICE))
     }
 
     /// A meter that counts and is never spent.
@@ -38,6 +50,23 @@ impl Meter {
     #[inline]
     pub(crate) fn charge_bytes(&self, bytes: u64) {
         self.work.store(self.work().saturating_add(bytes), Ordering::Relaxed);
+    }
+
+    /// Charges one match of a pattern with an encoded coordinate.
+    pub(crate) fn charge_match(&self, pattern: &Pattern, coordinate: &[u8]) {
+        self.charge_bytes(pattern.work(coordinate.len()));
+    }
+
+    /// Calls [`Scope::contains`], and charges its matches.
+    pub(crate) fn is_in_scope(&self, scope: &Scope, phext: &str, coordinate: &[u8]) -> bool {
+        self.charge_bytes(scope.work(coordinate.len()));
+        scope.contains(phext, coordinate)
+    }
+
+    /// Sets the count, to exempt work that has a limit of its own and that the next page would
+    /// repeat. If such work used up the slice, each page would advance by only one row.
+    pub(crate) fn reset_to(&self, work: u64) {
+        self.work.store(work, Ordering::Relaxed);
     }
 
     #[inline]

@@ -28,7 +28,7 @@ use crate::db::options::StateOptions;
 use crate::db::progress::Progress;
 use crate::db::reclaim::RemovedRanges;
 use crate::db::search_index_cache::IndexCache;
-use crate::db::view::for_each_row;
+use crate::db::view::View;
 use crate::db::writer::{DatabaseStatus, Writer};
 use crate::error::StateError;
 use crate::rocks;
@@ -274,7 +274,7 @@ impl StateStore {
     pub fn verify(&self) -> Result<(), StateError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
-        let read = for_each_row(self.db.raw_iterator_opt(options), |_, _| Ok(true));
+        let read = View::Latest(self).rows_with(options).for_each(|_, _| Ok(true));
         read.inspect_err(|error| self.record_damage(error))
     }
 
@@ -320,7 +320,7 @@ impl StateStore {
         bounds: keys::Bounds,
         visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
     ) -> Result<(), StateError> {
-        for_each_row(self.db.raw_iterator_opt(Self::range(bounds)), visit)
+        View::Latest(self).for_each(bounds, visit)
     }
 
     /// Hands out the permit for large commands.

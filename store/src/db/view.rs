@@ -1,34 +1,54 @@
 //! The rows that a reader sees: the latest ones, or those of a database snapshot.
+//!
+//! Each lookup and each step of an iterator charges the meter of the view.
 
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::value::{self, BodyRow, PART_BYTES};
-use rocksdb::{DB, DBPinnableSlice, DBRawIteratorWithThreadMode, SnapshotWithThreadMode};
+use rocksdb::{DB, DBPinnableSlice, ReadOptions, SnapshotWithThreadMode};
 
+use crate::db::meter::Meter;
+use crate::db::rows::Rows;
 use crate::db::rows_read;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 
-pub(crate) enum View<'a> {
-    /// The latest rows. Enough where one row has the whole answer.
+pub(crate) struct View<'a> {
+    source: Source<'a>,
+    meter: Meter,
+}
+
+enum Source<'a> {
     Latest(&'a StateStore),
-    /// The rows as of the moment when the view was made. Needed where several rows must agree.
     Snapshot(SnapshotWithThreadMode<'a, DB>),
 }
 
 impl<'a> View<'a> {
-    /// A view of the rows as they are now. It does not change.
+    /// The latest rows. Enough where one row has the whole answer. The meter is never spent.
+    #[allow(non_snake_case)]
+    pub(crate) fn Latest(store: &'a StateStore) -> Self {
+        Self { source: Source::Latest(store), meter: Meter::unlimited() }
+    }
+
+    /// The rows as they are now, for reads whose rows must agree. The meter lasts for one page.
     pub(crate) fn snapshot(store: &'a StateStore) -> Self {
-        Self::Snapshot(store.db().snapshot())
+        Self { source: Source::Snapshot(store.db().snapshot()), meter: Meter::for_page() }
+    }
+
+    pub(crate) fn meter(&self) -> &Meter {
+        &self.meter
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, StateError> {
-        match self {
-            Self::Latest(store) => store.get(key),
-            Self::Snapshot(rows) => rows
+        let row = match &self.source {
+            Source::Latest(store) => store.get(key)?,
+            Source::Snapshot(rows) => rows
                 .get_pinned(key)
                 .inspect(|row| rows_read::count(key, row.as_deref()))
-                .map_err(StateError::engine("read a row")),
-        }
+                .map_err(StateError::engine("read a row"))?,
+        };
+        self.meter.charge_rows(1);
+        self.meter.charge_bytes((key.len() + row.as_deref().map_or(0, <[u8]>::len)) as u64);
+        Ok(row)
     }
 
     /// Calls `visit` with each row of `bounds`, in order, until it returns false.
@@ -37,34 +57,16 @@ impl<'a> View<'a> {
         bounds: Bounds,
         visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
     ) -> Result<(), StateError> {
-        match self {
-            Self::Latest(store) => store.for_each(bounds, visit),
-            Self::Snapshot(rows) => {
-                for_each_row(rows.raw_iterator_opt(StateStore::range(bounds)), visit)
-            }
-        }
+        self.rows_with(StateStore::range(bounds)).for_each(visit)
     }
 
     /// As [`View::for_each`], from the last row to the first.
     pub(crate) fn for_each_reverse(
         &self,
         bounds: Bounds,
-        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
+        visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
     ) -> Result<(), StateError> {
-        let options = StateStore::range(bounds);
-        let mut rows = match self {
-            Self::Latest(store) => store.db().raw_iterator_opt(options),
-            Self::Snapshot(rows) => rows.raw_iterator_opt(options),
-        };
-        rows.seek_to_last();
-        while let Some((key, value)) = rows.item() {
-            rows_read::count(key, Some(value));
-            if !visit(key, value)? {
-                return Ok(());
-            }
-            rows.prev();
-        }
-        rows.status().map_err(StateError::engine("read rows"))
+        self.rows_with(StateStore::range(bounds)).for_each_reverse(visit)
     }
 
     /// As [`View::for_each`], but does not fill the block cache. For long scans.
@@ -73,34 +75,23 @@ impl<'a> View<'a> {
         bounds: Bounds,
         visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
     ) -> Result<(), StateError> {
-        for_each_row(self.rows(bounds), visit)
+        self.rows(bounds).for_each(visit)
     }
 
     /// An iterator over the rows of `bounds` that does not fill the block cache.
-    pub(crate) fn rows(&self, bounds: Bounds) -> DBRawIteratorWithThreadMode<'_, DB> {
+    pub(crate) fn rows(&self, bounds: Bounds) -> Rows<'_> {
         let mut options = StateStore::range(bounds);
         options.fill_cache(false);
-        match self {
-            Self::Latest(store) => store.db().raw_iterator_opt(options),
-            Self::Snapshot(rows) => rows.raw_iterator_opt(options),
-        }
+        self.rows_with(options)
     }
-}
 
-/// Calls `visit` with each row of an iterator until it returns false.
-pub(crate) fn for_each_row(
-    mut rows: DBRawIteratorWithThreadMode<'_, DB>,
-    mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
-) -> Result<(), StateError> {
-    rows.seek_to_first();
-    while let Some((key, value)) = rows.item() {
-        rows_read::count(key, Some(value));
-        if !visit(key, value)? {
-            return Ok(());
-        }
-        rows.next();
+    pub(crate) fn rows_with(&self, options: ReadOptions) -> Rows<'_> {
+        let raw = match &self.source {
+            Source::Latest(store) => store.db().raw_iterator_opt(options),
+            Source::Snapshot(rows) => rows.raw_iterator_opt(options),
+        };
+        Rows::new(raw, &self.meter)
     }
-    rows.status().map_err(StateError::engine("read rows"))
 }
 
 pub(crate) fn decode_body(row: &[u8]) -> Result<BodyRow<'_>, StateError> {

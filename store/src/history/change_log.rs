@@ -4,7 +4,7 @@
 //! of its own for as long as the version that it made is stored. All such rows precede the journal.
 //! In data that was written without a journal, the changes in the history have such rows too.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -34,22 +34,15 @@ pub(crate) struct ChangeLog<'a> {
     tenant: &'a str,
     /// The page in which a change was last looked up, and its number.
     page: RefCell<Option<(u64, Vec<u8>)>>,
-    /// Bytes of the pages that were loaded for lookups.
-    loaded_bytes: Cell<usize>,
 }
 
 impl<'a> ChangeLog<'a> {
     pub(crate) fn new(view: &'a View<'a>, group: GroupId, tenant: &'a str) -> Self {
-        Self { view, group, tenant, page: RefCell::default(), loaded_bytes: Cell::default() }
+        Self { view, group, tenant, page: RefCell::default() }
     }
 
     pub(crate) fn view(&self) -> &'a View<'a> {
         self.view
-    }
-
-    /// Bytes of the pages that lookups have loaded since the last call.
-    pub(crate) fn take_loaded_bytes(&self) -> usize {
-        self.loaded_bytes.take()
     }
 
     /// Calls `visit` with each change after a revision, in order, until it returns false. Returns
@@ -152,8 +145,6 @@ impl<'a> ChangeLog<'a> {
         if page.as_ref().is_none_or(|(loaded, _)| *loaded != number) {
             let key = keys::journal(self.group, self.tenant, number);
             *page = self.view.get(&key)?.map(|records| (number, records.to_vec()));
-            let bytes = page.as_ref().map_or(0, |(_, records)| records.len());
-            self.loaded_bytes.set(self.loaded_bytes.get() + bytes);
         }
         let mut records = page.as_ref().map_or(&[][..], |(_, records)| records);
         while let Some(record) = Record::take(&mut records)? {

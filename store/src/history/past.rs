@@ -12,8 +12,9 @@ use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::VersionInfo;
 use ranch_proto::scope::Scope;
 use ranch_proto::value::{ScrollHeader, parts_of};
-use rocksdb::{DB, DBRawIteratorWithThreadMode};
 
+use crate::db::meter::Meter;
+use crate::db::rows::Rows;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -26,6 +27,8 @@ use crate::history::version_text::Source;
 /// Number of scrolls whose version rows are read ahead. Header rows are read only up to the last of
 /// them, because after a mass deletion the next header may lie behind very many tombstones.
 const WINDOW_SCROLLS: usize = 256;
+/// Work after which no further scroll is read ahead, so that a page keeps most of its slice.
+const WINDOW_WORK: u64 = 2 << 20;
 /// Number of version rows that take as long to read as one seek to a scroll's last version row.
 const ROWS_PER_SEEK: usize = 16;
 /// Greater than every revision, so it ends the version rows of a scroll.
@@ -151,7 +154,7 @@ impl Past<'_> {
             return Ok(true);
         }
         let (phext, coordinate) = self.split(key)?;
-        Ok(self.scope.contains(phext, coordinate))
+        Ok(self.view.meter().is_in_scope(self.scope, phext, coordinate))
     }
 
     /// Whether a pattern matches an address, as in a list.
@@ -162,6 +165,7 @@ impl Past<'_> {
         if *pattern == Pattern::ALL {
             return Ok(true);
         }
+        self.view.meter().charge_match(pattern, self.split(at.key)?.1);
         let coordinate = self.coordinate(at.key)?;
         let last = at.header.map(|it| it.revision).or(at.newest.map(|it| it.revision));
         let is_selected = |revision| self.usage.is_selected(pattern, &coordinate, revision);
@@ -316,8 +320,10 @@ impl Past<'_> {
             rows
         });
         loop {
-            let mut window = rows.as_mut().map(next_window).transpose()?.unwrap_or_default();
-            let last = window.back().filter(|_| window.len() == WINDOW_SCROLLS);
+            let window = rows.as_mut().map(|rows| next_window(rows, self.view.meter()));
+            let mut window = window.transpose()?.unwrap_or_default();
+            let has_more = rows.as_ref().is_some_and(|rows| rows.key().is_some());
+            let last = window.back().filter(|_| has_more || window.len() == WINDOW_SCROLLS);
             let window_end = last.map(|(key, _)| [&key[..], &PAST_VERSIONS].concat());
             let end = window_end.clone().unwrap_or_else(|| high.clone());
             let mut continues = true;
@@ -356,22 +362,22 @@ fn as_version(header_key: &[u8]) -> Vec<u8> {
 
 /// The header keys of the next scrolls with version rows, each with its newest row.
 fn next_window(
-    rows: &mut DBRawIteratorWithThreadMode<'_, DB>,
+    rows: &mut Rows<'_>,
+    meter: &Meter,
 ) -> Result<VecDeque<(Vec<u8>, EarlierVersion)>, StateError> {
     let mut window: VecDeque<(Vec<u8>, EarlierVersion)> = VecDeque::new();
-    let mut rows_of_scroll = 0;
+    let (mut rows_of_scroll, work_max) = (0, meter.work() + WINDOW_WORK);
     while let Some((key, row)) = rows.item() {
         let version = EarlierVersion::from_row(key, row)?;
         let mut scroll = key[..key.len() - size_of::<u64>()].to_vec();
         keys::set_kind(&mut scroll, Kind::Header);
         if window.pop_back_if(|(last, _)| *last == scroll).is_some() {
             rows_of_scroll += 1;
-        } else if window.len() == WINDOW_SCROLLS {
+        } else if window.len() == WINDOW_SCROLLS || meter.work() >= work_max {
             break;
         } else {
             rows_of_scroll = 1;
         }
-        crate::db::rows_read::count(&scroll, rows.value());
         if rows_of_scroll == ROWS_PER_SEEK {
             rows.seek_for_prev(keys::version(&scroll, u64::MAX));
         } else {

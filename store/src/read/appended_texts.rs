@@ -4,7 +4,6 @@
 //! takes one step for each append in between, so a page does this once for all these versions.
 
 use std::collections::HashMap;
-use std::mem;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -19,7 +18,6 @@ const APPENDS_BYTES_MAX: usize = 5 << 20;
 #[derive(Default)]
 pub(crate) struct AppendedTexts {
     by_scroll: HashMap<Vec<u8>, (Range<u64>, Bytes)>,
-    cost_bytes: usize,
 }
 
 impl AppendedTexts {
@@ -29,20 +27,12 @@ impl AppendedTexts {
         revisions.contains(&revision).then(|| text.clone())
     }
 
-    /// Keeps a text that was found by following this number of `appends`.
-    pub(crate) fn insert(
-        &mut self,
-        scroll: &[u8],
-        revisions: Range<u64>,
-        text: Bytes,
-        appends: usize,
-    ) {
-        self.cost_bytes += text.len() + (appends * APPEND_BYTES).min(APPENDS_BYTES_MAX);
+    pub(crate) fn insert(&mut self, scroll: &[u8], revisions: Range<u64>, text: Bytes) {
         self.by_scroll.insert(scroll.to_vec(), (revisions, text));
     }
 
-    /// The cost of finding and loading texts since the last call, in bytes.
-    pub(crate) fn take_cost_bytes(&mut self) -> usize {
-        mem::take(&mut self.cost_bytes)
+    /// The work that a page is charged for following this number of appends to one scroll.
+    pub(crate) fn work(appends: usize) -> u64 {
+        (appends * APPEND_BYTES).min(APPENDS_BYTES_MAX) as u64
     }
 }

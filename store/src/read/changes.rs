@@ -42,10 +42,6 @@ use crate::read::scroll_history::Versions;
 const PAGE_CHANGES: usize = 10_000;
 /// Maximum bytes on a page. A single larger change has a page of its own.
 const PAGE_BYTES: usize = 1 << 20;
-/// Maximum rows that a page reads, also if few of them match.
-const PAGE_ROWS: usize = 20_000;
-/// Bytes of text that take as long to read as a row.
-const ROW_TEXT_BYTES: usize = 1 << 10;
 /// Overhead of a change in an answer, in bytes.
 const CHANGE_BYTES: usize = 32;
 
@@ -96,7 +92,6 @@ struct Page<'a> {
     earlier_revisions: HashMap<Vec<u8>, Option<u64>>,
     limit: usize,
     bytes: usize,
-    rows: usize,
     /// Number of changes that were read, but concern scrolls that the client does not ask for.
     unrelated: usize,
     reply: ChangesReply,
@@ -144,6 +139,8 @@ pub(crate) fn page(
         return Ok(too_old());
     }
     let deletions = deletions.between(deletions_after, reply.as_of)?;
+    // Each page reads the deletions again, and a caller may read several pages from one view.
+    view.meter().reset_to(0);
     let (limit, limit_max) = (list.limit as usize, Limit::PageChanges.of(PAGE_CHANGES));
     let page = Page {
         view,
@@ -161,7 +158,6 @@ pub(crate) fn page(
         earlier_revisions: HashMap::new(),
         limit: if limit == 0 { limit_max } else { limit.min(limit_max) },
         bytes: 0,
-        rows: 0,
         unrelated: 0,
         reply,
     };
@@ -271,8 +267,6 @@ impl Page<'_> {
                 return Ok(false);
             }
         }
-        let lookups = self.changes.take_loaded_bytes() + self.appended.take_cost_bytes();
-        self.rows += (record.text.len() + lookups) / ROW_TEXT_BYTES;
         self.add(record)
     }
 
@@ -412,10 +406,11 @@ impl Page<'_> {
         let malformed = |source| StateError::Key { what: "scroll", source };
         let (phext, coordinate) = keys::split_scroll_part(scroll).map_err(malformed)?;
         let is_other_phext = !self.list.phext.is_empty() && self.list.phext != phext;
-        if is_other_phext || !self.scope.contains(phext, coordinate) {
+        if is_other_phext || !self.view.meter().is_in_scope(self.scope, phext, coordinate) {
             return Ok(None);
         }
         if let Some(pattern) = &self.pattern {
+            self.view.meter().charge_match(pattern, coordinate);
             let at = Coordinate::from_key(coordinate).map_err(malformed)?;
             if !self.usage.is_selected(pattern, &at, revision) {
                 return Ok(None);
@@ -426,12 +421,13 @@ impl Page<'_> {
     }
 
     fn is_full(&self) -> bool {
-        self.rows >= PAGE_ROWS || self.reply.changes.len() == self.limit
+        let is_spent = self.reply.complete_to > self.list.after && self.view.meter().is_spent();
+        is_spent || self.reply.changes.len() == self.limit
     }
 
     /// Counts a row that is not on the page.
     fn pass(&mut self, revision: u64) -> bool {
-        self.rows += 1;
+        self.view.meter().charge_rows(1);
         self.reply.complete_to = revision;
         true
     }

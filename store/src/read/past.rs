@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
 use ranch_proto::keys::{self, Kind};
-use ranch_proto::limit::Limit;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::read_reply::Kind as Reply;
 use ranch_proto::schema::{
@@ -26,10 +25,6 @@ use crate::read::scan::includes_files;
 
 /// Maximum bytes on a page. A single larger scroll has a page of its own.
 const PAGE_BYTES: usize = 1 << 20;
-/// Maximum addresses that a page examines. Each may need several lookups.
-const PAGE_ADDRESSES: usize = 10_000;
-/// Bytes of compared texts after which a page ends.
-const COMPARED_BYTES_MAX: u64 = 16 << 20;
 /// Overhead of a scroll in a reply, in bytes.
 const SCROLL_BYTES: usize = 64;
 /// Maximum phexts on a page.
@@ -59,9 +54,8 @@ pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls, files: bool) -> Result<R
     };
     let selection =
         Selection { phext: &scan.phext, pattern: &pattern, after: &after, with_deleted: true };
-    let addresses_max = Limit::PageAddresses.of(PAGE_ADDRESSES);
     let bytes_max = at_most(scan.max_bytes, PAGE_BYTES);
-    let (mut page, mut addresses, mut bytes, mut is_lost) = (ScanReply::default(), 0, 0, false);
+    let (mut page, mut bytes, mut is_lost) = (ScanReply::default(), 0, false);
     past.walk(selection, |at| {
         let coordinate = Bytes::copy_from_slice(past.split(at.key)?.1);
         if scan.numeric_only && coordinate[..] >= FIRST_NAMED_KEY[..] {
@@ -82,11 +76,11 @@ pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls, files: bool) -> Result<R
         bytes += if with_text { length as usize } else { 0 };
         let is_full = page.scrolls.len() == at_most(scan.limit, usize::MAX)
             || (bytes > bytes_max && !page.scrolls.is_empty());
-        page.more = addresses == addresses_max || (version.is_some() && is_full);
+        let is_spent = !page.next_after.is_empty() && past.view.meter().is_spent();
+        page.more = is_spent || (version.is_some() && is_full);
         if page.more {
             return Ok(false);
         }
-        addresses += 1;
         page.next_after = coordinate.clone();
         let Some(version) = version else { return Ok(true) };
         is_lost = scan.texts && past.is_lost(at.key, version)?;
@@ -137,15 +131,14 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
     let pattern = Pattern::from_wire(&list.pattern)?;
     let selection =
         Selection { phext: &list.phext, pattern: &pattern, after: &list.after, with_deleted: true };
-    let (mut differences, addresses_max) = (Vec::new(), Limit::PageAddresses.of(PAGE_ADDRESSES));
-    let (mut addresses, mut bytes, mut compared_bytes, mut examined) = (0, 0, 0, Vec::new());
+    let (mut differences, mut bytes, mut examined) = (Vec::new(), 0, Vec::<u8>::new());
     let has_ended = past.walk(selection, |at| {
-        if addresses == addresses_max || bytes > PAGE_BYTES || compared_bytes > COMPARED_BYTES_MAX {
+        if bytes > PAGE_BYTES || (!examined.is_empty() && past.view.meter().is_spent()) {
             return Ok(false);
         }
         if past.matches(&pattern, &at)? {
             let states = [past.version_at(&at, list.at)?, past.version_at(&at, list.until)?];
-            if past.differ(at.key, states, &mut compared_bytes)? {
+            if past.differ(at.key, states, &mut 0)? {
                 if differences.len() == at_most(list.limit, usize::MAX) {
                     return Ok(false);
                 }
@@ -163,7 +156,6 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
                 differences.push(found);
             }
         }
-        addresses += 1;
         examined.clear();
         examined.extend_from_slice(past.scroll_part(at.key));
         Ok(true)

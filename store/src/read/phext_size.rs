@@ -20,8 +20,6 @@ use crate::error::{ReadError, StateError};
 use crate::history::change_rows::ChangeRow;
 use crate::history::past::Past;
 
-/// Header rows after which a request ends.
-const PAGE_ROWS: usize = 100_000;
 /// Maximum changes of the tenant that are read to find the blocks that have changed.
 const CHANGES_MAX: usize = 20_000;
 /// Header rows that take as long to read as a seek to the last scroll of a section.
@@ -166,15 +164,13 @@ impl Measurement<'_> {
             None => Blocks::unknown(),
         };
         let mut rest = blocks.split_after(&after).into_iter();
-        let (mut block, mut rows) = (rest.next(), 0);
-        while rows < PAGE_ROWS
-            && let Some(current) = block.take()
-        {
+        let (mut block, mut is_spent) = (rest.next(), false);
+        while !is_spent && let Some(current) = block.take() {
             let (sum, cut) = if let Some(sum) = current.sum {
                 (sum, None)
             } else {
                 let (sum, cut) = self.read_block(&after, &current.last)?;
-                rows += sum.rows;
+                is_spent = self.past.view.meter().is_spent();
                 (sum, cut.filter(|cut| *cut != current.last))
             };
             (after, block) = match cut {
@@ -274,7 +270,7 @@ impl Measurement<'_> {
 
     fn sum_of_row(&self, coordinate: &[u8], row: &[u8]) -> Result<Sum, StateError> {
         let skipped = Sum { rows: 1, ..Sum::default() };
-        if !self.past.scope.contains(&self.request.phext, coordinate) {
+        if !self.past.view.meter().is_in_scope(self.past.scope, &self.request.phext, coordinate) {
             return Ok(skipped);
         }
         let (header, _) = ScrollHeader::decode(row)

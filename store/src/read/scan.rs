@@ -1,4 +1,4 @@
-//! Pages of scrolls in key order, with limits on bytes and rows.
+//! Pages of scrolls in key order, with limits on bytes and work.
 
 use bytes::Bytes;
 use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
@@ -19,12 +19,8 @@ use crate::scrolls::stored_text::StoredText;
 
 /// Maximum bytes on a page. A single larger scroll has a page of its own.
 const PAGE_BYTES: usize = 1 << 20;
-/// Maximum rows that a page reads, also if few of them match.
-const PAGE_ROWS: usize = 100_000;
 /// Maximum bytes of a first line if the request asks for whole lines.
 const LINE_MAX: usize = 64 << 10;
-/// Bytes read for hashes and whole lines after which a page ends.
-const LOADED_BYTES_MAX: usize = 16 << 20;
 /// Overhead of a scroll in an answer, in bytes.
 const SCROLL_BYTES: usize = 64;
 
@@ -38,9 +34,6 @@ struct Page<'a> {
     includes_files: bool,
     bytes_max: usize,
     bytes: usize,
-    rows: usize,
-    /// Bytes of texts that were read, but are not on the page.
-    loaded_bytes: usize,
     /// Position of the coordinate in keys.
     coordinate_at: usize,
     reply: ScanReply,
@@ -77,8 +70,6 @@ pub(crate) fn page(
         includes_files: includes_files(scan, files),
         bytes_max: if requested == 0 { bytes_max } else { requested.min(bytes_max) },
         bytes: 0,
-        rows: 0,
-        loaded_bytes: 0,
         coordinate_at: keys::phext_bounds(kind, group, tenant, &scan.phext).0.len(),
         reply: ScanReply::default(),
     };
@@ -154,9 +145,10 @@ impl Page<'_> {
     fn add_row(&mut self, key: &[u8], row: &[u8]) -> Result<bool, StateError> {
         let coordinate = &key[self.coordinate_at..];
         let limit = self.scan.limit as usize;
-        let has_read_enough = self.rows == PAGE_ROWS || self.loaded_bytes >= LOADED_BYTES_MAX;
+        let meter = self.view.meter();
+        let has_read_enough = !self.reply.next_after.is_empty() && meter.is_spent();
         // A full page must not reveal that scrolls outside the scope follow.
-        let is_in_scope = self.scope.contains(&self.scan.phext, coordinate);
+        let is_in_scope = meter.is_in_scope(self.scope, &self.scan.phext, coordinate);
         if has_read_enough || (is_in_scope && limit > 0 && self.reply.scrolls.len() == limit) {
             return Ok(self.end());
         }
@@ -177,7 +169,6 @@ impl Page<'_> {
             }
             self.reply.scrolls.push(scroll);
         }
-        self.rows += 1;
         self.reply.next_after = Bytes::copy_from_slice(&key[self.coordinate_at..]);
         Ok(true)
     }
@@ -201,19 +192,18 @@ impl Page<'_> {
     }
 
     /// The hash of a text with appended chunks, by the key of its body.
-    fn compute_hash(&mut self, key: &[u8]) -> Result<u128, StateError> {
+    fn compute_hash(&self, key: &[u8]) -> Result<u128, StateError> {
         let view = self.view;
         let row = view.get(key)?.ok_or(StateError::IncompleteScroll)?;
         let BodyRow::InParts(header, rows) = decode_body(&row)? else {
             return Err(StateError::IncompleteScroll);
         };
-        self.loaded_bytes += header.length as usize;
         StoredText::new(key, rows, header.length).hash(view)
     }
 
     /// A scroll with its first line, which is whole if the request asks for that.
     fn scroll_with_first_line(
-        &mut self,
+        &self,
         coordinate: Bytes,
         key: &[u8],
         row: &[u8],
@@ -225,7 +215,6 @@ impl Page<'_> {
             && may_be_cut(&row)
             && let Some(line) = whole_line(self.view, &body_key(key))?
         {
-            self.loaded_bytes += (row.header.length as usize).min(value::PART_BYTES);
             let (first_line, more_lines, line_cut) = line;
             return Ok(Scroll { first_line, more_lines, line_cut, ..scroll });
         }
@@ -239,6 +228,7 @@ impl Page<'_> {
 
     fn matches(&self, coordinate: &[u8], row: &[u8]) -> Result<bool, StateError> {
         let Some((pattern, usage)) = &self.pattern else { return Ok(true) };
+        self.view.meter().charge_match(pattern, coordinate);
         let at = Coordinate::from_key(coordinate)
             .map_err(|source| StateError::Key { what: "scroll", source })?;
         if pattern.matches(&at) {

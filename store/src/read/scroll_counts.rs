@@ -15,8 +15,6 @@ use crate::error::{ReadError, StateError};
 use crate::read::reader::usage_row;
 use crate::read::scan;
 
-/// Maximum rows that one page counts.
-const PAGE_ROWS: usize = 200_000;
 /// Maximum counts on a page. Their names have up to 1 KiB.
 const PAGE_COUNTS: usize = 10_000;
 /// Maximum bytes of names after which a page ends.
@@ -30,7 +28,8 @@ pub(crate) fn page(
     request: &CountScrolls,
     scope: &Scope,
 ) -> Result<CountsReply, ReadError> {
-    let view = View::Latest(store);
+    let view = View::snapshot(store);
+    let meter = view.meter();
     let pattern = Pattern::from_wire(&request.pattern)?;
     let usage = usage_row(&view, group, tenant)?;
     let scan = ScanScrolls {
@@ -43,26 +42,27 @@ pub(crate) fn page(
     let limit = if requested == 0 { PAGE_COUNTS } else { requested.min(PAGE_COUNTS) };
     let mut counter = ScrollCounter::new(&pattern, request.components);
     let all = pattern == Pattern::ALL;
-    let (mut rows, mut counts, mut bytes, mut more) = (0, 0, 0, false);
+    let (mut counts, mut bytes, mut more) = (0, 0, false);
     let mut next_after = Vec::new();
     for bounds in scan::bounds(group, Kind::Header, tenant, &pattern, &scan, scope) {
         // Counting a large phext must not evict the blocks that other reads need.
         view.for_each_uncached(bounds, |key, row| {
-            if rows == PAGE_ROWS || counts == limit || bytes > PAGE_BYTES {
+            let is_spent = !next_after.is_empty() && meter.is_spent();
+            if is_spent || counts == limit || bytes > PAGE_BYTES {
                 more = true;
                 return Ok(false);
             }
-            rows += 1;
             let coordinate = &key[coordinate_at..];
             next_after.clear();
             next_after.extend_from_slice(coordinate);
-            if !scope.contains(&scan.phext, coordinate) {
+            if !meter.is_in_scope(scope, &scan.phext, coordinate) {
                 return Ok(true);
             }
             let (header, _) = ScrollHeader::decode(row)
                 .map_err(|source| StateError::Value { what: "header", source })?;
             let malformed = |source| StateError::Key { what: "scroll", source };
             if !all {
+                meter.charge_match(&pattern, coordinate);
                 let coordinate = Coordinate::from_key(coordinate).map_err(malformed)?;
                 if !usage.is_selected(&pattern, &coordinate, header.revision) {
                     return Ok(true);

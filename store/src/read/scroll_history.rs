@@ -185,7 +185,9 @@ impl<'a> Versions<'a> {
         if let Some(text) = appended.get(self.scroll, version.revision) {
             return Ok(Source::Whole(text));
         }
+        let work = self.view.meter().work();
         let (owner, appends) = self.earlier.with_own_text(version)?;
+        self.view.meter().reset_to(work + AppendedTexts::work(appends));
         let text = match self.earlier.own_source(owner)? {
             Source::Whole(text) => text,
             // Versions with appended chunks refer to their rows directly, so they never get here.
@@ -195,7 +197,7 @@ impl<'a> Versions<'a> {
             Source::Dropped => return Ok(Source::Dropped),
         };
         let revisions = version.revision..owner.map_or(u64::MAX, |owner| owner.revision);
-        appended.insert(self.scroll, revisions, text.clone(), appends);
+        appended.insert(self.scroll, revisions, text.clone());
         Ok(Source::Whole(text))
     }
 

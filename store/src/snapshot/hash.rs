@@ -13,11 +13,10 @@ use std::time::Duration;
 
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
-use rocksdb::{DB, SnapshotWithThreadMode};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::db::store::StateStore;
-use crate::db::view::for_each_row;
+use crate::db::view::View;
 use crate::error::StateError;
 use crate::snapshot::applied;
 use crate::snapshot::row_hasher::RowHasher;
@@ -94,12 +93,12 @@ fn wait_and_hash(
 ) -> Result<HashAt, StateError> {
     let Some(progress) = store.progress(group) else { return Ok(HashAt::Stopped) };
     let mut barrier = progress.barriers().register(index);
-    let mut snapshot = store.db().snapshot();
+    let mut snapshot = View::snapshot(store);
     let mut applied_index = index_in(&snapshot, group)?;
     if applied_index < index {
         drop(snapshot);
         let pause = barrier.wait(wait);
-        snapshot = store.db().snapshot();
+        snapshot = View::snapshot(store);
         drop(pause);
         applied_index = index_in(&snapshot, group)?;
     }
@@ -116,13 +115,13 @@ fn wait_and_hash(
     }
 }
 
-fn index_in(snapshot: &SnapshotWithThreadMode<'_, DB>, group: GroupId) -> Result<u64, StateError> {
+fn index_in(snapshot: &View<'_>, group: GroupId) -> Result<u64, StateError> {
     Ok(applied(snapshot, group)?.last.map_or(0, |id| id.index))
 }
 
 /// The hashes of all kinds; `None` if the rate limiter stopped the work.
 fn hash_rows(
-    snapshot: &SnapshotWithThreadMode<'_, DB>,
+    snapshot: &View<'_>,
     group: GroupId,
     mut limit_rate: impl FnMut(usize) -> bool,
 ) -> Result<Option<Vec<KindHash>>, StateError> {
@@ -133,7 +132,7 @@ fn hash_rows(
     let mut current: Option<(u8, RowHasher)> = None;
     let mut bytes = 0;
     let mut continues = limit_rate(0);
-    for_each_row(snapshot.raw_iterator_opt(options), |key, value| {
+    snapshot.rows_with(options).for_each(|key, value| {
         if !continues {
             return Ok(false);
         }

@@ -12,12 +12,12 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{SnapshotChunk, SnapshotEnd, SnapshotMeta};
-use rocksdb::{DB, SnapshotWithThreadMode};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::background;
 use crate::db::applied::{decode_applied, nothing_applied};
 use crate::db::store::{StateStore, crash_point};
+use crate::db::view::View;
 use crate::error::StateError;
 use crate::snapshot::row_hasher::RowHasher;
 
@@ -97,7 +97,7 @@ fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Piece
     let (out, pieces) = mpsc::channel(READ_AHEAD);
     let store = Arc::clone(store);
     let spawned = background::spawn(format!("snapshot-{group}"), move || {
-        let snapshot = store.db().snapshot();
+        let snapshot = View::snapshot(&store);
         let meta = applied(&snapshot, group);
         let usable = meta.is_ok();
         // Sending fails if the caller of `open` is gone.
@@ -120,24 +120,18 @@ fn start(store: &Arc<StateStore>, group: GroupId) -> Result<(MetaReceiver, Piece
 }
 
 /// The last applied entry and membership in a database snapshot.
-pub(crate) fn applied(
-    snapshot: &SnapshotWithThreadMode<'_, DB>,
-    group: GroupId,
-) -> Result<SnapshotMeta, StateError> {
-    let row = snapshot.get(keys::applied(group)).map_err(StateError::engine("read a row"))?;
+pub(crate) fn applied(snapshot: &View<'_>, group: GroupId) -> Result<SnapshotMeta, StateError> {
+    let row = snapshot.get(&keys::applied(group))?;
     row.map_or_else(|| Ok(nothing_applied()), |row| decode_applied(&row))
 }
 
 /// Sends all chunks; `None` if the receiver is gone.
 fn read(
-    snapshot: &SnapshotWithThreadMode<'_, DB>,
+    snapshot: &View<'_>,
     group: GroupId,
     out: &mpsc::Sender<Result<SnapshotPiece, StateError>>,
 ) -> Result<Option<SnapshotEnd>, StateError> {
-    let mut options = StateStore::range(keys::shard_bounds(group));
-    // A long scan must not evict other blocks from the cache.
-    options.fill_cache(false);
-    let mut rows = snapshot.raw_iterator_opt(options);
+    let mut rows = snapshot.rows(keys::shard_bounds(group));
     rows.seek_to_first();
     let mut hash = RowHasher::default();
     let mut chunk = SnapshotChunk::default();

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use ranch_proto::keys;
 use ranch_proto::pattern::Pattern;
 
-use super::{Page, ROW_TEXT_BYTES};
+use super::Page;
 use crate::db::totals_rows::PhextRow;
 use crate::error::StateError;
 use crate::history::past::{Past, Selection};
@@ -30,7 +30,7 @@ impl Page<'_> {
     }
 
     /// Revisions after `after` that include all changes which the page may still list. Returns
-    /// `None` if finding them takes more work than the page has done so far.
+    /// `None` if finding them takes more than a slice, or twice the work of the page so far.
     pub(super) fn revisions_of_phext(
         &self,
         after: u64,
@@ -47,11 +47,10 @@ impl Page<'_> {
             after: &[],
             with_deleted: ended_after < usage.revision,
         };
-        let (mut revisions, mut work) = (BTreeSet::new(), 0);
-        let mut may_continue = || {
-            work += 1 + changes.take_loaded_bytes() / ROW_TEXT_BYTES;
-            work <= self.rows
-        };
+        let (mut revisions, meter) = (BTreeSet::new(), view.meter());
+        let page_work = meter.work();
+        meter.reset_to(0);
+        let may_continue = || meter.work() <= 2 * page_work && !meter.is_spent();
         let is_complete = past.walk(selection, |at| {
             let current = at.header.map(|header| header.revision);
             revisions.extend(current);
@@ -67,6 +66,7 @@ impl Page<'_> {
             }
             Ok(may_continue())
         })?;
+        meter.reset_to(page_work);
         revisions.retain(|revision| (after + 1..=as_of).contains(revision));
         Ok(is_complete.then_some(revisions))
     }

@@ -7,8 +7,9 @@ use ranch_proto::pattern::{KeyRange, Pattern};
 use ranch_proto::schema::SearchScrolls;
 use ranch_proto::scope::Scope;
 use ranch_proto::value;
-use rocksdb::{DB, DBRawIteratorWithThreadMode};
 
+use crate::db::meter::Meter;
+use crate::db::rows::Rows;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::{ReadError, StateError};
@@ -29,7 +30,7 @@ pub(super) trait Batches: Send {
 
 /// All scrolls that a request selects.
 pub(super) struct Candidates<'a> {
-    headers: DBRawIteratorWithThreadMode<'a, DB>,
+    headers: Rows<'a>,
     /// Ranges of header rows after the current one.
     ranges: Box<dyn Iterator<Item = Bounds> + Send + 'a>,
     /// The end of the current range.
@@ -120,7 +121,9 @@ impl Batches for Candidates<'_> {
         batch.passed_over = 0;
         let mut bytes = 0;
         let mut is_next = false;
-        while bytes < BATCH_BYTES {
+        // A search can stop only between batches, so costly patterns must end a batch, too.
+        let meter = Meter::for_page();
+        while bytes < BATCH_BYTES && !meter.is_spent() {
             let row = self.headers.item().filter(|(key, _)| *key < self.end.as_slice());
             let Some((key, row)) = row else {
                 self.headers.status().map_err(StateError::engine("read rows"))?;
@@ -134,6 +137,7 @@ impl Batches for Candidates<'_> {
                 .map_err(|source| StateError::Value { what: "header", source })?;
             let revision = row.header.revision;
             bytes += ROW_COST;
+            meter.charge_bytes(self.scope.work(key.len() - self.phext_at));
             // A scroll outside the scope must not count as skipped, because the last skipped key
             // can become part of the cursor.
             if !is_in_scope(&self.scope, &key[self.phext_at..]) {
@@ -142,7 +146,10 @@ impl Batches for Candidates<'_> {
                 continue;
             }
             let matches = match &self.pattern {
-                Some((pattern, usage)) => matches(pattern, usage, key, revision)?,
+                Some((pattern, usage)) => {
+                    meter.charge_match(pattern, &key[self.phext_at..]);
+                    matches(pattern, usage, key, revision)?
+                }
                 None => true,
             };
             let key = &key[self.phext_at..];
