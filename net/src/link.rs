@@ -44,7 +44,9 @@ pub use clock::{clock_us, expiry};
 pub use connection::{Caller, Connection};
 pub use envelope::Envelope;
 pub use flow::{Flow, FlowShares};
-pub use frame_queue::{FrameReceiver, FrameSender, FrameTooLarge, Outgoing, frame_queue};
+pub use frame_queue::{
+    FrameReceiver, FrameSender, FrameTooLarge, Outgoing, QueueBudget, frame_queue,
+};
 pub use framed::{Inbound, start_framed};
 pub use host_names::listen;
 pub use join_call::{JoinCallError, ask_to_join};

@@ -41,6 +41,7 @@ use crate::replication::freshness;
 use crate::replication::snapshot::SnapshotSender;
 use crate::replication::transfer_leadership::{Successors, transfer_all};
 use crate::server::incoming;
+use crate::server::link_budget::LinkBudget;
 use crate::server::request_handler::RequestHandler;
 use crate::server::service::Service;
 use crate::storage::disk::Disk;
@@ -98,6 +99,7 @@ impl Node {
             cluster_name: options.config.cluster.name.clone(),
             throttle: Arc::default(),
             settings: settings_of(&options.config),
+            link_budget: Arc::new(LinkBudget::new(options.memory().links_bytes as usize)),
         });
         let grpc = RanchServer::from_arc(Arc::clone(&service))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)

@@ -2,6 +2,7 @@
 
 pub(crate) mod caller_role;
 pub(crate) mod incoming;
+pub(crate) mod link_budget;
 mod link_requests;
 pub(crate) mod link_server;
 pub(crate) mod metrics;

@@ -16,8 +16,10 @@ const PROCESSES_PER_MACHINE: u64 = 4;
 /// An embedded router gets its node's memory limit divided by this number.
 const EMBEDDED_ROUTER_DIVISOR: u64 = 4;
 
-/// Memory of a node for its code, its links and the newest entries of its log, in bytes.
-const NODE_BASE_BYTES: u64 = 64 << 20;
+/// Memory of a node for its code and the newest entries of its log, in bytes.
+const NODE_BASE_BYTES: u64 = 32 << 20;
+/// Minimum memory of a node for the requests and replies on its links, in bytes.
+const LINKS_BYTES_MIN: u64 = 32 << 20;
 /// Size of the largest batch, in bytes.
 const BATCH_BYTES: u64 = 16 << 20;
 /// Minimum memory of a node for commands that wait or are in flight, in bytes.
@@ -36,6 +38,8 @@ pub struct NodeMemory {
     pub needed_bytes: u64,
     /// Memory for commands that wait or are in flight, in bytes.
     pub commands_bytes: u64,
+    /// Memory for the requests and replies of tenants on all links, in bytes.
+    pub links_bytes: u64,
     /// Number of processors that the node can keep busy with bulk work.
     pub processors: u32,
 }
@@ -47,8 +51,8 @@ impl NodeMemory {
         Self::new(config, node_bytes(&config.limits, has_router), processors)
     }
 
-    /// Divides `limit` bytes. Of the memory beyond `needed_bytes`, a quarter is for commands and
-    /// half is for bulk work. The rest is a margin for the allocator.
+    /// Divides `limit` bytes. Of the memory beyond `needed_bytes`, a quarter is for commands, half
+    /// is for bulk work, and an eighth for links. The rest is a margin for the allocator.
     pub fn new(config: &Config, limit: u64, processors: u64) -> Self {
         let storage = &config.storage;
         // The database fills a third write buffer while two are being flushed.
@@ -58,6 +62,7 @@ impl NodeMemory {
         let large_command = config.limits.scroll_max_bytes.max(BATCH_BYTES) * 5 / 2;
         let embeddings = if config.embeddings.url.is_some() { EMBEDDINGS_BYTES } else { 0 };
         let needed_bytes = NODE_BASE_BYTES
+            + LINKS_BYTES_MIN
             + embeddings
             + caches
             + large_command
@@ -68,6 +73,7 @@ impl NodeMemory {
         Self {
             needed_bytes,
             commands_bytes: COMMANDS_BYTES_MIN + spare / 4,
+            links_bytes: LINKS_BYTES_MIN + spare / 8,
             processors: processors.max(PROCESSORS_MIN) as u32,
         }
     }
@@ -156,6 +162,7 @@ mod tests {
             let node = NodeMemory::new(&config, limit, processors);
             assert_eq!(node.processors, busy);
             let added = (u64::from(node.processors) - PROCESSORS_MIN) * PROCESSOR_BYTES;
+            let added = added + node.links_bytes - LINKS_BYTES_MIN;
             assert!(needed + added + node.commands_bytes - COMMANDS_BYTES_MIN <= limit);
         }
     }

@@ -1,5 +1,8 @@
 //! Flows: the streams of requests that share a link, and their shares of its limits.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
 use ranch_proto::schema::{Command, Request, read_request, request};
 use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64;
@@ -74,12 +77,15 @@ fn is_small(command: &Command) -> bool {
 }
 
 /// A byte budget that flows share. A flow may grow while it holds less than a fraction of the free
-/// bytes, so busy flows always leave room for another flow.
+/// bytes, so busy flows always leave room for another flow. Several links can share one budget.
 #[derive(Debug)]
 pub struct FlowShares {
     limit: usize,
     divisor: usize,
-    total: usize,
+    /// Bytes that the flows of all links hold.
+    total: Arc<AtomicUsize>,
+    /// The part of `total` that the flows of this link hold.
+    own: usize,
     /// Contains only flows that hold bytes.
     held: FxHashMap<Flow, usize>,
 }
@@ -88,31 +94,57 @@ impl FlowShares {
     /// A flow that is alone gets `limit / (divisor + 1)` bytes.
     #[must_use]
     pub fn new(limit: usize, divisor: usize) -> Self {
-        Self { limit, divisor, total: 0, held: FxHashMap::default() }
+        Self { limit, divisor, total: Arc::default(), own: 0, held: FxHashMap::default() }
+    }
+
+    /// The shares of another link in the same budget. Dropping them releases all their bytes.
+    #[must_use]
+    pub fn for_another_link(&self) -> Self {
+        let (total, held) = (Arc::clone(&self.total), FxHashMap::default());
+        Self { limit: self.limit, divisor: self.divisor, total, own: 0, held }
+    }
+
+    /// Bytes of the budget that no link holds.
+    #[must_use]
+    pub fn free_bytes(&self) -> usize {
+        self.limit.saturating_sub(self.total.load(Relaxed))
+    }
+
+    /// Bytes that the flows of this link hold.
+    pub(super) fn own_bytes(&self) -> usize {
+        self.own
     }
 
     /// Whether a flow may add another item, of any size.
     #[must_use]
     pub fn has_room(&self, flow: Flow) -> bool {
         let held = self.held.get(&flow).copied().unwrap_or(0);
-        held * self.divisor < self.limit.saturating_sub(self.total)
+        held * self.divisor < self.free_bytes()
     }
 
     /// Counts bytes until they are released.
     pub fn hold(&mut self, flow: Flow, bytes: usize) {
-        self.total += bytes;
+        self.total.fetch_add(bytes, Relaxed);
+        self.own += bytes;
         *self.held.entry(flow).or_default() += bytes;
     }
 
     /// Undoes [`FlowShares::hold`].
     pub fn release(&mut self, flow: Flow, bytes: usize) {
-        self.total -= bytes;
+        self.total.fetch_sub(bytes, Relaxed);
+        self.own -= bytes;
         if let Some(held) = self.held.get_mut(&flow) {
             *held -= bytes;
             if *held == 0 {
                 self.held.remove(&flow);
             }
         }
+    }
+}
+
+impl Drop for FlowShares {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.own, Relaxed);
     }
 }
 

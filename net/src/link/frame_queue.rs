@@ -30,9 +30,13 @@ const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;
 const MESSAGE_FRAMES_MAX: usize = 256;
 /// Maximum size of a message with several frames, in bytes.
 const MESSAGE_TARGET_BYTES: usize = 512 << 10;
-/// Bytes that the frames of all tenants share, of which one flow gets a ninth.
+/// Bytes that the frames of all tenants share in a queue with a budget of its own.
 const TENANT_BYTES_MAX: usize = 32 << 20;
+/// One flow gets a ninth of a budget.
 const TENANT_SHARE_DIVISOR: usize = 8;
+/// Bytes of tenants' frames below which a queue has room, even if other links hold the whole
+/// budget. So a flow waits only while its own link has frames to send, and sending them wakes it.
+const GUARANTEED_BYTES: usize = 64 << 10;
 /// Maximum number of frames that belong to no tenant. Their senders limit the bytes in flight.
 const INTERNAL_FRAMES_MAX: usize = 16_384;
 
@@ -74,11 +78,30 @@ impl Outgoing {
     }
 }
 
-/// Creates the queue of one end of a link.
+/// The memory for the frames of tenants in the queues of several links.
+#[derive(Debug)]
+pub struct QueueBudget(FlowShares);
+
+impl QueueBudget {
+    #[must_use]
+    pub fn new(bytes: usize) -> Self {
+        Self(FlowShares::new(bytes, TENANT_SHARE_DIVISOR))
+    }
+
+    /// Creates the queue of one end of a link.
+    #[must_use]
+    pub fn frame_queue(&self) -> (FrameSender, FrameReceiver) {
+        let queue = Arc::new(Queue::default());
+        queue.state.lock().tenants = self.0.for_another_link();
+        let sender = FrameSender(Arc::new(CloseOnDrop(Arc::clone(&queue))));
+        (sender, FrameReceiver { queue, clock: false })
+    }
+}
+
+/// Creates a queue with a budget of its own. It is for requests, whose memory their callers count.
 #[must_use]
 pub fn frame_queue() -> (FrameSender, FrameReceiver) {
-    let queue = Arc::new(Queue::default());
-    (FrameSender(Arc::new(CloseOnDrop(Arc::clone(&queue)))), FrameReceiver { queue, clock: false })
+    QueueBudget::new(TENANT_BYTES_MAX).frame_queue()
 }
 
 /// Adds frames to a queue, which is closed when the last clone is dropped.
@@ -221,7 +244,7 @@ impl FrameSender {
     pub fn has_room(&self, flow: Flow) -> bool {
         let state = self.queue().state.lock();
         if flow.is_tenant() {
-            state.tenants.has_room(flow)
+            state.tenants.own_bytes() < GUARANTEED_BYTES || state.tenants.has_room(flow)
         } else {
             state.internal_frames < INTERNAL_FRAMES_MAX
         }
@@ -400,6 +423,25 @@ mod tests {
         assert!(queue.remove(1) && !queue.remove(1));
         room.await;
         assert_eq!(next_ids(&mut receiver).await, [2]);
+    }
+
+    /// R14.
+    #[tokio::test]
+    async fn stalled_link_with_the_whole_budget_blocks_no_other_link() {
+        let budget = QueueBudget::new(4 << 20);
+        let (stalled, unread) = budget.frame_queue();
+        stalled.push(frame_of(BULK, 1, 4 << 20).unwrap());
+        assert!(!stalled.has_room(Flow::Lookup(2)) && stalled.has_room(Flow::Internal(1)));
+        let (queue, mut receiver) = budget.frame_queue();
+        for id in 0..3 {
+            queue.push(frame_of(BULK, id, GUARANTEED_BYTES).unwrap());
+            let mut room = pin!(queue.room(BULK));
+            assert!(room.as_mut().now_or_never().is_none());
+            assert_eq!(next_ids(&mut receiver).await, [id]);
+            assert!(room.now_or_never().is_some());
+        }
+        drop(unread);
+        assert_eq!(budget.0.free_bytes(), 4 << 20);
     }
 
     #[tokio::test]

@@ -23,12 +23,15 @@ use ranch_proto::ShardError;
 use ranch_proto::schema::{Reply, Request, frame, op, reply, request};
 use rustc_hash::FxHashMap;
 
+use crate::server::link_budget::LinkBudget;
+
 /// Maximum pending requests that are not those of tenants. Beyond that the link is not read, and
 /// the peer's queue fills up.
 const INTERNAL_MAX: usize = 8_192;
-/// Memory shared by the pending requests of tenants, in bytes. One flow may use half of it. Watches
-/// have a separate budget of the same size, because they wait for a long time.
-const PENDING_BYTES_MAX: usize = 128 << 20;
+/// Memory of the largest request that may use the reserve, in bytes.
+const SMALL_BYTES_MAX: usize = 32 << 10;
+/// Memory that larger requests leave free, in bytes. A few of them could otherwise fill the budget.
+const RESERVE_BYTES: usize = 2 << 20;
 /// Memory of a pending request besides its encoded size, in bytes.
 const REQUEST_BYTES: usize = 4 << 10;
 
@@ -57,14 +60,14 @@ pub(super) struct LinkRequests {
 }
 
 impl LinkRequests {
-    pub(super) fn new(out: FrameSender) -> Self {
+    pub(super) fn new(out: FrameSender, budget: &LinkBudget) -> Self {
         Self {
             out,
             pending: FuturesUnordered::new(),
             cancellable: FxHashMap::default(),
             internal: 0,
-            work: FlowShares::new(PENDING_BYTES_MAX, 1),
-            watches: FlowShares::new(PENDING_BYTES_MAX, 1),
+            work: budget.work.for_another_link(),
+            watches: budget.watches.for_another_link(),
             unanswered_since: None,
         }
     }
@@ -87,11 +90,12 @@ impl LinkRequests {
         let flow = Flow::of(request);
         let mut bytes = 0;
         if let Some(shares) = self.shares(flow) {
-            if !shares.has_room(flow) {
+            bytes = request.encoded_len() + REQUEST_BYTES;
+            let reserve = if bytes > SMALL_BYTES_MAX { RESERVE_BYTES } else { 0 };
+            if !shares.has_room(flow) || shares.free_bytes() < bytes + reserve {
                 let detail = "the tenant has too many pending requests on this link".to_owned();
                 return Err(ShardError::Overloaded { detail });
             }
-            bytes = request.encoded_len() + REQUEST_BYTES;
             shares.hold(flow, bytes);
         } else {
             self.internal += 1;

@@ -10,6 +10,7 @@ use ranch_proto::schema::{Frame, Reply, Request, frame};
 use crate::membership::removed_node::CLEARING_MAX;
 use crate::replicas::Replicas;
 use crate::server::caller_role::CallerRole;
+use crate::server::link_budget::LinkBudget;
 use crate::server::link_requests::LinkRequests;
 use crate::server::request_handler::RequestHandler;
 use crate::server::revocation::check_member;
@@ -27,8 +28,9 @@ pub(crate) async fn serve(
     caller: CallerRole,
     mut inbound: Inbound,
     out: FrameSender,
+    budget: Arc<LinkBudget>,
 ) {
-    let mut requests = LinkRequests::new(out.clone());
+    let mut requests = LinkRequests::new(out.clone(), &budget);
     let mut removed = std::pin::pin!(grace_of_removed_node(&handler.replicas, caller));
     let mut closing = std::pin::pin!(handler.replicas.closing());
     while !out.is_closed() {

@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
 use ranch_net::link::{
     Caller, Connection, Envelope, Flow, FrameSender, Inbound, MESSAGE_BYTES_MAX, Outgoing,
-    frame_queue, start_framed,
+    start_framed,
 };
 use ranch_net::service::ranch_server::Ranch;
 use ranch_net::tls::LogThrottle;
@@ -33,6 +33,7 @@ use crate::replicas::Replicas;
 use crate::replication::freshness::is_directory_current;
 use crate::replication::snapshot::IncomingSnapshot;
 use crate::server::caller_role::CallerRole;
+use crate::server::link_budget::LinkBudget;
 use crate::server::request_handler::RequestHandler;
 use crate::server::{link_server, raft_requests, revocation};
 use crate::storage::identity::Identity;
@@ -52,6 +53,7 @@ pub(crate) struct Service {
     pub(crate) throttle: Arc<LogThrottle>,
     /// Settings that a machine receives when it joins.
     pub(crate) settings: RanchSettings,
+    pub(crate) link_budget: Arc<LinkBudget>,
 }
 
 type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -144,7 +146,7 @@ impl Service {
     /// from its next attempt, which begins with gRPC.
     pub(crate) async fn open_framed_link(&self, connection: Connection) {
         let caller = connection.connect_info();
-        let (out, replies) = frame_queue();
+        let (out, replies) = self.link_budget.replies.frame_queue();
         let inbound = start_framed(connection, replies.with_clock(), MESSAGE_BYTES_MAX);
         if let Err(status) = self.open_link(&caller, inbound, out).await {
             tracing::debug!("refused a framed link: {status}");
@@ -164,7 +166,8 @@ impl Service {
         self.check_not_lost(NodeId(hello.node))?;
         out.push(self.hello());
         let feed = Arc::clone(&self.replicas().context.feed);
-        let served = link_server::serve(Arc::clone(&self.handler), role, inbound, out);
+        let budget = Arc::clone(&self.link_budget);
+        let served = link_server::serve(Arc::clone(&self.handler), role, inbound, out, budget);
         let fenced = self.replicas().fence.wait_for(NodeId(hello.node));
         let served = async move {
             tokio::select! {
@@ -227,7 +230,7 @@ impl Ranch for Service {
         request: Request<Streaming<Envelope>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let caller = caller(&request);
-        let (out, replies) = frame_queue();
+        let (out, replies) = self.link_budget.replies.frame_queue();
         self.open_link(&caller, Box::pin(request.into_inner()), out).await?;
         Ok(Response::new(Box::pin(replies.with_clock().map(Ok))))
     }

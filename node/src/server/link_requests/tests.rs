@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use ranch_net::link::{FrameReceiver, MESSAGE_BYTES_MAX, frame_queue};
+use ranch_net::link::{FrameReceiver, MESSAGE_BYTES_MAX};
 use ranch_proto::schema::{
-    AppendRequest, Command, Frame, Gossip, ListChanges, ReadRequest, read_request,
+    AppendRequest, Command, Frame, Gossip, ListChanges, Op, ReadRequest, read_request,
 };
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 
 fn link() -> (LinkRequests, FrameReceiver) {
-    let (out, sent) = frame_queue();
-    (LinkRequests::new(out), sent)
+    link_within(&LinkBudget::new(128 << 20))
+}
+
+fn link_within(budget: &LinkBudget) -> (LinkRequests, FrameReceiver) {
+    let (out, sent) = budget.replies.frame_queue();
+    (LinkRequests::new(out, budget), sent)
 }
 
 fn request_of(body: request::Body) -> Request {
@@ -161,4 +165,27 @@ async fn caller_that_keeps_sending_gets_signs_of_life() {
     assert!(sent.next().now_or_never().is_none());
     requests.record_arrival(now + PROGRESS_INTERVAL);
     assert_eq!(next_frame(&mut sent).await.id, 0);
+}
+
+/// R14.
+#[test]
+fn links_share_one_budget_that_never_refuses_appends() {
+    let budget = LinkBudget::new(32 << 20);
+    let mut links: Vec<_> = (0..30).map(|_| link_within(&budget).0).collect();
+    let mut fill = |request: &Request| {
+        let mut admitted = 0;
+        for requests in &mut links {
+            while requests.admit(admitted, request).is_ok() {
+                admitted += 1;
+            }
+        }
+        admitted
+    };
+    let ops = vec![Op { text: "x".repeat(1 << 20).into(), ..Op::default() }];
+    let large = Command { tenant: "loud".to_owned(), ops, ..Command::default() };
+    assert_eq!(fill(&request_of(request::Body::Command(large))), 13);
+    assert!((500..1_000).contains(&fill(&read("quiet", 0))), "small requests have the reserve");
+    assert!(links[0].accepts_more() && links[0].admit(0, &append()).is_ok());
+    drop(links);
+    assert_eq!(budget.work.free_bytes(), 16 << 20);
 }
