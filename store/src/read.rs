@@ -7,6 +7,7 @@ pub(crate) mod expiry;
 pub(crate) mod export;
 mod inventory;
 pub(crate) mod past;
+mod phext_filter;
 pub(crate) mod phext_size;
 pub(crate) mod reader;
 pub(crate) mod scan;

@@ -186,7 +186,8 @@ impl Plan {
             (Limit::HistoryBytes, setup.limits.history_bytes),
             (Limit::Deletions, setup.limits.deletions),
             (Limit::StepScrolls, setup.limits.atomic_scrolls),
-            (Limit::ReadSlice, setup.limits.read_slice),
+            // With one row on each page, the watchers of other clients would never catch up.
+            (Limit::ReadSlice, setup.limits.read_slice.map(|work| 16 * work)),
             (Limit::CommandBytes, setup.limits.command_bytes),
         ] {
             self.limits.retain(|(lowered, _)| *lowered != limit);

@@ -5,8 +5,6 @@
 //! revision. Otherwise the reply is `dropped`, because a client could mistake a partial result for
 //! a complete one.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use ranch_proto::coordinate::FIRST_NAMED_KEY;
 use ranch_proto::keys::{self, Kind};
@@ -21,6 +19,7 @@ use ranch_proto::value::parts_of;
 use crate::error::{ReadError, StateError};
 use crate::history::earlier_versions::TextPlace;
 use crate::history::past::{Address, Past, Selection, Version};
+use crate::read::phext_filter::{PhextFilter, resumed_name};
 use crate::read::scan::includes_files;
 
 /// Maximum bytes on a page. A single larger scroll has a page of its own.
@@ -167,42 +166,35 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
 /// The names of the phexts that have scrolls or earlier versions.
 pub(crate) fn phexts(past: &Past<'_>, list: &ListPhexts) -> Result<Reply, ReadError> {
     let limit = at_most(list.limit, PAGE_PHEXTS);
-    let mut names = BTreeSet::new();
-    for kind in [Kind::Header, Kind::Version] {
+    let first_from = |kind: Kind, start: &[u8]| {
         let (tenant, end) = keys::tenant_bounds(kind, past.group, past.tenant);
-        let mut after = list.after.clone();
-        let mut found = 0;
-        while found <= limit {
-            // Names end with a zero byte in keys.
-            let low = [&tenant[..], after.as_bytes(), &[1]].concat();
-            let mut next = None;
-            past.view.for_each((low, end.clone()), |key, _| {
-                next = Some(past.split(key)?.0.to_owned());
-                Ok(false)
-            })?;
-            let Some(next) = next else { break };
-            after.clone_from(&next);
-            if has_addresses(past, &next)? {
-                names.insert(next);
-                found += 1;
+        let mut first = None;
+        past.view.for_each(([&tenant[..], start].concat(), end), |key, _| {
+            first = Some(past.split(key)?.0.to_owned());
+            Ok(false)
+        })?;
+        Ok::<Option<String>, StateError>(first)
+    };
+    // Names end with a zero byte in keys.
+    let after = |name: &str| [name.as_bytes(), &[1]].concat();
+    let start = after(&list.after).max(resumed_name(list).as_bytes().to_vec());
+    let kinds = [Kind::Header, Kind::Version];
+    let mut heads = [first_from(kinds[0], &start)?, first_from(kinds[1], &start)?];
+    let (mut filter, mut phexts) = (PhextFilter::new(past, list), Vec::new());
+    while phexts.len() <= limit && filter.paused_at.is_none() {
+        let Some(name) = heads.iter().flatten().min().cloned() else { break };
+        for (kind, head) in kinds.into_iter().zip(&mut heads) {
+            if head.as_ref() == Some(&name) {
+                *head = first_from(kind, &after(&name))?;
             }
         }
+        if filter.includes(&name)? {
+            phexts.push(PhextInfo { name, ..PhextInfo::default() });
+        }
     }
-    let more = names.len() > limit;
-    let info = |name| PhextInfo { name, ..PhextInfo::default() };
-    Ok(Reply::Phexts(PhextsReply {
-        phexts: names.into_iter().take(limit).map(info).collect(),
-        more,
-    }))
-}
-
-/// Whether a phext has or had a scroll in the scope.
-fn has_addresses(past: &Past<'_>, phext: &str) -> Result<bool, StateError> {
-    if past.scope.contains_phext(phext) {
-        return Ok(true);
-    }
-    let selection = Selection { phext, pattern: &Pattern::ALL, after: &[], with_deleted: true };
-    Ok(!past.walk(selection, |at| Ok(!past.is_in_scope(at.key)?))?)
+    let more = phexts.len() > limit;
+    phexts.truncate(limit);
+    Ok(Reply::Phexts(PhextsReply { phexts, more, paused_at: filter.paused_at }))
 }
 
 /// Converts a version to a scroll without a coordinate. If the text is omitted, the caller reads it

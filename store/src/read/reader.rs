@@ -32,6 +32,7 @@ use crate::history::change_waiters::{Waiter, Waiters};
 use crate::history::earlier_versions::EarlierVersions;
 use crate::history::past::Past;
 use crate::read::expiry::{self, ShardExpiry};
+use crate::read::phext_filter::{PhextFilter, resumed_name};
 use crate::read::scroll_history::Versions;
 use crate::read::vectors::ShardVectors;
 use crate::read::{
@@ -173,7 +174,9 @@ impl ShardReader {
             }
             Some(read_request::Kind::Usage(_)) => read_reply::Kind::Usage(self.usage(tenant)?),
             Some(read_request::Kind::Phexts(list)) => {
-                read_reply::Kind::Phexts(self.phext_page(tenant, list)?)
+                read_reply::Kind::Phexts(
+                    self.read_past(tenant, None, |it| self.phext_page(it, list))?,
+                )
             }
             Some(read_request::Kind::Usages(list)) => {
                 read_reply::Kind::Usages(usage_page::page(&self.store, self.group(), list)?)
@@ -222,12 +225,12 @@ impl ShardReader {
     }
 
     /// Reads a tenant and its history from one database snapshot.
-    fn read_past(
+    fn read_past<T>(
         &self,
         tenant: &str,
         phext: Option<&str>,
-        read: impl FnOnce(&Past<'_>) -> Result<read_reply::Kind, ReadError>,
-    ) -> Result<read_reply::Kind, ReadError> {
+        read: impl FnOnce(&Past<'_>) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
         check_names(tenant, phext)?;
         let (view, group) = (&View::snapshot(&self.store), self.group());
         let (usage, changes) =
@@ -534,15 +537,16 @@ impl ShardReader {
     /// # Errors
     /// As [`ShardReader::read`].
     pub fn phexts(&self, tenant: &str) -> Result<PhextsReply, ReadError> {
-        self.phext_page(tenant, &ListPhexts::default())
+        self.read_past(tenant, None, |it| self.phext_page(it, &ListPhexts::default()))
     }
 
-    fn phext_page(&self, tenant: &str, list: &ListPhexts) -> Result<PhextsReply, ReadError> {
-        check_names(tenant, None)?;
+    fn phext_page(&self, past: &Past<'_>, list: &ListPhexts) -> Result<PhextsReply, ReadError> {
+        let (tenant, mut filter) = (past.tenant, PhextFilter::new(past, list));
         let key_of = |name| keys::phext(self.group(), tenant, name);
         let key_after = |name| [key_of(name), vec![0]].concat();
         let bounds = if list.name.is_empty() {
-            (key_after(&list.after), keys::tenant_bounds(Kind::Phext, self.group(), tenant).1)
+            let first = key_after(&list.after).max(key_of(resumed_name(list)));
+            (first, keys::tenant_bounds(Kind::Phext, self.group(), tenant).1)
         } else {
             (key_of(&list.name), key_after(&list.name))
         };
@@ -551,15 +555,15 @@ impl ShardReader {
             limit => (limit as usize, PHEXT_PAGE_BYTES),
         };
         let (mut page, mut bytes) = (PhextsReply::default(), 0);
-        self.store.for_each(bounds, |key, value| {
+        past.view.for_each(bounds, |key, value| {
             let (_, name) = keys::read_phext(key)
                 .map_err(|source| StateError::Key { what: "phext", source })?;
             let info = if self.scope.contains_phext(name) {
                 PhextRow::decode(value)?.info(name)
-            } else if scan::has_scrolls(&self.store, self.group(), tenant, name, &self.scope)? {
+            } else if filter.includes(name)? {
                 PhextInfo { name: name.to_owned(), ..PhextInfo::default() }
             } else {
-                return Ok(true);
+                return Ok(filter.paused_at.is_none());
             };
             page.more = page.phexts.len() == limit || bytes >= bytes_max;
             if !page.more {
@@ -572,7 +576,7 @@ impl ShardReader {
         if page.more && list.limit == 0 {
             return Err(ReadError::TooManyPhexts);
         }
-        Ok(page)
+        Ok(PhextsReply { paused_at: filter.paused_at, ..page })
     }
 
     fn group(&self) -> GroupId {

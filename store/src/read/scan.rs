@@ -82,29 +82,6 @@ pub(crate) fn page(
     Ok(page.reply)
 }
 
-/// Whether a phext has a scroll in a scope.
-pub(crate) fn has_scrolls(
-    store: &StateStore,
-    group: GroupId,
-    tenant: &str,
-    phext: &str,
-    scope: &Scope,
-) -> Result<bool, StateError> {
-    let scan = ScanScrolls { phext: phext.to_owned(), ..ScanScrolls::default() };
-    let coordinate_at = keys::phext_bounds(Kind::Header, group, tenant, phext).0.len();
-    let mut found = false;
-    for bounds in bounds(group, Kind::Header, tenant, &Pattern::ALL, &scan, scope) {
-        store.for_each(bounds, |key, _| {
-            found = scope.contains(phext, &key[coordinate_at..]);
-            Ok(!found)
-        })?;
-        if found {
-            break;
-        }
-    }
-    Ok(found)
-}
-
 /// The ranges of rows of one kind to read, in order, from the start of the page.
 pub(crate) fn bounds(
     group: GroupId,

@@ -37,6 +37,7 @@ mod revocation;
 mod search;
 mod search_index;
 mod semantics;
+mod slices;
 mod snapshot;
 mod staging;
 mod support;

@@ -1,7 +1,7 @@
 //! The phexts of a tenant, page by page, with their sizes and last changes.
 
 use ranch_proto::schema::{
-    CountScrolls, ListPhexts, PhextInfo, PhextsReply, read_reply, read_request,
+    CountScrolls, ListPhexts, PhextCursor, PhextInfo, PhextsReply, read_reply, read_request,
 };
 use ranch_proto::value::SCROLL_COST;
 use serde::Serialize;
@@ -84,20 +84,38 @@ impl Source {
     /// A page of phexts, and the applied index of a stale read. `list` must have a limit.
     pub async fn phexts(
         &self,
-        list: ListPhexts,
+        mut list: ListPhexts,
     ) -> Result<(PhextsReply, Option<u64>), ForwardError> {
-        let (Some(read_reply::Kind::Phexts(mut page)), applied) =
-            self.ask(read_request::Kind::Phexts(list.clone())).await?
-        else {
-            return Err(ForwardError::InvalidReply);
-        };
-        // Older nodes return all phexts.
-        page.phexts.retain(|info| {
-            info.name > list.after && (list.name.is_empty() || info.name == list.name)
-        });
-        page.more |= page.phexts.len() > list.limit as usize;
-        page.phexts.truncate(list.limit as usize);
-        Ok((page, applied))
+        let (mut phexts, limit) = (Vec::<PhextInfo>::new(), list.limit as usize);
+        list.resume = Some(PhextCursor::default());
+        loop {
+            let (Some(read_reply::Kind::Phexts(page)), applied) =
+                self.ask(read_request::Kind::Phexts(list.clone())).await?
+            else {
+                return Err(ForwardError::InvalidReply);
+            };
+            // Older nodes return all phexts.
+            phexts.extend(page.phexts.into_iter().filter(|info| {
+                info.name > list.after && (list.name.is_empty() || info.name == list.name)
+            }));
+            // The shard pauses at scrolls outside the scope. A full page must not reveal them, so
+            // only one more phext proves that its list continues.
+            let is_paused = page.paused_at.is_some();
+            let continues = is_paused && (phexts.is_empty() || phexts.len() == limit);
+            if !continues {
+                let more = page.more || is_paused || phexts.len() > limit;
+                phexts.truncate(limit);
+                return Ok((PhextsReply { phexts, more, paused_at: None }, applied));
+            }
+            // A page that makes no progress would cause an endless loop.
+            if page.paused_at == list.resume {
+                return Err(ForwardError::InvalidReply);
+            }
+            list.resume = page.paused_at;
+            if let Some(last) = phexts.last() {
+                list.after.clone_from(&last.name);
+            }
+        }
     }
 }
 
