@@ -13,12 +13,13 @@ def connect(port: int) -> socket.socket:
     return connection
 
 
-def request(key: str, path: str, body: object = None) -> bytes:
-    """Encode a GET, or a POST with a body in JSON. A path is relative to /api/v2."""
-    method, text = ("GET", "") if body is None else ("POST", json.dumps(body))
+def request(key: str, path: str, body: object = None, method: str = "") -> bytes:
+    """Encode a request, by default a GET or a POST with JSON. A path is relative to /api/v2."""
+    usual, text = ("GET", "") if body is None else ("POST", json.dumps(body))
     target = path if path.startswith("/") else f"/api/v2/{path}"
     return (
-        f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n"
+        f"{method or usual} {target} HTTP/1.1\r\nHost: localhost\r\n"
+        f"Authorization: Bearer {key}\r\n"
         f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
     ).encode()
 
