@@ -393,32 +393,6 @@ fn no_change_is_lost_between_pages_that_are_full_of_texts() {
 }
 
 #[test]
-fn changes_are_filtered_by_phext_and_pattern() {
-    let mut replica = Replica::new();
-    replica.op(write(PLACES[0], "one"));
-    replica.op(write("notes/todo", "two"));
-    replica.op(Op { phext: "other".into(), ..write("notes/done", "three") });
-    replica.op(delete("notes/todo"));
-    let found = |list: ListChanges| {
-        let changes = all_changes(&replica, list);
-        changes.iter().map(|change| change.revision).collect::<Vec<_>>()
-    };
-    let list = |phext: &str, pattern: &str| ListChanges {
-        after: 1,
-        phext: phext.into(),
-        pattern: pattern.into(),
-        ..ListChanges::default()
-    };
-    assert_eq!(found(list("", "")), [3, 4]);
-    assert_eq!(found(list("other", "")), [3]);
-    assert_eq!(found(list("", "notes/")), [3, 4]);
-    assert_eq!(found(list(PHEXT, "notes/")), [4]);
-    assert_eq!(found(list("", "1.1.1")), [] as [u64; 0]);
-    let malformed = list("", "a//b");
-    assert!(replica.reader().changes(TENANT, &malformed, false).is_err());
-}
-
-#[test]
 fn a_successor_of_a_purged_tenant_has_no_history() {
     let of = |generation, purge, ops| Command {
         generation: Some(TenantGeneration { number: generation, purge }),

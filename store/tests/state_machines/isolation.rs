@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::{
-    Command, CountScrolls, GetMany, GetScroll, ListPhexts, Op, ReadRequest, ScanReply, ScanScrolls,
-    TenantUsage, read_reply, read_request::Kind,
+    Command, CountScrolls, GetMany, GetScroll, ListChanges, ListPhexts, Op, ReadRequest, ScanReply,
+    ScanScrolls, TenantUsage, read_reply, read_request::Kind,
 };
 use ranch_store::ReadError;
 
@@ -142,6 +142,8 @@ fn malformed_names_are_refused() {
     assert!(matches!(reader.get("a", "a", &[0, 1]), Err(ReadError::Coordinate(_))));
     let scan = ScanScrolls { phext: "a".into(), pattern: "1..2".into(), ..Default::default() };
     assert!(matches!(reader.scan("a", &scan), Err(ReadError::Pattern(_))));
+    let list = ListChanges { after: 1, pattern: "a//b".into(), ..ListChanges::default() };
+    assert!(reader.changes("a", &list, false).is_err());
     assert!(matches!(reader.read(&ReadRequest::default()), Err(ReadError::UnknownRequest)));
 }
 
