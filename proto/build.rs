@@ -4,7 +4,7 @@ use protox::prost_reflect::prost::Message as _;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=schema");
-    let files = protox::compile(["schema/link.proto"], ["schema"])?;
+    let files = protox::compile(["schema/link.proto", "schema/job.proto"], ["schema"])?;
     let descriptors = std::path::Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin");
     let mut bare = files.clone();
     bare.file.iter_mut().for_each(|file| file.source_code_info = None);
@@ -13,11 +13,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.bytes(["."]);
     // These fields are large and rarely set. Unboxed, they would enlarge the messages of every
     // write.
-    for field in ["move_step", "range", "stage", "commit", "trial", "vectors"] {
+    for field in ["move_step", "range", "stage", "commit", "trial", "vectors", "job_step"] {
         config.boxed(format!(".ranch.v1.Command.{field}"));
     }
     config.boxed(".ranch.v1.CommandResult.range").boxed(".ranch.v1.Request.body.meta");
-    config.boxed(".ranch.v1.Reply.body.meta");
+    config.boxed(".ranch.v1.Reply.body.meta").boxed(".ranch.v1.StepPlan.action.long_op");
     // These fields are rarely set. Unboxed, they would enlarge every operation and change.
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     // A join request contains a secret, so `join_token.rs` implements a `Debug` that omits it.

@@ -7,6 +7,7 @@
 pub(crate) mod addresses;
 pub(crate) mod admin_key;
 pub(crate) mod dead_shards;
+pub(crate) mod drop_abandoned;
 pub(crate) mod expire_history;
 pub(crate) mod expire_scrolls;
 pub(crate) mod growth;

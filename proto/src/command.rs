@@ -1,10 +1,11 @@
 //! The kind of a command for a shard.
 //!
-//! On the wire and in the log, eleven fields of [`Command`] select its kind. Only [`Command::kind`]
+//! On the wire and in the log, twelve fields of [`Command`] select its kind. Only [`Command::kind`]
 //! knows which of them takes precedence.
 
 use crate::schema::{
-    Command, MoveStep, Op, RangeOp, StageCommit, StagePart, StoreVectors, TenantCalls, Trial,
+    Command, JobStep, MoveStep, Op, RangeOp, StageCommit, StagePart, StoreVectors, TenantCalls,
+    Trial,
 };
 
 /// What a command does.
@@ -16,9 +17,11 @@ pub enum CommandKind<'a> {
     SkipRevisions,
     /// A step of a tenant's move to another shard.
     MoveStep(&'a MoveStep),
+    /// A step of a large command.
+    JobStep(&'a JobStep),
     /// Adds change rows for scrolls from before cluster version 3.
     PrepareChanges,
-    /// Drops the copies of texts that operations on many scrolls have abandoned.
+    /// Drops a tenant's abandoned copies of texts and uploads.
     DropCopies,
     /// Drops a tenant's expired versions. Without a tenant, it only advances the shard's clock.
     ExpireHistory,
@@ -45,6 +48,7 @@ impl Command {
             Self { calls, .. } if !calls.is_empty() => CommandKind::Calls(calls),
             Self { skip_revisions: true, .. } => CommandKind::SkipRevisions,
             Self { move_step: Some(step), .. } => CommandKind::MoveStep(step),
+            Self { job_step: Some(step), .. } => CommandKind::JobStep(step),
             Self { prepare_changes: true, .. } => CommandKind::PrepareChanges,
             Self { expire_history: true, range: Some(_), .. } => CommandKind::DropCopies,
             Self { expire_history: true, .. } => CommandKind::ExpireHistory,

@@ -92,6 +92,8 @@ pub enum Kind {
     Upload = 0x33,
     /// A part of an upload. Rest: `tenant 0x00 upload[16] part u32`.
     Staged = 0x34,
+    /// A tenant's large command that has begun and not ended. Rest: `tenant`.
+    Job = 0x35,
     /// The clock of a shard, which its log entries advance. The key ends after the kind.
     Clock = 0x38,
     /// Which scrolls have [`Kind::Change`] rows. The key ends after the kind.
@@ -159,7 +161,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 29] = [
+    const ALL: [Self; 30] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -182,6 +184,7 @@ impl Kind {
         Self::IdempotentExpiry,
         Self::Upload,
         Self::Staged,
+        Self::Job,
         Self::Clock,
         Self::ChangesState,
         Self::Fence,
@@ -227,6 +230,7 @@ impl Kind {
             | Self::Clock
             | Self::ChangesState
             | Self::Fence
+            | Self::Job
             | Self::MetaRecord
             | Self::MetaEpoch
             | Self::MetaDedup => Owner::Group,
@@ -285,6 +289,15 @@ pub fn usage(group: GroupId, tenant: &str) -> Vec<u8> {
 pub fn calls(group: GroupId, tenant: &str) -> Vec<u8> {
     built(|key| {
         start(key, group, Kind::Calls);
+        text(key, tenant);
+    })
+}
+
+/// Key of a tenant's job.
+#[must_use]
+pub fn job(group: GroupId, tenant: &str) -> Vec<u8> {
+    built(|key| {
+        start(key, group, Kind::Job);
         text(key, tenant);
     })
 }

@@ -20,6 +20,7 @@ pub mod hex;
 pub mod history_retention;
 pub mod host;
 pub mod ids;
+pub mod job;
 pub mod join_token;
 pub mod keys;
 pub mod limit;

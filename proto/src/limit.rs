@@ -34,6 +34,8 @@ pub enum Limit {
     ReadSlice,
     /// Number of scrolls that a move, copy, deletion or restore changes in one step.
     StepScrolls,
+    /// Work of one step of a job.
+    StepWork,
     /// Number of changes that a router keeps for the watchers of a tenant.
     FeedChanges,
     /// Number of changes of the directory that a node keeps for routers.

@@ -30,6 +30,9 @@ pub const STAGE_PART_BYTES: usize = COMMAND_BYTES_MAX - 1024;
 pub const STAGED_BYTES_MAX: u64 = 80 << 20;
 /// Maximum number of parts of a staged command.
 pub const STAGE_PARTS_MAX: u32 = STAGED_BYTES_MAX.div_ceil(STAGE_PART_BYTES as u64) as u32;
+/// The numbers of the fields `Command.ops` and `Op.text`.
+pub const OPS_FIELD: u32 = 3;
+pub const TEXT_FIELD: u32 = 4;
 
 /// A command that is split into parts.
 #[derive(Clone, Debug)]
@@ -156,8 +159,6 @@ impl CommandParts {
 /// The bytes of `command.encode_to_vec()`, in segments. Fields are encoded in the order of their
 /// numbers, so a message can be encoded in three steps: before, at and after one field.
 fn encode(mut command: Command) -> Vec<Bytes> {
-    const OPS_FIELD: u32 = 3;
-    const TEXT_FIELD: u32 = 4;
     let begin_field = |field, length: usize, out: &mut Vec<u8>| {
         encode_key(field, WireType::LengthDelimited, out);
         encode_varint(length as u64, out);

@@ -93,6 +93,8 @@ pub enum Feature {
     CompleteRequestHashes,
     /// An entry forgets few request ids and idempotency keys, and drops few earlier versions.
     ShortCleanups,
+    /// Shards apply large commands in short steps, and drop abandoned rows within minutes.
+    Jobs,
     /// Nodes search for any word of a question, and tenants have languages.
     Questions,
     /// A search for all words can include the titles of scrolls.
@@ -169,6 +171,7 @@ impl Feature {
             | Self::ConfirmedTime
             | Self::KeptPrefixes
             | Self::ShortCleanups
+            | Self::Jobs
             | Self::TitleSearch
             | Self::Embeddings
             | Self::CompleteRestores

@@ -54,10 +54,12 @@ pub use read::search::wrong_dimensions;
 pub use read::vectors::{ShardVectors, VectorLag, VectorOptions, VectorStep};
 pub use rocks::blob_gc::DiskSpace;
 pub use rocks::damage::DamageMarker;
+pub use scrolls::open_jobs::{OpenJob, OpenJobs};
 pub use scrolls::tenant_clock::EXPIRY_GRACE_MS;
 pub use shard::{
-    DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, IDEMPOTENCY_MS, READ_BYTES_MAX,
-    STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, dedup_id, is_postponed, moving_error,
+    DEDUP_OPS_MAX, DEDUP_WINDOW_MS, ENTRY_LOAD_BYTES_MAX, IDEMPOTENCY_MS, JobAction, JobPlanner,
+    READ_BYTES_MAX, STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS, dedup_id, is_postponed,
+    moving_error,
 };
 pub use snapshot::{
     HashAt, KindHash, MovePass, MovePiece, Snapshot, SnapshotBuilder, SnapshotHandle,

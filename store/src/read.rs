@@ -1,5 +1,6 @@
 //! Reads of a shard. They use the database directly, and never involve the state machine.
 
+mod abandoned;
 pub(crate) mod appended_texts;
 pub(crate) mod changes;
 pub(crate) mod expired_history;

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch_scrolls;
 pub(crate) mod expiry_schedule;
+pub(crate) mod open_jobs;
 pub(crate) mod row_writer;
 pub(crate) mod shard_timer;
 pub(crate) mod shard_totals;

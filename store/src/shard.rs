@@ -15,7 +15,8 @@
 //! That answer is not remembered, and no client gets it.
 //!
 //! A command too large for one log entry arrives in parts, see [`staging`]. The entry that commits
-//! it applies these rules to the whole command, under the command's original request id.
+//! it applies these rules to the whole command, under the command's original request id. A command
+//! that would take more than a few milliseconds runs as a [`job`], with the same rules.
 //!
 //! When a command is repeated, its reads return their texts only while the scrolls have the same
 //! revisions. After that they answer `OP_ABORTED` rather than a later text.
@@ -33,6 +34,7 @@ mod clock;
 mod dedup;
 mod fences;
 mod idempotency_keys;
+mod job;
 mod moving;
 mod outcome;
 mod quota;
@@ -55,8 +57,8 @@ use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::keys;
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, Op, OpResult, OpStatus, ShardEntry, StageCommit,
-    TenantCalls, Trial, op::Kind as OpKind,
+    Command, CommandResult, Op, OpResult, OpStatus, ShardEntry, StageCommit, TenantCalls, Trial,
+    op::Kind as OpKind,
 };
 use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
@@ -81,7 +83,10 @@ pub use dedup::{DEDUP_OPS_MAX, DEDUP_WINDOW_MS};
 use fences::Fences;
 pub(crate) use fences::decode_fence;
 pub use idempotency_keys::IDEMPOTENCY_MS;
-use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup};
+use idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
+pub use job::planner::{JobAction, JobPlanner};
+use job::rows::Jobs;
+pub(crate) use job::rows::read_job;
 pub(crate) use moving::digest_after;
 pub use moving::moving_error;
 use outcome::Outcome;
@@ -89,8 +94,8 @@ pub(crate) use range::copies::CopyRow;
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
 use staging::Staging;
-pub(crate) use staging::first_upload_number;
 pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
+pub(crate) use staging::{abandoned_uploads, first_upload_number};
 
 /// Commands with at least this many operations take milliseconds. Heartbeats of other groups must
 /// not wait for them, or a busy leader would lose its leadership.
@@ -107,6 +112,7 @@ pub(crate) struct ShardMachine {
     idempotency_keys: IdempotencyKeys,
     staging: Staging,
     fences: Fences,
+    jobs: Jobs,
     waiters: Arc<Waiters>,
     /// The tenants whose vectors the current entry has changed.
     changed_vectors: Vec<String>,
@@ -153,6 +159,7 @@ impl ShardMachine {
             idempotency_keys: IdempotencyKeys::new(Arc::clone(store), group),
             staging: Staging::load(store, group)?,
             fences: Fences::load(store, group, totals)?,
+            jobs: Jobs::load(store, group, totals)?,
             waiters: Arc::clone(waiters),
             changed_vectors: Vec::new(),
             is_fresh: true,
@@ -192,6 +199,7 @@ impl ShardMachine {
                 self.skip_revisions(command, time.stamp_ms, batch).map(no_results)
             }
             (MoveStep(step), _) => self.apply_step(command, step, time, batch).map(single_status),
+            (CommandKind::JobStep(step), _) => self.apply_job_step(tenant, step, time, batch),
             (PrepareChanges, _) => {
                 self.changes_state.request_step(batch);
                 Ok(CommandResult::default())
@@ -199,9 +207,7 @@ impl ShardMachine {
             (DropCopies | ExpireHistory, _) if !is_tenant_id(tenant) => {
                 Ok(CommandResult::default())
             }
-            (DropCopies, _) => {
-                self.drop_abandoned_copies(tenant, time.stamp_ms, batch).map(no_results)
-            }
+            (DropCopies, _) => self.drop_abandoned(command, time, batch).map(no_results),
             (ExpireHistory, _) => {
                 let expiry = time.expiry.keeping(command.history_ms);
                 self.executor.expire_history(tenant, expiry, batch).map(no_results)
@@ -220,13 +226,16 @@ impl ShardMachine {
             }
             (CommandKind::Trial(trial), _) => self.try_out(command, trial, time, batch),
             (Range(op), Some(id)) => self.run_range(command, op, id, time, batch),
+            (Commit(_) | Ops(_), Some(id)) if self.begins_job(command) => {
+                self.begin_job(command, id, None, time, batch)
+            }
             (Commit(commit), Some(id)) => self.run_staged(command, id, commit, time, batch),
             (Ops(_), Some(id)) => self.run(command, id, time, batch),
         }
     }
 
-    /// The result of a command that must not run: its tenant is moving or gone, or the command is
-    /// too old.
+    /// The result of a command that must not run: its tenant has a job, is moving or is gone, or
+    /// the command is too old.
     fn intercept(
         &mut self,
         command: &Command,
@@ -234,6 +243,9 @@ impl ShardMachine {
         id: Option<RequestId>,
         time: EntryTime,
     ) -> Result<Option<CommandResult>, StateError> {
+        if self.is_held_by_job(command, kind) {
+            return Ok(Some(postponed()));
+        }
         if let Some(result) = self.intercept_for_move(command, kind, time) {
             return Ok(Some(result));
         }
@@ -320,7 +332,10 @@ impl ShardMachine {
             let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
                 return Ok(self.answer_without_parts(command));
             };
-            let result = self.run_assembled(command, id, parts, time, batch)?;
+            let result = match assembled(command, parts) {
+                Some(whole) => self.run(&whole, id, time, batch)?,
+                None => single_status(OpStatus::OpInvalid),
+            };
             self.executor.count_load(commit.length);
             result
         };
@@ -335,31 +350,6 @@ impl ShardMachine {
     fn answer_without_parts(&self, command: &Command) -> CommandResult {
         let first = dedup_id(command).and_then(|id| self.dedup.find(&id));
         first.map_or_else(|| single_status(OpStatus::OpNotStaged), repeated_answer_without_texts)
-    }
-
-    /// Runs an encoded command with the limits of the `command` that commits it.
-    fn run_assembled(
-        &mut self,
-        command: &Command,
-        id: RequestId,
-        encoded: Bytes,
-        time: EntryTime,
-        batch: &mut ApplyBatch,
-    ) -> Result<CommandResult, StateError> {
-        let whole = Command::decode(encoded).ok().filter(|whole| {
-            let plain = matches!(whole.kind(), Ops(_));
-            plain && (&whole.tenant, &whole.request_id) == (&command.tenant, &command.request_id)
-        });
-        let Some(mut whole) = whole else {
-            return Ok(single_status(OpStatus::OpInvalid));
-        };
-        whole.quota_bytes = command.quota_bytes;
-        whole.scroll_max_bytes = command.scroll_max_bytes;
-        whole.generation = command.generation;
-        whole.restoring = command.restoring;
-        whole.drop_history = command.drop_history;
-        whole.history_ms = command.history_ms;
-        self.run(&whole, id, time, batch)
     }
 
     fn run(
@@ -388,11 +378,10 @@ impl ShardMachine {
         }
         if let Some(outcome) = self.dedup.find(&id) {
             host::reached("a known request id gets its first result");
-            let outcome = outcome.clone();
-            return self.repeat_answer(command, &outcome);
+            return repeat_answer(&mut self.executor, command, outcome);
         }
         let result = match &command.idempotency {
-            Some(idempotency) => self.run_with_key(command, idempotency, time, batch)?,
+            Some(_) => self.run_with_key(command, time, batch)?,
             None => first_answer(self.executor.run(command, time, batch)?),
         };
         if writes(command) {
@@ -405,19 +394,16 @@ impl ShardMachine {
     fn run_with_key(
         &mut self,
         command: &Command,
-        idempotency: &Idempotency,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let (key, content) = (idempotency.key.as_ref(), idempotency.content.as_ref());
-        let (Ok(key), Ok(content)) = (<[u8; 16]>::try_from(key), <[u8; 16]>::try_from(content))
-        else {
+        let Some((key, content)) = key_of(command) else {
             return Ok(refuse(command, OpStatus::OpInvalid));
         };
         let tenant = command.tenant.as_str();
         let expired = match self.idempotency_keys.find(tenant, &key, time.age_ms)? {
             Lookup::Known(row) if row.content == content => {
-                return self.repeat_answer(command, &row.outcome);
+                return repeat_answer(&mut self.executor, command, &row.outcome);
             }
             Lookup::Known(_) => return Ok(refuse(command, OpStatus::OpKeyReused)),
             Lookup::Expired { expires_ms } => Some(expires_ms),
@@ -432,36 +418,6 @@ impl ShardMachine {
             self.idempotency_keys.remember(tenant, generation_of(command), key, row, batch);
         }
         Ok(first_answer(results))
-    }
-
-    /// Repeats the first answer to a command.
-    fn repeat_answer(
-        &mut self,
-        command: &Command,
-        outcome: &Outcome,
-    ) -> Result<CommandResult, StateError> {
-        if outcome.ops().len() != command.ops.len() {
-            // A different command with the same request id, so not a retry.
-            return Ok(refuse(command, OpStatus::OpInvalid));
-        }
-        let mut results = Vec::with_capacity(command.ops.len());
-        for (op, first) in command.ops.iter().zip(outcome.ops()) {
-            let mut result = first.result();
-            let read = op.kind == i32::from(OpKind::Read) && result.status == OK;
-            if read && result.revision != 0 {
-                match self.executor.text_at(&command.tenant, op, result.revision)? {
-                    Some((text, media_type)) => {
-                        (result.text, result.media_type) = (Some(text), media_type);
-                    }
-                    None => result.status = OpStatus::OpAborted.into(),
-                }
-            }
-            if result.status == OK {
-                result = self.executor.repeated_with_ttl(&command.tenant, op, result)?;
-            }
-            results.push(result);
-        }
-        Ok(repeated_answer(results))
     }
 
     /// Counts calls. Calls of purged tenants are dropped. Returns a result for each tenant whose
@@ -499,6 +455,7 @@ impl ShardMachine {
         for component in self.components() {
             component.forget_tenant(tenant);
         }
+        self.jobs.remove(tenant, batch);
         // The next entry must not find the rows in the database.
         batch.close();
         Ok(())
@@ -541,7 +498,7 @@ impl Machine for ShardMachine {
             }
         }
         let mut results = Vec::with_capacity(entry.commands.len());
-        let first_range = entry.commands.iter().find(|command| command.range.is_some());
+        let first_range = entry.commands.iter().find(|it| it.range.is_some() && !it.begins_job);
         if first_range.is_some() {
             batch.close();
         }
@@ -573,7 +530,12 @@ impl Machine for ShardMachine {
         Ok(())
     }
 
+    fn before_snapshot(&self) {
+        self.jobs.hide_all();
+    }
+
     fn publish(&mut self) {
+        self.jobs.publish();
         if std::mem::take(&mut self.is_fresh) {
             // Wake all waiting readers, because a snapshot may have changed any scroll.
             self.waiters.wake_all();
@@ -608,6 +570,51 @@ fn writes(command: &Command) -> bool {
     command.ops.iter().any(|op| !matches!(op.kind(), OpKind::Read | OpKind::Expire))
 }
 
+/// Decodes a staged command, and gives it the limits of the `command` that commits it.
+fn assembled(command: &Command, encoded: Bytes) -> Option<Command> {
+    let mut whole = Command::decode(encoded).ok().filter(|whole| {
+        let plain = matches!(whole.kind(), Ops(_));
+        plain && (&whole.tenant, &whole.request_id) == (&command.tenant, &command.request_id)
+    })?;
+    whole.quota_bytes = command.quota_bytes;
+    whole.scroll_max_bytes = command.scroll_max_bytes;
+    whole.generation = command.generation;
+    whole.restoring = command.restoring;
+    whole.drop_history = command.drop_history;
+    whole.history_ms = command.history_ms;
+    Some(whole)
+}
+
+/// Repeats the first answer to a command.
+fn repeat_answer(
+    executor: &mut ScrollExecutor,
+    command: &Command,
+    outcome: &Outcome,
+) -> Result<CommandResult, StateError> {
+    if outcome.ops().len() != command.ops.len() {
+        // A different command with the same request id, so not a retry.
+        return Ok(refuse(command, OpStatus::OpInvalid));
+    }
+    let mut results = Vec::with_capacity(command.ops.len());
+    for (op, first) in command.ops.iter().zip(outcome.ops()) {
+        let mut result = first.result();
+        let read = op.kind == i32::from(OpKind::Read) && result.status == OK;
+        if read && result.revision != 0 {
+            match executor.text_at(&command.tenant, op, result.revision)? {
+                Some((text, media_type)) => {
+                    (result.text, result.media_type) = (Some(text), media_type);
+                }
+                None => result.status = OpStatus::OpAborted.into(),
+            }
+        }
+        if result.status == OK {
+            result = executor.repeated_with_ttl(&command.tenant, op, result)?;
+        }
+        results.push(result);
+    }
+    Ok(repeated_answer(results))
+}
+
 fn has_changed_something(command: &Command, results: &[OpResult]) -> bool {
     let mut pairs = command.ops.iter().zip(results);
     pairs.any(|(op, result)| op.kind != i32::from(OpKind::Read) && result.status == OK)
@@ -635,8 +642,8 @@ fn postponed() -> CommandResult {
     single_status(OpStatus::OpPostponed)
 }
 
-/// Whether a command had no effect because its entry had loaded too much. It must be proposed
-/// again.
+/// Whether a command had no effect because its entry had loaded too much, or its tenant has a job.
+/// It must be proposed again.
 pub fn is_postponed(result: &CommandResult) -> bool {
     matches!(&result.results[..], [only] if only.status() == OpStatus::OpPostponed)
 }

@@ -340,6 +340,7 @@ impl StateMachine {
         let open_machine = Arc::clone(&self.open_machine);
         let group = self.group;
         let expected = meta.clone();
+        self.machine.before_snapshot();
         let task = host::spawn_blocking(move || {
             let staged = handle.stage_in(&store, group)?;
             if *staged.meta() != expected {

@@ -115,6 +115,8 @@ pub struct Limits {
     pub read_slice: Option<u64>,
     /// Size from which a command is sent in parts.
     pub command_bytes: Option<u64>,
+    /// Work of one of the steps in which a shard applies a large command.
+    pub step_work: Option<u64>,
 }
 
 impl Limits {
@@ -130,10 +132,11 @@ impl Limits {
             page_bytes: lower(2, &[1, 200, 5_000]),
             read_slice: lower(2, &[1_000, 6_000, 15_000]),
             command_bytes: lower(3, &[1_000, 8_000]),
+            step_work: lower(2, &[1, 12_000, 30_000]),
         }
     }
 
-    pub fn each_mut(&mut self) -> [&mut Option<u64>; 8] {
+    pub fn each_mut(&mut self) -> [&mut Option<u64>; 9] {
         [
             &mut self.history_bytes,
             &mut self.deletions,
@@ -143,6 +146,7 @@ impl Limits {
             &mut self.page_bytes,
             &mut self.read_slice,
             &mut self.command_bytes,
+            &mut self.step_work,
         ]
     }
 }

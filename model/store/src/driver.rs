@@ -65,6 +65,7 @@ fn lower(limits: Limits) {
         (Limit::PageBytes, limits.page_bytes),
         (Limit::ReadSlice, limits.read_slice),
         (Limit::CommandBytes, limits.command_bytes),
+        (Limit::StepWork, limits.step_work),
     ];
     let lowered: Vec<_> =
         all.into_iter().filter_map(|(limit, value)| Some((limit, value?))).collect();

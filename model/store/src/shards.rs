@@ -21,8 +21,8 @@ use ranch_proto::shards::LeaderTable;
 use ranch_proto::versions::FORMATS;
 use ranch_proto::{GroupId, NodeId, ReplicaId, RequestId, ShardError, Shards};
 use ranch_store::{
-    ApplyResult, Entry, LeaderTime, MetaFeed, ShardReader, StateMachine, StateOptions, StateStore,
-    is_postponed,
+    ApplyResult, Entry, JobAction, LeaderTime, MetaFeed, ShardReader, StateMachine, StateOptions,
+    StateStore, is_postponed,
 };
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -145,7 +145,36 @@ impl LocalShards {
         command.generation.get_or_insert_default().number = tenant.generation;
         (command.history_ms, command.quota_bytes) = (tenant.history_ms(), tenant.quota_bytes);
         command.scroll_max_bytes = Some(self.scroll_max_bytes);
-        self.apply(&command)
+        command.begins_job = command.needs_job();
+        loop {
+            let result = self.apply(&command);
+            let Some(job) = self.reader().jobs().get(&command.tenant) else { return result };
+            if let Some(result) = self.finish_job(&command.tenant, job.id) {
+                return result;
+            }
+        }
+    }
+
+    /// Takes the steps of a job. If a restart is due, each step gets a new state machine and a new
+    /// planner, as after a failover. The command may then need a retry for its result.
+    fn finish_job(&self, tenant: &str, id: u64) -> Option<CommandResult> {
+        let mut planner = self.reader().job_planner(tenant, id);
+        loop {
+            let JobAction::Propose(step) = planner.plan().unwrap() else { continue };
+            if let JobAction::End(result) = planner.applied(self.apply(&step)) {
+                return result;
+            }
+            if matches!(*self.fault.lock(), Some(Fault::Restart(0))) {
+                self.restart();
+                planner = self.reader().job_planner(tenant, id);
+            }
+        }
+    }
+
+    fn restart(&self) {
+        let mut machines = self.machines();
+        machines.shard = None;
+        machines.shard = Some(StateMachine::shard(&machines.store, SHARD).unwrap());
     }
 
     fn apply(&self, command: &Command) -> CommandResult {
@@ -158,7 +187,7 @@ impl LocalShards {
         }
         let mut machines = self.machines();
         let (machine, reader) = machines.shard.as_mut().unwrap();
-        for _ in 0..10 {
+        for _ in 0..100 {
             let (commands, clock) = (vec![command.clone()], Some(reader.expiry().entry_clock()));
             let entry =
                 ShardEntry { version: FORMATS.max, stamp_ms: self.stamp_ms(), commands, clock };
@@ -179,11 +208,7 @@ impl LocalShards {
             Some(Fault::LoseReply(0)) => {
                 return Err(ShardError::Unknown { detail: "injected".into() });
             }
-            Some(Fault::Restart(0)) => {
-                let mut machines = self.machines();
-                machines.shard = None;
-                machines.shard = Some(StateMachine::shard(&machines.store, SHARD).unwrap());
-            }
+            Some(Fault::Restart(0)) => self.restart(),
             Some(Fault::LoseReply(left)) => *fault = Some(Fault::LoseReply(left - 1)),
             Some(Fault::Restart(left)) => *fault = Some(Fault::Restart(left - 1)),
             None => {}

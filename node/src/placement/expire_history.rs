@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::host;
+use ranch_proto::schema::Command;
 use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, ReplicaId, ShardError};
 use ranch_raft::ShardGroup;
-use ranch_store::LeaderTime;
+use ranch_store::{LeaderTime, ReadError, ShardReader};
 
 use crate::gossip::wall_clocks::Reading;
 use crate::replicas::Replicas;
@@ -114,7 +115,9 @@ async fn expire(
     let mut count = 0;
     for _ in 0..PASSES_MAX {
         let bytes_before = shard.reader().history_bytes();
-        count = propose_due(shard, time, Arc::clone(history_ms)).await?;
+        let history_ms = Arc::clone(history_ms);
+        let retention = move |tenant: &str| history_ms.get(tenant).copied();
+        count = propose_due(shard, move |reader| reader.expiry_commands(time, retention)).await?;
         if count == 0 || shard.reader().history_bytes() >= bytes_before {
             break;
         }
@@ -122,21 +125,29 @@ async fn expire(
     Ok(count)
 }
 
-/// Proposes the commands that are due, one at a time. Returns their number.
-async fn propose_due(
+/// Proposes the commands that `find` returns, one at a time. Returns their number.
+pub(super) async fn propose_due(
     shard: &ShardGroup,
-    time: LeaderTime,
-    history_ms: Arc<HashMap<String, u64>>,
+    find: impl FnOnce(&ShardReader) -> Result<Vec<Command>, ReadError> + Send + 'static,
 ) -> Result<usize, ShardError> {
     let reader = shard.reader().clone();
-    let find = move || reader.expiry_commands(time, |tenant| history_ms.get(tenant).copied());
-    let commands = host::spawn_blocking(find)
+    let commands = host::spawn_blocking(move || find(&reader))
         .await
         .map_err(|error| ShardError::unavailable(error.to_string()))?
         .map_err(|error| ShardError::unavailable(error.to_string()))?;
-    let count = commands.len();
+    let (mut outcome, mut busy) = (Ok(commands.len()), None);
     for command in commands {
-        shard.propose(command, 1, None).await?;
+        let tenant = Some(command.tenant.clone());
+        if tenant == busy {
+            continue;
+        }
+        match shard.propose(command, 1, None).await {
+            // A tenant that is busy or moving must not keep the others from their turns.
+            Err(error @ (ShardError::Overloaded { .. } | ShardError::Moving { .. })) => {
+                (outcome, busy) = (Err(error), tenant);
+            }
+            result => drop(result?),
+        }
     }
-    Ok(count)
+    outcome
 }

@@ -323,6 +323,7 @@ impl RequestHandler {
         self.verifier.check(group)?;
         if let CommandKind::Calls(_)
         | CommandKind::MoveStep(_)
+        | CommandKind::JobStep(_)
         | CommandKind::SkipRevisions
         | CommandKind::Vectors(_)
         | CommandKind::PrepareChanges = command.kind()

@@ -5,11 +5,17 @@
 
 use std::path::Path;
 
+use prost::Message as _;
 use ranch_proto::GroupId;
 use ranch_proto::backup::{self, BackupError};
-use ranch_proto::schema::BackupScroll;
-use ranch_store::{ExportPiece, ShardExport, StateError, StateMachine};
+use ranch_proto::schema::entry::Payload;
+use ranch_proto::schema::{BackupScroll, CommandResult, LogId, ShardEntry};
+use ranch_proto::versions::Feature;
+use ranch_store::{
+    ApplyResult, Entry, ExportPiece, ShardExport, ShardReader, StateError, StateMachine,
+};
 
+use crate::calls::now_ms;
 use crate::error::NodeError;
 use crate::storage::stopped::{StoppedNode, scratch_dir};
 
@@ -51,13 +57,14 @@ pub async fn salvage(
     }
     let scratch = scratch_dir()?;
     let copy = node.store.copy_group(shard, scratch.path())?;
-    let (mut machine, _) = StateMachine::shard(&copy, shard)?;
+    let (mut machine, reader) = StateMachine::shard(&copy, shard)?;
     let mut applied = Ok(());
     node.visit_unapplied(shard, |entry| {
         applied = machine.replay([entry]).map(drop);
         applied.is_ok()
     })?;
     applied?;
+    finish_jobs(&mut machine, &reader)?;
 
     let mut export = ShardExport::open(&copy, shard).await?;
     let position =
@@ -75,4 +82,27 @@ pub async fn salvage(
             return Ok(());
         }
     }
+}
+
+/// Finishes the large commands in the middle of which the log ends, as the next leader would.
+fn finish_jobs(machine: &mut StateMachine, reader: &ShardReader) -> Result<(), StateError> {
+    for tenant in reader.jobs().tenants() {
+        let Some(job) = reader.jobs().get(&tenant) else { continue };
+        reader.job_planner(&tenant, job.id).finish(|step| {
+            let entry = ShardEntry {
+                version: Feature::Jobs.since(),
+                stamp_ms: now_ms(),
+                commands: vec![step.clone()],
+                clock: Some(reader.expiry().entry_clock()),
+            };
+            let last = machine.applied().last.unwrap_or_default();
+            let log_id = LogId { index: last.index + 1, ..last };
+            let payload = Payload::Normal(entry.encode_to_vec().into());
+            Ok(match machine.replay([Entry { log_id, payload }])?.pop() {
+                Some(ApplyResult::Commands(mut results)) => results.pop().unwrap_or_default(),
+                _ => CommandResult::default(),
+            })
+        })?;
+    }
+    Ok(())
 }

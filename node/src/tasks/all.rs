@@ -6,6 +6,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_raft::ShardGroup;
 use tokio::time::Instant;
 
 use super::Supervisor;
@@ -18,7 +19,8 @@ use crate::membership::joined_config::{self, JOINED_FILE, KeepUpdated};
 use crate::options::NodeOptions;
 use crate::periodic_tasks::{self, ConvertLog, FlushState, Heartbeats, PurgeLogs, WatchDatabases};
 use crate::placement::{
-    expire_history, expire_scrolls, growth, load_balance, prepare_changes, tenant_moves,
+    drop_abandoned, expire_history, expire_scrolls, growth, load_balance, prepare_changes,
+    tenant_moves,
 };
 use crate::replication::failure_detector::{self, DetectFailures};
 use crate::server::request_handler::RequestHandler;
@@ -73,6 +75,11 @@ pub(crate) fn spawn(options: &NodeOptions, shared: &Arc<RequestHandler>) -> Supe
     tasks.spawn("prepare-changes", prepare_changes::INTERVAL, task);
     let task = expire_history::ExpireHistory::new(replicas());
     tasks.spawn("expire-history", expire_history::INTERVAL, task);
+    tasks.repeat("resume-jobs", TENTH, &shared.replicas, |replicas| {
+        replicas.shards().iter().for_each(ShardGroup::resume_jobs);
+        ready(Ok(()))
+    });
+    tasks.repeat("drop-abandoned", drop_abandoned::INTERVAL, &shared.replicas, drop_abandoned::run);
     let task = expire_scrolls::ExpireScrolls::new(handler());
     tasks.spawn("expire-scrolls", expire_scrolls::INTERVAL, task);
     tasks.spawn("embed-passages", worker::INTERVAL, worker::EmbedPassages::new(handler()));

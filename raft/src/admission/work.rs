@@ -48,6 +48,9 @@ pub(crate) fn of_write(operations: usize, bytes: u64) -> Duration {
 pub(crate) fn of_command(command: &Command) -> Duration {
     let bytes = || command.encoded_len() as u64;
     match command.kind() {
+        // A job begins like a bulk command, so that it does not hold its tenant while these wait.
+        _ if command.begins_job => SMALL_MAX + of_write(1, bytes()),
+        CommandKind::JobStep(step) => of_write(1, bytes()) + Duration::from_micros(step.work_us),
         CommandKind::Commit(commit) => {
             // The parts of an uploaded text are already stored as its rows, so they cost nothing.
             let bytes = if commit.write.is_some() { 0 } else { commit.length };

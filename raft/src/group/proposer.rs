@@ -58,6 +58,10 @@ pub(super) trait EntryCodec: Send + Sync + 'static {
 
     /// Approximate size of a command within an entry, in bytes.
     fn size(command: &Self::Command) -> usize;
+    /// Whether a command may exceed the maximum size, because it finishes an accepted one.
+    fn is_continuation(_command: &Self::Command) -> bool {
+        false
+    }
     /// Estimated time that a node works on a command.
     fn work(command: &Self::Command) -> Duration;
     /// A value that only retries of this command share.
@@ -149,7 +153,7 @@ impl<C: EntryCodec> Proposer<C> {
     ) -> Result<C::Outcome, ShardError> {
         let command = Box::new(command);
         let size = C::size(&command);
-        if size > C::COMMAND_BYTES_MAX {
+        if size > C::COMMAND_BYTES_MAX && !C::is_continuation(&command) {
             let detail = format!("a command of {size} bytes is too large for a log entry");
             return Err(ShardError::Invalid { detail });
         }

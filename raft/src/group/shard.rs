@@ -20,6 +20,7 @@ use ranch_store::{
 
 use super::barrier::Followers;
 use super::core::{GroupCore, GroupError};
+use super::jobs::Jobs;
 use super::members::Members;
 use super::options::GroupOptions;
 use super::proposer::{EntryCodec, Proposer};
@@ -29,7 +30,7 @@ use crate::admission::{Flow, work};
 use crate::log::GroupLog;
 use crate::types::TypeConfig;
 
-struct ShardCodec(ShardExpiry);
+pub(super) struct ShardCodec(ShardExpiry);
 
 impl EntryCodec for ShardCodec {
     type Command = Command;
@@ -39,6 +40,10 @@ impl EntryCodec for ShardCodec {
 
     fn size(command: &Command) -> usize {
         command.encoded_len()
+    }
+
+    fn is_continuation(command: &Command) -> bool {
+        command.job_step.is_some()
     }
 
     fn work(command: &Command) -> Duration {
@@ -82,6 +87,7 @@ struct Inner {
     proposer: Proposer<ShardCodec>,
     reader: ShardReader,
     reads: Reads,
+    jobs: Arc<Jobs>,
 }
 
 impl ShardGroup {
@@ -104,7 +110,8 @@ impl ShardGroup {
         let proposer = Proposer::start(options, &core, ShardCodec(reader.expiry()));
         let (admission, load) = (Arc::clone(&options.admission), options.tenant_load.clone());
         let reads = Reads::new(reader.clone(), admission, load);
-        Ok(Self(Arc::new(Inner { core, proposer, reader, reads })))
+        let jobs = Jobs::new(options, &core, &proposer, &reader, &reads);
+        Ok(Self(Arc::new(Inner { core, proposer, reader, reads, jobs })))
     }
 
     /// The part that all groups share.
@@ -125,16 +132,38 @@ impl ShardGroup {
     /// - [`ShardError::Unknown`]: the outcome is unknown, for example after a loss of leadership.
     pub async fn propose(
         &self,
-        command: Command,
+        mut command: Command,
         weight: u32,
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
+        let (jobs, mut between_jobs) = (&self.0.jobs, None);
+        command.begins_job = command.needs_job() && jobs.are_allowed();
+        // The parts of the next large command may arrive during a job.
+        let mut must_wait = command.stage.is_none();
         loop {
-            let result = self.0.proposer.propose(command.clone(), weight, deadline).await?;
+            let result = if command.begins_job {
+                Box::pin(jobs.run(&command, weight, deadline)).await?
+            } else {
+                if must_wait && self.has_job(&command.tenant) && self.0.core.is_leader() {
+                    drop(between_jobs.take());
+                    between_jobs = Some(Box::pin(jobs.wait(&command.tenant)).await?);
+                }
+                self.0.proposer.propose(command.clone(), weight, deadline).await?
+            };
+            must_wait = true;
             if !is_postponed(&result) {
                 return moving_error(&result).map_or(Ok(result), Err);
             }
         }
+    }
+
+    fn has_job(&self, tenant: &str) -> bool {
+        self.0.reader.jobs().get(tenant).is_some()
+    }
+
+    /// Continues the jobs that an earlier leader or a cancelled request has left.
+    pub fn resume_jobs(&self) {
+        self.0.jobs.resume();
     }
 
     /// Transfers leadership to the replica `to` when it has all entries, and returns when it leads.
@@ -143,6 +172,7 @@ impl ShardGroup {
     /// # Errors
     /// When `to` cannot lead or did not take over. A retry may succeed.
     pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<(), TransferError> {
+        let _no_jobs = self.0.jobs.pause().await;
         transfer_leadership(&self.0.core, self.0.proposer.pause(), to).await
     }
 
@@ -162,7 +192,28 @@ impl ShardGroup {
             let wait = Duration::from_millis(list.wait_ms.into());
             return Box::pin(self.read_changes(request, weight, wait)).await;
         }
-        self.0.reads.read(&request, weight).await
+        self.read_whole(&request, weight).await
+    }
+
+    /// Reads a state that has all changes of each job, or none.
+    async fn read_whole(
+        &self,
+        request: &ReadRequest,
+        weight: u32,
+    ) -> Result<ReadReply, ShardError> {
+        let (jobs, tenant, mut between_jobs) = (self.0.reader.jobs(), &request.tenant, None);
+        loop {
+            let epoch = jobs.epoch();
+            // A job that has begun will take effect, and its client may be checking for that.
+            if jobs.was_visible(tenant, epoch) && (request.stale || !self.has_job(tenant)) {
+                let reply = self.0.reads.read(request, weight).await;
+                if jobs.was_visible(tenant, epoch) {
+                    return reply;
+                }
+            }
+            drop(between_jobs.take());
+            between_jobs = Some(Box::pin(self.0.jobs.wait(tenant)).await?);
+        }
     }
 
     /// Reads the applied state for a background task, among the bulk reads of a tenant.
@@ -195,7 +246,7 @@ impl ShardGroup {
         loop {
             let mut notified = std::pin::pin!(waiter.notified());
             notified.as_mut().enable();
-            let reply = self.0.reads.read(&request, weight).await?;
+            let reply = self.read_whole(&request, weight).await?;
             let Some(read_reply::Kind::Changes(changes)) = &reply.kind else { return Ok(reply) };
             let is_complete = changes.complete_to >= changes.revision;
             if !changes.changes.is_empty() || changes.too_old || !is_complete {

@@ -22,7 +22,7 @@ use crate::cluster::{ADMIN_KEY, Host, base_config, node_config};
 /// Minimum size of a piece of a move or snapshot in runs with large tenants, in bytes.
 const FOLDER_TRANSFER_BYTES_MIN: u64 = 8_000;
 /// The limits that a run may lower, each with its range.
-const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 14] = [
+const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 15] = [
     (Limit::RequestIdBytes, 100..=5_000),
     (Limit::HistoryBytes, 300..=10_000),
     (Limit::Deletions, 2..=8),
@@ -37,6 +37,7 @@ const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 14] = [
     (Limit::PurgedEntries, 1..=16),
     (Limit::LogCacheBytes, 100..=20_000),
     (Limit::SegmentBytes, 32_768..=524_288),
+    (Limit::StepWork, 10_000..=200_000),
 ];
 /// A quota that no load reaches, in KiB.
 pub const AMPLE_QUOTA_KB: u32 = 1 << 20;
@@ -189,6 +190,7 @@ impl Plan {
             // With one row on each page, the watchers of other clients would never catch up.
             (Limit::ReadSlice, setup.limits.read_slice.map(|work| 16 * work)),
             (Limit::CommandBytes, setup.limits.command_bytes),
+            (Limit::StepWork, setup.limits.step_work),
         ] {
             self.limits.retain(|(lowered, _)| *lowered != limit);
             self.limits.extend(value.map(|value| (limit, value)));

@@ -14,10 +14,13 @@ use super::{model, pairs};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 22] = [
+const IN_SERVERS: [&str; 25] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
+    "a job takes several steps",
+    "a request waits for a job",
+    "an export waits for a job",
     "a command meets the fence of a move",
     "a retry gets its first result after its tenant has moved",
     "a page of changes has a replaced write",

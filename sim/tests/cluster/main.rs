@@ -11,6 +11,7 @@ mod catch_up;
 mod costs;
 mod erasure;
 mod freshness;
+mod jobs;
 mod leaders;
 mod limits;
 mod members;

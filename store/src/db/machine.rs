@@ -32,6 +32,9 @@ pub(crate) trait Machine: Send + Sync + 'static {
         false
     }
 
+    /// Called before a snapshot replaces the rows. A new machine then replaces this one.
+    fn before_snapshot(&self) {}
+
     /// Adds the deferred writes to the batch.
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError>;
 

@@ -5,8 +5,11 @@
 //! tenant must match the tenant's totals, because a backup that lacks scrolls is worthless.
 //!
 //! The totals of all tenants are known from the start, so a backup can select those that changed.
+//! A tenant of which the snapshot has half of a job is read from a later snapshot.
 
+use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ranch_proto::backup::{self, Chunk, Chunker};
@@ -26,11 +29,15 @@ use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::read::expiry::fill_usage;
+use crate::read::reader::usage_row;
 use crate::scrolls::tenant_clock::TenantClock;
-use crate::shard::Clock;
+use crate::shard::{Clock, read_job};
 
 /// Pieces read before they are requested.
 const READ_AHEAD: usize = 1;
+/// Interval at which an export checks whether a job has ended. The next job of the tenant takes
+/// longer until its first change.
+const JOB_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A piece of a [`ShardExport`].
 #[derive(Clone, Debug, PartialEq)]
@@ -126,13 +133,13 @@ fn read(
     beginning: oneshot::Receiver<Selection>,
     out: &PieceSender,
 ) -> Result<Option<ExportPiece>, StateError> {
-    let view = View::snapshot(store);
-    let listed =
-        applied(&view, group).and_then(|applied| Ok((applied, tenants(store, &view, group)?)));
+    let view = Rc::new(View::snapshot(store));
+    let listed = applied(&view, group)
+        .and_then(|applied| Ok((applied, tenants(store, &view, group, &opened)?)));
     // Sending fails if the caller of `open` is gone. Then `beginning` is closed, too.
     let tenants = match listed {
         Ok((applied, tenants)) => {
-            let totals = tenants.iter().map(|(exported, _)| exported.clone());
+            let totals = tenants.iter().map(|(exported, ..)| exported.clone());
             let _ = opened.send(Ok((applied, totals.collect())));
             tenants
         }
@@ -143,7 +150,7 @@ fn read(
         }
     };
     let Ok(selection) = host::block_on(beginning) else { return Ok(None) };
-    for (position, (exported, usage)) in tenants.into_iter().enumerate() {
+    for (position, (exported, usage, view)) in tenants.into_iter().enumerate() {
         let is_set = |bits: &Bytes| {
             bits.get(position / 8).is_some_and(|byte| byte & (1 << (position % 8)) != 0)
         };
@@ -164,24 +171,35 @@ fn applied(view: &View<'_>, group: GroupId) -> Result<u64, StateError> {
     Ok(decode_applied(&row)?.last.map_or(0, |id| id.index))
 }
 
-fn tenants(
-    store: &StateStore,
-    view: &View<'_>,
+/// All tenants, each with a view in which it is whole. Stops early if nobody waits for the export.
+fn tenants<'a>(
+    store: &'a StateStore,
+    view: &Rc<View<'a>>,
     group: GroupId,
-) -> Result<Vec<(ExportedTenant, UsageRow)>, StateError> {
+    opened: &oneshot::Sender<Opened>,
+) -> Result<Vec<(ExportedTenant, UsageRow, Rc<View<'a>>)>, StateError> {
     let timer_ms = Clock::load(store, group)?.timer().now_ms(store.clocks());
     let mut tenants = Vec::new();
     view.for_each_uncached(keys::kind_bounds(group, Kind::Usage), |key, row| {
         let tenant =
             keys::read_usage(key).map_err(|source| StateError::Key { what: "usage", source })?;
-        let usage = UsageRow::decode(row)?;
+        let (mut view, mut usage) = (Rc::clone(view), UsageRow::decode(row)?);
+        while read_job(&view, group, tenant)?.is_some_and(|job| job.has_changed) {
+            if opened.is_closed() {
+                return Ok(false);
+            }
+            host::reached("an export waits for a job");
+            host::block_on_for(JOB_POLL_INTERVAL, std::future::pending::<()>());
+            view = Rc::new(View::snapshot(store));
+            usage = usage_row(&view, group, tenant)?;
+        }
         let mut totals = Usage::default();
         usage.fill(&mut totals);
-        fill_usage(TenantClock::read(view, group, tenant)?, timer_ms, &mut totals);
+        fill_usage(TenantClock::read(&view, group, tenant)?, timer_ms, &mut totals);
         // Omits the cost of names: it depends on when a scroll was stored, which a restore changes.
         (totals.storage_bytes, totals.name_bytes) = (usage.storage_bytes, 0);
         let (tenant, generation) = (tenant.to_owned(), usage.generation);
-        tenants.push((ExportedTenant { tenant, generation, totals: Some(totals) }, usage));
+        tenants.push((ExportedTenant { tenant, generation, totals: Some(totals) }, usage, view));
         Ok(true)
     })?;
     Ok(tenants)

@@ -38,10 +38,11 @@ use crate::read::vectors::ShardVectors;
 use crate::read::{
     changes, expired_history, inventory, past, phext_size, scan, scroll_counts, search, usage_page,
 };
+use crate::scrolls::open_jobs::OpenJobs;
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::stored_text::StoredText;
 use crate::scrolls::tenant_clock::TenantClock;
-use crate::shard::{CallsRow, decode_fence, is_storable_phext};
+use crate::shard::{CallsRow, JobPlanner, decode_fence, is_storable_phext};
 
 /// Bytes of texts after which an answer with several scrolls omits further texts.
 const MANY_BYTES_MAX: u64 = 4 << 20;
@@ -217,6 +218,22 @@ impl ShardReader {
     pub fn expiry(&self) -> ShardExpiry {
         let (store, totals) = (Arc::clone(&self.store), Arc::clone(&self.totals));
         ShardExpiry { store, group: self.group(), totals }
+    }
+
+    /// The tenants whose large commands are being applied. The other methods of a reader may see
+    /// half of such a command, so whatever answers a client must check this.
+    pub fn jobs(&self) -> &OpenJobs {
+        &self.totals.jobs
+    }
+
+    /// Plans the job with this id.
+    pub fn job_planner(&self, tenant: &str, id: u64) -> JobPlanner {
+        JobPlanner::new(&self.store, self.group(), tenant, id)
+    }
+
+    /// The commands that drop the uploads and copies whose clients have left.
+    pub fn cleanup_commands(&self, now_ms: u64) -> Result<Vec<Command>, ReadError> {
+        Ok(super::abandoned::commands(&self.store, self.group(), now_ms)?)
     }
 
     /// The vectors by which tenants search by meaning.

@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::keys::{self, Bounds, Kind};
-use ranch_proto::value::{BodyRow, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows, WHOLE_MAX};
+use ranch_proto::value::{
+    BodyRow, FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows, WHOLE_MAX,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::db::batch::ApplyBatch;
@@ -80,6 +82,15 @@ pub(crate) struct UploadedText {
     pub(crate) hash: Option<u128>,
     /// The beginning, which is longer than the first line in a header row.
     pub(crate) start: Bytes,
+}
+
+impl UploadedText {
+    /// The value of `start` for a text that begins with these bytes.
+    pub(crate) fn start_of(text: &[u8]) -> Bytes {
+        let start = &text[..text.len().min(2 * FIRST_LINE_MAX)];
+        let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        Bytes::copy_from_slice(valid.as_bytes())
+    }
 }
 
 enum Text {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crate::db::totals_rows::UsageRow;
 use crate::scrolls::expiry_schedule::ExpirySchedule;
+use crate::scrolls::open_jobs::OpenJobs;
 
 /// What a shard stores in total.
 #[derive(Debug, Default)]
@@ -14,6 +15,7 @@ pub(crate) struct ShardTotals {
     history_bytes: AtomicU64,
     last_write_ms: AtomicU64,
     pub(crate) expiry: ExpirySchedule,
+    pub(crate) jobs: OpenJobs,
     /// Whether any tenant has moved from or to the shard. Set before its fence is written.
     pub(crate) has_fences: AtomicBool,
     /// The highest generation of any tenant. Set before the tenant's rows are written.

@@ -119,12 +119,17 @@ impl Clock {
         }
     }
 
-    /// Adds the stamp of an entry with this cluster version, and returns the time of that entry.
-    pub(crate) fn advance(&mut self, stamp_ms: u64, version: u32) -> ClockReading {
-        let age_ms = self.last.map_or(stamp_ms, |last| {
+    /// The age that the shard has if its next entry has this stamp.
+    pub(crate) fn age_at(&self, stamp_ms: u64) -> u64 {
+        self.last.map_or(stamp_ms, |last| {
             let step = stamp_ms.saturating_sub(last.stamp_ms).min(STEP_MAX_MS);
             last.age_ms.saturating_add(step)
-        });
+        })
+    }
+
+    /// Adds the stamp of an entry with this cluster version, and returns the time of that entry.
+    pub(crate) fn advance(&mut self, stamp_ms: u64, version: u32) -> ClockReading {
+        let age_ms = self.age_at(stamp_ms);
         let history = self.last.and_then(|last| last.history);
         let history = history.map(|history| history.advanced(self.stamp_ms(), stamp_ms));
         let timer = self.last.and_then(|last| last.timer);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
+use ranch_proto::schema::Command;
 use ranch_proto::versions::Feature;
 
 use crate::db::batch::ApplyBatch;
@@ -19,6 +20,7 @@ use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::shard::outcome::Outcome;
+use crate::shard::scroll_executor::generation_of;
 
 /// How long an idempotency key is remembered: twice the promised ten minutes, as clocks may differ.
 pub const IDEMPOTENCY_MS: u64 = 20 * 60 * 1000;
@@ -46,6 +48,12 @@ impl KeyRow {
         let expires_ms = age_ms.saturating_add(IDEMPOTENCY_MS);
         Self { content, expires_ms, outcome, progress: Vec::new() }
     }
+}
+
+/// The idempotency key of a command and the hash of its request, if they are well-formed.
+pub(super) fn key_of(command: &Command) -> Option<([u8; 16], [u8; 16])> {
+    let idempotency = command.idempotency.as_ref()?;
+    Some((idempotency.key[..].try_into().ok()?, idempotency.content[..].try_into().ok()?))
 }
 
 /// Result of a look-up.
@@ -106,6 +114,21 @@ impl IdempotencyKeys {
             self.deleted_to = expiry_key;
         }
         self.pending.insert(row_key, row);
+    }
+
+    /// Remembers the key of a command, whether or not it has a row.
+    pub(super) fn replace(
+        &mut self,
+        command: &Command,
+        key: [u8; 16],
+        row: KeyRow,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        if let Lookup::Known(old) = self.find(&command.tenant, &key, 0)? {
+            self.delete(&command.tenant, &key, old.expires_ms, batch);
+        }
+        self.remember(&command.tenant, generation_of(command), key, row, batch);
+        Ok(())
     }
 
     /// Adopts the row of an idempotency key from the source shard of a move. `source_ms` is the

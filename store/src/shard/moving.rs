@@ -33,7 +33,9 @@ impl ShardMachine {
         time: EntryTime,
     ) -> Option<CommandResult> {
         match kind {
-            CommandKind::Calls(_) | CommandKind::SkipRevisions => return None,
+            CommandKind::Calls(_) | CommandKind::SkipRevisions | CommandKind::JobStep(_) => {
+                return None;
+            }
             _ if self.fences.is_changing(&command.tenant) => return Some(postponed()),
             CommandKind::MoveStep(_) => return None,
             _ => {}

@@ -12,6 +12,7 @@
 mod compat;
 mod entry_load;
 mod expiry;
+mod long_texts;
 mod moving;
 mod operations;
 mod ranges;
@@ -82,6 +83,24 @@ pub(super) struct ScrollExecutor {
     /// The uploaded text of the current command's only operation. The operation itself has only the
     /// beginning of the text.
     upload: Option<UploadedText>,
+    /// Present while a step of a job runs.
+    pub(super) step: Option<StepContext>,
+}
+
+/// What a step must know about its whole job, to have the effect of one command.
+#[derive(Clone, Copy)]
+pub(super) struct StepContext {
+    /// The tenant's usage before and after the job, in bytes.
+    pub(super) used_before: u64,
+    pub(super) used_after: u64,
+    /// Whether the leader has checked the quota for all steps together.
+    pub(super) is_checked: bool,
+    /// Bytes of texts that earlier steps have read.
+    pub(super) read_bytes: u64,
+    /// Whether later steps need all earlier versions.
+    pub(super) keeps_history: bool,
+    /// Whether the history may exceed its budget. The step updates this.
+    pub(super) needs_trim: bool,
 }
 
 /// A command while its operations run.
@@ -174,14 +193,24 @@ impl ScrollExecutor {
             Ok(true)
         })?;
         shard_totals.set(scrolls, bytes, history_bytes, last_write_ms);
-        Ok(Self {
+        TenantClocks::schedule_all(store, group, &shard_totals.expiry)?;
+        Ok(Self::new(store, group, shard_totals, waiters))
+    }
+
+    fn new(
+        store: &Arc<StateStore>,
+        group: GroupId,
+        shard_totals: &Arc<ShardTotals>,
+        waiters: &Arc<Waiters>,
+    ) -> Self {
+        Self {
             store: Arc::clone(store),
             group,
             scrolls: BatchScrolls::default(),
             tenants: TotalsTable::default(),
             phexts: TotalsTable::default(),
             history: History::new(store, group),
-            clocks: TenantClocks::open(store, group, &shard_totals.expiry)?,
+            clocks: TenantClocks::new(store, group, shard_totals.expiry.timer()),
             waiters: Arc::clone(waiters),
             shard_totals: Arc::clone(shard_totals),
             key: Vec::with_capacity(128),
@@ -193,7 +222,8 @@ impl ScrollExecutor {
             entry_bytes: 0,
             trimmed: TrimCost::default(),
             upload: None,
-        })
+            step: None,
+        }
     }
 
     /// Sets the version of the entry that is applied next, whether its changes are recorded, and
@@ -273,7 +303,9 @@ impl ScrollExecutor {
             self.set_expiry_clock(&command.tenant, time_ms)?;
         }
         let used_before = self.tenants.get(tenant).used_bytes();
-        let results = self.run_all(&mut Run::new(command, time.stamp_ms, tenant))?;
+        let read_bytes = self.step.map_or(0, |step| step.read_bytes);
+        let mut run = Run { read_bytes, ..Run::new(command, time.stamp_ms, tenant) };
+        let results = self.run_all(&mut run)?;
         if self.records_changes {
             self.write_changes(command, tenant, used_before, time.expiry, batch)?;
         }

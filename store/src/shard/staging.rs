@@ -17,7 +17,7 @@
 //! staged = bytes
 //! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,7 +25,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
 use ranch_proto::schema::{OpStatus, StageCommit, StagePart};
 use ranch_proto::stage::{STAGE_PART_BYTES, STAGE_PARTS_MAX, STAGED_BYTES_MAX};
-use ranch_proto::value::{FIRST_LINE_MAX, SCROLL_MAX, TextRows, UPLOADED_PART_BYTES, WHOLE_MAX};
+use ranch_proto::value::{SCROLL_MAX, TextRows, UPLOADED_PART_BYTES, WHOLE_MAX};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::db::batch::ApplyBatch;
@@ -43,6 +43,8 @@ const STAGED_SHARD_MAX: u64 = 1 << 30;
 /// Time without a new part after which an upload may be deleted if others need its space. It
 /// exceeds the time for which a live router retries a part.
 const IDLE_MS: u64 = 15_000;
+/// The same time if nobody needs the space.
+const ABANDONED_MS: u64 = 45_000;
 
 const VERSION: u8 = 1;
 const VERSION_OF_TEXT: u8 = 2;
@@ -81,17 +83,10 @@ pub(super) struct Staging {
 impl Staging {
     /// Loads the uploads from their rows.
     pub(super) fn load(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
-        let mut uploads = BTreeMap::new();
-        store.for_each(keys::kind_bounds(group, Kind::Upload), |key, row| {
-            let (tenant, id) = keys::read_upload(key)
-                .map_err(|source| StateError::Key { what: "upload", source })?;
-            uploads.insert((tenant.to_owned(), id), Upload::decode(row)?);
-            Ok(true)
-        })?;
         Ok(Self {
             store: Arc::clone(store),
             group,
-            uploads,
+            uploads: read_uploads(store, group)?,
             pending: HashMap::new(),
             next_number: 0,
             number_offset: 0,
@@ -108,6 +103,13 @@ impl Staging {
     pub(super) fn begin_command(&mut self, offset: u64) {
         self.next_number = self.next_number - self.number_offset + offset;
         self.number_offset = offset;
+    }
+
+    /// A number for the rows of a new text. `offset` is as in [`Staging::begin_command`].
+    pub(super) fn take_number(&mut self, offset: u64) -> u64 {
+        self.begin_command(offset);
+        self.next_number += 1;
+        self.next_number - 1
     }
 
     /// Adopts an upload row of a tenant that moves to this shard. The upload's idle time starts
@@ -215,11 +217,7 @@ impl Staging {
         let (Some(number), Ok(hash)) = (known.text, commit.hash.as_ref().try_into()) else {
             return Ok(None);
         };
-        let start = self.read_part(&id, known, 0, |bytes| {
-            let start = &bytes[..bytes.len().min(2 * FIRST_LINE_MAX)];
-            let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-            Bytes::copy_from_slice(valid.as_bytes())
-        })?;
+        let start = self.read_part(&id, known, 0, UploadedText::start_of)?;
         // The cast is safe, because a length is at most SCROLL_MAX.
         let rows = TextRows::uploaded(number, known.length as u32);
         Ok(Some(UploadedText { rows, hash: Some(u128::from_be_bytes(hash)), start }))
@@ -262,6 +260,29 @@ impl Staging {
             known.received = [0; WORDS];
         }
         self.delete(&id, batch);
+    }
+
+    /// Leaves the parts of a command to its job. Returns false if some are missing.
+    pub(super) fn hand_over(
+        &mut self,
+        tenant: &str,
+        commit: &StageCommit,
+        batch: &mut ApplyBatch,
+    ) -> bool {
+        let is_complete = self.complete(tenant, commit).is_some();
+        if is_complete {
+            self.remove(tenant, commit, true, batch);
+        }
+        is_complete
+    }
+
+    /// Deletes the uploads of a tenant whose routers have stopped sending.
+    pub(super) fn drop_abandoned(&mut self, tenant: &str, age_ms: u64, batch: &mut ApplyBatch) {
+        let found =
+            self.uploads.iter().filter(|(id, it)| id.0 == tenant && it.is_abandoned(age_ms));
+        for id in found.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.delete(&id, batch);
+        }
     }
 
     fn delete_if(&mut self, condition: impl Fn(&Upload) -> bool, batch: &mut ApplyBatch) {
@@ -307,6 +328,10 @@ impl Upload {
         let Some(number) = self.text else { return keys::staged(group, tenant, id, part) };
         let since = TextRows::uploaded(number, 0).since;
         keys::uploaded_part(&keys::header(group, tenant, "", &[]), since, part)
+    }
+
+    fn is_abandoned(&self, age_ms: u64) -> bool {
+        self.age_ms.saturating_add(ABANDONED_MS) < age_ms
     }
 
     fn has(&self, part: u32) -> bool {
@@ -355,6 +380,30 @@ impl Upload {
         let upload = parts().filter(|upload| upload.parts as usize <= WORDS * 64);
         upload.ok_or(StateError::Row { what: "upload" })
     }
+}
+
+/// The tenants that have abandoned uploads at this age of the shard.
+pub(crate) fn abandoned_uploads(
+    store: &StateStore,
+    group: GroupId,
+    age_ms: u64,
+) -> Result<BTreeSet<String>, StateError> {
+    let uploads = read_uploads(store, group)?.into_iter();
+    Ok(uploads.filter(|(_, upload)| upload.is_abandoned(age_ms)).map(|(id, _)| id.0).collect())
+}
+
+fn read_uploads(
+    store: &StateStore,
+    group: GroupId,
+) -> Result<BTreeMap<UploadId, Upload>, StateError> {
+    let mut uploads = BTreeMap::new();
+    store.for_each(keys::kind_bounds(group, Kind::Upload), |key, row| {
+        let (tenant, id) =
+            keys::read_upload(key).map_err(|source| StateError::Key { what: "upload", source })?;
+        uploads.insert((tenant.to_owned(), id), Upload::decode(row)?);
+        Ok(true)
+    })?;
+    Ok(uploads)
 }
 
 /// The lowest number of an upload that begins in the entry with this index.

@@ -19,6 +19,7 @@ mod grants;
 mod hash;
 mod history;
 mod isolation;
+mod jobs;
 mod journal;
 mod large;
 mod memory;

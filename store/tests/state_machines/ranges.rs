@@ -142,15 +142,15 @@ fn range(kind: Kind, from: &str, edit: impl FnOnce(&mut RangeOp)) -> Command {
     Command { range: Some(Box::new(op)), idempotency, ..command(Vec::new()) }
 }
 
-fn transfer(kind: Kind, from: &str, to: &str) -> Command {
+pub fn transfer(kind: Kind, from: &str, to: &str) -> Command {
     range(kind, from, |op| (op.to_phext, op.to) = (PHEXT.into(), to.into()))
 }
 
-fn restore(pattern: &str, at: u64) -> Command {
+pub fn restore(pattern: &str, at: u64) -> Command {
     range(Kind::Restore, pattern, |op| op.at = at)
 }
 
-fn remove(pattern: &str) -> Command {
+pub fn remove(pattern: &str) -> Command {
     range(Kind::Delete, pattern, |_| ())
 }
 

@@ -31,8 +31,8 @@ use crate::core::scrolls::{self, PathRules, history, past};
 /// Maximum number of scrolls that an operation first tries to handle in one command. Most
 /// operations fit, and a small command delays other writes only briefly.
 const FEW_SCROLLS: u32 = 256;
-/// Maximum scrolls in each step of a large operation. Other writes on the shard wait for one step
-/// at most.
+/// Maximum scrolls in each step of a large operation. The tenant's other requests wait for one
+/// step at most.
 const STEP_SCROLLS: u32 = 2_000;
 /// Time after which a request that asks for progress is answered.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -147,7 +147,7 @@ impl Operation {
         reports_progress: bool,
     ) -> Result<RangeReport, ApiError> {
         scrolls::require(call, Feature::Ranges, "an operation on many scrolls")?;
-        let idempotency = self.idempotency(call, caller)?;
+        let mut idempotency = self.idempotency(call, caller)?;
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;
         }
@@ -155,7 +155,9 @@ impl Operation {
         // The request that continues a move with links must plan it again, so it is answered late.
         let interval = if planner.is_some() { links::PLANNING_TIMEOUT } else { PROGRESS_INTERVAL };
         let atomic_scrolls = atomic_scrolls_max();
-        let step_scrolls = STEP_SCROLLS.min(atomic_scrolls);
+        // The shard applies a step of an erasure in one entry.
+        let is_erasure = self.op.kind() == Kind::EraseHistory;
+        let step_scrolls = atomic_scrolls.min(if is_erasure { FEW_SCROLLS } else { STEP_SCROLLS });
         self.op.limit = FEW_SCROLLS.min(atomic_scrolls);
         let (began, mut advanced, mut preview) = (Instant::now(), Instant::now(), Vec::new());
         let (mut last, mut is_unknown) = (None::<RangeProgress>, false);
@@ -173,6 +175,9 @@ impl Operation {
                     }
                     tokio::time::sleep(RETRY_PAUSE).await;
                     continue;
+                }
+                Err(_) if is_unknown && !self.op.dry_run => {
+                    return Err(ForwardError::OutcomeUnknown.into());
                 }
                 Err(error) => return Err(error.after_changing(changed)),
             };
@@ -198,6 +203,13 @@ impl Operation {
             let room = PREVIEW_SCROLLS_MAX - preview.len();
             for scroll in std::mem::take(&mut progress.scrolls).into_iter().take(room) {
                 preview.push(planned(scroll)?);
+            }
+            let found = progress.planned.unwrap_or_default().scrolls();
+            if self.op.dry_run && preview.len() < PREVIEW_SCROLLS_MAX.min(found as usize) {
+                // A reply was lost, and the shard does not store the scrolls that it had.
+                (idempotency.key, self.op.limit) = (random_id(), atomic_scrolls);
+                preview.clear();
+                continue;
             }
             if !progress.is_running() || (reports_progress && began.elapsed() >= interval) {
                 let links = planner.map(|planner| planner.into_report(&progress, self.op.dry_run));

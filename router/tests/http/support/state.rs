@@ -13,7 +13,7 @@ use ranch_proto::schema::{
     read_request,
 };
 use ranch_proto::value::SCROLL_MAX;
-use ranch_proto::versions::FORMATS;
+use ranch_proto::versions::{FORMATS, Feature};
 use ranch_proto::{GroupId, RequestId, ShardError};
 use ranch_store::{ApplyResult, Entry, ShardReader, StateMachine, StateOptions, StateStore};
 use tempfile::TempDir;
@@ -67,22 +67,32 @@ impl Default for State {
 }
 
 impl State {
-    /// Applies a command in an entry of its own.
+    /// Applies a command as a leader does.
     pub fn apply(&mut self, command: &Command, quota_bytes: Option<u64>) -> CommandResult {
+        let begins_job = command.needs_job() && self.version >= Feature::Jobs.since();
+        let scroll_max_bytes = Some(SCROLL_MAX);
+        let first = Command { quota_bytes, scroll_max_bytes, begins_job, ..command.clone() };
+        let mut result = self.apply_entry(first);
+        if let Some(job) = self.reader.jobs().get(&command.tenant) {
+            let planner = self.reader.job_planner(&command.tenant, job.id);
+            result = planner.finish(|step| Ok(self.apply_entry(step.clone()))).unwrap().unwrap();
+        }
+        let is_new = command.trial.is_none() && command.stage.is_none() && !result.repeated_request;
+        self.applied += u64::from(is_new);
+        result
+    }
+
+    fn apply_entry(&mut self, command: Command) -> CommandResult {
         let revision = self.reader.usage(&command.tenant).unwrap().revision;
         let stamp_ms = EPOCH_MS + self.elapsed_ms + revision + 1;
-        let commands =
-            vec![Command { quota_bytes, scroll_max_bytes: Some(SCROLL_MAX), ..command.clone() }];
+        let commands = vec![command];
         let clock = Some(self.reader.expiry().entry_clock());
         let entry = ShardEntry { version: self.version, stamp_ms, commands, clock };
         let log_id = LogId { term: 1, leader: 1, index: self.reader.applied() + 1 };
         let payload = Payload::Normal(entry.encode_to_vec().into());
         let applied = self.machine.replay([Entry { log_id, payload }]).unwrap().remove(0);
         let ApplyResult::Commands(mut results) = applied else { panic!("{applied}") };
-        let result = results.remove(0);
-        let is_new = command.trial.is_none() && command.stage.is_none() && !result.repeated_request;
-        self.applied += u64::from(is_new);
-        result
+        results.remove(0)
     }
 
     pub fn applied_index(&self) -> u64 {

@@ -1,21 +1,21 @@
 //! Copies long texts before the scrolls that get them are written.
 //!
 //! Each step copies a few MiB into rows like those of an upload, which readers do not see. When all
-//! texts of a plan are copied, one entry adopts them. So an operation is atomic however large its
+//! texts of a plan are copied, one command adopts them. So an operation is atomic however large its
 //! texts are. Stored bytes never change, so a copy stays valid, and any operation may adopt it.
 //!
 //! ```text
 //! copy = 0x01 stamp_ms u64 number u64 copied u32 start      big-endian
 //! ```
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
-use ranch_proto::range::step_copy_bytes;
-use ranch_proto::schema::RangeOp;
-use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, TextRows};
+use ranch_proto::value::{PART_BYTES, TextRows};
 
-use super::plan::Plan;
+use super::plan::{Item, Plan};
 use crate::db::batch::ApplyBatch;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -28,7 +28,7 @@ use crate::scrolls::stored_text::StoredText;
 const VERSION: u8 = 1;
 /// Distinguishes the numbers of copies from those of uploads.
 const COPY_NUMBER: u64 = 1 << 62;
-/// Time after which a copy that was not adopted is deleted.
+/// Time after which a copy that was not adopted is deleted, even if its tenant is still copying.
 const ABANDONED_MS: u64 = 3_600_000;
 /// Reading this many bytes costs as much as copying one byte.
 const READ_DISCOUNT: usize = 32;
@@ -46,38 +46,101 @@ pub(crate) struct CopyRow {
 
 /// The copies of a plan.
 #[derive(Default)]
-pub(super) struct Copies {
+pub(in crate::shard) struct Copies {
     /// For each item with a long text, the key of its copy's row and that text.
-    pub(super) texts: Vec<Option<(Vec<u8>, UploadedText)>>,
+    pub(in crate::shard) texts: Vec<Option<(Vec<u8>, UploadedText)>>,
     /// Bytes that further steps must copy. `texts` is valid only if this is 0.
-    pub(super) pending_bytes: u64,
+    pub(in crate::shard) pending_bytes: u64,
+}
+
+/// The copies that a command needs.
+#[derive(Default)]
+pub(in crate::shard) struct Needed {
+    ids: BTreeSet<u64>,
+    /// Bytes that have not been copied yet.
+    pub(in crate::shard) pending_bytes: u64,
+}
+
+impl Needed {
+    /// Adds the text of an item, and returns its pending bytes.
+    pub(in crate::shard) fn add(
+        &mut self,
+        past: &Past<'_>,
+        item: &Item,
+    ) -> Result<u64, StateError> {
+        let Some((scroll, version)) = item.long_source() else { return Ok(0) };
+        let (id, length) = (text_id(&past.source(scroll, *version)?, *version), version.length());
+        let row = past.view.get(&keys::copy(past.group, past.tenant, id))?;
+        let copied = row.map(|row| CopyRow::decode(&row)).transpose()?.map_or(0, |row| row.copied);
+        let bytes = u64::from(length.checked_sub(copied).unwrap_or(length));
+        self.ids.insert(id);
+        self.pending_bytes += bytes;
+        Ok(bytes)
+    }
+
+    /// The oldest other copies, which must be dropped so that all copies of the tenant fit into its
+    /// quota. Without a quota, the limit is the size of its scrolls and their history.
+    pub(in crate::shard) fn surplus(
+        &self,
+        past: &Past<'_>,
+        quota_bytes: Option<u64>,
+    ) -> Result<Vec<u64>, StateError> {
+        if self.pending_bytes == 0 {
+            return Ok(Vec::new());
+        }
+        let (mut bytes, mut others) = (self.pending_bytes, Vec::new());
+        past.view.for_each(
+            keys::tenant_bounds(Kind::Copy, past.group, past.tenant),
+            |key, row| {
+                let malformed = |source| StateError::Key { what: "copy", source };
+                let (id, row) = (keys::last_number(key).map_err(malformed)?, CopyRow::decode(row)?);
+                bytes += u64::from(row.copied);
+                if !self.ids.contains(&id) {
+                    others.push((row.number, id, u64::from(row.copied)));
+                }
+                Ok(true)
+            },
+        )?;
+        others.sort_unstable();
+        let used = past.usage.used_bytes();
+        let limit = quota_bytes.unwrap_or(used + past.usage.history_bytes()).max(used);
+        let mut surplus = Vec::new();
+        for (_, id, copied) in others {
+            if bytes > limit {
+                bytes -= copied;
+                surplus.push(id);
+            }
+        }
+        Ok(surplus)
+    }
+}
+
+/// Versions that differ only by appends share a copy, so appends do not restart it.
+fn text_id(source: &Source, version: Version) -> u64 {
+    match source {
+        Source::InParts(rows) if rows.since > 0 => rows.since,
+        _ => version.info().revision,
+    }
 }
 
 /// Continues to copy the long texts of a plan. New copies are numbered from `next_number` on.
 pub(super) fn advance(
     past: &Past<'_>,
     plan: &Plan,
-    op: &RangeOp,
+    mut room: u64,
     stamp_ms: u64,
     next_number: &mut u64,
     batch: &mut ApplyBatch,
 ) -> Result<Copies, StateError> {
     let mut copies = Copies::default();
-    let mut room = step_copy_bytes(op.limit);
     for item in &plan.items {
-        let long = item.source.as_ref().filter(|(_, it)| u64::from(it.length()) > INLINE_MAX);
-        let Some((scroll, version)) = long else {
+        let Some((scroll, version)) = item.long_source() else {
             copies.texts.push(None);
             continue;
         };
         let length = version.length();
         let source = past.source(scroll, *version)?;
-        // Versions that differ only by appends share a copy, so appends do not restart it.
-        let text_id = match source {
-            Source::InParts(rows) if rows.since > 0 => rows.since,
-            _ => version.info().revision,
-        };
-        let key = keys::copy(past.group, past.tenant, text_id);
+        let key = keys::copy(past.group, past.tenant, text_id(&source, *version));
         let mut row = match past.view.get(&key)?.map(|row| CopyRow::decode(&row)).transpose()? {
             Some(row) if row.copied <= length => row,
             _ if room == 0 => {
@@ -109,6 +172,23 @@ pub(super) fn advance(
     Ok(copies)
 }
 
+/// Deletes the copies of the texts with these ids.
+pub(in crate::shard) fn delete(
+    view: &View<'_>,
+    group: GroupId,
+    tenant: &str,
+    ids: &[u64],
+    batch: &mut ApplyBatch,
+) -> Result<(), StateError> {
+    for key in ids.iter().map(|id| keys::copy(group, tenant, *id)) {
+        if let Some(row) = view.get(&key)? {
+            CopyRow::decode(&row)?.delete_text(&key, batch);
+            batch.delete(key);
+        }
+    }
+    Ok(())
+}
+
 /// Deletes copies of a tenant. Returns false if it has reached its limit before the end.
 pub(super) fn delete_if(
     view: &View<'_>,
@@ -132,7 +212,12 @@ pub(super) fn delete_if(
 
 impl CopyRow {
     pub(crate) fn is_abandoned(&self, now_ms: u64) -> bool {
-        self.stamp_ms.abs_diff(now_ms) >= ABANDONED_MS
+        self.age_ms(now_ms) >= ABANDONED_MS
+    }
+
+    /// The time since the last bytes were copied.
+    pub(crate) fn age_ms(&self, now_ms: u64) -> u64 {
+        self.stamp_ms.abs_diff(now_ms)
     }
 
     /// Copies further bytes of a text, until it is complete or `room` is used up.
@@ -150,9 +235,7 @@ impl CopyRow {
             let whole = past.versions(scroll).part(source, length, index)?;
             let whole = whole.filter(|it| it.len() > known).ok_or(StateError::IncompleteScroll)?;
             if index == 0 {
-                let start = &whole[..whole.len().min(2 * FIRST_LINE_MAX)];
-                let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-                self.start = Bytes::copy_from_slice(valid.as_bytes());
+                self.start = UploadedText::start_of(&whole);
             }
             let text = NewText { rows, offset: self.copied.into(), bytes: whole.slice(known..) };
             text.write(scroll, batch);

@@ -1,4 +1,4 @@
-//! Adds the edits of links to the plan of a move, so that one entry makes both.
+//! Adds the edits of links to the plan of a move, so that one job makes both.
 //!
 //! The router has parsed the notes. The shard only checks that their texts still begin with what
 //! the router has read, and replaces bytes. So no parser is a part of the replicated state.
@@ -12,13 +12,14 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Difference, LinkEdits, Op, RangeProgress, Splice, TextEdit, op};
 use ranch_proto::value::{SCROLL_MAX, name_cost, parts_of, scroll_cost};
 
-use super::Step;
 use super::plan::{Plan, Refusal};
+use super::progress::Step;
 use crate::error::StateError;
 use crate::history::past::{Past, Version};
 
-/// Adds the writes of the edited notes to a complete plan.
-pub(super) fn add(
+/// Checks the edits, and adds their writes to a complete plan, without the texts. The plan needs
+/// only the items that concern the edited notes.
+pub(in crate::shard) fn add(
     step: &Step<'_>,
     links: &LinkEdits,
     progress: &RangeProgress,
@@ -65,11 +66,23 @@ pub(super) fn add(
         plan.growth += cost.cast_signed() - scroll_cost(header.length.into()).cast_signed();
         plan.counts.edited += 1;
         plan.counts.links += edit.splices.len() as u64;
-        let (kind, phext) = (op::Kind::Write.into(), phext.clone());
-        plan.edits.push(Op { kind, phext, coordinate, text, keeps_expiry: true, ..Op::default() });
+        plan.edits.push(Op { coordinate, ..Op::default() });
     }
     plan.counts.skipped += links.skipped;
     Ok(Ok(()))
+}
+
+/// The write of a checked edit, after the move.
+pub(in crate::shard) fn write(
+    past: &Past<'_>,
+    phext: &str,
+    edit: &TextEdit,
+) -> Result<Option<Op>, StateError> {
+    let key = keys::header(past.group, past.tenant, phext, &edit.coordinate);
+    let Some(header) = past.versions(&key).current()? else { return Ok(None) };
+    let (kind, phext, coordinate) = (op::Kind::Write.into(), phext.into(), edit.coordinate.clone());
+    let text = edited(past, &key, Version::Current(header), edit)?;
+    Ok(text.map(|text| Op { kind, phext, coordinate, text, keeps_expiry: true, ..Op::default() }))
 }
 
 /// The text of a scroll after an edit; `None` if the edit was made for another text.

@@ -2,6 +2,8 @@
 //! and changes nothing.
 
 use bytes::Bytes;
+use prost::Message as _;
+use ranch_proto::job::{change_work, step_work};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_op::Kind;
@@ -10,9 +12,10 @@ use ranch_proto::schema::{
     Cause, Difference, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{name_cost, scroll_cost};
+use ranch_proto::value::{INLINE_MAX, name_cost, scroll_cost};
 use ranch_proto::{Coordinate, keys};
 
+use super::progress::Step;
 use super::rename::visible_path;
 use crate::error::StateError;
 use crate::history::past::{Address, Past, Selection, Version};
@@ -40,6 +43,32 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) next: Option<Bytes>,
     /// Whether a source with two readings has selected paths, and coordinates, up to this step.
     pub(in crate::shard) kinds: [bool; 2],
+    /// Whether the plan ends at `next` only because its slice is used up.
+    pub(in crate::shard) is_cut: bool,
+    /// The compared bytes, and `ADDRESS_BYTES` for each examined address.
+    effort: u64,
+}
+
+/// The part of a command's scrolls that one plan covers.
+#[derive(Clone, Copy)]
+pub(in crate::shard) enum Slice<'a> {
+    Whole,
+    /// As many as a job checks in one turn.
+    Checking,
+    /// As many as one step of a job changes. `last` is the [`Plan::next`] of the check, or empty.
+    Changing {
+        last: &'a [u8],
+    },
+}
+
+impl Slice<'_> {
+    fn work(self) -> u64 {
+        match self {
+            Self::Whole => u64::MAX,
+            // The planner's own reads take about half of this.
+            Self::Checking | Self::Changing { .. } => 2 * step_work(),
+        }
+    }
 }
 
 /// The change of one scroll. A move also deletes the source.
@@ -51,6 +80,26 @@ pub(in crate::shard) struct Item {
     pub(in crate::shard) expires_ms: u64,
 }
 
+impl Item {
+    /// The source, if its text has rows of its own.
+    pub(super) fn long_source(&self) -> Option<&(Vec<u8>, Version)> {
+        self.source.as_ref().filter(|(_, version)| u64::from(version.length()) > INLINE_MAX)
+    }
+
+    /// The work of applying the change.
+    pub(in crate::shard) fn work(&self, op: &RangeOp) -> u64 {
+        let Difference { phext, coordinate, before, after, source, .. } = &self.change;
+        let [old, new] = [before, after].map(|version| version.map_or(0, |it| it.length));
+        let names = phext.len() + coordinate.len() + source.len();
+        let removal = if op.kind() == Kind::Move { change_work(0, new.min(INLINE_MAX)) } else { 0 };
+        change_work(names, old.min(INLINE_MAX) + new) + removal
+    }
+
+    fn memory(&self) -> u64 {
+        (size_of::<Self>() + 2 * self.change.encoded_len()) as u64
+    }
+}
+
 enum Decision {
     Skip,
     /// A restore cannot bring the version back.
@@ -59,11 +108,12 @@ enum Decision {
     Refuse(State, Difference),
 }
 
-pub(super) struct Planner<'a> {
+pub(in crate::shard) struct Planner<'a> {
     past: &'a Past<'a>,
     writable: &'a Scope,
     op: &'a RangeOp,
     progress: &'a RangeProgress,
+    slice: Slice<'a>,
     /// The time on the tenant's expiry clock, if it has one.
     expiry_ms: Option<u64>,
     compared_bytes: u64,
@@ -72,29 +122,33 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(
-        past: &'a Past<'a>,
-        writable: &'a Scope,
-        op: &'a RangeOp,
+    pub(in crate::shard) fn new(
+        step: &Step<'a>,
         progress: &'a RangeProgress,
-        expiry_ms: Option<u64>,
+        slice: Slice<'a>,
     ) -> Self {
+        let Step { past, writable, op, expiry_ms, is_complete: restores_completely, .. } = *step;
         Self {
             past,
             writable,
             op,
             progress,
+            slice,
             expiry_ms,
             compared_bytes: 0,
-            restores_completely: false,
+            restores_completely,
         }
     }
 
-    pub(super) fn restoring_completely(self, restores_completely: bool) -> Self {
-        Self { restores_completely, ..self }
+    pub(in crate::shard) fn plan(self) -> Result<Result<Plan, Refusal>, StateError> {
+        self.continue_plan(Plan::default())
     }
 
-    pub(super) fn plan(mut self) -> Result<Result<Plan, Refusal>, StateError> {
+    /// Adds the next scrolls to the plan of earlier slices.
+    pub(in crate::shard) fn continue_plan(
+        mut self,
+        mut plan: Plan,
+    ) -> Result<Result<Plan, Refusal>, StateError> {
         let (past, op, progress) = (self.past, self.op, self.progress);
         let is_restore = op.kind() == Kind::Restore;
         if is_restore && !past.covers(progress.at) {
@@ -109,48 +163,77 @@ impl<'a> Planner<'a> {
             after: &progress.after,
             with_deleted: is_restore,
         };
-        let (mut plan, mut refusal) = (Plan::default(), None);
-        plan.kinds = [progress.has_paths, progress.has_coordinates];
-        let (mut addresses, mut last) = (0, Vec::new());
+        (plan.kinds, plan.is_cut) = ([progress.has_paths, progress.has_coordinates], false);
+        let (mut last, mut refusal) = (progress.after.to_vec(), None);
+        let (meter, is_checked) = (past.view.meter(), matches!(self.slice, Slice::Changing { .. }));
+        let slice_end = meter.work().saturating_add(self.slice.work());
         let has_ended = past.walk(selection, |at| {
-            let effort = addresses + self.compared_bytes / ADDRESS_BYTES;
-            if effort >= u64::from(op.limit) * ADDRESSES_PER_SCROLL {
+            let scroll = past.scroll_part(at.key);
+            if self.is_beyond_command(scroll, &plan) {
                 return Ok(false);
             }
-            let mut decision = match &rename {
-                Some(_) if !past.is_in_scope(at.key)? => Decision::Skip,
-                Some(rename) => self.transfer(&at, rename)?,
-                None if !past.matches(&pattern, &at)? => Decision::Skip,
-                None if pattern.matches_by_accident(&past.coordinate(at.key)?) => Decision::Skip,
-                None if is_restore => self.restore(&at)?,
-                None => Decision::Change(self.item(&at, None)?),
-            };
-            let is_selected = !matches!(decision, Decision::Skip)
-                || (is_restore && at.header.is_some() && past.matches(&pattern, &at)?);
-            if is_selected && pattern.has_two_readings() {
-                decision = self.of_one_kind(&past.coordinate(at.key)?, decision, &mut plan.kinds);
+            if meter.work() >= slice_end && last != progress.after {
+                plan.is_cut = true;
+                return Ok(false);
             }
-            match decision {
+            match self.decide(&at, (&pattern, rename.as_ref()), &mut plan.kinds)? {
                 Decision::Skip => {}
                 Decision::LeaveOut => plan.counts.skipped += 1,
                 Decision::Change(item) if !self.may_make(&item.change) => {
                     refusal = Some((State::OutOfScope, None));
+                }
+                Decision::Change(_) if plan.counts.scrolls() == u64::from(op.limit) => {
                     return Ok(false);
                 }
-                Decision::Change(_) if plan.items.len() == op.limit as usize => return Ok(false),
-                Decision::Change(item) => self.add(item, &mut plan),
-                Decision::Refuse(state, scroll) => {
-                    refusal = Some((state, Some(scroll)));
-                    return Ok(false);
+                Decision::Change(item) => {
+                    meter.charge_bytes(if is_checked { item.work(op) } else { item.memory() });
+                    self.add(item, &mut plan);
                 }
+                Decision::Refuse(state, scroll) => refusal = Some((state, Some(scroll))),
             }
-            addresses += 1;
-            last.clear();
-            last.extend_from_slice(past.scroll_part(at.key));
-            Ok(true)
+            // A job that has begun to change scrolls must reach its end.
+            refusal.take_if(|_| is_checked);
+            plan.effort += ADDRESS_BYTES + std::mem::take(&mut self.compared_bytes);
+            scroll.clone_into(&mut last);
+            Ok(refusal.is_none())
         })?;
         plan.next = (!has_ended).then(|| last.into());
         Ok(refusal.map_or(Ok(plan), Err))
+    }
+
+    /// Whether a scroll is left to the next command.
+    fn is_beyond_command(&self, scroll: &[u8], plan: &Plan) -> bool {
+        match self.slice {
+            Slice::Changing { last } => !last.is_empty() && scroll > last,
+            _ => plan.effort / ADDRESS_BYTES >= u64::from(self.op.limit) * ADDRESSES_PER_SCROLL,
+        }
+    }
+
+    fn decide(
+        &mut self,
+        at: &Address<'_>,
+        (pattern, rename): (&Pattern, Option<&Rename>),
+        kinds: &mut [bool; 2],
+    ) -> Result<Decision, StateError> {
+        let (past, is_restore) = (self.past, self.op.kind() == Kind::Restore);
+        // Only an earlier step of the same job can have written such a scroll.
+        if at.header.is_some_and(|header| header.revision > past.usage.revision) {
+            return Ok(Decision::Skip);
+        }
+        let decision = match rename {
+            Some(_) if !past.is_in_scope(at.key)? => Decision::Skip,
+            Some(rename) => self.transfer(at, rename)?,
+            None if !past.matches(pattern, at)? => Decision::Skip,
+            None if pattern.matches_by_accident(&past.coordinate(at.key)?) => Decision::Skip,
+            None if is_restore => self.restore(at)?,
+            None => Decision::Change(self.item(at, None)?),
+        };
+        let is_selected = !matches!(decision, Decision::Skip)
+            || (is_restore && at.header.is_some() && past.matches(pattern, at)?);
+        if is_selected && pattern.has_two_readings() {
+            return Ok(self.of_one_kind(&past.coordinate(at.key)?, decision, kinds));
+        }
+        Ok(decision)
     }
 
     /// Keeps an operation to either paths or coordinates. It is refused if the check finds both.
@@ -170,6 +253,7 @@ impl<'a> Planner<'a> {
     /// Moves or copies a scroll.
     fn transfer(&self, at: &Address<'_>, rename: &Rename) -> Result<Decision, StateError> {
         let (past, op) = (self.past, self.op);
+        past.view.meter().charge_bytes(rename.work(at.key.len()));
         let source = past.coordinate(at.key)?;
         let Some(header) = at.header else { return Ok(Decision::Skip) };
         let is_shared = past.usage.is_shared(past.split(at.key)?.1, header.revision);
@@ -319,7 +403,10 @@ impl<'a> Planner<'a> {
 }
 
 /// The pattern of the sources, and the new names of a move or copy.
-fn parse(op: &RangeOp, progress: &RangeProgress) -> Option<(Pattern, Option<Rename>)> {
+pub(in crate::shard) fn parse(
+    op: &RangeOp,
+    progress: &RangeProgress,
+) -> Option<(Pattern, Option<Rename>)> {
     if !matches!(op.kind(), Kind::Move | Kind::Copy) {
         return Some((Pattern::from_wire(&op.from).ok()?, None));
     }

@@ -37,24 +37,27 @@ pub(super) struct TenantClocks {
 
 impl TenantClocks {
     /// Schedules a check of each tenant that has used expiry.
-    pub(super) fn open(
+    pub(super) fn schedule_all(
         store: &Arc<StateStore>,
         group: GroupId,
         schedule: &ExpirySchedule,
-    ) -> Result<Self, StateError> {
+    ) -> Result<(), StateError> {
         store.for_each(keys::kind_bounds(group, RowKind::ExpiryClock), |key, _| {
             let malformed = |source| StateError::Key { what: "expiry clock", source };
             schedule.add(keys::read_expiry_clock(key).map_err(malformed)?, Check::default());
             Ok(true)
-        })?;
-        Ok(Self {
+        })
+    }
+
+    pub(super) fn new(store: &Arc<StateStore>, group: GroupId, timer: ShardTimer) -> Self {
+        Self {
             store: Arc::clone(store),
             group,
             rows: TotalsTable::default(),
-            timer: schedule.timer(),
+            timer,
             has_time: false,
             checks: Vec::new(),
-        })
+        }
     }
 
     fn find(&mut self, tenant: &str) -> Result<(usize, TenantClock), StateError> {

@@ -22,7 +22,7 @@ impl ScrollExecutor {
             return Ok(refused(OpStatus::OpInvalid, 0));
         };
         // The history needs the text that a change replaces.
-        let with_text = self.records_changes || matches!(kind, Kind::Read | Kind::Append);
+        let with_text = self.records_changes || !matches!(kind, Kind::Write | Kind::Delete);
         let located = self.locate(&command.tenant, op, with_text)?;
         let scroll = self.scrolls.meta(located.visible());
         let (revision, length) = scroll.map_or((0, 0), |scroll| (scroll.revision, scroll.length));
@@ -30,7 +30,7 @@ impl ScrollExecutor {
             return Ok(refused(OpStatus::OpPreconditionFailed, revision));
         }
         let given =
-            self.upload.as_ref().map_or(run.text_bytes(at), |text| text.rows.written.into());
+            self.uploaded_bytes(kind == Kind::Append, length).unwrap_or_else(|| run.text_bytes(at));
         let new_length = match kind {
             Kind::Touch => return self.touch(run, op, located.visible()),
             Kind::Append if given == 0 && op.ttl_ms.is_some() && scroll.is_some() => {
@@ -92,6 +92,12 @@ impl ScrollExecutor {
         self.with_ttl(&command.tenant, located.own, done(new_revision, given))
     }
 
+    /// The bytes that an operation with an uploaded text adds. That text includes the `length`
+    /// bytes to which the operation appends.
+    fn uploaded_bytes(&self, appends: bool, length: u64) -> Option<u64> {
+        Some(u64::from(self.upload.as_ref()?.rows.written) - if appends { length } else { 0 })
+    }
+
     /// Whether a read or an append can handle the scroll, which may be a file. An append turns an
     /// empty note into a text.
     fn accepts(&self, op: &Op, slot: usize) -> bool {
@@ -120,6 +126,14 @@ impl ScrollExecutor {
         addition: &Bytes,
         new_length: u64,
     ) -> Result<TextChange, StateError> {
+        if let Some(text) = self.upload.take() {
+            let has_rows = self.scrolls.is_in_rows(located.own);
+            return Ok(if has_rows {
+                TextChange::Append(Bytes::new())
+            } else {
+                TextChange::Adopt(text)
+            });
+        }
         let outgrows = self.needs_rows(new_length) && !self.scrolls.is_in_rows(located.own);
         if located.shared.is_none() && !outgrows {
             return Ok(TextChange::Append(addition.clone()));
@@ -150,7 +164,11 @@ impl ScrollExecutor {
     /// the quota in between: [`ScrollExecutor::run_atomic`] checks the final usage.
     fn is_within_quota(&self, run: &mut Run<'_>, at: usize, slot: usize, new_length: u64) -> bool {
         let old = self.scrolls.meta(slot);
-        if run.command.quota_bytes.is_none() || old.is_some_and(|old| new_length <= old.length) {
+        let is_checked = self.step.is_some_and(|step| step.is_checked);
+        if is_checked
+            || run.command.quota_bytes.is_none()
+            || old.is_some_and(|old| new_length <= old.length)
+        {
             return true;
         }
         let (usage, names) = (self.tenants.get(run.tenant), self.scrolls.name_cost(slot));

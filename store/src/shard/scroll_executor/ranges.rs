@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ranch_proto::Coordinate;
-use ranch_proto::schema::{Cause, Command, LinkEdits, Op, OpStatus, Origin, op, range_op};
+use ranch_proto::schema::{Cause, Command, Op, OpStatus, Origin, op, range_op};
 use ranch_proto::scope::Scope;
 use ranch_proto::value::{INLINE_MAX, SCROLL_MAX};
 use ranch_proto::versions::Feature;
@@ -128,14 +128,6 @@ impl ScrollExecutor {
         whole.quota_bytes = command.quota_bytes;
         self.write_changes(&whole, tenant, used_before, time.expiry, batch)?;
         Ok(true)
-    }
-
-    /// Waits for the memory to load the texts of edits, if they are large.
-    pub(in crate::shard) fn expect_edits(&self, links: &LinkEdits, batch: &mut ApplyBatch) {
-        let bytes: u64 = links.edits.iter().map(|edit| u64::from(edit.length)).sum();
-        if bytes >= ENTRY_LOAD_BYTES_MAX {
-            batch.acquire_permit(self.store.large_commands());
-        }
     }
 
     /// Keeps the tenant's history for a restore that takes several steps.

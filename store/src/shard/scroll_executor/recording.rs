@@ -1,6 +1,6 @@
 //! Records the changes of a command for the history, and keeps the history within its budget.
 
-use ranch_proto::schema::{Command, Op};
+use ranch_proto::schema::{Command, Op, op::Kind};
 use ranch_proto::value::SCROLL_COST;
 use ranch_proto::versions::Feature;
 
@@ -36,6 +36,11 @@ impl ScrollExecutor {
         let kind = match text {
             TextChange::Delete => ChangeKind::Delete,
             TextChange::Append(_) | TextChange::Outgrow(_) if before.is_some() => {
+                ChangeKind::Append
+            }
+            TextChange::Adopt(_)
+                if op.kind() == Kind::Append && before.is_some_and(|it| !it.is_file) =>
+            {
                 ChangeKind::Append
             }
             _ => ChangeKind::Write,
@@ -138,11 +143,12 @@ impl ScrollExecutor {
         expiry: Expiry,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        if self.history.is_empty() {
+        if self.history.is_empty() && !self.step.is_some_and(|step| step.needs_trim) {
             return Ok(());
         }
         let mut usage = self.tenants.get(tenant);
-        let used = usage.used_bytes();
+        let whole_job = self.step.map(|step| (step.used_before, step.used_after));
+        let (used_before, used) = whole_job.unwrap_or((used_before, usage.used_bytes()));
         let budget = match &mut usage.sizes {
             Some(sizes) => {
                 let expiry = expiry.keeping(command.history_ms);
@@ -162,8 +168,11 @@ impl ScrollExecutor {
         let deleted_bytes = self.history.write(&command.tenant, &mut changes, budget, batch)?;
         self.entry_bytes += deleted_bytes as u64;
         self.tenants.set(tenant, UsageRow { changes: Some(changes), ..usage });
-        if self.should_trim(budget, &changes) {
+        if self.should_trim(budget, &changes) && !self.step.is_some_and(|step| step.keeps_history) {
             self.trim_history(tenant, &command.tenant, budget, batch)?;
+        }
+        if let Some(step) = &mut self.step {
+            step.needs_trim = budget.is_exceeded(&self.tenants.get(tenant).change_totals());
         }
         Ok(())
     }

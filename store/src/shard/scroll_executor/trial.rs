@@ -1,12 +1,45 @@
 //! Runs a large command without its texts, and reverts it. A router asks for this before it sends
-//! the parts, so a command that exceeds the quota or the size of a scroll writes nothing.
+//! the parts, so a command that exceeds the quota or the size of a scroll writes nothing. A leader
+//! checks the command of a job in the same way, outside of the state machine.
 
+use std::sync::Arc;
+
+use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{Command, OpResult, OpStatus};
+use ranch_proto::versions::Feature;
 
 use super::{Run, ScrollExecutor};
+use crate::db::store::StateStore;
 use crate::error::StateError;
+use crate::scrolls::shard_timer::ShardTimer;
 
 impl ScrollExecutor {
+    /// An executor whose changes are never written. It keeps no history, so it loads few texts.
+    pub(in crate::shard) fn for_checks(
+        store: &Arc<StateStore>,
+        group: GroupId,
+        timer: ShardTimer,
+    ) -> Self {
+        let mut executor = Self::new(store, group, &Arc::default(), &Arc::default());
+        executor.begin_entry(Feature::Jobs.since(), false, true);
+        executor.set_timer(timer, true);
+        executor
+    }
+
+    /// The tenant's usage after a command, or the results of an atomic command that is refused.
+    pub(in crate::shard) fn check(
+        mut self,
+        command: &Command,
+        stamp_ms: u64,
+    ) -> Result<Result<u64, Vec<OpResult>>, StateError> {
+        let tenant = self.tenant(&command.tenant)?;
+        let mut run = Run { undo: None, trial: Some(&[]), ..Run::new(command, stamp_ms, tenant) };
+        let results = self.run_all(&mut run)?;
+        let is_refused =
+            !command.independent && results.iter().any(|result| result.status() != OpStatus::OpOk);
+        Ok(if is_refused { Err(results) } else { Ok(self.tenants.get(tenant).used_bytes()) })
+    }
+
     /// The results of a command if all of its operations are refused, and none otherwise.
     /// `text_bytes` has the size of each operation's text.
     pub(in crate::shard) fn try_out(

@@ -1,0 +1,155 @@
+//! The leader's part of a job: reads the tenant, and decides the steps. Nothing here changes a row,
+//! so another version of Ranch may divide a job differently.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use ranch_proto::ids::GroupId;
+use ranch_proto::schema::{
+    Command, CommandResult, Job, JobState, JobStep, OpStatus, Span, StepPlan,
+};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::MALFORMED;
+use super::batch_planner::BatchPlanner;
+use super::range_planner::RangePlanner;
+use super::rows::{JobRows, read_job};
+use crate::db::meter::ROW_WORK;
+use crate::db::store::StateStore;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::shard::{assembled, is_postponed, single_status};
+
+/// Size of a command from which a node checks only one at a time, in bytes.
+const LARGE_BYTES: u64 = 2 << 20;
+
+/// What the leader does next for a job.
+#[derive(Debug)]
+pub enum JobAction {
+    /// Plan again in the tenant's next turn.
+    Plan,
+    /// Propose this step until it is not postponed, and pass its result to the planner.
+    Propose(Box<Command>),
+    /// Nothing. The job has no result if another planner has taken some of its steps.
+    End(Option<CommandResult>),
+}
+
+/// A step, with its work in the unit of the meter.
+pub(super) type Planned = (StepPlan, u64);
+
+enum Steps {
+    Batch(Box<BatchPlanner>),
+    Range(Box<RangePlanner>),
+}
+
+/// Plans the remaining steps of one job.
+pub struct JobPlanner {
+    store: Arc<StateStore>,
+    group: GroupId,
+    tenant: String,
+    id: u64,
+    /// The number of the next step, and its planner; `None` before the first plan.
+    next: Option<(u32, Steps)>,
+}
+
+impl JobPlanner {
+    pub(crate) fn new(store: &Arc<StateStore>, group: GroupId, tenant: &str, id: u64) -> Self {
+        Self { store: Arc::clone(store), group, tenant: tenant.to_owned(), id, next: None }
+    }
+
+    /// Plans for one slice of work. Blocks on the disk.
+    pub fn plan(&mut self) -> Result<JobAction, StateError> {
+        let store = Arc::clone(&self.store);
+        let view = &View::snapshot(&store);
+        let is_expected = |job: &Job| {
+            job.id == self.id && self.next.as_ref().is_none_or(|(next, _)| *next == job.steps)
+        };
+        let Some(job) = read_job(view, self.group, &self.tenant)?.filter(is_expected) else {
+            return Ok(JobAction::End(None));
+        };
+        let rows = JobRows::new(self.group, &self.tenant, &job)?;
+        let (_, steps) = if let Some(next) = &mut self.next {
+            next
+        } else {
+            let steps = open(&store, view, &job, &rows);
+            // The check of a batch reads the latest rows, which another leader may have changed.
+            if read_job(&View::Latest(&store), self.group, &self.tenant)?.as_ref() != Some(&job) {
+                return Ok(JobAction::End(None));
+            }
+            self.next.insert((job.steps, steps?))
+        };
+        let planned = match steps {
+            Steps::Batch(batch) => Some(batch.plan()),
+            Steps::Range(range) => range.plan(view, &job, &rows)?,
+        };
+        let Some((plan, work)) = planned else { return Ok(JobAction::Plan) };
+        let (plan, work_us) = (plan.encode_to_vec().into(), work / ROW_WORK);
+        let job_step = Some(Box::new(JobStep { job: job.id, number: job.steps, plan, work_us }));
+        let command = Command { tenant: rows.tenant, job_step, ..Command::default() };
+        Ok(JobAction::Propose(Box::new(command)))
+    }
+
+    /// Takes the result of the last step.
+    pub fn applied(&mut self, mut result: CommandResult) -> JobAction {
+        let state = result.job();
+        let Some((next, steps)) = self.next.as_mut().filter(|_| state != JobState::JobNone) else {
+            return JobAction::End(None);
+        };
+        *next += 1;
+        result.set_job(JobState::JobNone);
+        match (steps, state) {
+            (Steps::Batch(batch), JobState::JobEnded) => JobAction::End(batch.finish(result)),
+            (Steps::Range(_), JobState::JobEnded) => JobAction::End(Some(result)),
+            (Steps::Batch(batch), _) => {
+                batch.add_results(result.results);
+                JobAction::Plan
+            }
+            (Steps::Range(_), _) => JobAction::Plan,
+        }
+    }
+
+    /// Runs the job to its end outside of Raft, for tools and tests. `apply` applies one command.
+    pub fn finish(
+        mut self,
+        mut apply: impl FnMut(&Command) -> Result<CommandResult, StateError>,
+    ) -> Result<Option<CommandResult>, StateError> {
+        let mut action = JobAction::Plan;
+        loop {
+            action = match action {
+                JobAction::Plan => self.plan()?,
+                JobAction::Propose(step) => match apply(&step)? {
+                    result if is_postponed(&result) => JobAction::Propose(step),
+                    result => self.applied(result),
+                },
+                JobAction::End(result) => return Ok(result),
+            };
+        }
+    }
+}
+
+/// Reads the command of a job.
+fn open(
+    store: &Arc<StateStore>,
+    view: &View<'_>,
+    job: &Job,
+    rows: &JobRows,
+) -> Result<Steps, StateError> {
+    let _permit = (job.length >= LARGE_BYTES).then(|| store.large_commands().acquire());
+    let (first, cursor) = (job.command.as_ref().ok_or(MALFORMED)?, rows.cursor(view)?);
+    let encoded = rows.command(view, Span { start: 0, end: job.length })?.unwrap_or_default();
+    let command = match &first.commit {
+        Some(commit) if commit.hash != xxh3_128(&encoded).to_be_bytes().as_slice() => {
+            Err(OpStatus::OpNotStaged)
+        }
+        Some(_) => assembled(first, encoded.clone()).ok_or(OpStatus::OpInvalid),
+        None => Ok(Command::decode(encoded.clone()).map_err(|_| MALFORMED)?),
+    };
+    let batch = match command {
+        Ok(command) if command.range.is_some() => {
+            return Ok(Steps::Range(Box::new(RangePlanner::new(command, job, cursor)?)));
+        }
+        Ok(command) => BatchPlanner::new(store, (job, rows, &cursor), command, &encoded)?,
+        Err(status) => BatchPlanner::answering(first.clone(), single_status(status), false),
+    };
+    Ok(Steps::Batch(Box::new(batch)))
+}

@@ -1,0 +1,282 @@
+//! Plans one command of an operation on many scrolls in slices, so that no whole plan is in memory.
+//!
+//! A first walk checks all scrolls of the command, and computes its result. A second walk turns them
+//! into steps. It finds the same scrolls, because the tenant is held and no target is a source.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use prost::Message as _;
+use ranch_proto::Coordinate;
+use ranch_proto::job::{change_work, step_work};
+use ranch_proto::range::PREVIEW_SCROLLS_MAX;
+use ranch_proto::rename::Rename;
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::step_plan::Action;
+use ranch_proto::schema::{
+    Command, Difference, Job, JobCursor, PlannedChanges, PlannedItem, RangeOp, RangeProgress,
+    StepPlan, TextEdit,
+};
+
+use super::MALFORMED;
+use super::planner::Planned;
+use super::rows::JobRows;
+use crate::db::totals_rows::UsageRow;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::change_log::ChangeLog;
+use crate::history::past::Past;
+use crate::shard::range::plan::{self, Item, Plan, Planner, Refusal, Slice};
+use crate::shard::range::progress::{self, Step};
+use crate::shard::range::{copies, edits, rename};
+
+/// Steps for which one job copies long texts. If more are needed, the tenant is released in between.
+const COPY_STEPS_MAX: u64 = 16;
+/// Maximum copies of other operations that one step drops.
+const DROPPED_MAX: usize = 64;
+
+pub(super) struct RangePlanner {
+    /// The command without its links, and the operation with them.
+    command: Command,
+    op: RangeOp,
+    phases: Phases,
+}
+
+#[derive(Default)]
+struct Phases {
+    cursor: JobCursor,
+    check: Check,
+    /// Copies of other operations that must make room first.
+    dropped: Vec<u64>,
+    /// Bytes that the job still copies, if it has too many long texts to change scrolls.
+    copy_room: Option<u64>,
+}
+
+/// The sums of the first walk.
+#[derive(Default)]
+struct Check {
+    /// `None` before the first slice.
+    position: Option<RangeProgress>,
+    /// Has only the items for the preview and for the edits.
+    plan: Plan,
+    copies: copies::Needed,
+}
+
+/// What the planner decides of a step: its changes, their work, and the result if it is the last.
+type Changes = (Option<PlannedChanges>, u64, Option<RangeProgress>);
+
+impl RangePlanner {
+    pub(super) fn new(
+        mut command: Command,
+        job: &Job,
+        mut cursor: JobCursor,
+    ) -> Result<Self, StateError> {
+        let given = command.range.as_mut().ok_or(MALFORMED)?;
+        let revision = UsageRow::decode(&job.usage)?.revision;
+        let (op, position) = progress::begin(given, cursor.stored.clone(), revision);
+        given.links = None;
+        if cursor.result.is_none() {
+            cursor.position = Some(position);
+        }
+        Ok(Self { command, op, phases: Phases { cursor, ..Phases::default() } })
+    }
+
+    /// The next step; `None` if this slice has not found one.
+    pub(super) fn plan(
+        &mut self,
+        view: &View<'_>,
+        job: &Job,
+        rows: &JobRows,
+    ) -> Result<Option<Planned>, StateError> {
+        let Self { command, op, phases } = self;
+        let (group, tenant, usage) = (rows.group, &rows.tenant, UsageRow::decode(&job.usage)?);
+        let changes = &ChangeLog::new(view, group, tenant);
+        let next = match &op.scopes() {
+            Ok((scope, writable)) => {
+                let past = &Past { view, group, tenant, usage, changes, scope };
+                let (is_first, expiry_ms) = (phases.cursor.stored.is_none(), job.expiry_ms);
+                let is_complete = true;
+                phases.next(&Step {
+                    command,
+                    op,
+                    past,
+                    writable,
+                    is_first,
+                    expiry_ms,
+                    is_complete,
+                })?
+            }
+            Err(_) => Some((None, 0, Some(progress::out_of_scope()))),
+        };
+        let Some((changes, work, range_end)) = next else { return Ok(None) };
+        // Until a scroll changes, the next leader begins again with the check.
+        let is_changing = changes.as_ref().is_some_and(|changes| !changes.copies_only);
+        let plan = StepPlan {
+            command: Some(command.clone()),
+            cursor: if is_changing { phases.cursor.encode_to_vec().into() } else { Bytes::new() },
+            used_after: phases.cursor.used_after,
+            action: changes.map(Action::Changes),
+            range_end,
+            batch_end: None,
+        };
+        Ok(Some((plan, work.min(step_work()))))
+    }
+}
+
+impl Phases {
+    fn next(&mut self, step: &Step<'_>) -> Result<Option<Changes>, StateError> {
+        if self.cursor.result.is_none() {
+            return Ok(self.check_slice(step)?.map(|result| (None, 0, Some(result))));
+        }
+        let mut changes = PlannedChanges::default();
+        if !self.dropped.is_empty() {
+            let kept = self.dropped.len().saturating_sub(DROPPED_MAX);
+            (changes.dropped_copies, changes.copies_only) = (self.dropped.split_off(kept), true);
+            return Ok(Some((Some(changes), step_work(), None)));
+        }
+        let edits = step.op.links.as_ref().map_or(&[][..], |links| &links.edits);
+        let work = if self.cursor.position.is_some() {
+            self.add_items(step, &mut changes)?
+        } else {
+            self.add_edits(step.op, edits, &mut changes)
+        };
+        changes.copies_only = self.copy_room.is_some();
+        changes.pins_history = step.op.kind() == Kind::Restore && !step.is_first;
+        let is_last = self.cursor.position.is_none()
+            && (changes.copies_only || self.cursor.edits as usize == edits.len());
+        let result = self.cursor.result.clone().filter(|_| is_last);
+        Ok((is_last || work > 0).then_some((Some(changes), work, result)))
+    }
+
+    /// Checks the next scrolls. Returns the result of a job that changes nothing.
+    fn check_slice(&mut self, step: &Step<'_>) -> Result<Option<RangeProgress>, StateError> {
+        let start = self.cursor.position.as_mut().ok_or(MALFORMED)?;
+        if step.is_first && self.check.position.is_none() {
+            start.into_folder = rename::enters_folder(step.past, step.op)?;
+        }
+        let mut result = start.clone();
+        let mut checked = self.check.add_slice(step, start)?;
+        if checked.is_ok() && self.check.plan.is_cut {
+            return Ok(None);
+        }
+        let Check { mut plan, copies, .. } = std::mem::take(&mut self.check);
+        if let (Ok(()), Some(links)) = (&checked, &step.op.links) {
+            checked = edits::add(step, links, start, &mut plan)?;
+            let rename = plan::parse(step.op, start).and_then(|(_, rename)| rename);
+            for (edit, write) in links.edits.iter().zip(&plan.edits) {
+                let (source, coordinate) = (edit.coordinate.clone(), write.coordinate.clone());
+                if coordinate != usual_target(rename.as_ref(), &source) {
+                    self.cursor.renamed.push(Difference {
+                        coordinate,
+                        source,
+                        ..Difference::default()
+                    });
+                }
+            }
+        }
+        let state = start.state();
+        let Some(plan) = progress::decide(step, checked.map(|()| plan), &mut result) else {
+            return Ok(Some(result));
+        };
+        [start.has_paths, start.has_coordinates] = plan.kinds;
+        self.dropped = copies.surplus(step.past, step.command.quota_bytes)?;
+        let room = COPY_STEPS_MAX * ranch_proto::job::step_text_bytes();
+        if copies.pending_bytes > room {
+            self.copy_room = Some(room);
+            result.pending_bytes = copies.pending_bytes;
+            result.set_state(if step.is_first { State::Copying } else { state });
+        } else {
+            progress::complete(&plan, state, &mut result);
+        }
+        self.cursor.used_after = step.past.usage.used_bytes().saturating_add_signed(plan.growth);
+        (self.cursor.last, self.cursor.result) = (plan.next.unwrap_or_default(), Some(result));
+        Ok(None)
+    }
+
+    /// Adds the next checked scrolls to a step, and returns their work.
+    fn add_items(
+        &mut self,
+        step: &Step<'_>,
+        changes: &mut PlannedChanges,
+    ) -> Result<u64, StateError> {
+        let mut position = self.cursor.position.take().ok_or(MALFORMED)?;
+        let slice = Slice::Changing { last: &self.cursor.last };
+        let plan = Planner::new(step, &position, slice).plan()?.map_err(|_| MALFORMED)?;
+        let mut work = 0;
+        for item in plan.items {
+            if let Some(room) = &mut self.copy_room {
+                match copies::Needed::default().add(step.past, &item)? {
+                    0 => continue,
+                    bytes => *room = room.saturating_sub(bytes),
+                }
+            }
+            work += item.work(step.op);
+            changes
+                .items
+                .push(PlannedItem { change: Some(item.change), expires_ms: item.expires_ms });
+        }
+        if plan.is_cut && self.copy_room != Some(0) {
+            position.after = plan.next.unwrap_or_default();
+            self.cursor.position = Some(position);
+        }
+        Ok(work)
+    }
+
+    /// Adds the next edits to a step, and returns their work.
+    fn add_edits(&mut self, op: &RangeOp, edits: &[TextEdit], changes: &mut PlannedChanges) -> u64 {
+        let cursor = &mut self.cursor;
+        let rename = cursor.result.as_ref().and_then(|result| plan::parse(op, result)?.1);
+        let mut work = 0;
+        while work < step_work()
+            && let Some(edit) = edits.get(cursor.edits as usize)
+        {
+            let coordinate = match cursor.renamed.iter().find(|it| it.source == edit.coordinate) {
+                Some(renamed) => renamed.coordinate.clone(),
+                None => usual_target(rename.as_ref(), &edit.coordinate),
+            };
+            work += change_work(coordinate.len() + edit.encoded_len(), edit.length.into());
+            changes.edits.push(TextEdit { coordinate, ..edit.clone() });
+            cursor.edits += 1;
+        }
+        work
+    }
+}
+
+impl Check {
+    fn add_slice(
+        &mut self,
+        step: &Step<'_>,
+        start: &RangeProgress,
+    ) -> Result<Result<(), Refusal>, StateError> {
+        let position = self.position.get_or_insert_with(|| start.clone());
+        let mut kept = std::mem::take(&mut self.plan.items);
+        let planner = Planner::new(step, position, Slice::Checking);
+        self.plan = match planner.continue_plan(std::mem::take(&mut self.plan))? {
+            Ok(plan) => plan,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        position.after = self.plan.next.clone().unwrap_or_default();
+        [position.has_paths, position.has_coordinates] = self.plan.kinds;
+        let edits = step.op.links.iter().flat_map(|links| &links.edits);
+        let edited: BTreeSet<&[u8]> = edits.map(|edit| &edit.coordinate[..]).collect();
+        for item in self.plan.items.drain(..) {
+            self.copies.add(step.past, &item)?;
+            let Item { change: Difference { source, coordinate, .. }, .. } = &item;
+            let is_edited = edited.contains(&source[..]) || edited.contains(&coordinate[..]);
+            if is_edited || kept.len() < PREVIEW_SCROLLS_MAX {
+                kept.push(item);
+            }
+        }
+        self.plan.items = kept;
+        Ok(Ok(()))
+    }
+}
+
+/// The address of a note after a move, unless an earlier version has stored the note.
+fn usual_target(rename: Option<&Rename>, source: &Bytes) -> Bytes {
+    let moved = rename.zip(Coordinate::from_key(source).ok());
+    let moved = moved.filter(|(rename, at)| rename.selects(at, false));
+    let target = moved.and_then(|(rename, at)| rename.target(&at));
+    target.map_or_else(|| source.clone(), |target| target.to_key().into())
+}

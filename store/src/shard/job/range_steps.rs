@@ -1,0 +1,75 @@
+//! Applies the changes that the leader has planned for an operation on many scrolls. The log has
+//! only their addresses; each replica reads the texts from its own rows.
+
+use ranch_proto::keys;
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::{Command, PlannedChanges, PlannedItem, RangeOp};
+use ranch_proto::scope::Scope;
+
+use super::{Applying, MALFORMED};
+use crate::db::batch::ApplyBatch;
+use crate::db::totals_rows::UsageRow;
+use crate::db::view::View;
+use crate::error::StateError;
+use crate::history::change_log::ChangeLog;
+use crate::history::past::{Past, Version};
+use crate::shard::ShardMachine;
+use crate::shard::range::plan::{Item, Plan};
+use crate::shard::range::{copies, edits};
+
+pub(super) fn is_restore(command: &Command) -> bool {
+    command.range.as_ref().is_some_and(|op| op.kind() == Kind::Restore)
+}
+
+impl ShardMachine {
+    /// Returns false if the step must be repeated. Each attempt copies a part of the long texts.
+    pub(super) fn apply_changes(
+        &mut self,
+        step: &mut Applying<'_>,
+        planned: &PlannedChanges,
+        batch: &mut ApplyBatch,
+    ) -> Result<bool, StateError> {
+        let (command, time) = (step.command, step.time);
+        let op = command.range.as_deref().ok_or(MALFORMED)?;
+        let (store, group, tenant) = (self.executor.store(), self.group, command.tenant.as_str());
+        let (view, usage) = (&View::Latest(&store), UsageRow::decode(&step.job.usage)?);
+        let changes = &ChangeLog::new(view, group, tenant);
+        let past = &Past { view, group, tenant, usage, changes, scope: &Scope::ALL };
+        copies::delete(view, group, tenant, &planned.dropped_copies, batch)?;
+        let mut plan = Plan::default();
+        for item in &planned.items {
+            plan.items.push(resolve(past, op, item)?);
+        }
+        for edit in &planned.edits {
+            plan.edits.extend(edits::write(past, &op.phext, edit)?);
+        }
+        let room = ranch_proto::job::step_text_bytes();
+        let copies = self.copy_texts(past, &plan, room, time, batch)?;
+        if copies.pending_bytes > 0 || planned.copies_only {
+            return Ok(copies.pending_bytes == 0);
+        }
+        if planned.pins_history {
+            self.executor.pin_history(tenant, time.expiry)?;
+        }
+        let is_applied = self.executor.run_plan(command, past, &plan, copies.texts, time, batch)?;
+        step.job.has_changed |= is_applied;
+        Ok(is_applied)
+    }
+}
+
+/// Finds the version that supplies the text of an item.
+fn resolve(past: &Past<'_>, op: &RangeOp, item: &PlannedItem) -> Result<Item, StateError> {
+    let (change, expires_ms) = (item.change.clone().ok_or(MALFORMED)?, item.expires_ms);
+    let Some(after) = change.after else { return Ok(Item { change, source: None, expires_ms }) };
+    let (key, version) = if op.kind() == Kind::Restore {
+        let key = keys::header(past.group, past.tenant, &change.phext, &change.coordinate);
+        let version = past.versions(&key).last_before(after.revision + 1)?;
+        (key, version.map(Version::Earlier))
+    } else {
+        let key = keys::header(past.group, past.tenant, &op.phext, &change.source);
+        let version = past.versions(&key).current()?;
+        (key, version.map(Version::Current))
+    };
+    let version = version.ok_or(StateError::IncompleteScroll)?;
+    Ok(Item { change, source: Some((key, version)), expires_ms })
+}

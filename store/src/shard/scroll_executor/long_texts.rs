@@ -1,0 +1,70 @@
+//! Stores the long text of a write or an append in pieces, before its operation runs.
+//!
+//! Readers do not see the pieces: they are in new rows, or beyond the length of the scroll. The
+//! scroll does not change between the pieces, because a job holds its tenant.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ranch_proto::schema::{Op, op::Kind};
+use ranch_proto::value::TextRows;
+
+use super::ScrollExecutor;
+use crate::db::batch::ApplyBatch;
+use crate::error::StateError;
+use crate::scrolls::batch_scrolls::UploadedText;
+use crate::scrolls::row_writer::NewText;
+
+/// Where the text of an operation is stored.
+pub(in crate::shard) struct LongText {
+    scroll: Arc<[u8]>,
+    rows: TextRows,
+    /// Bytes of the scroll that precede the operation's text, and of the whole scroll afterwards.
+    offset: u64,
+    length: u32,
+    /// These preceding bytes, if they move to new rows.
+    prefix: Bytes,
+}
+
+impl ScrollExecutor {
+    /// Places the text of an operation, which has `given` bytes. New rows get this `number`.
+    pub(in crate::shard) fn long_text(
+        &mut self,
+        tenant: &str,
+        op: &Op,
+        given: u32,
+        number: u64,
+    ) -> Result<LongText, StateError> {
+        let located = self.locate(tenant, op, true)?;
+        let old = self.scrolls.meta(located.visible()).filter(|_| op.kind() == Kind::Append);
+        let offset = old.map_or(0, |old| old.length);
+        let length = offset as u32 + given;
+        let new_rows = TextRows::uploaded(number, length);
+        let (rows, prefix) = match old {
+            Some(old) if self.scrolls.is_in_rows(located.own) => (old.rows(), Bytes::new()),
+            Some(_) => (new_rows, self.read(located.visible())?.unwrap_or_default()),
+            None => (new_rows, Bytes::new()),
+        };
+        Ok(LongText { scroll: self.scrolls.key(located.own), rows, offset, length, prefix })
+    }
+}
+
+impl LongText {
+    /// Stores the bytes at an `offset` of the operation's text. Pieces must come in order.
+    pub(in crate::shard) fn store_piece(self, offset: u64, bytes: Bytes, batch: &mut ApplyBatch) {
+        let Self { scroll, rows, prefix, .. } = self;
+        if offset == 0 {
+            NewText { rows, offset, bytes: prefix }.write(&scroll, batch);
+        }
+        NewText { rows, offset: self.offset + offset, bytes }.write(&scroll, batch);
+    }
+
+    /// The scroll's whole text, given the beginning and the hash of the operation's text.
+    pub(in crate::shard) fn into_uploaded(self, start: &[u8], hash: u128) -> UploadedText {
+        UploadedText {
+            rows: TextRows { written: self.length, ..self.rows },
+            hash: (self.offset == 0).then_some(hash),
+            start: UploadedText::start_of(&[&self.prefix, start].concat()),
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Large commands that are applied in steps.
+
+use std::time::Duration;
+
+use ranch_proto::keys::Kind as Row;
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{Command, CommandResult, JobState, Op, OpStatus, ShardEntry};
+use ranch_store::{JobAction, ShardExport, is_postponed};
+
+use crate::journal::rows_of;
+use crate::ranges::{remove, restore, transfer};
+use crate::snapshot::{install, send};
+use crate::support::*;
+
+const MIB: usize = 1 << 20;
+const NOTES: u64 = 1_500;
+
+/// A replica that plans its jobs, and its log.
+struct Leader {
+    replica: Replica,
+    log: Vec<ShardEntry>,
+    now_ms: u64,
+}
+
+impl Leader {
+    fn new() -> Self {
+        Self { replica: Replica::new(), log: Vec::new(), now_ms: 1 << 40 }
+    }
+
+    fn propose(&mut self, command: &Command) -> CommandResult {
+        let (begins_job, scroll_max_bytes) = (command.needs_job(), Some(64 << 20));
+        let command = Command { begins_job, scroll_max_bytes, ..command.clone() };
+        self.now_ms += 1;
+        self.log.push(entry(self.now_ms, vec![command.clone()]));
+        self.replica.run(self.now_ms, command)
+    }
+
+    /// Stages a batch and begins its job, or begins the job of a range.
+    fn begin(&mut self, command: &Command) -> u64 {
+        let commands =
+            if command.ops.is_empty() { vec![command.clone()] } else { in_parts(command) };
+        let results: Vec<_> = commands.iter().map(|command| self.propose(command)).collect();
+        let begun = results.last().unwrap();
+        assert_eq!(begun.job(), JobState::JobOpen);
+        begun.index
+    }
+
+    fn finish(&mut self, id: u64) -> Option<CommandResult> {
+        self.replica.reader().job_planner(TENANT, id).finish(|it| Ok(self.propose(it))).unwrap()
+    }
+
+    fn run(&mut self, command: &Command) -> CommandResult {
+        let id = self.begin(command);
+        self.finish(id).unwrap()
+    }
+
+    /// Takes one step as a new leader does, and returns it; `None` if the job has ended.
+    fn take_step(&mut self, id: u64) -> Option<Command> {
+        let mut planner = self.replica.reader().job_planner(TENANT, id);
+        loop {
+            match planner.plan().unwrap() {
+                JobAction::Plan => {}
+                JobAction::Propose(step) if is_postponed(&self.propose(&step)) => {
+                    return self.take_step(id);
+                }
+                JobAction::Propose(step) => return Some(*step),
+                JobAction::End(_) => return None,
+            }
+        }
+    }
+
+    fn is_visible(&self) -> bool {
+        let jobs = self.replica.reader().jobs();
+        jobs.was_visible(TENANT, jobs.epoch())
+    }
+
+    fn assert_clean_and_replicated(&self) {
+        for kind in [Row::Job, Row::Staged, Row::Upload, Row::Copy] {
+            assert_eq!(rows_of(&self.replica, kind), 0, "{kind:?}");
+        }
+        let mut follower = Replica::new();
+        follower.apply(&self.log);
+        assert_eq!(follower.rows(), self.replica.rows());
+    }
+}
+
+fn notes(folder: &str, bytes: usize) -> Vec<Op> {
+    (0..NOTES).map(|n| write(&format!("{folder}/n{n}"), &format!("{n:0bytes$}"))).collect()
+}
+
+#[test]
+fn a_batch_in_steps_has_the_results_of_one_entry() {
+    let long = "hay é\n".repeat(MIB / 3);
+    let mut ops = notes("a", 100);
+    ops.extend([write("w", &long), append("w", &long), append("a/n1", &long), append("x", &long)]);
+    ops.extend([at_revision(3, append("a/n2", "!")), read("a/n2"), delete("a/n3")]);
+    let batch = Command { scroll_max_bytes: Some(64 << 20), ..command(ops) };
+    let (mut leader, mut at_once) = (Leader::new(), Replica::new());
+    assert_eq!(leader.run(&batch).results, at_once.run(1, batch.clone()).results);
+    for path in ["w", "x", "a/n1", "a/n2", "a/n3"] {
+        assert!(leader.replica.text(path) == at_once.text(path), "{path}");
+    }
+    assert!(leader.replica.machine().batch_bytes_max() < 3 * MIB);
+    let retry = leader.run(&batch);
+    assert!(retry.repeated_request);
+    assert_eq!(retry.results, at_once.run(2, batch).results);
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn a_refused_batch_changes_nothing_and_stays_refused() {
+    let mut leader = Leader::new();
+    leader.propose(&command(vec![write("last", "x")]));
+    let batch = command([notes("a", 10), vec![at_revision(0, write("last", "y"))]].concat());
+    let first = leader.run(&batch).results;
+    assert_eq!(first.last(), Some(&refused(OpStatus::OpPreconditionFailed, 1)));
+    leader.propose(&command(vec![delete("last")]));
+    assert_eq!(leader.run(&batch).results, first);
+    assert_eq!(leader.replica.text("a/n0"), None);
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn each_step_may_have_another_leader_and_holds_only_its_tenant() {
+    let (mut leader, long) = (Leader::new(), "x".repeat(3 * MIB));
+    let batch = command([notes("a", 100), vec![append("a/n7", &long)]].concat());
+    let moved = transfer(Kind::Move, "a/", "b/");
+    for (job, changes) in [
+        (batch, NOTES + 1),
+        (moved, 2 * NOTES),
+        (remove("b/"), NOTES),
+        (restore("a/", NOTES + 1), NOTES),
+    ] {
+        let before = leader.replica.reader().usage(TENANT).unwrap().revision;
+        let (id, mut steps) = (leader.begin(&job), 0);
+        while let Some(step) = leader.take_step(id) {
+            steps += 1;
+            assert_eq!(leader.propose(&step).job(), JobState::JobNone, "a duplicate");
+            let snapshot = send(leader.replica.store());
+            leader.replica = Replica::new();
+            install(&mut leader.replica, &snapshot);
+            let is_open = leader.replica.reader().jobs().get(TENANT).is_some();
+            assert_eq!(leader.is_visible(), !is_open);
+            assert_eq!(is_postponed(&leader.propose(&command(vec![read("a/n0")]))), is_open);
+            let other = Command { tenant: "ann".into(), ..command(vec![write("a", "b")]) };
+            assert_eq!(leader.propose(&other).results[0].status(), OpStatus::OpOk);
+        }
+        assert!(steps > 2, "{steps} steps");
+        let after = leader.replica.reader().usage(TENANT).unwrap().revision;
+        assert_eq!(after - before, changes);
+    }
+    assert!(leader.replica.text("a/n7") == Some(format!("{:0100}{long}", 7)));
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn the_memory_of_a_move_does_not_grow_with_its_paths_and_texts() {
+    let (mut leader, folder) = (Leader::new(), vec!["d".repeat(200); 4].join("/"));
+    leader.run(&command(notes(&format!("a/{folder}"), 4_096)));
+    let progress = leader.run(&transfer(Kind::Move, "a/", "b/")).range.unwrap();
+    assert_eq!((progress.state(), progress.done.unwrap().created), (State::Done, NOTES));
+    let held = leader.replica.machine().batch_bytes_max();
+    assert!(held < 3 * MIB, "{held} bytes");
+}
+
+#[test]
+fn a_restore_leaves_the_history_within_its_budget() {
+    let (mut leader, quota) = (Leader::new(), 12_000_000);
+    let limited = |command| Command { quota_bytes: Some(quota), ..command };
+    leader.run(&limited(command(notes("a", 4_000))));
+    leader.run(&limited(command(notes("a", 4_001))));
+    assert_eq!(leader.run(&limited(restore("a/", NOTES))).range.unwrap().state(), State::Done);
+    assert_eq!(leader.replica.text("a/n999").unwrap().len(), 4_000);
+    let usage = leader.replica.reader().usage(TENANT).unwrap();
+    assert!(usage.storage_bytes + usage.history_bytes <= quota + quota / 10, "{usage:?}");
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn a_recovery_in_the_middle_does_not_break_later_conditions() {
+    let mut leader = Leader::new();
+    let last = at_revision(NOTES, write(&format!("a/n{}", NOTES - 1), "end"));
+    let id = leader.begin(&command([notes("a", 10), vec![last]].concat()));
+    leader.take_step(id);
+    leader.propose(&Command { skip_revisions: true, ..command(Vec::new()) });
+    leader.finish(id);
+    assert_eq!(leader.replica.text(&format!("a/n{}", NOTES - 1)).unwrap(), "end");
+}
+
+#[tokio::test]
+async fn an_export_waits_for_the_end_of_a_job() {
+    let mut leader = Leader::new();
+    let id = leader.begin(&command(notes("a", 10)));
+    leader.take_step(id);
+    let store = leader.replica.store().clone();
+    let mut opening = std::pin::pin!(ShardExport::open(&store, GROUP));
+    let early = tokio::time::timeout(Duration::from_millis(200), &mut opening).await;
+    assert!(early.is_err(), "the export has half of a batch");
+    leader.finish(id);
+    assert_eq!(opening.await.unwrap().tenants()[0].totals.as_ref().unwrap().scrolls, NOTES);
+}
+
+#[test]
+fn abandoned_copies_fit_into_the_quota_and_are_dropped_with_the_uploads() {
+    let (mut leader, quota_mib) = (Leader::new(), 40);
+    for round in 0..4 {
+        for n in 0..19 {
+            let text = round.to_string().repeat(MIB);
+            leader.propose(&command(vec![write(&format!("a/n{n}"), &text)]));
+        }
+        let quota_bytes = Some(quota_mib << 20);
+        let copy = Command { quota_bytes, ..transfer(Kind::Copy, "a/", "b/") };
+        assert_eq!(leader.run(&copy).range.unwrap().state(), State::Copying);
+        assert!((16..=quota_mib).contains(&rows_of(&leader.replica, Row::Copy)));
+    }
+    leader.propose(&in_parts(&command(notes("c", 1_000)))[0]);
+    assert_eq!(leader.replica.reader().cleanup_commands(leader.now_ms + 40_000).unwrap(), []);
+    leader.now_ms += 60_000;
+    for cleanup in leader.replica.reader().cleanup_commands(leader.now_ms).unwrap() {
+        leader.propose(&cleanup);
+    }
+    leader.assert_clean_and_replicated();
+}
