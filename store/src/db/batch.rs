@@ -153,7 +153,7 @@ impl ApplyBatch {
         let (mut found, mut bytes) = (Vec::new(), 0);
         let mut options = StateStore::range(bounds.clone());
         options.set_max_skippable_internal_keys(SKIPPED_MAX);
-        let scanned = View::Latest(store).rows_with(options).for_each(|key, value| {
+        let scanned = View::latest(store).rows_with(options).for_each(|key, value| {
             found.push(key.to_vec());
             bytes += key.len() + value.len();
             Ok(bytes <= FEW_BYTES_MAX)

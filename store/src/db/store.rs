@@ -274,7 +274,7 @@ impl StateStore {
     pub fn verify(&self) -> Result<(), StateError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
-        let read = View::Latest(self).rows_with(options).for_each(|_, _| Ok(true));
+        let read = View::latest(self).rows_with(options).for_each(|_, _| Ok(true));
         read.inspect_err(|error| self.record_damage(error))
     }
 
@@ -320,7 +320,7 @@ impl StateStore {
         bounds: keys::Bounds,
         visit: impl FnMut(&[u8], &[u8]) -> Result<bool, StateError>,
     ) -> Result<(), StateError> {
-        View::Latest(self).for_each(bounds, visit)
+        View::latest(self).for_each(bounds, visit)
     }
 
     /// Hands out the permit for large commands.

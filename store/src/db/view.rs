@@ -24,8 +24,7 @@ enum Source<'a> {
 
 impl<'a> View<'a> {
     /// The latest rows. Enough where one row has the whole answer. The meter is never spent.
-    #[allow(non_snake_case)]
-    pub(crate) fn Latest(store: &'a StateStore) -> Self {
+    pub(crate) fn latest(store: &'a StateStore) -> Self {
         Self { source: Source::Latest(store), meter: Meter::unlimited() }
     }
 

@@ -71,7 +71,7 @@ impl SharedVersions {
         let mut found = self.0.get(scroll).into_iter().flatten().rev().try_for_each(&mut check);
         if found.is_continue() {
             let bounds = keys::version_bounds(scroll, 0, text.revision);
-            View::Latest(store).for_each_reverse(bounds, |key, row| {
+            View::latest(store).for_each_reverse(bounds, |key, row| {
                 found = check(&EarlierVersion::from_row(key, row)?);
                 Ok(found.is_continue())
             })?;

@@ -312,7 +312,7 @@ impl History {
             deleted_rows: Vec::new(),
             still_needed: BTreeMap::new(),
         };
-        let view = View::Latest(&self.store);
+        let view = View::latest(&self.store);
         let log = ChangeLog::new(&view, self.group, name);
         let visit = |record: Record<'_>, stored| trimming.visit(record, stored);
         let mut continues = log.for_each(start, start, revision, visit)?;

@@ -75,7 +75,7 @@ impl ShardExpiry {
 
     /// The current time on the clock of a tenant.
     pub(crate) fn tenant_ms(&self, tenant: &str) -> Result<u64, StateError> {
-        let clock = TenantClock::read(&View::Latest(&self.store), self.group, tenant)?;
+        let clock = TenantClock::read(&View::latest(&self.store), self.group, tenant)?;
         Ok(clock.time_ms(self.now_ms()))
     }
 
@@ -119,7 +119,7 @@ impl DueTenant {
     /// The operations that delete the tenant's first expired scrolls. Blocks on the disk.
     pub fn operations(&mut self) -> Result<Vec<Op>, StateError> {
         let ShardExpiry { store, group, .. } = &self.shard;
-        let (view, shard_ms) = (View::Latest(store), self.shard.now_ms());
+        let (view, shard_ms) = (View::latest(store), self.shard.now_ms());
         let now_ms = TenantClock::read(&view, *group, &self.tenant)?.time_ms(shard_ms);
         let from_ms = self.next.map_or(0, |check| check.from_ms);
         let (mut ops, mut bytes, mut first) = (Vec::new(), 0, None);

@@ -275,7 +275,7 @@ impl ShardReader {
     fn get_scroll(&self, tenant: &str, get: &GetScroll) -> Result<Option<Scroll>, ReadError> {
         if Coordinate::legacy_key(&get.coordinate).is_none() {
             // Nearly all texts are in one row, which needs no snapshot.
-            let now = View::Latest(&self.store);
+            let now = View::latest(&self.store);
             let key = self.body_key(&now, tenant, &get.phext, &get.coordinate)?;
             let Some(row) = now.get(&key)? else { return Ok(None) };
             if let BodyRow::Whole(header, text) = decode_body(&row)?
@@ -511,7 +511,7 @@ impl ShardReader {
         if let Some(row) = self.store.get(&keys::calls(self.group(), tenant))? {
             CallsRow::decode(&row)?.fill(&mut usage);
         }
-        let clock = TenantClock::read(&View::Latest(&self.store), self.group(), tenant)?;
+        let clock = TenantClock::read(&View::latest(&self.store), self.group(), tenant)?;
         expiry::fill_usage(clock, self.expiry().now_ms(), &mut usage);
         Ok(usage)
     }

@@ -96,13 +96,13 @@ impl ShardVectors {
 
     /// A number that changes whenever a plan for the tenant becomes outdated.
     pub fn sequence(&self, tenant: &str) -> Result<u64, StateError> {
-        let view = &View::Latest(&self.store);
+        let view = &View::latest(&self.store);
         Ok(VectorRows { view, group: self.group, tenant }.state()?.sequence)
     }
 
     /// `model` is `None` if the node has none.
     pub fn lag(&self, tenant: &str, model: Option<u64>) -> Result<VectorLag, StateError> {
-        let view = &View::Latest(&self.store);
+        let view = &View::latest(&self.store);
         let state = VectorRows { view, group: self.group, tenant }.state()?;
         let revision = usage_row(view, self.group, tenant)?.revision;
         let is_behind = state.reconciled < revision || state.sweep_from.is_some();

@@ -276,7 +276,7 @@ impl BatchScrolls {
         let Slot { key, scroll: Some((meta, text)), .. } = &self.slots[slot] else {
             return Ok(None);
         };
-        let stored = |bytes: u64| meta.text(key).read(&View::Latest(store), 0..bytes);
+        let stored = |bytes: u64| meta.text(key).read(&View::latest(store), 0..bytes);
         let text = match text {
             Text::Whole(text) => return Ok(Some(text.clone())),
             Text::Growing(text) => text.clone(),
@@ -537,7 +537,7 @@ fn load_media_type(
     key: &[u8],
     meta: &ScrollMeta,
 ) -> Result<Box<str>, StateError> {
-    View::Latest(store).media_type(key, meta.is_file).map(String::into_boxed_str)
+    View::latest(store).media_type(key, meta.is_file).map(String::into_boxed_str)
 }
 
 fn meta_of(header: &ScrollHeader) -> ScrollMeta {

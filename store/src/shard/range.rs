@@ -151,7 +151,7 @@ impl ShardMachine {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let (store, tenant) = (self.executor.store(), command.tenant.as_str());
-        let view = &View::Latest(&store);
+        let view = &View::latest(&store);
         if self.executor.allows(Feature::Jobs) {
             self.staging.drop_abandoned(tenant, time.age_ms, batch);
             if let Some(op) = command.range.as_ref().filter(|op| !op.dropped_copies.is_empty()) {
@@ -172,7 +172,7 @@ impl ShardMachine {
         batch: &mut ApplyBatch,
     ) -> Result<Option<RangeProgress>, StateError> {
         let (store, group, tenant) = (self.executor.store(), self.group, command.tenant.as_str());
-        let view = &View::Latest(&store);
+        let view = &View::latest(&store);
         let (changes, usage) = (&ChangeLog::new(view, group, tenant), self.executor.usage(tenant)?);
         let Ok((scope, writable)) = &op.scopes() else {
             return Ok(Some(progress::out_of_scope()));

@@ -24,7 +24,7 @@ impl ShardMachine {
             return Ok(postponed());
         }
         let (store, group) = (self.executor.store(), self.group);
-        let rows = VectorRows { view: &View::Latest(&store), group, tenant };
+        let rows = VectorRows { view: &View::latest(&store), group, tenant };
         if command.clear {
             for kind in [Kind::Vector, Kind::VectorOwner, Kind::VectorState] {
                 batch.delete_stored(&store, keys::tenant_bounds(kind, group, tenant), true)?;

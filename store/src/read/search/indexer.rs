@@ -39,9 +39,9 @@ impl StateStore {
     /// `scarce`. The caller repeats this every second.
     pub fn expire_search_indexes(&self, scarce: bool) {
         self.search_indexes.tick(scarce, |(group, tenant), index| {
-            usage_row(&View::Latest(self), *group, tenant).is_ok_and(|now| index.precedes(&now))
+            usage_row(&View::latest(self), *group, tenant).is_ok_and(|now| index.precedes(&now))
         });
-        let version = |key: &IndexKey| vector_copy::version(&View::Latest(self), key);
+        let version = |key: &IndexKey| vector_copy::version(&View::latest(self), key);
         self.search_indexes.vectors.tick(|key| version(key).filter(|_| !scarce));
     }
 

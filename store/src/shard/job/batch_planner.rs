@@ -108,7 +108,7 @@ fn check(
     let mut executor = ScrollExecutor::for_checks(store, rows.group, timer);
     let keys = IdempotencyKeys::new(Arc::clone(store), rows.group);
     let first = match key_of(command) {
-        _ if job.is_repeated => Some(Outcome::of(&rows.results(&View::Latest(store))?)),
+        _ if job.is_repeated => Some(Outcome::of(&rows.results(&View::latest(store))?)),
         Some((key, content)) => match keys.find(&rows.tenant, &key, job.age_ms)? {
             Lookup::Known(row) if row.content == content => Some(row.outcome),
             Lookup::Known(_) => return Ok(Err(refuse(command, OpStatus::OpKeyReused))),

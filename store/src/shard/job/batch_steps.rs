@@ -85,7 +85,7 @@ impl ShardMachine {
         span: Span,
         batch: &mut ApplyBatch,
     ) -> Result<Bytes, StateError> {
-        let bytes = step.rows.command(&View::Latest(&self.fences.store), span)?.ok_or(MALFORMED)?;
+        let bytes = step.rows.command(&View::latest(&self.fences.store), span)?.ok_or(MALFORMED)?;
         batch.count_held_bytes(bytes.len());
         Ok(bytes)
     }
@@ -117,7 +117,7 @@ impl ShardMachine {
             return Ok(());
         }
         let outcome = if end.refusal.is_empty() {
-            let mut results = step.rows.results(&View::Latest(&self.fences.store))?;
+            let mut results = step.rows.results(&View::latest(&self.fences.store))?;
             results.extend_from_slice(last);
             Outcome::of(&results)
         } else {

@@ -73,7 +73,7 @@ impl JobPlanner {
         } else {
             let steps = open(&store, view, &job, &rows);
             // The check of a batch reads the latest rows, which another leader may have changed.
-            if read_job(&View::Latest(&store), self.group, &self.tenant)?.as_ref() != Some(&job) {
+            if read_job(&View::latest(&store), self.group, &self.tenant)?.as_ref() != Some(&job) {
                 return Ok(JobAction::End(None));
             }
             self.next.insert((job.steps, steps?))

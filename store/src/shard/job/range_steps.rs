@@ -32,7 +32,7 @@ impl ShardMachine {
         let (command, time) = (step.command, step.time);
         let op = command.range.as_deref().ok_or(MALFORMED)?;
         let (store, group, tenant) = (self.executor.store(), self.group, command.tenant.as_str());
-        let (view, usage) = (&View::Latest(&store), UsageRow::decode(&step.job.usage)?);
+        let (view, usage) = (&View::latest(&store), UsageRow::decode(&step.job.usage)?);
         let changes = &ChangeLog::new(view, group, tenant);
         let past = &Past { view, group, tenant, usage, changes, scope: &Scope::ALL };
         copies::delete(view, group, tenant, &planned.dropped_copies, batch)?;
