@@ -107,8 +107,8 @@ pub fn find(
     if !files.is_empty() {
         let totals = files.values().fold(Totals::default(), |sum, (_, one)| sum.plus(*one));
         let files = files.into_values().map(|(file, _)| file).collect();
-        let root = folder.to_owned();
-        let form = SourceFormat::Folder(TextFolder { root, coverage, files, totals });
+        let form =
+            SourceFormat::Folder(TextFolder { root: folder.to_owned(), coverage, files, totals });
         let (name, phext) = (folder.display().to_string(), phext.map(str::to_owned));
         found.sources.push(Source::new(name, phext, form, Input::file(folder.to_owned())));
     }
