@@ -13,7 +13,7 @@ use crate::coordinate::Coordinate;
 use crate::media_type;
 use crate::phext::PHEXT_NAME_BYTES_MAX;
 use crate::schema::{BackupChunk, BackupRecords, BackupScroll, Record};
-use crate::value::{SCROLL_MAX, scroll_cost};
+use crate::value::{INLINE_MAX, NO_HASH, SCROLL_MAX, scroll_cost};
 
 /// The version of records, and of chunks whose scrolls do not expire.
 const VERSION: u32 = 1;
@@ -174,7 +174,9 @@ fn check(scroll: &BackupScroll) -> Result<(), BackupError> {
     if !is_valid || length > SCROLL_MAX {
         return fault("invalid text");
     }
-    if xxh3_128(&scroll.text).to_be_bytes()[..] != scroll.hash[..] {
+    // Release 0.3.0 stores no hash for some long texts. The digest of the chunk still covers them.
+    let lacks_hash = length > INLINE_MAX && scroll.hash[..] == NO_HASH.to_be_bytes();
+    if !lacks_hash && xxh3_128(&scroll.text).to_be_bytes()[..] != scroll.hash[..] {
         return fault("its text does not match the stored hash");
     }
     Ok(())
@@ -231,6 +233,14 @@ mod tests {
 
     fn digests(chunks: &[Chunk]) -> HashSet<Digest> {
         chunks.iter().map(|chunk| chunk.digest).collect()
+    }
+
+    #[test]
+    fn only_a_long_text_may_lack_its_hash() {
+        for (bytes, is_intact) in [(4_096, false), (4_097, true)] {
+            let scroll = BackupScroll { hash: vec![0; 16].into(), ..scroll(1, &"x".repeat(bytes)) };
+            assert_eq!(decode(chunks_of([scroll]).remove(0).bytes).is_ok(), is_intact);
+        }
     }
 
     #[test]

@@ -45,6 +45,8 @@ pub const SCROLL_MAX: u64 = SCROLL_BYTES_MAX as u64;
 /// Bytes that each scroll counts against the quota in addition to its text. This also covers the
 /// same number of bytes of its phext name and address; see [`name_cost`].
 pub const SCROLL_COST: u64 = 64;
+/// The hash in the manifest of a text whose hash is not known.
+pub const NO_HASH: u128 = 0;
 
 /// The version of all rows except manifests.
 const VERSION: u8 = 1;
@@ -248,7 +250,7 @@ impl ScrollHeader {
         out.extend_from_slice(&self.created_ms.to_be_bytes());
         out.extend_from_slice(&self.modified_ms.to_be_bytes());
         out.extend_from_slice(&self.length.to_be_bytes());
-        out.extend_from_slice(&self.hash.unwrap_or(0).to_be_bytes());
+        out.extend_from_slice(&self.hash.unwrap_or(NO_HASH).to_be_bytes());
         if self.expires_ms > 0 {
             out.extend_from_slice(&self.expires_ms.to_be_bytes());
         }
@@ -394,7 +396,7 @@ pub fn decode_body_row(row: &[u8]) -> Result<BodyRow<'_>, ValueError> {
         let (header, rest) = ScrollHeader::fields(row)?;
         let malformed = ValueError::Length { expected: header.length, found: rest.len() };
         let Some((rows, [])) = TextRows::decode(rest) else { return Err(malformed) };
-        let hash = header.hash.filter(|_| rows.written == header.length);
+        let hash = header.hash.filter(|hash| *hash != NO_HASH && rows.written == header.length);
         let manifest = BodyRow::InParts(ScrollHeader { hash, ..header }, rows);
         return (rows.written <= header.length).then_some(manifest).ok_or(malformed);
     }
@@ -407,6 +409,7 @@ pub fn decode_body_row(row: &[u8]) -> Result<BodyRow<'_>, ValueError> {
         let since = since.filter(|_| parts_of(header.length.into()) > 0);
         let malformed = ValueError::Length { expected: header.length, found: rest.len() };
         let rows = since.map(|since| TextRows { since, written: header.length });
+        let header = ScrollHeader { hash: header.hash.filter(|hash| *hash != NO_HASH), ..header };
         return rows.map(|rows| BodyRow::InParts(header, rows)).ok_or(malformed);
     }
     let (header, text) = ScrollHeader::decode(row)?;

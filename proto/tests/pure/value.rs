@@ -206,6 +206,16 @@ fn a_scroll_counts_its_bytes_and_64() {
     assert_eq!([scroll_cost(0), scroll_cost(100)], [64, 164]);
 }
 
+#[test]
+fn a_manifest_without_a_hash_is_read_back_without_one() {
+    for length in [5_000, 2 << 20] {
+        let header = ScrollHeader { length, hash: None, ..ScrollHeader::describe(b"", 1, 2, 3) };
+        let (rows, mut row) = (TextRows::uploaded(7, length), Vec::new());
+        encode_manifest(&header, rows, &mut row);
+        assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, rows)));
+    }
+}
+
 proptest! {
     #[test]
     fn names_count_beyond_64_bytes(
