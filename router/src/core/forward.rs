@@ -130,7 +130,8 @@ impl<S: Shards> Forward<S> {
         self.authorize(location, &mut command)?;
         crate::core::access::note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
-        if command.encoded_len() + ADDED_BYTES_MAX > Limit::CommandBytes.of(COMMAND_BYTES_MAX) {
+        let bytes = command.encoded_len() + ADDED_BYTES_MAX;
+        if bytes > Limit::CommandBytes.of(COMMAND_BYTES_MAX) && command.range.is_none() {
             // This path is rare and its future is large. With the box, the future of a plain write
             // stays small.
             return Box::pin(self.staged(location, command)).await;
