@@ -111,6 +111,8 @@ impl Rename {
                 match target.name.strip_prefix(&from.name) {
                     _ if from.name.is_empty() => true,
                     Some("") => target.kind == from.kind,
+                    // A scroll may change between a path and a coordinate, which the shard checks.
+                    Some(_) if self.sources.has_only_arms() || target.may_be_coordinate() => false,
                     rest => rest.is_some_and(|rest| rest.starts_with('/')),
                 }
             }
@@ -185,8 +187,7 @@ impl Rename {
     #[must_use]
     pub fn target_folder(&self) -> Option<Pattern> {
         let Prefixes::Literal { to, .. } = &self.prefixes else { return None };
-        let is_coordinate = || Coordinate::parse(&to.name).is_ok_and(|at| at.path().is_none());
-        let is_path = to.kind == Kind::Paths || (to.kind == Kind::Any && !is_coordinate());
+        let is_path = to.kind == Kind::Paths || (to.kind == Kind::Any && !to.may_be_coordinate());
         let folder = Prefix { name: to.name.clone(), is_folder: true, kind: Kind::Paths };
         (is_path && !to.is_folder && !to.name.is_empty()).then(|| folder.pattern().ok())?
     }
@@ -225,6 +226,11 @@ impl Prefix {
         let prefix = Self { name, is_folder: folder.is_some(), kind };
         let is_valid = coordinate::check_path(&prefix.name).is_ok() && prefix.pattern().is_ok();
         (is_valid && !is_wildcard).then_some(prefix)
+    }
+
+    fn may_be_coordinate(&self) -> bool {
+        self.kind != Kind::Paths
+            && Coordinate::parse(&self.name).is_ok_and(|at| at.path().is_none())
     }
 
     fn pattern(&self) -> Result<Pattern, PatternError> {

@@ -61,3 +61,10 @@ fn malformed_sources_are_rejected() {
         assert!(Rename::parse(text, "b").is_err(), "{text:?}");
     }
 }
+
+#[test]
+fn a_coordinate_is_not_inside_a_path_with_which_it_begins() {
+    for (to, is_inside) in [("1.2.3/1.1.1/1.1.1", false), ("./1.2.3/1.1.1/1.1.1", true)] {
+        assert_eq!(Rename::parse("./1.2.3", to).unwrap().is_into_itself(), is_inside, "{to}");
+    }
+}
