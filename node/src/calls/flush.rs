@@ -42,7 +42,7 @@ pub(crate) async fn flush_shard(replicas: &Replicas, group: GroupId, all: &CallC
     let flushing = counters.flushing.lock().await;
     let mut calls = counters.take(now_ms());
     for (shard, calls) in take_moved(replicas, group, &mut calls) {
-        match replicas.context.leaders.table().leader(shard) {
+        match replicas.context.leaders.leader(shard) {
             Some(leader) if leader == replicas.context.node => all.shard(shard).add_all(&calls),
             Some(leader) => send_to_leader(replicas, shard, counters, leader, calls).await,
             None => counters.add_all(&calls),

@@ -165,7 +165,7 @@ async fn call(
     shard: GroupId,
     body: request::Body,
 ) -> Result<reply::Body, String> {
-    let leader = handler.replicas.context.leaders.table().leader(shard);
+    let leader = handler.replicas.context.leaders.leader(shard);
     let leader = leader.ok_or_else(|| format!("shard {shard} has no leader"))?;
     let request = Request { group: shard.0, body: Some(body), ..Request::default() };
     let reply = Box::pin(handler.call(leader, request, Instant::now() + REQUEST_TIMEOUT)).await;

@@ -41,6 +41,13 @@ impl LeaderTracker {
         &self.table
     }
 
+    /// The leader of a group, for a task that asks no other replica. The table alone is not enough:
+    /// a router removes a leader from it after a timeout, and only further requests put it back.
+    pub(crate) fn leader(&self, group: GroupId) -> Option<NodeId> {
+        let known = || self.all().into_iter().find(|it| it.group == group.0 && it.leader != 0);
+        self.table.leader(group).or_else(|| known().map(|it| NodeId(it.leader)))
+    }
+
     /// Notifies of changes in [`LeaderTracker::all`].
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
@@ -162,5 +169,18 @@ mod tests {
         tracker.merge(NodeId(2), &[leader(7, 5, 2)]);
         assert_eq!(tracker.all(), [leader(1, 4, 1), leader(7, 6, 3)]);
         assert_eq!(tracker.table().leader(GroupId(7)), Some(NodeId(3)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_still_find_a_leader_after_a_timeout_of_the_router() {
+        let (tracker, group, node) = (LeaderTracker::new(), GroupId(1), NodeId(2));
+        tracker.observe(group, 1, Some(node));
+        tracker.table().invalidate(group, node);
+        assert_eq!(tracker.leader(group), Some(node));
     }
 }

@@ -49,7 +49,7 @@ async fn purge(
     tenant: &TenantRecord,
 ) -> Result<(), ShardError> {
     let group = GroupId(tenant.shard);
-    let leader = handler.replicas.context.leaders.table().leader(group);
+    let leader = handler.replicas.context.leaders.leader(group);
     let leader =
         leader.ok_or_else(|| ShardError::unavailable(format!("shard {group} has no leader")))?;
     let command = Command {

@@ -98,7 +98,7 @@ async fn fetch_members(
     group: GroupId,
 ) -> Result<(Vec<u64>, u64), ShardError> {
     let context = &handler.replicas.context;
-    let mut leader = context.leaders.table().leader(group);
+    let mut leader = context.leaders.leader(group);
     let nodes = context.feed.directory().read().nodes_of(group);
     let deadline = Instant::now() + REPLY_TIMEOUT;
     for turn in 0..=nodes.len() {

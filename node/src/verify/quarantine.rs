@@ -77,7 +77,7 @@ async fn transfer_leaderships(replicas: &Replicas, groups: &[GroupId]) {
 /// Asks the leader of the meta group whether this node may discard its data.
 async fn ask_to_discard_data(handler: &RequestHandler) -> Result<(), ShardError> {
     let context = &handler.replicas.context;
-    let leader = context.leaders.table().leader(GroupId::META);
+    let leader = context.leaders.leader(GroupId::META);
     let leader = leader.ok_or_else(|| ShardError::unavailable("no leader"))?;
     if leader == context.node {
         return handler.may_discard_data(context.node).await;
