@@ -42,7 +42,7 @@ pub(super) struct Jobs {
     transfer: RwLock<()>,
 }
 
-/// Orders the requests of one tenant, so that none waits for more than one job.
+/// Orders the requests of one tenant, so that jobs and other requests take turns.
 #[derive(Default)]
 struct Gate {
     /// The queue of the jobs that have not begun.

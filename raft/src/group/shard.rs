@@ -211,7 +211,10 @@ impl ShardGroup {
                     return reply;
                 }
             }
-            drop(between_jobs.take());
+            // Only the leader can keep the next job from beginning.
+            if between_jobs.take().is_some() && !self.0.core.is_leader() {
+                return Err(ShardError::unavailable("the tenant changes during each attempt"));
+            }
             between_jobs = Some(Box::pin(self.0.jobs.wait(tenant)).await?);
         }
     }

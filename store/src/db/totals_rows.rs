@@ -328,6 +328,10 @@ impl UsageRow {
         }
     }
 
+    pub(crate) fn may_have_shared_scrolls(&self) -> bool {
+        self.paths_shared_until != Some(0) || self.padded_until() != Some(0)
+    }
+
     pub(crate) fn padded_until(&self) -> Option<u64> {
         self.sizes?.padded_until
     }

@@ -153,6 +153,8 @@ pub(crate) struct BatchScrolls {
     writer: ScrollRowWriter,
     /// Whether the shard uses `Feature::TextRows`. It is the same for a whole batch.
     pub(crate) has_text_rows: bool,
+    /// Whether texts are loaded as if they were empty, for a check that writes nothing.
+    pub(crate) omits_texts: bool,
 }
 
 impl BatchScrolls {
@@ -199,6 +201,7 @@ impl BatchScrolls {
         let Some(row) = store.get(key)? else { return Ok(None) };
         let (header, rows) = match view::decode_body(&row)? {
             BodyRow::Whole(header, text) => {
+                let text = if self.omits_texts { &[] } else { text };
                 self.loaded_bytes += text.len();
                 return Ok(Some((meta_of(&header), Text::Whole(Bytes::copy_from_slice(text)))));
             }

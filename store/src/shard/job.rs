@@ -25,7 +25,7 @@ use ranch_proto::schema::{
 use ranch_proto::versions::Feature;
 use ranch_proto::{CommandKind, host};
 
-use super::scroll_executor::StepContext;
+use super::scroll_executor::{StepContext, generation_of};
 use super::{EntryTime, ShardMachine, dedup_id, first_answer, postponed};
 use crate::db::batch::ApplyBatch;
 use crate::db::run_blocking::run_blocking;
@@ -55,6 +55,11 @@ impl ShardMachine {
             CommandKind::Stage(part) => job.is_some_and(|job| job.upload == part.upload),
             _ => has_run || job.is_some(),
         }
+    }
+
+    /// The generation of the tenant whose job is open.
+    pub(super) fn generation_of_job(&self, tenant: &str) -> Option<u64> {
+        self.jobs.get(tenant)?.command.as_ref().map(generation_of)
     }
 
     /// Whether a command runs as a job. A shard that still has an older format applies it at once.
@@ -142,10 +147,11 @@ impl ShardMachine {
         plan: &StepPlan,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        // A restore reads earlier versions until its last step.
-        let keeps_history = range_steps::is_restore(step.command) && plan.range_end.is_none();
+        let usage = UsageRow::decode(&step.job.usage)?;
+        let keeps_history =
+            range_steps::reads_history(step.command, &usage) && plan.range_end.is_none();
         self.executor.step = Some(StepContext {
-            used_before: UsageRow::decode(&step.job.usage)?.used_bytes(),
+            used_before: usage.used_bytes(),
             used_after: plan.used_after,
             is_checked: !step.command.independent,
             read_bytes: step.job.read_bytes,

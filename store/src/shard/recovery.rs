@@ -24,7 +24,10 @@ impl ShardMachine {
         if !is_tenant_id(&command.tenant) || has_left || fence.state() == State::Incoming {
             return Ok(());
         }
-        if let Some(number) = self.executor.earlier_generation(command)? {
+        // The first job of a tenant may be all that the shard has of it.
+        let of_job =
+            self.generation_of_job(&command.tenant).filter(|it| *it < generation_of(command));
+        if let Some(number) = of_job.or(self.executor.earlier_generation(command)?) {
             let generation = Some(TenantGeneration { number, purge: true });
             self.purge(&Command { generation, ..command.clone() }, batch)?;
         }

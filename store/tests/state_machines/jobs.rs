@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use ranch_proto::keys::Kind as Row;
+use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, CommandResult, JobState, Op, OpStatus, ShardEntry};
+use ranch_proto::schema::{
+    Command, CommandResult, JobState, Op, OpStatus, ShardEntry, TenantGeneration,
+};
 use ranch_store::{JobAction, ShardExport, is_postponed};
 
 use crate::journal::rows_of;
@@ -186,6 +189,33 @@ fn a_recovery_in_the_middle_does_not_break_later_conditions() {
     leader.propose(&Command { skip_revisions: true, ..command(Vec::new()) });
     leader.finish(id);
     assert_eq!(leader.replica.text(&format!("a/n{}", NOTES - 1)).unwrap(), "end");
+}
+
+#[test]
+fn a_recovery_ends_the_job_of_an_earlier_tenant_with_the_same_id() {
+    let of = |number, command| Command {
+        generation: Some(TenantGeneration { number, purge: false }),
+        ..command
+    };
+    let mut leader = Leader::new();
+    let id = leader.begin(&of(1, command(notes("a", 10))));
+    leader.propose(&of(2, Command { skip_revisions: true, ..command(Vec::new()) }));
+    assert_eq!((leader.finish(id), leader.replica.text("a/n0")), (None, None));
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn a_deletion_takes_a_shared_scroll_that_an_earlier_step_has_detached() {
+    lower_on_this_thread(&[(Limit::StepWork, 1)]);
+    let mut leader = Leader::new();
+    let old = entry(1, vec![command(vec![write("a.1.1/1.1.1/1.1.1", "shared")])]);
+    leader.replica.apply(&[ShardEntry { version: 2, ..old }]);
+    for _ in 0..3 {
+        leader.propose(&Command { prepare_changes: true, ..Command::default() });
+    }
+    leader.propose(&command(vec![write("a/1", "own")]));
+    assert_eq!(leader.run(&remove("*")).range.unwrap().done.unwrap().deleted, 2);
+    assert_eq!(leader.replica.reader().usage(TENANT).unwrap().scrolls, 0);
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ impl ShardMachine {
             // Without a number, the operation is refused as it was in its trial.
             let number = step.job.text_number.take().unwrap_or_default();
             let hash = u128::from_be_bytes(long.hash[..].try_into().map_err(|_| MALFORMED)?);
-            let text = self.executor.long_text(&command.tenant, op, length, number)?;
+            let text = self.executor.long_text(&command.tenant, op, length, number, true)?;
             self.executor.replace_upload(Some(text.into_uploaded(&op.text, hash)));
             let results = self.run_ops(step, &command, batch);
             self.executor.replace_upload(None);
@@ -72,7 +72,7 @@ impl ShardMachine {
             step.job.text_number = Some(self.staging.take_number(offset));
         }
         if let Some(number) = step.job.text_number {
-            let text = self.executor.long_text(&command.tenant, op, length, number)?;
+            let text = self.executor.long_text(&command.tenant, op, length, number, offset == 0)?;
             text.store_piece(offset, self.load(step, piece, batch)?, batch);
         }
         Ok(Some(Vec::new()))

@@ -17,8 +17,14 @@ use crate::shard::ShardMachine;
 use crate::shard::range::plan::{Item, Plan};
 use crate::shard::range::{copies, edits};
 
-pub(super) fn is_restore(command: &Command) -> bool {
-    command.range.as_ref().is_some_and(|op| op.kind() == Kind::Restore)
+/// Whether the planner reads earlier versions until the last step. A move does so to find out which
+/// shared scrolls were hidden by scrolls that it has already moved.
+pub(super) fn reads_history(command: &Command, usage: &UsageRow) -> bool {
+    match command.range.as_ref().map(|op| op.kind()) {
+        Some(Kind::Restore) => true,
+        Some(Kind::Move) => usage.may_have_shared_scrolls(),
+        _ => false,
+    }
 }
 
 impl ShardMachine {

@@ -216,10 +216,6 @@ impl<'a> Planner<'a> {
         kinds: &mut [bool; 2],
     ) -> Result<Decision, StateError> {
         let (past, is_restore) = (self.past, self.op.kind() == Kind::Restore);
-        // Only an earlier step of the same job can have written such a scroll.
-        if at.header.is_some_and(|header| header.revision > past.usage.revision) {
-            return Ok(Decision::Skip);
-        }
         let decision = match rename {
             Some(_) if !past.is_in_scope(at.key)? => Decision::Skip,
             Some(rename) => self.transfer(at, rename)?,
@@ -256,7 +252,9 @@ impl<'a> Planner<'a> {
         past.view.meter().charge_bytes(rename.work(at.key.len()));
         let source = past.coordinate(at.key)?;
         let Some(header) = at.header else { return Ok(Decision::Skip) };
-        let is_shared = past.usage.is_shared(past.split(at.key)?.1, header.revision);
+        // The totals are from before the job, whose own targets are never shared.
+        let is_shared = header.revision <= past.usage.revision
+            && past.usage.is_shared(past.split(at.key)?.1, header.revision);
         if !rename.selects(&source, is_shared) {
             return Ok(Decision::Skip);
         }

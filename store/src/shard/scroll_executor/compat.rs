@@ -75,7 +75,7 @@ impl ScrollExecutor {
         }
         let usage = self.tenant(tenant)?;
         let usage = self.tenants.get(usage);
-        if usage.paths_shared_until == Some(0) && usage.padded_until() == Some(0) {
+        if !usage.may_have_shared_scrolls() {
             return Ok(None);
         }
         Coordinate::legacy_key(&op.coordinate)

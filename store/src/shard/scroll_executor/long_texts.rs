@@ -28,12 +28,14 @@ pub(in crate::shard) struct LongText {
 
 impl ScrollExecutor {
     /// Places the text of an operation, which has `given` bytes. New rows get this `number`.
+    /// Only the first piece and the operation itself need the text `with_prefix`.
     pub(in crate::shard) fn long_text(
         &mut self,
         tenant: &str,
         op: &Op,
         given: u32,
         number: u64,
+        with_prefix: bool,
     ) -> Result<LongText, StateError> {
         let located = self.locate(tenant, op, true)?;
         let old = self.scrolls.meta(located.visible()).filter(|_| op.kind() == Kind::Append);
@@ -42,8 +44,8 @@ impl ScrollExecutor {
         let new_rows = TextRows::uploaded(number, length);
         let (rows, prefix) = match old {
             Some(old) if self.scrolls.is_in_rows(located.own) => (old.rows(), Bytes::new()),
-            Some(_) => (new_rows, self.read(located.visible())?.unwrap_or_default()),
-            None => (new_rows, Bytes::new()),
+            Some(_) if with_prefix => (new_rows, self.read(located.visible())?.unwrap_or_default()),
+            _ => (new_rows, Bytes::new()),
         };
         Ok(LongText { scroll: self.scrolls.key(located.own), rows, offset, length, prefix })
     }

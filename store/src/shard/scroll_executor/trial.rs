@@ -14,7 +14,7 @@ use crate::error::StateError;
 use crate::scrolls::shard_timer::ShardTimer;
 
 impl ScrollExecutor {
-    /// An executor whose changes are never written. It keeps no history, so it loads few texts.
+    /// An executor whose changes are never written. It keeps no history.
     pub(in crate::shard) fn for_checks(
         store: &Arc<StateStore>,
         group: GroupId,
@@ -33,6 +33,7 @@ impl ScrollExecutor {
         stamp_ms: u64,
     ) -> Result<Result<u64, Vec<OpResult>>, StateError> {
         let tenant = self.tenant(&command.tenant)?;
+        self.scrolls.omits_texts = true;
         let mut run = Run { undo: None, trial: Some(&[]), ..Run::new(command, stamp_ms, tenant) };
         let results = self.run_all(&mut run)?;
         let is_refused =
