@@ -1,6 +1,6 @@
 //! Runs the jobs of a shard on its leader, and lets the other requests of their tenants wait.
 //!
-//! A task plans and proposes the steps of a job, each in a turn of the tenant. The task outlives its
+//! A task plans and proposes the steps of a job, each in a turn of the tenant. It outlives its
 //! request, because the tenant is held until the job ends. The locks here only make the waiting
 //! fair: the state machine postpones whatever arrives during a job.
 

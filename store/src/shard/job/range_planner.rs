@@ -1,6 +1,6 @@
 //! Plans one command of an operation on many scrolls in slices, so that no whole plan is in memory.
 //!
-//! A first walk checks all scrolls of the command, and computes its result. A second walk turns them
+//! A first walk checks all scrolls of the command and computes its result. A second walk turns them
 //! into steps. It finds the same scrolls, because the tenant is held and no target is a source.
 
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ use crate::shard::range::plan::{self, Item, Plan, Planner, Refusal, Slice};
 use crate::shard::range::progress::{self, Step};
 use crate::shard::range::{copies, edits, rename};
 
-/// Steps for which one job copies long texts. If more are needed, the tenant is released in between.
+/// Steps for which one job copies long texts. With more texts, the tenant is released in between.
 const COPY_STEPS_MAX: u64 = 16;
 /// Maximum copies of other operations that one step drops.
 const DROPPED_MAX: usize = 64;
