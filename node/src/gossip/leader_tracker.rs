@@ -170,11 +170,6 @@ mod tests {
         assert_eq!(tracker.all(), [leader(1, 4, 1), leader(7, 6, 3)]);
         assert_eq!(tracker.table().leader(GroupId(7)), Some(NodeId(3)));
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn tasks_still_find_a_leader_after_a_timeout_of_the_router() {
