@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ranch_proto::schema::{
     FoundTenant, InventoryItem, Reconcile, RecoveryStatus, Request, meta_command::Action,
@@ -108,9 +109,16 @@ async fn round(handler: &RequestHandler) -> Result<(), String> {
     for part in repairs.incomplete.chunks(TENANTS_MAX) {
         propose(replicas, Reconcile { incomplete: part.to_vec(), ..end() }).await?;
     }
-    let steps = stream::iter(repairs.steps)
-        .map(|(shard, tenant, step)| apply(handler, shard, tenant, epoch, step));
-    steps.buffer_unordered(CONCURRENT_MAX).try_collect().await
+    // A step that finds the shard's queue full must not cancel the steps in that queue. The leader
+    // would drop them, and no round would make progress.
+    for part in repairs.steps.chunks(CONCURRENT_MAX) {
+        let mut steps = Vec::new();
+        for (shard, tenant, step) in part {
+            steps.push(apply(handler, *shard, tenant.clone(), epoch, step.clone()));
+        }
+        join_all(steps).await.into_iter().collect::<Result<(), String>>()?;
+    }
+    Ok(())
 }
 
 async fn propose(replicas: &Replicas, request: Reconcile) -> Result<(), String> {

@@ -176,3 +176,26 @@ fn a_shard_that_has_lost_purges_and_moves_keeps_no_stale_rows() {
         }
     });
 }
+
+#[test]
+fn a_shard_gets_more_repairs_than_its_queue_holds() {
+    simulate(async |ranch| {
+        let [behind, second, _] = shards(ranch);
+        let mut purged = Vec::new();
+        for prefix in ["first", "second", "third"] {
+            purged.push(ranch.add_tenant(prefix, behind, "deleted").await);
+        }
+        exclude_survivor(ranch, behind).await;
+        for tenant in &purged {
+            purge(ranch, LOST[0], tenant).await;
+        }
+        lose_majority(ranch, &[GroupId::META, second]).await;
+
+        let mut config = Config::clone(&ranch.config);
+        config.limits.max_queue = 1;
+        let ranch = Ranch { cluster: ranch.cluster.clone(), config: config.into() };
+        ranch.start(SURVIVOR).await;
+        ranch.wait_for_directory(SURVIVOR, "the recovery", is_recovered).await;
+        assert_eq!(ranch.status(SURVIVOR, behind).await.scrolls, 0);
+    });
+}
