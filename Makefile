@@ -141,7 +141,8 @@ campaign: build tools ## Run every scenario with many seeds, and print a summary
 	@scripts/campaign $(ARGS)
 
 bugs: deps tools ## Apply the seeded bugs, and check that a test catches each: make bugs ARGS="03 07".
-	cargo run --locked --quiet --package ranch-chaos -- bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
+	cargo build --workspace --locked --quiet --bin ranch-chaos --test tidy
+	$(CARGO_TARGET_DIR)/debug/ranch-chaos bugs --scratch $(CARGO_TARGET_DIR)/bugs $(ARGS)
 
 deny: ## Check licences, advisories and banned crates of all dependencies.
 	@scripts/deny

@@ -2,7 +2,7 @@
 //! the tests: a bug that is not caught shows a gap.
 //!
 //! `chaos/bugs/NN-name.patch` reintroduces a bug; `NN-name.toml` describes it and names its
-//! catcher. Each patch is applied to a clone of the checkout, which has its own target directory.
+//! catcher. Each patch is applied to a clone of the checkout, or to the checkout itself.
 //! The catcher must then fail within its time limit, with the message that the manifest expects.
 
 mod command;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::error::HarnessError;
-use command::{Step, StepOutput};
+use command::{Deferred, Step, StepOutput};
 
 /// Path of the seeded bugs within a checkout.
 const BANK: &str = "chaos/bugs";
@@ -213,7 +213,40 @@ impl Bug {
     /// # Errors
     /// When a command cannot be started, or the checkout cannot be cloned.
     pub fn catch(&self, checkout: &Path, scratch: &Path) -> Result<CatchOutcome, HarnessError> {
-        let workspace = Workspace::prepare(checkout, scratch)?;
+        self.catch_in(&Workspace::prepare(checkout, scratch)?, scratch)
+    }
+
+    /// Applies the bug to the checkout itself, runs its catcher with the build results in `target`,
+    /// and reverts the patch, also if this process is killed. `scratch` gets the log.
+    ///
+    /// # Errors
+    /// When the checkout has uncommitted changes, or a command cannot be started.
+    pub fn catch_in_place(
+        &self,
+        checkout: &Path,
+        target: &Path,
+        scratch: &Path,
+    ) -> Result<CatchOutcome, HarnessError> {
+        fs::create_dir_all(scratch).map_err(HarnessError::io("making a folder for logs"))?;
+        let absolute = |path: &Path| {
+            std::path::absolute(path)
+                .map_err(HarnessError::io(format!("finding {}", path.display())))
+        };
+        let workspace = Workspace { tree: absolute(checkout)?, target: absolute(target)? };
+        workspace.check_clean(scratch)?;
+        let revert = r#"git diff --quiet || git apply --reverse "$0""#;
+        let revert = Deferred::start(revert, &absolute(&self.patch)?, &workspace.tree)?;
+        let outcome = self.catch_in(&workspace, scratch);
+        drop(revert);
+        workspace.check_clean(scratch)?;
+        outcome
+    }
+
+    fn catch_in(
+        &self,
+        workspace: &Workspace,
+        scratch: &Path,
+    ) -> Result<CatchOutcome, HarnessError> {
         let log = scratch.join(format!("{}.log", self.name));
         let patch = fs::canonicalize(&self.patch).map_err(HarnessError::io("finding a patch"))?;
         let apply = [OsStr::new("apply"), patch.as_os_str()];
@@ -235,7 +268,8 @@ impl Bug {
                 ]),
             ),
             Catcher::Scenario { name, seed, minutes } => (
-                workspace.cargo(["build", "--workspace", "--locked", "--bins"]),
+                // With a test, cargo selects the same features as for the other catchers.
+                workspace.cargo(["build", "--workspace", "--locked", "--bins", "--test", "tidy"]),
                 workspace.scenario(name, *seed, *minutes),
             ),
             Catcher::Simulation { seeds } => (
@@ -266,7 +300,7 @@ impl Bug {
     }
 }
 
-/// A clone of a checkout, with its target directory.
+/// A checkout or its clone, with its target directory.
 struct Workspace {
     tree: PathBuf,
     target: PathBuf,
@@ -302,6 +336,14 @@ impl Workspace {
             }
         }
         Ok(workspace)
+    }
+
+    fn check_clean(&self, scratch: &Path) -> Result<(), HarnessError> {
+        let diff = self.git(["diff", "--quiet", "HEAD"].map(OsStr::new));
+        if diff.run(&scratch.join("diff.log"), GIT_TIMEOUT)?.is_good() {
+            return Ok(());
+        }
+        Err(HarnessError::Uncommitted { checkout: self.tree.clone() })
     }
 
     fn git<'a>(&self, args: impl IntoIterator<Item = &'a OsStr>) -> Step {

@@ -62,6 +62,12 @@ pub enum HarnessError {
     /// The run was interrupted by Ctrl-C.
     #[error("interrupted; this run has no result")]
     Interrupted,
+    /// A seeded bug would be mixed with other changes.
+    #[error("{} has uncommitted changes; commit or revert them", checkout.display())]
+    Uncommitted {
+        /// The work tree.
+        checkout: PathBuf,
+    },
     /// A scenario cannot be run.
     #[error("scenario {name}: {reason}")]
     Scenario {

@@ -40,15 +40,19 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 struct BugsArgs {
     /// Numbers or names of bugs; all if omitted.
     bugs: Vec<String>,
     /// Checkout with the bank of bugs.
     #[arg(long, value_name = "DIR", default_value = ".")]
     checkout: PathBuf,
-    /// Directory for the clone and its build; below TMPDIR if omitted.
+    /// Directory for the logs, the clone and its build; below TMPDIR if omitted.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
+    /// Patch the clean checkout itself, build in its target directory, and revert each patch.
+    #[arg(long)]
+    in_place: bool,
     /// Run only the simulation, with the bugs that it catches.
     #[arg(long)]
     simulation: bool,
@@ -188,11 +192,17 @@ fn catch_bugs(args: BugsArgs) -> Result<bool, HarnessError> {
         return Ok(true);
     }
     let scratch = args.scratch.unwrap_or_else(|| std::env::temp_dir().join("ranch-bugs"));
+    let target = std::env::var_os("CARGO_TARGET_DIR");
+    let target = target.map_or_else(|| args.checkout.join("target"), PathBuf::from);
     let mut missed = 0;
     for bug in &chosen {
         let mut is_missed = false;
         for bug in layers(bug) {
-            let caught = bug.catch(&args.checkout, &scratch)?;
+            let caught = if args.in_place {
+                bug.catch_in_place(&args.checkout, &target, &scratch)?
+            } else {
+                bug.catch(&args.checkout, &scratch)?
+            };
             println!("{:<36} {:<10} {caught}", bug.name, bug.manifest.catcher.layer());
             is_missed |= !matches!(caught, CatchOutcome::Caught(_) | CatchOutcome::Unsupported);
         }

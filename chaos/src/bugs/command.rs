@@ -79,6 +79,28 @@ impl Step {
     }
 }
 
+/// A shell script that runs when this value is dropped, or when this process ends in any way.
+#[derive(Debug)]
+pub struct Deferred(Child);
+
+impl Deferred {
+    /// Starts a shell in `dir` that waits for the end of its input. `$0` is `argument`.
+    pub fn start(script: &str, argument: &Path, dir: &Path) -> Result<Self, HarnessError> {
+        let mut shell = Command::new("sh");
+        shell.arg("-c").arg(format!("read -r line; {script}")).arg(argument).current_dir(dir);
+        // Ctrl-C does not reach another process group.
+        let child = shell.stdin(Stdio::piped()).process_group(0).spawn();
+        child.map(Self).map_err(HarnessError::io("running sh"))
+    }
+}
+
+impl Drop for Deferred {
+    fn drop(&mut self) {
+        // Waiting closes the shell's input. The script prints its own errors.
+        let _ = self.0.wait();
+    }
+}
+
 /// Waits for a child process. After `limit`, kills its whole process group.
 fn wait(mut child: Child, limit: Duration) -> Option<i32> {
     let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw);

@@ -91,3 +91,25 @@ fn a_command_has_a_time_limit_and_its_output_is_kept() {
     assert_eq!((ran.code, ran.is_good()), (None, false));
     assert!(ran.took < Duration::from_mins(1));
 }
+
+#[test]
+fn a_patch_in_place_needs_a_clean_checkout_and_is_reverted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (tree, scratch) = (dir.path().join("tree"), dir.path().join("scratch"));
+    let script = "git init -q tree && cd tree && echo '# good' > Cargo.toml && git add . \
+                  && git -c user.name=n -c user.email=e -c commit.gpgsign=false commit -qm m \
+                  && echo seeded > Cargo.toml && git diff-files -p > ../patch && git checkout -q .";
+    let create = Step::new("sh").args(["-c", script]).within(dir.path());
+    assert!(create.run(&dir.path().join("log"), GIT_TIMEOUT).unwrap().is_good());
+    let bug = Bug { patch: dir.path().join("patch"), ..bank(&checkout()).unwrap().remove(0) };
+    let catch = || bug.catch_in_place(&tree, &dir.path().join("target"), &scratch);
+
+    let CatchOutcome::NotBuilt(log) = catch().unwrap() else { panic!("the build must fail") };
+    assert!(fs::read_to_string(log).unwrap().contains("seeded"));
+    let file = tree.join("Cargo.toml");
+    assert_eq!(fs::read_to_string(&file).unwrap(), "# good\n");
+
+    fs::write(&file, "edited").unwrap();
+    assert!(matches!(catch(), Err(HarnessError::Uncommitted { .. })));
+    assert_eq!(fs::read_to_string(&file).unwrap(), "edited");
+}
