@@ -19,7 +19,14 @@ pub(super) const AWKWARD_WORDS: &[&[&str]] = &[
     &["é", "e", "E", "a b"],
     &["a.1.1", "b.1.1", "b", "1.1.1"],
     &["a", "a-b", "a.b", "a-word-that-is-so-long-that-it-counts-towards-the-quota-of-a-tenant"],
+    &[LONG_WORD, LONG_WORD, "a", "ab"],
 ];
+/// Four of these words almost fill a path, so a move can exceed the limit. With one repeated
+/// letter, a matcher that backtracks takes exponential time.
+const LONG_WORD: &str = match str::from_utf8(&[b'a'; 250]) {
+    Ok(word) => word,
+    Err(_) => unreachable!(),
+};
 const COORDINATES: &[&str] = &[
     "1.1.1/1.1.1/1.1.1",
     "1.2.3/1.1.1/1.1.1",
@@ -115,13 +122,17 @@ impl Draw<'_> {
         let mut words: Vec<String> = prefix.split('/').map(str::to_owned).collect();
         let at = self.rng.usize(..words.len());
         let word = &words[at];
-        words[at] = match self.rng.u8(..5) {
+        words[at] = match self.rng.u8(..6) {
             _ if word.ends_with(';') => return (phext, prefix),
             _ if word.is_empty() => pick(self.rng, &["*", "**"]).to_owned(),
             0 => "*".to_owned(),
             1 if address.is_path() => "**".to_owned(),
-            2 if address.is_path() => format!("**/{word}"),
+            2 if address.is_path() => "**/".repeat(pick(self.rng, &[1, 1, 4])) + word,
             3 => format!("*.{}", word.rsplit('.').next().unwrap_or_default()),
+            4 if address.is_path() => {
+                let starred = word.chars().take(100).flat_map(|letter| [letter, '*']);
+                starred.chain(self.chance(30).then_some('b')).collect()
+            }
             _ if address.is_path() => word.chars().take(1).chain(['*']).collect(),
             _ => format!("{}.*", word.split('.').next().unwrap_or_default()),
         };

@@ -126,6 +126,10 @@ impl Pattern {
         let text = of_paths.or(of_coordinates).unwrap_or(given);
         let (is_folder, name) = (text.ends_with('/'), text.trim_end_matches('/'));
         let has_wildcards = allows_wildcards && literal.is_none();
+        // A final slash stands for `/*`.
+        if text.len() + usize::from(is_folder) > 1_024 || text.split('/').count() > 32 {
+            return Err(Stop::Unspecified("the pattern is longer than a path"));
+        }
 
         let split = |text: &str, at| text.split(at).map(str::to_owned).collect::<Vec<_>>();
         let arms: Vec<_> = name.split('/').map(|arm| split(arm, '.')).collect();
@@ -192,7 +196,10 @@ impl Pattern {
 
 fn matches_glob(glob: &str, word: &str) -> bool {
     let Some((start, rest)) = glob.split_once('*') else { return glob == word };
-    word.strip_prefix(start).is_some_and(|word| {
-        (0..=word.len()).filter_map(|at| word.get(at..)).any(|end| matches_glob(rest, end))
-    })
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let Some(inner) = word.strip_prefix(start).and_then(|it| it.strip_suffix(end)) else {
+        return false;
+    };
+    // The first occurrence of each part leaves the most room for the others.
+    middle.split('*').try_fold(inner, |left, part| left.split_once(part).map(|it| it.1)).is_some()
 }
