@@ -79,3 +79,8 @@ pub fn decode_usage(row: &[u8]) -> Result<Usage, StateError> {
     row.fill(&mut usage);
     Ok(usage)
 }
+
+/// Decodes from a tenant's totals when the last pin of its history by a restore ends, or has ended.
+pub fn decode_pinned_until_ms(row: &[u8]) -> Result<Option<u64>, StateError> {
+    Ok(UsageRow::decode(row)?.sizes.map(|sizes| sizes.pinned_until_ms).filter(|ms| *ms > 0))
+}

@@ -43,7 +43,7 @@ pub use history::budget::{HISTORY_BYTES_MIN, HISTORY_QUOTA_DIVISOR};
 pub use history::change_rows::VERSION_COST;
 pub use history::change_waiters::Waiter;
 pub use history::clock::{CLOCK_JUMP_MS, CLOCK_TOLERANCE_MS};
-pub use inspect::decode_usage;
+pub use inspect::{decode_pinned_until_ms, decode_usage};
 pub use meta::{MetaFeed, apply_to_directory};
 pub use ranch_search::{DIMENSIONS_MAX, PASSAGE_BYTES_MAX, RULES_VERSION, Vector};
 pub use read::expired_history::LeaderTime;

@@ -150,7 +150,13 @@ impl Dump {
         match kind {
             Kind::Applied => message("SnapshotMeta"),
             Kind::MetaRecord => message("Record"),
-            Kind::Usage => Some(message_json("Usage", &ranch_store::decode_usage(value).ok()?)),
+            Kind::Usage => {
+                let mut json = message_json("Usage", &ranch_store::decode_usage(value).ok()?);
+                if let Some(ms) = ranch_store::decode_pinned_until_ms(value).ok()? {
+                    json["pinned_until_ms"] = ms.into();
+                }
+                Some(json)
+            }
             Kind::Header => Some(header_json(value::decode_header_row(value).ok()?.header)),
             Kind::Body => Some(match value::decode_body_row(value).ok()? {
                 BodyRow::InParts(header, _) => header_json(header),

@@ -22,6 +22,9 @@ const COSTS_MAX: [(Cost, u64); 3] =
 /// Maximum size of a tenant's scrolls and history, in percent of its quota.
 const CHARGED_PERCENT_MAX: u64 = 110;
 const CHARGED: &str = "percent of a quota that scrolls and history are charged";
+/// A restore in several steps pins the history, which may then take three quotas, and at least this
+/// many bytes (`docs/folders.md`). Only writes after the end of the pin shrink it again.
+const PINNED_BYTES_MIN: u64 = 192 << 20;
 /// No document limits this, so it is only reported.
 const STORED: &str = "percent of a quota that all rows of its tenant take";
 
@@ -64,17 +67,20 @@ pub async fn check_rows(machines: &Machines, ids: &[u32], counts: &Counts) -> Re
             *stored.entry(*tenant).or_default() += key_bytes + number(&row["bytes"]);
             if row["kind"] == "Usage" {
                 let parts = ["storage_bytes", "history_bytes"].map(|it| number(&row["value"][it]));
-                charged.insert(*tenant, parts[0] + parts[1]);
+                charged.insert(*tenant, (parts, !row["value"]["pinned_until_ms"].is_null()));
             }
             true
         })?;
         if let Some(row) = stray {
             return Err(Failure::StrayRow { host: Host::Node(id), row });
         }
-        for (tenant, charged) in charged {
+        for (tenant, ([scrolls, history], was_pinned)) in charged {
             let Some(quota_mb) = tenants[tenant]["quota_mb"].as_f64() else { continue };
             #[expect(clippy::cast_sign_loss, reason = "no quota is negative")]
-            let percent = |bytes: u64| 100 * bytes / ((quota_mb * 1_048_576.0) as u64).max(1);
+            let quota = ((quota_mb * 1_048_576.0) as u64).max(1);
+            let percent = |bytes: u64| 100 * bytes / quota;
+            let exempt = if was_pinned { PINNED_BYTES_MIN.max(3 * quota) } else { 0 };
+            let charged = scrolls + history.saturating_sub(exempt);
             counts.add_peak(STORED, percent(stored[tenant]));
             counts.add_peak(CHARGED, percent(charged));
             if percent(charged) > CHARGED_PERCENT_MAX {

@@ -74,7 +74,7 @@ pub(crate) struct SizeTotals {
     period_start_ms: u64,
     /// Time of the change [`ChangeTotals::history_start`]; 0 if it is unknown.
     pub(crate) history_start_ms: u64,
-    pinned_until_ms: u64,
+    pub(crate) pinned_until_ms: u64,
     /// Number of long texts that moves, copies and restores have begun to copy.
     pub(crate) copies: u64,
     /// The last revision at which paths were stored with padding. `None` until the first write with
