@@ -42,6 +42,22 @@ pub enum Cost {
     BytesHeld,
 }
 
+impl Cost {
+    /// The maximum that tests accept from cluster version 5 on, in which large commands are jobs.
+    #[must_use]
+    pub const fn limit(self) -> u64 {
+        match self {
+            // An entry has up to 800 operations before its last command, which has up to 384. Each
+            // takes eight rows. The trims of the history have the work of 8,192 rows.
+            Self::RowsRead => (800 + 384) * 8 + 8_192,
+            // An entry loads 8 MiB before its last command, which reads up to 4 MiB.
+            Self::BytesRead => (8 + 4) << 20,
+            // A batch holds 4 MiB before its last entry, which has 1 MiB and what it loads.
+            Self::BytesHeld => (4 + 1 + 8 + 4) << 20,
+        }
+    }
+}
+
 /// The machine of one simulated process.
 pub trait Simulator: Send + Sync {
     /// Starts a thread that runs only while no other thread of the simulation does.

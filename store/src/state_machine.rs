@@ -56,6 +56,8 @@ pub struct StateMachine {
     applied: SnapshotMeta,
     membership_changed: bool,
     batch_bytes_max: usize,
+    /// The most rows, and the most bytes, that an entry has read.
+    read_max: (u64, u64),
     /// The processor time of each proposal in the current batch, for metrics.
     entry_times: Vec<Duration>,
 }
@@ -126,6 +128,7 @@ impl StateMachine {
             applied,
             membership_changed: false,
             batch_bytes_max: 0,
+            read_max: (0, 0),
             entry_times: Vec::new(),
         })
     }
@@ -139,6 +142,15 @@ impl StateMachine {
     /// the texts that they loaded, and its rows.
     pub fn batch_bytes_max(&self) -> usize {
         self.batch_bytes_max
+    }
+
+    /// The highest value of each cost since the machine was opened.
+    pub fn costs_max(&self) -> [(host::Cost, u64); 3] {
+        [
+            (host::Cost::RowsRead, self.read_max.0),
+            (host::Cost::BytesRead, self.read_max.1),
+            (host::Cost::BytesHeld, self.batch_bytes_max as u64),
+        ]
     }
 
     /// The last applied entry, and the membership at that entry.
@@ -225,7 +237,9 @@ impl StateMachine {
                 batch.count_entry(proposal.len());
                 let is_slow = proposal.len() >= SLOW_BYTES;
                 let apply = || {
-                    rows_read::measure(|| self.machine.apply(entry.log_id.index, proposal, batch))
+                    rows_read::measure(&mut self.read_max, || {
+                        self.machine.apply(entry.log_id.index, proposal, batch)
+                    })
                 };
                 let (answer, took) =
                     host::processor_time(|| if is_slow { run_blocking(apply) } else { apply() });

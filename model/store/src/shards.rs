@@ -192,7 +192,11 @@ impl LocalShards {
             let entry =
                 ShardEntry { version: FORMATS.max, stamp_ms: self.stamp_ms(), commands, clock };
             let entry = log_entry(reader.applied() + 1, entry.encode_to_vec());
-            match machine.replay([entry]).unwrap().remove(0) {
+            let applied = machine.replay([entry]).unwrap().remove(0);
+            for (cost, count) in machine.costs_max() {
+                assert!(count <= cost.limit(), "an entry is too costly: {cost:?} is {count}");
+            }
+            match applied {
                 ApplyResult::Commands(results) if is_postponed(&results[0]) => {}
                 ApplyResult::Commands(mut results) => return results.remove(0),
                 other => panic!("{other}"),
