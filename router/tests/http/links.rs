@@ -126,6 +126,18 @@ async fn undoing_a_move_keeps_later_changes_or_changes_nothing() {
 }
 
 #[tokio::test]
+async fn a_repeated_restore_gets_its_first_response_although_at_has_passed_until() {
+    let (_router, client) = filled().await;
+    let keyed = client.with("idempotency-key", "restore");
+    // A future revision means the current one, which is 4 at first.
+    let request = "/api/v2/restore/*?recursive=true&at=5&until=4";
+    let first = ok(&keyed.post(request, "").await);
+    write(&client, [("Later.md", "new")]).await;
+    assert_eq!(ok(&keyed.post(request, "").await), first);
+    fails(&client.post(request, "").await, 400, "until");
+}
+
+#[tokio::test]
 async fn a_retry_applies_once_whichever_reply_is_lost() {
     for lost in 0..8 {
         let (router, client) = filled().await;

@@ -102,6 +102,10 @@ impl ShardMachine {
             let progress = RangeProgress { state, ..stored.unwrap_or(blank) };
             return Ok(CommandResult { repeated_request: true, ..answer(progress) });
         }
+        // The router cannot check this: in a retry, an age as `at` means a later revision.
+        if op.until.is_some_and(|until| until < stored.as_ref().map_or(op.at, |first| first.at)) {
+            return Ok(single_status(OpStatus::OpInvalid));
+        }
         if self.begins_job(command) {
             return self.begin_job(command, id, stored, time, batch);
         }

@@ -14,7 +14,7 @@ use ranch_proto::range::{PREVIEW_SCROLLS_MAX, atomic_scrolls_max};
 use ranch_proto::rename::{Rename, RenameError};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, Difference, Idempotency, RangeOp, RangeProgress};
+use ranch_proto::schema::{Command, Difference, Idempotency, OpStatus, RangeOp, RangeProgress};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, RequestId};
 use tokio::time::Instant;
@@ -233,9 +233,6 @@ impl Operation {
         if let Some(until) = &self.until {
             scrolls::require(call, Feature::LinkUpdates, "a restore with `until`")?;
             let until = source.resolve(history::moment("until", until)?).await?.unwrap_or(0);
-            if until < self.op.at {
-                return Err(ApiError::BadParameter { field: "until", expected: "later than `at`" });
-            }
             self.op.until = Some(until);
         }
         Ok(())
@@ -282,7 +279,12 @@ impl Operation {
             ..Command::default()
         };
         let result = call.app.forward.command(caller.shard, command).await?;
-        scrolls::check(result.results.first().ok_or(ApiError::InvalidReply)?)?;
+        let first = result.results.first().ok_or(ApiError::InvalidReply)?;
+        let is_reversed = self.op.until.is_some_and(|until| until < self.op.at);
+        if is_reversed && first.status() == OpStatus::OpInvalid {
+            return Err(ApiError::BadParameter { field: "until", expected: "later than `at`" });
+        }
+        scrolls::check(first)?;
         result.range.map(|progress| *progress).ok_or(ApiError::InvalidReply)
     }
 
