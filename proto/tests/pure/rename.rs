@@ -68,3 +68,9 @@ fn a_coordinate_is_not_inside_a_path_with_which_it_begins() {
         assert_eq!(Rename::parse("./1.2.3", to).unwrap().is_into_itself(), is_inside, "{to}");
     }
 }
+
+#[test]
+fn a_path_is_not_inside_a_coordinate_with_which_it_begins() {
+    let rename = Rename::parse("a.1.1/b.1.1/1.1.1;", "a.1.1/b.1.1/1.1.1/").unwrap();
+    assert!(!rename.is_into_itself());
+}

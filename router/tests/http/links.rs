@@ -138,6 +138,18 @@ async fn a_repeated_restore_gets_its_first_response_although_at_has_passed_until
 }
 
 #[tokio::test]
+async fn a_scroll_that_was_deleted_after_until_makes_a_pattern_ambiguous() {
+    let (_router, client) = filled().await;
+    write(&client, [("2.1/a", "path"), ("2.1.1/1.1.1/1.1.1", "coordinate")]).await;
+    let delete = r#"{"ops":[{"op":"delete","p":"index","c":"2.1/a"}]}"#;
+    ok(&client.post("/api/v2/batch", delete).await);
+    for period in ["at=5", "at=5&until=6"] {
+        let request = format!("/api/v2/restore/2.1?recursive=true&{period}");
+        fails(&client.post(&request, "").await, 409, "./2.1");
+    }
+}
+
+#[tokio::test]
 async fn a_retry_applies_once_whichever_reply_is_lost() {
     for lost in 0..8 {
         let (router, client) = filled().await;

@@ -224,8 +224,13 @@ impl<'a> Planner<'a> {
             None if is_restore => self.restore(at)?,
             None => Decision::Change(self.item(at, None)?),
         };
+        // A restore skips a scroll that was deleted after `until`, but its pattern selects it.
+        let has_existed = at.header.is_some()
+            || (self.op.until.is_some()
+                && pattern.has_two_readings()
+                && past.version_at(at, self.progress.at)?.is_some());
         let is_selected = !matches!(decision, Decision::Skip)
-            || (is_restore && at.header.is_some() && past.matches(pattern, at)?);
+            || (is_restore && has_existed && past.matches(pattern, at)?);
         if is_selected && pattern.has_two_readings() {
             return Ok(self.of_one_kind(&past.coordinate(at.key)?, decision, kinds));
         }
