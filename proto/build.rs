@@ -13,7 +13,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.bytes(["."]);
     // These fields are large and rarely set. Unboxed, they would enlarge the messages of every
     // write.
-    for field in ["move_step", "range", "stage", "commit", "trial", "vectors", "job_step"] {
+    for field in ["move_step", "range", "stage", "commit", "trial", "vectors", "totals", "job_step"]
+    {
         config.boxed(format!(".ranch.v1.Command.{field}"));
     }
     config.boxed(".ranch.v1.CommandResult.range").boxed(".ranch.v1.Request.body.meta");

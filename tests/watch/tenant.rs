@@ -133,7 +133,7 @@ impl Tenant {
         });
         self.run(Command { ops: ops.collect(), restoring: true, ..self.command(false) });
         let revision = self.last_used() + RESTORE_GAP;
-        let totals = Some(RestoredTotals { revision, last_write_ms: 1 });
+        let totals = Some(Box::new(RestoredTotals { revision, last_write_ms: 1 }));
         self.run(Command { totals, restoring: true, ..self.command(false) });
         self.events.push((revision, Event::Replace(backup.clone())));
     }

@@ -296,7 +296,7 @@ impl ScrollExecutor {
             self.drop_history_before_restore(command, batch)?;
         }
         let tenant = self.tenant(&command.tenant)?;
-        if let Some(totals) = command.totals.filter(|_| command.restoring) {
+        if let Some(&totals) = command.totals.as_deref().filter(|_| command.restoring) {
             self.restore_totals(tenant, totals, generation_of(command));
         }
         if let Some(time_ms) = command.expiry_clock_ms.filter(|_| command.restoring) {

@@ -149,7 +149,8 @@ fn a_short_retention_holds_after_a_jump_in_either_direction() {
 fn nothing_is_known_about_the_time_between_a_backup_and_its_restore() {
     let (mut replica, restored_ms) = (Replica::new(), START + DAY);
     let restored = Some(Restored { revision: 5, created_ms: START, modified_ms: START });
-    let totals = Some(RestoredTotals { revision: restored_ms * 1_000, last_write_ms: START });
+    let totals =
+        Some(Box::new(RestoredTotals { revision: restored_ms * 1_000, last_write_ms: START }));
     let restoring = |command| Command { restoring: true, ..command };
     let scroll = Op { restored, ..write(SECRET, "backup") };
     replica.run(restored_ms, restoring(command(vec![scroll])));

@@ -237,7 +237,7 @@ fn a_page_of_the_feed_loads_a_limited_part_of_the_journal() {
 
 /// Sets the revision of a tenant, as the last command of a restore does.
 fn restored_at(revision: u64) -> Command {
-    let totals = Some(RestoredTotals { revision, last_write_ms: 1 });
+    let totals = Some(Box::new(RestoredTotals { revision, last_write_ms: 1 }));
     Command { restoring: true, totals, ..command(Vec::new()) }
 }
 

@@ -63,7 +63,7 @@ fn restoring(ops: Vec<Op>, generation: u64) -> Command {
 
 fn totals(usage: &Usage, generation: u64) -> Command {
     let totals = RestoredTotals { revision: usage.revision, last_write_ms: usage.last_write_ms };
-    Command { totals: Some(totals), ..restoring(Vec::new(), generation) }
+    Command { totals: Some(totals.into()), ..restoring(Vec::new(), generation) }
 }
 
 fn restore(replica: &mut Replica, chunks: &[Chunk], generation: u64) {
@@ -186,7 +186,7 @@ fn only_a_restore_may_set_revisions_and_times() {
     let result = replica.run(5_000, restoring(vec![append], 0));
     assert_eq!(result.results[0].status(), OpStatus::OpInvalid);
     let totals = RestoredTotals { revision: 99, last_write_ms: 9 };
-    replica.run(5_000, Command { totals: Some(totals), ..command(Vec::new()) });
+    replica.run(5_000, Command { totals: Some(totals.into()), ..command(Vec::new()) });
     assert_eq!(replica.op(write("notes/todo", "hay")).revision, 2, "the totals are unchanged");
     // This also holds for a command in parts whose commit lacks the flag `restoring`.
     let large = Op { text: "y".repeat(700_000).into(), ..forged };

@@ -274,7 +274,7 @@ async fn raise_totals(
     let command = Command {
         request_id: Bytes::copy_from_slice(&RequestId::random().0),
         tenant: tenant.id.clone(),
-        totals: Some(totals),
+        totals: Some(totals.into()),
         expiry_clock_ms: has_expiry.then_some(expiry_clock_ms),
         ..Command::default()
     };
