@@ -199,7 +199,9 @@ async fn a_growing_note_is_edited_but_one_that_is_always_replaced_stops_the_move
 #[tokio::test]
 async fn a_link_that_is_written_while_long_texts_are_copied_is_updated() {
     let (router, client) = filled().await;
-    write(&client, [("p/Plan.md", "hay ".repeat(2_000_000).as_str())]).await;
+    // More than one job copies.
+    let text = "hay ".repeat(5_000_000);
+    assert_eq!(client.post("/api/v2/write/p/Plan.md", text).await.status, 200);
     let writes = [("a", "1"), ("a", "2"), ("a", "3"), ("New.md", "[[Plan]]")];
     router.shards.write_before_edits(&writes);
     ok(&client.post(MOVE, "").await);

@@ -127,11 +127,15 @@ impl Ranch {
     pub async fn ask_within(&self, node: NodeId, request: Request, limit: Duration) -> Answer {
         let shards = self.cluster.shards(node).expect("the node runs");
         let request = Request { deadline_ms: limit.as_millis() as u32, ..request };
+        let ops = match &request.body {
+            Some(Body::Command(command)) => command.ops.len().max(1),
+            _ => 1,
+        };
         let call = async move { shards.call(node, request, Instant::now() + limit).await };
         let body = self.cluster.run_on(node.into(), call).await?.body.unwrap();
         if let reply::Body::Command(command) = &body {
             let statuses: Vec<_> = command.results.iter().map(|result| result.status).collect();
-            assert_eq!(statuses, [i32::from(OpStatus::OpOk)]);
+            assert_eq!(statuses, vec![i32::from(OpStatus::OpOk); ops]);
         }
         Ok(body)
     }
