@@ -69,7 +69,7 @@ fn resolve(past: &Past<'_>, op: &RangeOp, item: &PlannedItem) -> Result<Item, St
     let Some(after) = change.after else { return Ok(Item { change, source: None, expires_ms }) };
     let (key, version) = if op.kind() == Kind::Restore {
         let key = keys::header(past.group, past.tenant, &change.phext, &change.coordinate);
-        let version = past.versions(&key).last_before(after.revision + 1)?;
+        let version = past.versions(&key).get(after.revision)?;
         (key, version.map(Version::Earlier))
     } else {
         let key = keys::header(past.group, past.tenant, &op.phext, &change.source);
