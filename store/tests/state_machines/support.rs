@@ -60,6 +60,15 @@ struct OpenReplica {
     reader: ShardReader,
 }
 
+impl Drop for Replica {
+    /// As a node does: a thread that still uses the database would abort the process at its exit.
+    fn drop(&mut self) {
+        if let Some(open) = &self.open {
+            open.store.cancel_compactions();
+        }
+    }
+}
+
 impl Replica {
     pub fn new() -> Self {
         Self::with(options())
