@@ -65,8 +65,8 @@ impl Slice<'_> {
     fn work(self) -> u64 {
         match self {
             Self::Whole => u64::MAX,
-            // The planner's own reads take about half of this.
-            Self::Checking | Self::Changing { .. } => 2 * step_work(),
+            Self::Checking => 2 * step_work(),
+            Self::Changing { .. } => step_work(),
         }
     }
 }
