@@ -35,7 +35,7 @@ pub(crate) enum TextPlace {
 }
 
 impl EarlierVersion {
-    pub(super) fn from_row(key: &[u8], row: &[u8]) -> Result<Self, StateError> {
+    pub(crate) fn from_row(key: &[u8], row: &[u8]) -> Result<Self, StateError> {
         let revision =
             keys::last_number(key).map_err(|source| StateError::Key { what: "version", source })?;
         let VersionRow { modified_ms, length, until, text, is_file } = VersionRow::decode(row)?;

@@ -170,15 +170,51 @@ impl BatchScrolls {
         let last = self.slots.len().checked_sub(1).filter(|&last| *self.slots[last].key == *key);
         if let Some(slot) = last.or_else(|| self.slot_of.get(&*key).copied()) {
             if with_text && matches!(self.slots[slot].scroll, Some((_, Text::NotLoaded))) {
-                let scroll = self.load_body(store, key)?.ok_or(StateError::IncompleteScroll)?;
+                keys::set_kind(key, Kind::Body);
+                let row = store.get(key)?.ok_or(StateError::IncompleteScroll)?;
+                let scroll = self.load_body(store, key, &row)?;
                 self.slots[slot].media_type = load_media_type(store, key, &scroll.0)?;
                 self.slots[slot].stored = Some(scroll.0);
                 self.slots[slot].scroll = Some(scroll);
             }
             return Ok(slot);
         }
-        let header_key: Arc<[u8]> = (&*key).into();
-        let scroll = if with_text { self.load_body(store, key)? } else { load_header(store, key)? };
+        let header_key = (&*key).into();
+        keys::set_kind(key, row_kind(with_text));
+        self.add_slot(store, header_key, (key, store.get(key)?.as_deref()), with_text)
+    }
+
+    /// Loads the scrolls with these header keys, faster than a [`BatchScrolls::find`] for each.
+    pub(crate) fn preload(
+        &mut self,
+        store: &StateStore,
+        header_keys: impl Iterator<Item = Vec<u8>>,
+        with_text: bool,
+    ) -> Result<(), StateError> {
+        let mut missing: Vec<_> =
+            header_keys.filter(|key| !self.slot_of.contains_key(&key[..])).collect();
+        missing.sort_unstable();
+        missing.dedup();
+        let header_keys: Vec<Arc<[u8]>> = missing.iter().map(|key| key[..].into()).collect();
+        for key in &mut missing {
+            keys::set_kind(key, row_kind(with_text));
+        }
+        store.get_each(&missing, |at, row| {
+            let header_key = Arc::clone(&header_keys[at]);
+            self.add_slot(store, header_key, (&missing[at], row), with_text).map(drop)
+        })
+    }
+
+    /// Adds a scroll, given its body row if `with_text` is true, and otherwise its header row.
+    fn add_slot(
+        &mut self,
+        store: &StateStore,
+        header_key: Arc<[u8]>,
+        (key, row): (&[u8], Option<&[u8]>),
+        with_text: bool,
+    ) -> Result<usize, StateError> {
+        let load = |row| if with_text { self.load_body(store, key, row) } else { load_header(row) };
+        let scroll = row.map(load).transpose()?;
         self.loaded_bytes += size_of::<Slot>() + key.len();
         let slot = self.slots.len();
         let stored = scroll.as_ref().map(|(meta, _)| *meta);
@@ -195,28 +231,27 @@ impl BatchScrolls {
     fn load_body(
         &mut self,
         store: &StateStore,
-        key: &mut [u8],
-    ) -> Result<Option<(ScrollMeta, Text)>, StateError> {
-        keys::set_kind(key, Kind::Body);
-        let Some(row) = store.get(key)? else { return Ok(None) };
-        let (header, rows) = match view::decode_body(&row)? {
+        key: &[u8],
+        row: &[u8],
+    ) -> Result<(ScrollMeta, Text), StateError> {
+        let (header, rows) = match view::decode_body(row)? {
             BodyRow::Whole(header, text) => {
                 let text = if self.omits_texts { &[] } else { text };
                 self.loaded_bytes += text.len();
-                return Ok(Some((meta_of(&header), Text::Whole(Bytes::copy_from_slice(text)))));
+                return Ok((meta_of(&header), Text::Whole(Bytes::copy_from_slice(text))));
             }
             BodyRow::InParts(header, rows) => (header, rows),
         };
         let appended = (header.length - rows.written).into();
         let meta = ScrollMeta { since: rows.since, appended, ..meta_of(&header) };
         if self.has_text_rows {
-            return Ok(Some((
+            return Ok((
                 meta,
                 Text::InRows { stored: meta.length, added: Vec::new(), uploaded: None },
-            )));
+            ));
         }
         self.loaded_bytes += meta.length as usize % PART_BYTES;
-        Ok(Some((meta, load_tail(store, key, rows.since, meta.length)?)))
+        Ok((meta, load_tail(store, key, rows.since, meta.length)?))
     }
 
     /// Moves a long text that an earlier cluster version has left in the body row to rows of its
@@ -457,7 +492,7 @@ impl BatchScrolls {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         self.slot_of.clear();
-        // In the order of the operations: neighbouring keys are inserted faster.
+        // In the order of their loading: neighbouring keys are inserted faster.
         // Each text is freed as soon as the batch has its copy.
         for slot in self.slots.drain(..) {
             let Slot { key, scroll, stored, media_type, dirty: true } = &slot else { continue };
@@ -528,11 +563,14 @@ fn load_tail(store: &StateStore, key: &[u8], since: u64, length: u64) -> Result<
     Ok(Text::Tail { offset, tail })
 }
 
-fn load_header(store: &StateStore, key: &[u8]) -> Result<Option<(ScrollMeta, Text)>, StateError> {
-    let Some(row) = store.get(key)? else { return Ok(None) };
-    let (header, _) = ScrollHeader::decode(&row)
-        .map_err(|source| StateError::Value { what: "header", source })?;
-    Ok(Some((meta_of(&header), Text::NotLoaded)))
+fn row_kind(with_text: bool) -> Kind {
+    if with_text { Kind::Body } else { Kind::Header }
+}
+
+fn load_header(row: &[u8]) -> Result<(ScrollMeta, Text), StateError> {
+    let (header, _) =
+        ScrollHeader::decode(row).map_err(|source| StateError::Value { what: "header", source })?;
+    Ok((meta_of(&header), Text::NotLoaded))
 }
 
 fn load_media_type(

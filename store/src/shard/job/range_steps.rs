@@ -5,13 +5,16 @@ use ranch_proto::keys;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::{Command, PlannedChanges, PlannedItem, RangeOp};
 use ranch_proto::scope::Scope;
+use ranch_proto::value::ScrollHeader;
 
 use super::{Applying, MALFORMED};
 use crate::db::batch::ApplyBatch;
+use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
+use crate::history::earlier_versions::EarlierVersion;
 use crate::history::past::{Past, Version};
 use crate::shard::ShardMachine;
 use crate::shard::range::plan::{Item, Plan};
@@ -43,9 +46,7 @@ impl ShardMachine {
         let past = &Past { view, group, tenant, usage, changes, scope: &Scope::ALL };
         copies::delete(view, group, tenant, &planned.dropped_copies, batch)?;
         let mut plan = Plan::default();
-        for item in &planned.items {
-            plan.items.push(resolve(past, op, item)?);
-        }
+        plan.items = resolve(&store, past, op, &planned.items)?;
         for edit in &planned.edits {
             plan.edits.extend(edits::write(past, &op.phext, edit)?);
         }
@@ -63,19 +64,48 @@ impl ShardMachine {
     }
 }
 
-/// Finds the version that supplies the text of an item.
-fn resolve(past: &Past<'_>, op: &RangeOp, item: &PlannedItem) -> Result<Item, StateError> {
-    let (change, expires_ms) = (item.change.clone().ok_or(MALFORMED)?, item.expires_ms);
-    let Some(after) = change.after else { return Ok(Item { change, source: None, expires_ms }) };
-    let (key, version) = if op.kind() == Kind::Restore {
-        let key = keys::header(past.group, past.tenant, &change.phext, &change.coordinate);
-        let version = past.versions(&key).get(after.revision)?;
-        (key, version.map(Version::Earlier))
-    } else {
-        let key = keys::header(past.group, past.tenant, &op.phext, &change.source);
-        let version = past.versions(&key).current()?;
-        (key, version.map(Version::Current))
-    };
-    let version = version.ok_or(StateError::IncompleteScroll)?;
-    Ok(Item { change, source: Some((key, version)), expires_ms })
+/// Finds the versions that supply the texts of items.
+fn resolve(
+    store: &StateStore,
+    past: &Past<'_>,
+    op: &RangeOp,
+    planned: &[PlannedItem],
+) -> Result<Vec<Item>, StateError> {
+    let is_restore = op.kind() == Kind::Restore;
+    let (mut items, mut sources, mut row_keys) = (Vec::new(), Vec::new(), Vec::new());
+    for item in planned {
+        let change = item.change.clone().ok_or(MALFORMED)?;
+        if let Some(after) = change.after {
+            let (phext, coordinate) = if is_restore {
+                (&change.phext, &change.coordinate)
+            } else {
+                (&op.phext, &change.source)
+            };
+            let key = keys::header(past.group, past.tenant, phext, coordinate);
+            row_keys.push(if is_restore {
+                keys::version(&key, after.revision)
+            } else {
+                key.clone()
+            });
+            sources.push((items.len(), key, after.revision));
+        }
+        items.push(Item { change, source: None, expires_ms: item.expires_ms });
+    }
+    store.get_each(&row_keys, |at, row| {
+        let (item, key, revision) = std::mem::take(&mut sources[at]);
+        let malformed = |source| StateError::Value { what: "header", source };
+        let version = match (row, is_restore) {
+            (Some(row), true) => {
+                Some(Version::Earlier(EarlierVersion::from_row(&row_keys[at], row)?))
+            }
+            (None, true) => past.versions(&key).get(revision)?.map(Version::Earlier),
+            (Some(row), false) => {
+                Some(Version::Current(ScrollHeader::decode(row).map_err(malformed)?.0))
+            }
+            (None, false) => None,
+        };
+        items[item].source = Some((key, version.ok_or(StateError::IncompleteScroll)?));
+        Ok(())
+    })?;
+    Ok(items)
 }

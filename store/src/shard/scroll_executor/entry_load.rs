@@ -10,6 +10,7 @@
 //! The count follows from the entry and the rows, never from what a batch has in memory. So all
 //! replicas postpone the same commands.
 
+use ranch_proto::keys;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{Command, Op, op::Kind};
 use ranch_proto::value::INLINE_MAX;
@@ -22,6 +23,9 @@ use crate::shard::is_storable_phext;
 
 /// Bytes that an entry may load before it postpones commands.
 pub const ENTRY_LOAD_BYTES_MAX: u64 = 8 << 20;
+/// The range of operations whose scrolls are loaded together.
+const PRELOADED_MIN: usize = 8;
+pub(super) const PRELOADED_MAX: usize = 256;
 
 impl ScrollExecutor {
     /// Counts bytes that the current entry has loaded.
@@ -59,7 +63,14 @@ impl ScrollExecutor {
             };
         }
         let mut inline_bytes = 0;
-        for op in command.ops.iter().filter(|op| is_storable_phext(&op.phext)) {
+        for (at, op) in command.ops.iter().enumerate() {
+            if at.is_multiple_of(PRELOADED_MAX) {
+                let end = command.ops.len().min(at + PRELOADED_MAX);
+                self.preload(tenant, &command.ops[at..end], true)?;
+            }
+            if !is_storable_phext(&op.phext) {
+                continue;
+            }
             if self.is_entry_full() {
                 return Ok(false);
             }
@@ -76,6 +87,22 @@ impl ScrollExecutor {
         // Count these bytes last, because an atomic command needs all of its short texts at once.
         self.entry_bytes += inline_bytes;
         Ok(true)
+    }
+
+    /// Loads the scrolls of many operations together, unless a body row may have a long text.
+    pub(super) fn preload(
+        &mut self,
+        tenant: &str,
+        ops: &[Op],
+        with_text: bool,
+    ) -> Result<(), StateError> {
+        // Names are counted since the cluster version that gave long texts rows of their own.
+        if ops.len() < PRELOADED_MIN || (with_text && !self.usage(tenant)?.counts_names(1)) {
+            return Ok(());
+        }
+        let ops = ops.iter().filter(|op| is_storable_phext(&op.phext));
+        let keys = ops.map(|op| keys::header(self.group, tenant, &op.phext, &op.coordinate));
+        self.scrolls.preload(&self.store, keys, with_text)
     }
 
     /// Whether an operation loads at most one short text.

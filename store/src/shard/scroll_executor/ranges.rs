@@ -82,6 +82,10 @@ impl ScrollExecutor {
             let Some((key, version)) = &item.source else { continue };
             whole.ops[index * ops_per_item].text = if let Some((_, text)) = copy {
                 text.start.clone()
+            } else if cause == Cause::Move {
+                // The deletion of the source has loaded its text.
+                let slot = self.find(&command.tenant, &range.phext, &item.change.source, true)?;
+                self.scrolls.text(&self.store, slot)?.ok_or(StateError::IncompleteScroll)?
             } else {
                 let source = past.source(key, *version)?;
                 let text = past.versions(key).part(&source, version.length(), 0)?;

@@ -8,6 +8,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{Command, OpResult, OpStatus};
 use ranch_proto::versions::Feature;
 
+use super::entry_load::PRELOADED_MAX;
 use super::{Run, ScrollExecutor};
 use crate::db::store::StateStore;
 use crate::error::StateError;
@@ -34,6 +35,9 @@ impl ScrollExecutor {
     ) -> Result<Result<u64, Vec<OpResult>>, StateError> {
         let tenant = self.tenant(&command.tenant)?;
         self.scrolls.omits_texts = true;
+        for ops in command.ops.chunks(PRELOADED_MAX) {
+            self.preload(&command.tenant, ops, false)?;
+        }
         let mut run = Run { undo: None, trial: Some(&[]), ..Run::new(command, stamp_ms, tenant) };
         let results = self.run_all(&mut run)?;
         let is_refused =
