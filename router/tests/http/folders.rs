@@ -1,6 +1,7 @@
 //! Moving, copying, deleting and restoring many scrolls, and reading a tenant as it was.
 
 use http::Method;
+use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use serde_json::{Value, json};
 
@@ -141,6 +142,28 @@ async fn a_dry_run_lists_the_changes() {
     assert_eq!((&done["undo_at"], &done["revision"]), (&json!(5), &json!(9)));
     assert_eq!(json_of(&client, request).await, done);
     assert_eq!(send(&client, "POST move?from=notes2&to=x", "").await.0, 422);
+}
+
+#[tokio::test]
+async fn a_dry_run_lists_all_changes_although_a_reply_is_lost() {
+    let (router, client) = filled().await;
+    lower_on_this_thread(&[(Limit::StepScrolls, 2)]);
+    let request = "DELETE delete/*?recursive=true&dry_run=true";
+    let expected = json_of(&client, request).await;
+    assert_eq!(expected["changes"].as_array().unwrap().len(), NOTES.len());
+    for faults in [[Fault::LostAnswer, Fault::None], [Fault::None, Fault::LostAnswer]] {
+        router.shards.fail_next(&faults);
+        assert_eq!(json_of(&client, request).await, expected, "{faults:?}");
+        assert!(router.shards.script.lock().is_empty(), "the dry run took only one step");
+    }
+}
+
+#[tokio::test]
+async fn the_command_of_a_move_is_never_staged() {
+    let (_router, client) = filled().await;
+    lower_on_this_thread(&[(Limit::CommandBytes, 1)]);
+    ok(&client, "POST move?from=notes/&to=moved/", "").await;
+    assert_eq!(listed(&client, "list/moved").await, "moved/deep/plan moved/todo");
 }
 
 #[tokio::test]
