@@ -33,6 +33,7 @@ jobs:
           git config --global --add safe.directory "$PWD"
           curl -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain "$RUSTUP_TOOLCHAIN"
           echo "$HOME/.cargo/bin" >> "$GITHUB_PATH"
+      # Also trains the profile for x86-64, which is in dist/ so that the release can be reproduced.
       - run: make dist
       - uses: actions/upload-artifact@v7
         with: { name: linux, path: dist, if-no-files-found: error }
