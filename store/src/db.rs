@@ -13,6 +13,7 @@ pub(crate) mod component;
 mod corrupt_row;
 pub(crate) mod erasure;
 pub(crate) mod large_command_permit;
+pub(crate) mod lookups;
 pub(crate) mod machine;
 pub(crate) mod meter;
 pub(crate) mod options;

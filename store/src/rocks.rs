@@ -8,7 +8,7 @@ pub mod metrics;
 use std::path::Path;
 
 use ranch_proto::host;
-use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME, LogLevel, Options};
+use rocksdb::{DB, LogLevel, Options};
 
 use crate::background;
 
@@ -57,17 +57,14 @@ pub fn options(bytes_per_s: u64) -> Options {
 
 /// Opens the database in `path` and lowers the priority of its compactions.
 pub fn open(options: &Options, path: &Path) -> Result<DB, rocksdb::Error> {
-    let (mut options, is_simulated) = (options.clone(), host::simulator().is_some());
-    if is_simulated {
+    if host::simulator().is_some() {
         // A simulation turns off automatic compactions, because it could not repeat their timing.
+        let mut options = options.clone();
         options.set_disable_auto_compactions(true);
+        return DB::open(&options, path);
     }
-    // Batched lookups need the handle of the column family.
-    let family = (DEFAULT_COLUMN_FAMILY_NAME, options.clone());
-    let db = DB::open_cf_with_opts(&options, path, [family])?;
-    if !is_simulated {
-        background::lower_compaction_priority();
-    }
+    let db = DB::open(options, path)?;
+    background::lower_compaction_priority();
     Ok(db)
 }
 

@@ -44,8 +44,6 @@ const DATABASE_DIR: &str = "db";
 const STAGING_DIR: &str = "staging";
 /// Disk space that a flush needs in addition to the size of its rows, in bytes.
 const FLUSH_OVERHEAD_BYTES: u64 = 1 << 20;
-/// Maximum keys of one batched lookup. Each of its rows may pin a block of the cache.
-const LOOKUPS_MAX: usize = 64;
 
 /// The state database of a node, shared by the state machines and readers of its groups.
 pub struct StateStore {
@@ -302,26 +300,6 @@ impl StateStore {
         let row = self.db.get_pinned_opt(key, &self.plain);
         row.inspect(|row| super::rows_read::count(key, row.as_deref()))
             .map_err(StateError::engine("read a row"))
-    }
-
-    /// Calls `visit` with the position and the row of each key. Neighbouring keys share the
-    /// lookups in filters and indexes, which take most of the time of [`StateStore::get`].
-    pub(crate) fn get_each(
-        &self,
-        keys: &[Vec<u8>],
-        mut visit: impl FnMut(usize, Option<&[u8]>) -> Result<(), StateError>,
-    ) -> Result<(), StateError> {
-        let family = self.db.cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME);
-        let rows = keys.chunks(LOOKUPS_MAX).flat_map(|keys| match &family {
-            Some(family) => self.db.batched_multi_get_cf_opt(family, keys, false, &self.plain),
-            None => keys.iter().map(|key| self.db.get_pinned_opt(key, &self.plain)).collect(),
-        });
-        for (at, row) in rows.enumerate() {
-            let row = row.map_err(StateError::engine("read a row"))?;
-            super::rows_read::count(&keys[at], row.as_deref());
-            visit(at, row.as_deref())?;
-        }
-        Ok(())
     }
 
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), StateError> {

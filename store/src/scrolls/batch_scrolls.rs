@@ -199,7 +199,7 @@ impl BatchScrolls {
         for key in &mut missing {
             keys::set_kind(key, row_kind(with_text));
         }
-        store.get_each(&missing, |at, row| {
+        View::latest(store).get_each(&missing, |at, row| {
             let header_key = Arc::clone(&header_keys[at]);
             self.add_slot(store, header_key, (&missing[at], row), with_text).map(drop)
         })

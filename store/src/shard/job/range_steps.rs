@@ -9,7 +9,6 @@ use ranch_proto::value::ScrollHeader;
 
 use super::{Applying, MALFORMED};
 use crate::db::batch::ApplyBatch;
-use crate::db::store::StateStore;
 use crate::db::totals_rows::UsageRow;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -46,7 +45,7 @@ impl ShardMachine {
         let past = &Past { view, group, tenant, usage, changes, scope: &Scope::ALL };
         copies::delete(view, group, tenant, &planned.dropped_copies, batch)?;
         let mut plan = Plan::default();
-        plan.items = resolve(&store, past, op, &planned.items)?;
+        plan.items = resolve(past, op, &planned.items)?;
         for edit in &planned.edits {
             plan.edits.extend(edits::write(past, &op.phext, edit)?);
         }
@@ -66,7 +65,6 @@ impl ShardMachine {
 
 /// Finds the versions that supply the texts of items.
 fn resolve(
-    store: &StateStore,
     past: &Past<'_>,
     op: &RangeOp,
     planned: &[PlannedItem],
@@ -91,7 +89,7 @@ fn resolve(
         }
         items.push(Item { change, source: None, expires_ms: item.expires_ms });
     }
-    store.get_each(&row_keys, |at, row| {
+    past.view.get_each(&row_keys, |at, row| {
         let (item, key, revision) = std::mem::take(&mut sources[at]);
         let malformed = |source| StateError::Value { what: "header", source };
         let version = match (row, is_restore) {

@@ -288,8 +288,14 @@ impl<'a> Planner<'a> {
         if !self.may_make(&change) {
             return Ok(Decision::Refuse(State::OutOfScope, change));
         }
-        let key = keys::header(past.group, past.tenant, &op.to_phext, &change.coordinate);
-        change.before = past.versions(&key).current()?.map(|it| Version::Current(it).info());
+        // The check of the job has found no target. Only shared scrolls can have the same one.
+        let is_free = matches!(self.slice, Slice::Changing { .. })
+            && !op.overwrite
+            && !past.usage.may_have_shared_scrolls();
+        if !is_free {
+            let key = keys::header(past.group, past.tenant, &op.to_phext, &change.coordinate);
+            change.before = past.versions(&key).current()?.map(|it| Version::Current(it).info());
+        }
         if change.before.is_some() && !op.overwrite {
             return Ok(Decision::Refuse(State::TargetExists, change));
         }

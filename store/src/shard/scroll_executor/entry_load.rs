@@ -12,19 +12,19 @@
 
 use ranch_proto::keys;
 use ranch_proto::limit::Limit;
-use ranch_proto::schema::{Command, Op, op::Kind};
+use ranch_proto::schema::{Cause, Command, Op, op::Kind};
 use ranch_proto::value::INLINE_MAX;
 use ranch_proto::versions::Feature;
 
 use super::ScrollExecutor;
 use crate::db::batch::ApplyBatch;
+use crate::db::lookups::ITERATED_MIN;
 use crate::error::StateError;
 use crate::shard::is_storable_phext;
 
 /// Bytes that an entry may load before it postpones commands.
 pub const ENTRY_LOAD_BYTES_MAX: u64 = 8 << 20;
-/// The range of operations whose scrolls are loaded together.
-const PRELOADED_MIN: usize = 8;
+/// Maximum operations whose scrolls are loaded together.
 pub(super) const PRELOADED_MAX: usize = 256;
 
 impl ScrollExecutor {
@@ -65,8 +65,12 @@ impl ScrollExecutor {
         let mut inline_bytes = 0;
         for (at, op) in command.ops.iter().enumerate() {
             if at.is_multiple_of(PRELOADED_MAX) {
-                let end = command.ops.len().min(at + PRELOADED_MAX);
-                self.preload(tenant, &command.ops[at..end], true)?;
+                // The targets and the sources of a move alternate, and are far from each other.
+                let series = if op.cause() == Cause::Move { 2 } else { 1 };
+                for first in at..at + series {
+                    let ops = command.ops[first..].iter().take(PRELOADED_MAX).step_by(series);
+                    self.preload(tenant, ops, true)?;
+                }
             }
             if !is_storable_phext(&op.phext) {
                 continue;
@@ -90,17 +94,17 @@ impl ScrollExecutor {
     }
 
     /// Loads the scrolls of many operations together, unless a body row may have a long text.
-    pub(super) fn preload(
+    pub(super) fn preload<'a>(
         &mut self,
         tenant: &str,
-        ops: &[Op],
+        ops: impl ExactSizeIterator<Item = &'a Op>,
         with_text: bool,
     ) -> Result<(), StateError> {
         // Names are counted since the cluster version that gave long texts rows of their own.
-        if ops.len() < PRELOADED_MIN || (with_text && !self.usage(tenant)?.counts_names(1)) {
+        if ops.len() < ITERATED_MIN || (with_text && !self.usage(tenant)?.counts_names(1)) {
             return Ok(());
         }
-        let ops = ops.iter().filter(|op| is_storable_phext(&op.phext));
+        let ops = ops.filter(|op| is_storable_phext(&op.phext));
         let keys = ops.map(|op| keys::header(self.group, tenant, &op.phext, &op.coordinate));
         self.scrolls.preload(&self.store, keys, with_text)
     }

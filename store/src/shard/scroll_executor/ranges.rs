@@ -52,9 +52,11 @@ impl ScrollExecutor {
         let ops_per_item = if cause == Cause::Move { 2 } else { 1 };
         let writable = range.scopes().map_or(Scope::ALL, |(_, writable)| writable);
         let ops = plan.items.iter().flat_map(|item| ops_of(item, &range.phext, cause));
+        let has_shared = self.usage(&command.tenant)?.may_have_shared_scrolls();
         // The plan has its own item for a padded scroll, so no path may fall back to one.
         let limited = |op: Op| Op {
-            own_scroll_only: Coordinate::is_literal_key(&op.coordinate)
+            own_scroll_only: !has_shared
+                || Coordinate::is_literal_key(&op.coordinate)
                 || writable.excludes_shared(&op.phext, &op.coordinate),
             ..op
         };

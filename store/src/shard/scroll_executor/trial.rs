@@ -36,7 +36,7 @@ impl ScrollExecutor {
         let tenant = self.tenant(&command.tenant)?;
         self.scrolls.omits_texts = true;
         for ops in command.ops.chunks(PRELOADED_MAX) {
-            self.preload(&command.tenant, ops, false)?;
+            self.preload(&command.tenant, ops.iter(), false)?;
         }
         let mut run = Run { undo: None, trial: Some(&[]), ..Run::new(command, stamp_ms, tenant) };
         let results = self.run_all(&mut run)?;
