@@ -32,5 +32,6 @@ pub use membership::join_client::{Joiner, join};
 pub use membership::joined_config::{JOINED_FILE, JoinedConfig};
 pub use node::Node;
 pub use options::NodeOptions;
+pub use ranch_store::background::wait_for_threads;
 pub use storage::dump::{Dump, DumpFilter};
 pub use storage::salvage::{SalvageError, salvage};

@@ -1,7 +1,8 @@
 //! Threads with lower priority for background work, such as reading, writing and hashing whole
 //! shards, so that client requests are served first.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use ranch_proto::host::{self, Thread};
@@ -19,18 +20,42 @@ const COMPACTION_THREADS: &str = "rocksdb:low";
 static PROCESS_NICE: LazyLock<i32> =
     LazyLock::new(|| getpriority_process(Some(getpid())).unwrap_or(0));
 
+/// Each running thread holds a clone.
+static RUNNING: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+
 /// Starts a thread with lower priority than those that serve requests.
 ///
 /// # Errors
 /// When the system cannot start another thread.
 pub fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> io::Result<Thread> {
-    host::spawn_thread(name, move || {
+    spawn_urgent(name, move || {
         // A simulation reuses its threads, and always waits for the one that runs.
         if host::simulator().is_none() {
             lower_priority(None);
         }
         work();
     })
+}
+
+/// As [`spawn`], with the usual priority, for work that requests wait for.
+pub(crate) fn spawn_urgent(
+    name: String,
+    work: impl FnOnce() + Send + 'static,
+) -> io::Result<Thread> {
+    let running = Arc::clone(&RUNNING);
+    host::spawn_thread(name, move || {
+        work();
+        drop(running);
+    })
+}
+
+/// Waits until all threads of this module have ended, but no longer than `limit`. Call it before
+/// the process exits: a thread that closes a database after `RocksDB`'s globals aborts the process.
+pub fn wait_for_threads(limit: Duration) {
+    let began = Instant::now();
+    while Arc::strong_count(&RUNNING) > 1 && began.elapsed() < limit {
+        host::sleep(Duration::from_millis(5));
+    }
 }
 
 /// Lowers the priority of the threads for compactions. Call this after opening a database, when all
@@ -77,6 +102,15 @@ mod tests {
         let background = receiver.recv().unwrap().unwrap();
         assert_eq!(background, (before + NICE_STEPS).min(19));
         assert_eq!(getpriority_process(None).unwrap(), before);
+    }
+
+    #[test]
+    fn threads_have_released_what_they_own_after_the_wait() {
+        let database = Arc::new(Duration::from_millis(50));
+        let owned = Arc::clone(&database);
+        spawn("background".into(), move || host::sleep(*owned)).unwrap();
+        wait_for_threads(Duration::from_mins(1));
+        assert_eq!(Arc::strong_count(&database), 1);
     }
 
     #[test]

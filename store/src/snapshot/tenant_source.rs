@@ -104,7 +104,7 @@ impl TenantSource {
         // The last two passes run at normal priority: requests wait for the last pass, and wait
         // longer if the catch-up before it was slow.
         let spawned = match pass {
-            MovePass::CatchUp | MovePass::Last => host::spawn_thread(name, read),
+            MovePass::CatchUp | MovePass::Last => background::spawn_urgent(name, read),
             MovePass::Copy | MovePass::Compare => background::spawn(name, read),
         };
         spawned.map_err(StateError::io("start a thread to read", "the state database"))?;

@@ -66,6 +66,7 @@ impl Drop for Replica {
         if let Some(open) = &self.open {
             open.store.cancel_compactions();
         }
+        ranch_store::background::wait_for_threads(std::time::Duration::from_secs(2));
     }
 }
 
