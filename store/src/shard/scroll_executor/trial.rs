@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::{Command, OpResult, OpStatus};
+use ranch_proto::schema::{Command, OpResult, OpStatus, op::Kind};
 use ranch_proto::versions::Feature;
 
 use super::entry_load::PRELOADED_MAX;
@@ -36,7 +36,8 @@ impl ScrollExecutor {
         let tenant = self.tenant(&command.tenant)?;
         self.scrolls.omits_texts = true;
         for ops in command.ops.chunks(PRELOADED_MAX) {
-            self.preload(&command.tenant, ops.iter(), false)?;
+            let with_text = ops.iter().any(|op| !matches!(op.kind(), Kind::Write | Kind::Delete));
+            self.preload(&command.tenant, ops.iter(), with_text)?;
         }
         let mut run = Run { undo: None, trial: Some(&[]), ..Run::new(command, stamp_ms, tenant) };
         let results = self.run_all(&mut run)?;
