@@ -266,12 +266,13 @@ impl Command {
         if opens_databases {
             // The databases must be closed before the process exits, or their threads abort it.
             runtime.shutdown_timeout(CLOSE_LIMIT);
-            #[cfg(feature = "server")]
-            ranch_node::wait_for_threads(CLOSE_LIMIT);
         } else {
             // Does not wait for a blocked read of standard input.
             runtime.shutdown_background();
         }
+        // A thread that takes longer is waiting for something, and must not delay a restart.
+        #[cfg(feature = "server")]
+        ranch_node::wait_for_threads(std::time::Duration::from_secs(2));
         result
     }
 
