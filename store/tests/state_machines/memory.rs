@@ -52,6 +52,9 @@ fn run_to_end(replica: &mut Replica, commands: &[Command]) -> Vec<CommandResult>
 fn assert_held_within_limit(replica: &mut Replica) {
     let held = replica.machine().batch_bytes_max() as u64;
     assert!(held < HELD_MAX, "a batch has held {held} bytes");
+    // Unlike the counters of `RocksDB`, this includes the steps of iterators.
+    let [_, (_, read), _] = replica.machine().costs_max();
+    assert!(read < LOADED_MAX, "an entry has read {read} bytes");
 }
 
 fn any_command() -> impl Strategy<Value = Command> {
