@@ -2,7 +2,7 @@
 //! shards, so that client requests are served first.
 
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
 use ranch_proto::host::{self, Thread};
@@ -49,12 +49,14 @@ pub(crate) fn spawn_urgent(
     })
 }
 
-/// Waits until all threads of this module have ended, but no longer than `limit`. Call it before
+/// Waits until all threads of this module have ended, or for about `limit`. Call it before
 /// the process exits: a thread that closes a database after `RocksDB`'s globals aborts the process.
 pub fn wait_for_threads(limit: Duration) {
-    let began = Instant::now();
-    while Arc::strong_count(&RUNNING) > 1 && began.elapsed() < limit {
-        host::sleep(Duration::from_millis(5));
+    const PAUSE: Duration = Duration::from_millis(5);
+    let mut left = limit;
+    while Arc::strong_count(&RUNNING) > 1 && !left.is_zero() {
+        host::sleep(PAUSE);
+        left = left.saturating_sub(PAUSE);
     }
 }
 
