@@ -50,7 +50,7 @@ UNTIMED_CHECKS = test-examples test-reference test-site test-dependencies
 
 test: deps tools verify ## Run all checks of CI: verify, all tests, documentation examples, clients, explorer.
 	@scripts/deps clients proxies s3 docs
-	NEXTEST_PROFILE=full scripts/nextest $(ARGS)
+	scripts/nextest $(ARGS)
 	NEXTEST_PROFILE=tls NEXTEST_NO_TESTS=pass RANCH_TEST_TLS=1 scripts/nextest $(ARGS)
 	$(MAKE) --no-print-directory --jobs --output-sync $(UNTIMED_CHECKS)
 	RANCH_BINARY=$(CARGO_TARGET_DIR)/debug/ranch scripts/clients
