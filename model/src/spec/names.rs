@@ -63,7 +63,10 @@ pub fn is_valid_path(path: &str) -> bool {
 
 /// Whether a path looks like a coordinate, or like a mistyped one.
 pub fn may_need_mark(path: &str) -> bool {
-    is_like_coordinate(path) || has_only_numbers(path)
+    // `1.1/notes.todo.1/1.1.1` is another spelling of `notes/todo`.
+    let arms: Vec<&str> = path.split('/').collect();
+    let spells_path = matches!(arms[..], ["1.1", words, "1.1.1"] if words.split('.').count() >= 3);
+    spells_path || is_like_coordinate(path) || has_only_numbers(path)
 }
 
 /// Whether a text has three parts, the first with three components and the last with three numbers.
