@@ -274,8 +274,7 @@ impl Change {
 
 /// The phext name and the address count as at least 64 bytes.
 fn name_cost(place: &Place) -> u64 {
-    let names = |address: &str| (place.phext.len() + address.len()) as u64;
-    if names(place.address.name()) <= 62 { 64 } else { names(&place.address.spelled()).max(64) }
+    (place.phext.len() + place.address.name().len()).max(64) as u64
 }
 
 impl<'a> Call<'a> {
