@@ -71,7 +71,7 @@ impl<'a> Call<'a> {
             let change = tenant.change(*revision);
             if let Some(own) = tenant.version_at(place, *revision)
                 && change.place != *place
-                && change.origin != Some(own.revision)
+                && (change.cause, change.origin) != (Some("move"), Some(own.revision))
             {
                 let is_hidden = tenant.lists(own) == Certainty::Yes;
                 *is_listed =

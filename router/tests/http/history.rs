@@ -128,3 +128,28 @@ async fn endpoints_without_earlier_versions_reject_at() {
         assert_eq!(blank.status.as_u16(), 200, "{endpoint}");
     }
 }
+
+#[tokio::test]
+async fn a_scroll_that_was_replaced_by_its_copy_has_the_same_versions_in_pages_of_any_size() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    for (request, body) in [
+        ("write/plan", "hay"),
+        ("copy?from=plan&to=draft", ""),
+        ("insert?c=draft", " and oats"),
+        ("move?from=draft&to=plan&overwrite=true", ""),
+    ] {
+        assert_eq!(client.post(&format!("/api/v2/{request}"), body).await.status, 200, "{request}");
+    }
+    for limit in 1..=4 {
+        let (mut revisions, mut after) = (Vec::new(), Some(String::new()));
+        while let Some(query) = after {
+            let page =
+                client.get(&format!("/api/v2/history/plan?limit={limit}{query}")).await.json();
+            let versions = page["results"].as_array().unwrap();
+            revisions.extend(versions.iter().map(|version| version["revision"].clone()));
+            after = page["next"].as_str().map(|next| format!("&after={next}"));
+        }
+        assert_eq!(revisions, [4, 1], "pages of {limit}");
+    }
+}

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use ranch_proto::schema::{Change, ChangeKind, ListVersions, Origin, VersionsReply};
+use ranch_proto::schema::{Cause, Change, ChangeKind, ListVersions, Origin, VersionsReply};
 
 use super::list_at;
 use crate::core::auth::Caller;
@@ -98,7 +98,8 @@ impl Merge {
         let Self { own, others: mut versions, complete_to, .. } = self;
         versions.retain(|version| {
             let then = own.get(own.partition_point(|own| own.revision > version.revision));
-            let origin = version.details.as_ref().and_then(|details| details.origin.as_ref());
+            let moved = version.details.as_ref().filter(|details| details.cause() == Cause::Move);
+            let origin = moved.and_then(|details| details.origin.as_ref());
             // A move writes its target before it deletes its source.
             then.is_none_or(|then| {
                 then.kind() == ChangeKind::ChangeDelete
