@@ -140,4 +140,13 @@ async fn a_folder_with_paths_and_named_coordinates_is_counted_once() {
         {"group": "notes/", "folder": true, "scrolls": 1, "bytes": 3},
     ]);
     assert_eq!(counted["results"], expected);
+
+    for scroll in ["barn.1.1/notes.x.1/1.1.1", "field.1.1/notes.x.1/1.1.1"] {
+        client.post(&format!("/api/v2/write/{scroll}"), "hay").await.is(200, "Updated 3 bytes");
+    }
+    for (limit, next) in [(2, "agent.1.1/notes.x.1/1.1.1"), (3, "barn.1.1/notes.x.1/1.1.1")] {
+        let page = client.get(&format!("/api/v2/list?group=3&limit={limit}")).await.json();
+        assert_eq!(page["results"].as_array().unwrap().len(), limit);
+        assert_eq!((&page["results"][0], &page["next"]), (&expected[0], &json!(next)));
+    }
 }

@@ -1,7 +1,6 @@
 //! Numbers and sizes of scrolls, grouped by coordinate prefix, for overviews of large phexts.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 
 use bytes::Bytes;
 use ranch_proto::Pattern;
@@ -47,6 +46,9 @@ pub async fn count(
     // Request one more group than needed: its presence shows that the last one is complete. Also,
     // the first count of a page may continue the last group of the previous page.
     request.limit = u32::try_from(limit).unwrap_or(u32::MAX).saturating_add(2);
+    // The counts of a folder need not follow each other; see `ScrollCounter`.
+    let mut positions: HashMap<String, usize> = HashMap::new();
+    let mut counted_to = None;
     loop {
         let (page, applied) = source.count_page(&request).await?;
         found.applied = applied;
@@ -57,17 +59,17 @@ pub async fn count(
             source.budget().grow(&mut found.share, memory, goal).await?;
         }
         for count in page.counts {
-            match found.list.last_mut() {
-                Some(last) if last.name == count.name => add(last, count),
-                _ => found.list.push(count),
+            let previous = counted_to.replace(count.last.clone());
+            if let Some(position) = positions.get(&count.name) {
+                add(&mut found.list[*position], count);
+            } else if found.list.len() == limit {
+                return Ok(Counts { next: previous, ..found });
+            } else {
+                positions.insert(count.name.clone(), found.list.len());
+                found.list.push(count);
             }
         }
-        if found.list.len() > limit {
-            found.list.truncate(limit);
-            found.next = found.list.last().map(|last| last.last.clone());
-        }
-        if found.next.is_some() || !page.more {
-            found.list = merge_folders(found.list);
+        if !page.more {
             return Ok(found);
         }
         // A page that makes no progress would cause an endless loop.
@@ -84,27 +86,6 @@ fn add(sum: &mut ScrollCount, count: ScrollCount) {
     sum.revision = sum.revision.max(count.revision);
     sum.modified_ms = sum.modified_ms.max(count.modified_ms);
     sum.last = count.last;
-}
-
-/// Folders can have two counts, see [`ScrollCounter`]. Adds the second one to the first.
-fn merge_folders(counts: Vec<ScrollCount>) -> Vec<ScrollCount> {
-    let mut merged: Vec<ScrollCount> = Vec::with_capacity(counts.len());
-    let mut folders = HashMap::new();
-    for count in counts {
-        if count.folder {
-            match folders.entry(count.name.clone()) {
-                Entry::Occupied(first) => {
-                    add(&mut merged[*first.get()], count);
-                    continue;
-                }
-                Entry::Vacant(first) => {
-                    first.insert(merged.len());
-                }
-            }
-        }
-        merged.push(count);
-    }
-    merged
 }
 
 impl Source {
