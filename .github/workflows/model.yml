@@ -1,5 +1,5 @@
-# Compares the router and the store with the model every night, with seeds that no earlier run has used.
-# A failure prints its seed and a short script that repeats it.
+# Runs the model and the simulation every night, with seeds that no earlier run has used.
+# A failure prints its seed and how to repeat it.
 name: model
 
 on:
@@ -17,3 +17,10 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: make model SEED=$((GITHUB_RUN_NUMBER * 1000000)) SEEDS=10000
+
+  simulation:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v6
+      - run: make sim ARGS="--seed $((GITHUB_RUN_NUMBER * 1000000)) --seeds 10000 --seconds 10800"
