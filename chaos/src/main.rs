@@ -143,9 +143,12 @@ fn run_scenario(args: RunArgs) -> Result<ExitCode, HarnessError> {
     let runtime = runtime.map_err(HarnessError::io("starting"))?;
     let outcome = runtime.block_on(async {
         tokio::select! {
-            outcome = run::run(&plan, |line| eprintln!("{line}")) => outcome,
+            // The handler must exist before the run starts anything, because the first process of a
+            // world ignores a signal without one.
+            biased;
             // Dropping the run ends all its processes.
             _ = tokio::signal::ctrl_c() => Err(HarnessError::Interrupted),
+            outcome = run::run(&plan, |line| eprintln!("{line}")) => outcome,
         }
     })?;
     report::save(&args.report, &plan, &outcome)?;
