@@ -208,7 +208,9 @@ async fn route(
             check_parameters(target, parts, &query?)?;
             return Box::pin(reload::respond(monitor, &identity, peer.is_local)).await;
         }
-        Audience::Tenants => Some(tenant(app, identity, &parts.headers, query.as_ref().ok())?),
+        Audience::Tenants => {
+            Some(tenant(app, identity, &parts.headers, query.as_ref().ok()).await?)
+        }
     };
     // Pinned here, so that the enclosing futures each hold a reference instead of a copy.
     let served = std::pin::pin!(serve(router, peer, parts, body, target, seen.as_ref(), query));
@@ -374,7 +376,7 @@ fn check_content(headers: &HeaderMap) -> Result<(), ApiError> {
 
 /// The tenant of a request. With a tenant's key, `tenant` is optional but must match. With an admin
 /// key, it is required.
-fn tenant(
+async fn tenant(
     app: &App,
     identity: Identity,
     headers: &HeaderMap,
@@ -385,8 +387,8 @@ fn tenant(
         (Identity::Metrics, _) => Err(ApiError::MetricsKey),
         (Identity::Admin, None) => Err(ApiError::TenantNeeded),
         (Identity::Admin, Some(id)) => {
+            let mut caller = Box::pin(app.look_up(|it| auth::on_behalf_of(it, id))).await?;
             let directory = app.directory().read();
-            let mut caller = auth::on_behalf_of(&directory, id)?;
             caller.shard.key = auth::find_key(&directory, headers).and_then(RequestKey::of);
             Ok(caller)
         }

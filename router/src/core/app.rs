@@ -1,7 +1,6 @@
 //! The state that all requests of a router share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use ranch_proto::directory::SharedDirectory;
@@ -17,7 +16,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::{Forward, ForwardError};
 use crate::core::pending_calls::PendingCalls;
 use crate::core::tokens::Issuer;
-use crate::core::wait_for_directory::wait_for_directory;
+use crate::core::wait_for_directory::{DIRECTORY_TIMEOUT, wait_for_directory};
 use crate::http::cors::{Cors, OriginError};
 use crate::http::date;
 use crate::metrics::Metrics;
@@ -42,8 +41,6 @@ pub struct App {
     pub metrics: Arc<Metrics>,
     pub budget: Budget,
     pub checksums: ChecksumCache,
-    /// The epoch of the last change that this router has confirmed before its directory had it.
-    missed_epoch: AtomicU64,
 }
 
 impl App {
@@ -61,7 +58,6 @@ impl App {
             feeds: ChangeFeeds::default(),
             budget: Budget::new(&options),
             checksums: ChecksumCache::default(),
-            missed_epoch: AtomicU64::new(0),
             shards,
             options,
         })
@@ -72,22 +68,30 @@ impl App {
         self.shards.directory()
     }
 
-    /// Records that the directory lacks a change that a client is about to be told of.
-    pub fn miss_epoch(&self, epoch: u64) {
-        self.missed_epoch.fetch_max(epoch, Relaxed);
+    /// Waits until the directory has every change that was acknowledged before this call.
+    pub async fn catch_up(&self, timeout: Duration) -> Result<(), ForwardError> {
+        let epoch = Box::pin(self.forward.current_epoch()).await?;
+        let is_current = self.wait_for_directory(timeout, |it| it.epoch >= epoch).await;
+        if is_current { Ok(()) } else { Err(ForwardError::Unavailable) }
     }
 
-    /// The record of a tenant. While the directory lacks a change that this router has confirmed,
-    /// an unknown tenant is unavailable, because that change may have added it.
-    pub fn tenant(&self, id: &str) -> Result<TenantRecord, ApiError> {
-        let directory = self.directory().read();
-        match directory.tenants.get(id) {
-            Some(tenant) => Ok(tenant.clone()),
-            None if directory.epoch < self.missed_epoch.load(Relaxed) => {
-                Err(ForwardError::Unavailable.into())
-            }
-            None => Err(ApiError::NoTenant { tenant: id.to_owned() }),
+    /// Looks something up for an administrator. The directory may lag, so an error counts only
+    /// after it has caught up.
+    pub async fn look_up<T>(
+        &self,
+        find: impl Fn(&Directory) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        if let Ok(found) = find(&self.directory().read()) {
+            return Ok(found);
         }
+        self.catch_up(DIRECTORY_TIMEOUT).await?;
+        find(&self.directory().read())
+    }
+
+    /// The record of a tenant that an administrator has named.
+    pub async fn tenant(&self, id: &str) -> Result<TenantRecord, ApiError> {
+        let missing = || ApiError::NoTenant { tenant: id.to_owned() };
+        self.look_up(|directory| directory.tenants.get(id).cloned().ok_or_else(missing)).await
     }
 
     /// Waits until `condition` holds for the directory. Returns false after `timeout`.

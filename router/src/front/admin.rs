@@ -182,7 +182,7 @@ pub async fn respond(
             let body = read(call, body).await?;
             tenants::change::patch(call, id, &body).await
         }
-        Endpoint::Tenant(id) if call.method != Method::DELETE => tenants::show::one(call, id),
+        Endpoint::Tenant(id) if call.method != Method::DELETE => tenants::show::one(call, id).await,
         Endpoint::Tenant(id) if call.query.flag("purge")? => tenants::purge::purge(call, id).await,
         Endpoint::Tenant(id) => tenants::change::set_enabled(call, id, false).await,
         Endpoint::RestoreTenant(id) => tenants::change::set_enabled(call, id, true).await,
@@ -192,7 +192,7 @@ pub async fn respond(
             let body = read(call, body).await?;
             tenants::keys::add(call, id, &body).await
         }
-        Endpoint::Keys(id) => tenants::keys::list(call, id),
+        Endpoint::Keys(id) => tenants::keys::list(call, id).await,
         Endpoint::Key(id, key) => tenants::keys::revoke(call, id, key).await,
         Endpoint::Archive(id) => tenants::archive::archive(call, id).await,
         Endpoint::Backup(endpoint) => {

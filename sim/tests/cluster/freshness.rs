@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use http::Method;
+use ranch_chaos::Client;
 use ranch_net::link::RemoteShards;
 use ranch_proto::directory::Freshness;
-use ranch_proto::schema::WatchRequest;
+use ranch_proto::schema::{WatchRequest, meta_command::Action};
 use ranch_proto::{Directory, GroupId, NodeId, Shards as _};
 use ranch_sim::cluster::{Host, router_link_options};
 
@@ -91,17 +92,45 @@ fn a_node_that_cannot_catch_up_offers_its_stored_directory_as_unconfirmed() {
     });
 }
 
+/// Starts a router that gets its directory from a follower, which then misses all changes.
+async fn start_lagging_router(ranch: &Ranch) -> Client {
+    let followed = others_than(ranch.wait_for_leader(&NODES, GroupId::META).await)[0];
+    for node in others_than(followed) {
+        ranch.cluster.cut(Host::Router(1), node.into());
+    }
+    let admin = ranch.start_router().await;
+    ranch.cluster.heal();
+    ranch.exclude(followed, GroupId::META);
+    admin
+}
+
+#[test]
+fn a_router_that_lags_does_not_deny_the_changes_of_another_router() {
+    simulate(async |ranch| {
+        let (purged, _) = ranch.first_tenant().await;
+        let mut admin = start_lagging_router(ranch).await;
+        ranch.add_record("ann", None).await;
+        ranch.propose(Action::PurgeTenant(purged.id.clone())).await;
+        let requests = [
+            (Method::POST, "admin/tenants/ann/keys", r#"{"role":"rw"}"#.to_owned(), 201),
+            (Method::GET, "phexts?tenant=ann", String::new(), 200),
+            (Method::POST, "admin/tenants/add", format!(r#"{{"tenant_id":"{}"}}"#, purged.id), 201),
+        ];
+        for is_lagging in [true, false] {
+            for (method, path, body, status) in requests.clone() {
+                let sent = admin.send(method, &format!("/api/v2/{path}"), &[], body).await.unwrap();
+                assert_eq!(sent.status, if is_lagging { 503 } else { status }, "{}", sent.text());
+            }
+            ranch.cluster.heal();
+            ranch.wait_until_converged().await;
+        }
+    });
+}
+
 #[test]
 fn a_router_that_lags_does_not_deny_a_tenant_that_it_has_added() {
     simulate(async |ranch| {
-        // The router gets its directory from a follower, which then misses all changes.
-        let followed = others_than(ranch.wait_for_leader(&NODES, GroupId::META).await)[0];
-        for node in others_than(followed) {
-            ranch.cluster.cut(Host::Router(1), node.into());
-        }
-        let mut admin = ranch.start_router().await;
-        ranch.cluster.heal();
-        ranch.exclude(followed, GroupId::META);
+        let mut admin = start_lagging_router(ranch).await;
         let body = r#"{"tenant_id":"ann"}"#;
         let added = admin.send(Method::POST, "/api/v2/admin/tenants/add", &[], body).await.unwrap();
         assert_eq!(added.status, 201, "{}", added.text());

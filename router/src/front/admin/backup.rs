@@ -170,10 +170,7 @@ fn about(call: &Call<'_>) -> Result<Response, ApiError> {
 
 /// The current records. They include every change acknowledged before the request.
 async fn records(call: &Call<'_>) -> Result<Response, ApiError> {
-    let epoch = call.app.forward.current_epoch().await?;
-    if !call.app.wait_for_directory(CURRENT_MAX, |directory| directory.epoch >= epoch).await {
-        return Err(ForwardError::Unavailable.into());
-    }
+    call.app.catch_up(CURRENT_MAX).await?;
     audit(call, "back up", "");
     let records = records_to_back_up(&call.app.directory().read());
     Ok(response::of(BYTES, encode_records(records)))

@@ -46,7 +46,6 @@ pub(crate) async fn change_directory(
         let has_change = |directory: &Directory| directory.epoch >= result.epoch;
         if !call.app.wait_for_directory(DIRECTORY_TIMEOUT, has_change).await {
             // The change has taken effect anyway.
-            call.app.miss_epoch(result.epoch);
             tracing::warn!("this router's directory lacks a change that was made");
         }
     }
@@ -87,10 +86,6 @@ async fn propose_for_tenant(
 /// Logs an action of an administrator that does not change the directory.
 pub(crate) fn audit(call: &Call<'_>, audit_name: &'static str, tenant: &str) {
     audit::change(call, audit_name, tenant, &Details::default());
-}
-
-fn find_tenant(call: &Call<'_>, id: &str) -> Result<TenantRecord, ApiError> {
-    call.app.tenant(id)
 }
 
 /// Whether the cluster version supports weights. If it does not, a record with a weight is an

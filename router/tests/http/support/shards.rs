@@ -10,8 +10,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{
-    Command, CommandResult, DiskStatus, GroupStatus, NodeStatusReply, OpResult, OpStatus,
-    ReadReply, ReadRequest, RecordCall, ReplicaHash, ReplicaProgress, Reply, Request,
+    Command, CommandResult, DiskStatus, GroupStatus, MembersReply, NodeStatusReply, OpResult,
+    OpStatus, ReadReply, ReadRequest, RecordCall, ReplicaHash, ReplicaProgress, Reply, Request,
     TransferLeadershipReply, VerifyResult, VerifyRowsReply, meta_command, read_reply, read_request,
     reply, request, verify_result::Verdict,
 };
@@ -303,6 +303,10 @@ impl MemoryShards {
                 let result = meta::apply_command(&mut directory, *command);
                 self.epoch.send_replace(directory.epoch);
                 reply::Body::Meta(Box::new(result))
+            }
+            request::Body::Members(_) => {
+                let epoch = self.directory.read().epoch;
+                reply::Body::Members(MembersReply { epoch, ..MembersReply::default() })
             }
             request::Body::TransferLeadership(asked) => {
                 let refused = if asked.to == 3 { "node 3 is 9 entries behind" } else { "" };

@@ -57,9 +57,8 @@ pub async fn add(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     check_weight(call, &tenant)?;
     check_language(call, &tenant)?;
     check_history(call, &tenant)?;
-    if call.app.directory().read().tenants.contains_key(&id) {
-        return Err(ApiError::TenantTaken { tenant: id });
-    }
+    let taken = || Err(ApiError::TenantTaken { tenant: id.clone() });
+    call.app.look_up(|it| if it.tenants.contains_key(&id) { taken() } else { Ok(()) }).await?;
     let key = keys::new_key(call, &id, &secret, Role::ReadWrite)?;
     let put = PutTenant { tenant: Some(tenant), keys: vec![key], ..PutTenant::default() };
     let tenant = propose_for_tenant(call, Action::AddTenant(put), "add tenant", &id).await?;

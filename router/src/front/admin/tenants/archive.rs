@@ -23,7 +23,7 @@ use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll, TenantRecord};
 use serde_json::Value;
 
-use super::{find_tenant, show};
+use super::show;
 use crate::core::app::App;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
@@ -44,7 +44,7 @@ const NAMED: &str = "named-scrolls.jsonl";
 
 /// Streams all data of a tenant, even if it is disabled.
 pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let tenant = find_tenant(call, id)?;
+    let tenant = call.app.tenant(id).await?;
     let mut phext_pages =
         PhextPages::new(Source::of_tenant(call.app, &tenant), String::new(), None);
     let phexts = phext_pages.next().await?;

@@ -10,7 +10,7 @@ use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::schema::{KeyRecord, RemoveKey, Role, meta_command::Action, record};
 use ranch_proto::versions::Feature;
 
-use super::{find_tenant, input, propose};
+use super::{input, propose};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
@@ -26,7 +26,7 @@ const LABEL_MAX: usize = 100;
 /// Creates a key.
 pub async fn add(call: &Call<'_>, tenant: &str, body: &Bytes) -> Result<Response, ApiError> {
     let new: NewKey = input::json(body).map_err(|error| scope::explain(body).unwrap_or(error))?;
-    find_tenant(call, tenant)?;
+    call.app.tenant(tenant).await?;
     let role = match new.role {
         KeyRole::Rw if new.scope.is_some() => Role::ScopedReadWrite,
         KeyRole::Ro if new.scope.is_some() => Role::ScopedReadOnly,
@@ -68,8 +68,8 @@ pub(crate) async fn create(
 }
 
 /// Lists the keys of a tenant.
-pub fn list(call: &Call<'_>, tenant: &str) -> Result<Response, ApiError> {
-    find_tenant(call, tenant)?;
+pub async fn list(call: &Call<'_>, tenant: &str) -> Result<Response, ApiError> {
+    call.app.tenant(tenant).await?;
     let keys = Keys { tenant_id: tenant.to_owned(), keys: unrevoked(call, tenant) };
     Ok(response::json(StatusCode::OK, &keys))
 }
@@ -86,7 +86,7 @@ pub(crate) fn unrevoked(call: &Call<'_>, tenant: &str) -> Vec<Key> {
 
 /// Revokes a key permanently.
 pub async fn revoke(call: &Call<'_>, tenant: &str, key_id: &str) -> Result<Response, ApiError> {
-    find_tenant(call, tenant)?;
+    call.app.tenant(tenant).await?;
     remove(call, tenant, key_id).await?;
     let (tenant_id, key_id) = (tenant.to_owned(), key_id.to_owned());
     Ok(response::json(StatusCode::OK, &RevokedKey { tenant_id, key_id, status: Revoked::Revoked }))

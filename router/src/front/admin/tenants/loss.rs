@@ -4,7 +4,7 @@ use http::StatusCode;
 use ranch_proto::schema::{ClearLoss, meta_command::Action};
 use ranch_proto::versions::Feature;
 
-use super::{find_tenant, propose_for_tenant, show};
+use super::{propose_for_tenant, show};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::http::response::{self, Response};
@@ -12,7 +12,7 @@ use crate::http::response::{self, Response};
 /// Clears the mark that `recovered_ms` names, or else the one that this router knows.
 pub async fn clear(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let named = call.query.number("recovered_ms")?;
-    let mut tenant = find_tenant(call, id)?;
+    let mut tenant = call.app.tenant(id).await?;
     let directory = call.app.directory();
     // Below this cluster version, no tenant has a mark, and older nodes would reject the command.
     if directory.read().allows(Feature::LossMarks) {

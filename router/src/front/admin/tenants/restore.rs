@@ -25,8 +25,8 @@ use ranch_proto::{RequestId, hex};
 pub use operations::OPERATIONS;
 
 use super::{
-    check_embeddings, check_history, check_language, check_weight, find_tenant, input, keys,
-    propose, propose_for_tenant, status,
+    check_embeddings, check_history, check_language, check_weight, input, keys, propose,
+    propose_for_tenant, status,
 };
 use crate::core::body::{self, BodyLimit};
 use crate::core::call::{Call, Methods};
@@ -164,8 +164,8 @@ async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
 }
 
 /// A tenant that is being restored.
-fn restoring(call: &Call<'_>, id: &str) -> Result<TenantRecord, ApiError> {
-    let tenant = find_tenant(call, id)?;
+async fn restoring(call: &Call<'_>, id: &str) -> Result<TenantRecord, ApiError> {
+    let tenant = call.app.tenant(id).await?;
     if tenant.purging || tenant.restored.as_ref().is_none_or(|from| from.complete) {
         return Err(ApiError::NotNow { reason: format!("tenant {id} is not being restored") });
     }
@@ -173,7 +173,7 @@ fn restoring(call: &Call<'_>, id: &str) -> Result<TenantRecord, ApiError> {
 }
 
 async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response, ApiError> {
-    let tenant = restoring(call, id)?;
+    let tenant = restoring(call, id).await?;
     let scrolls = backup::decode(chunk).map_err(|error| ApiError::Refused {
         reason: format!("the body is not a chunk: {error}"),
     })?;
@@ -238,12 +238,12 @@ fn op_of(scroll: BackupScroll) -> Op {
 
 async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, ApiError> {
     let expected: ExpectedTotals = input::json(body)?;
-    let tenant = find_tenant(call, id)?;
+    let tenant = call.app.tenant(id).await?;
     if tenant.restored.as_ref().is_some_and(|from| from.complete) && !tenant.purging {
         // The request is repeated because the first response was lost.
         return Ok(response::json(StatusCode::OK, &finish_response(&tenant, None)));
     }
-    let tenant = restoring(call, id)?;
+    let tenant = restoring(call, id).await?;
     let totals =
         RestoredTotals { revision: expected.revision, last_write_ms: expected.last_write_ms };
     let clock_ms = expected.expiry_clock_ms.unwrap_or(0);

@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::input::{ProfileName, mb};
-use super::{TenantStatus, data_dir, find_tenant, status};
+use super::{TenantStatus, data_dir, status};
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::TenantLocation;
@@ -79,8 +79,8 @@ pub fn list(call: &Call<'_>) -> Response {
     response::json(StatusCode::OK, &List { tenants: tenants.collect() })
 }
 
-pub fn one(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let tenant = find_tenant(call, id)?;
+pub async fn one(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
+    let tenant = call.app.tenant(id).await?;
     let keys = call.app.directory().read().keys_of(id).count();
     Ok(response::json(StatusCode::OK, &tenant_info(&tenant, keys)))
 }
@@ -108,7 +108,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
 
 /// Storage and calls of a tenant, from its shard.
 pub async fn stats(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    let tenant = find_tenant(call, id)?;
+    let tenant = call.app.tenant(id).await?;
     let kind = Some(read_request::Kind::Usage(TenantUsage {}));
     let request = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
     let reply = call.app.forward.read(TenantLocation::from(&tenant), request).await?;
