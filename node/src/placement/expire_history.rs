@@ -57,19 +57,20 @@ impl Retentions {
 /// Checks the shards that this node leads.
 pub(crate) struct ExpireHistory {
     replicas: Arc<Replicas>,
-    checked_ms: HashMap<GroupId, u64>,
+    /// When each shard last had no expired versions.
+    checked: HashMap<GroupId, LeaderTime>,
     retentions: Retentions,
 }
 
 impl ExpireHistory {
     pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
-        Self { replicas, checked_ms: HashMap::new(), retentions: Retentions::default() }
+        Self { replicas, checked: HashMap::new(), retentions: Retentions::default() }
     }
 }
 
 impl Task for ExpireHistory {
     async fn run(&mut self) -> Outcome {
-        let Self { replicas, checked_ms, retentions } = self;
+        let Self { replicas, checked, retentions } = self;
         if !replicas.context.feed.version().allows(Feature::TextRows) {
             return Ok(());
         }
@@ -81,8 +82,6 @@ impl Task for ExpireHistory {
             let recheck_ms = retentions.shortest_ms.get(&group).copied().unwrap_or(RECHECK_MS);
             if !shard.core().is_leader()
                 || shard.reader().history_bytes() + shard.reader().bytes() == 0
-                || checked_ms.get(&group).is_some_and(|at| at.abs_diff(now_ms) < recheck_ms)
-                || replicas.admission.admit(group, || false).is_err()
             {
                 continue;
             }
@@ -93,9 +92,19 @@ impl Task for ExpireHistory {
                 is_confirmed: replicas.wall_clocks.is_confirmed(&nodes, now),
                 cluster_version: replicas.context.feed.version().get(),
             };
+            // After a pause, the first check may come before the gossip that confirms the time.
+            let is_recent = |last: &LeaderTime| {
+                last.now_ms.abs_diff(now_ms) < recheck_ms
+                    && (last.is_confirmed || !time.is_confirmed)
+            };
+            if checked.get(&group).is_some_and(is_recent)
+                || replicas.admission.admit(group, || false).is_err()
+            {
+                continue;
+            }
             match expire(&shard, time, &retentions.by_tenant).await {
                 Ok(0) => {
-                    checked_ms.insert(group, now_ms);
+                    checked.insert(group, time);
                 }
                 Ok(_) => {}
                 Err(error) => outcome = Err(TaskError::Deferred(format!("shard {group}: {error}"))),

@@ -1,8 +1,12 @@
 //! Idle shards, whose leaders send few heartbeats.
 
+use std::time::Duration;
+
+use ranch_proto::schema::request::Body;
 use ranch_proto::{GroupId, NodeId};
 
-use crate::ranch::{Ranch, others_than, simulate, wait_until};
+use crate::ranch::{BRIEFLY, Ranch, others_than, simulate, wait_until};
+use crate::tenant::usage_of;
 
 /// More than the lease of the test ranch, in milliseconds.
 const EXPIRED_MS: u64 = 1_200;
@@ -36,6 +40,23 @@ fn a_shard_sleeps_until_a_scroll_expires() {
         ranch.call(tenant.append_with_ttl("third;", Some(1_000))).await;
         let is_gone = async || ranch.status(leader, tenant.group).await.scrolls == 0;
         wait_until("the scroll expires", is_gone).await;
+    });
+}
+
+#[test]
+fn versions_expire_as_soon_as_the_nodes_confirm_a_long_pause() {
+    simulate(async |ranch| {
+        let (tenant, _) = ranch.first_tenant().await;
+        ranch.call(tenant.append("second;")).await;
+        let history_bytes = async || usage_of(ranch.call(tenant.usage(false)).await).history_bytes;
+        let before = history_bytes().await;
+        ranch.cluster.lose_requests(|_, _, request| matches!(request.body, Some(Body::Gossip(_))));
+        tokio::time::sleep(BRIEFLY).await;
+        ranch.cluster.skip(Duration::from_hours(8 * 24));
+        tokio::time::sleep(2 * BRIEFLY).await;
+        assert_eq!(history_bytes().await, before, "the leader's clock may have jumped");
+        ranch.cluster.heal();
+        wait_until("the versions expire", async || history_bytes().await < before).await;
     });
 }
 
