@@ -123,6 +123,7 @@ pub enum Feature {
     /// Routers divide a batch with an idempotency key into commands with keys of their own.
     SplitKeyedBatches,
     /// A recovery marks the tenants that may have lost writes, and records when it was planned.
+    /// It leaves the totals of purged tenants empty.
     LossMarks,
     /// Groups restart without their lost replicas, and new tenants avoid dead shards.
     Recovery,

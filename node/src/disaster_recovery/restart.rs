@@ -104,7 +104,8 @@ pub(crate) async fn restart_shard(replicas: &Replicas, group: GroupId) -> bool {
     }
     let restarted = match generations(replicas, &shard) {
         Ok(tenants) => {
-            let restarted = restart(replicas, shard.core(), requested.term, entries(tenants)).await;
+            let entries = entries(tenants, replicas.context.feed.version().get());
+            let restarted = restart(replicas, shard.core(), requested.term, entries).await;
             restarted.map_err(|error| error.to_string())
         }
         Err(error) => Err(error.to_string()),
@@ -142,7 +143,7 @@ fn generations(
 }
 
 /// Builds the log entries that advance the tenants' revisions past those of the lost entries.
-fn entries(tenants: BTreeMap<String, u64>) -> Vec<Bytes> {
+fn entries(tenants: BTreeMap<String, u64>, version: u32) -> Vec<Bytes> {
     let command = |(tenant, number)| Command {
         tenant,
         generation: Some(TenantGeneration { number, purge: false }),
@@ -151,7 +152,7 @@ fn entries(tenants: BTreeMap<String, u64>) -> Vec<Bytes> {
     };
     let commands: Vec<Command> = tenants.into_iter().map(command).collect();
     let mut entry = ShardEntry::default();
-    (entry.version, entry.stamp_ms) = (Feature::Recovery.since(), now_ms());
+    (entry.version, entry.stamp_ms) = (version.max(Feature::Recovery.since()), now_ms());
     let encode = |commands: &[Command]| {
         entry.commands = commands.to_vec();
         Bytes::from(entry.encode_to_vec())

@@ -2,6 +2,7 @@
 
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{Command, TenantGeneration, tenant_fence::State};
+use ranch_proto::versions::Feature;
 
 use super::ShardMachine;
 use super::scroll_executor::generation_of;
@@ -22,6 +23,10 @@ impl ShardMachine {
         let fence = self.fences.get(&command.tenant);
         let has_left = fence.target != 0 && generation_of(command) < fence.floor;
         if !is_tenant_id(&command.tenant) || has_left || fence.state() == State::Incoming {
+            return Ok(());
+        }
+        // The survivor lists its tenants before it applies the end of its log, which may purge one.
+        if self.executor.allows(Feature::LossMarks) && self.executor.is_purged(command)? {
             return Ok(());
         }
         // The first job of a tenant may be all that the shard has of it.

@@ -6,7 +6,7 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{
     ClearLoss, Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant,
-    Reconcile, Recover, TenantGeneration,
+    Reconcile, Recover, ShardEntry, TenantGeneration,
 };
 use ranch_store::HISTORY_MS;
 
@@ -85,6 +85,25 @@ fn a_lost_purge_is_repeated_before_a_new_tenant_of_the_same_id_continues() {
     assert_eq!(replica.text("secret"), None);
     let written = replica.run(NOW_MS, of(9, command(vec![write("notes", "new")])));
     assert!(written.results[0].revision > NOW_MS * 1_000);
+}
+
+#[test]
+fn a_purged_tenant_gets_no_revision_but_its_successor_does() {
+    // Release 0.3.0 applies the entries of version 4, too.
+    for (version, expected) in [(4, NOW_MS * 1_000 + 1), (5, 1)] {
+        let mut replica = Replica::new();
+        let write_as = |replica: &mut Replica, generation| {
+            replica.run(NOW_MS, of(generation, command(vec![write("a", "b")]))).results[0].revision
+        };
+        write_as(&mut replica, 7);
+        let generation = Some(TenantGeneration { number: 7, purge: true });
+        replica.run(NOW_MS, Command { generation, ..command(Vec::new()) });
+        replica.apply(&[ShardEntry { version, ..entry(NOW_MS, vec![of(7, skip())]) }]);
+        assert_eq!(write_as(&mut replica, 9), expected);
+        // The directory has lost the successor.
+        replica.run(NOW_MS, of(7, skip()));
+        assert!(write_as(&mut replica, 9) > expected + 1_000_000_000);
+    }
 }
 
 #[test]

@@ -22,6 +22,13 @@ impl ScrollExecutor {
         Ok((is_earlier && usage.revision > 0).then_some(usage.generation))
     }
 
+    /// Whether the command's tenant is purged, and no successor has written.
+    pub(in crate::shard) fn is_purged(&mut self, command: &Command) -> Result<bool, StateError> {
+        let slot = self.tenant(&command.tenant)?;
+        let usage = self.tenants.get(slot);
+        Ok(usage.generation > generation_of(command) && usage.revision == 0)
+    }
+
     /// Raises the tenant's revision to the time in microseconds, or further. The time also exceeds
     /// the revisions of a tenant of which no row has survived, and fits into a JavaScript number.
     ///
