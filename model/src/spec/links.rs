@@ -78,6 +78,9 @@ impl Call<'_> {
                 links += u64::from(*address != place.address);
             }
             if text != old {
+                let is_large =
+                    tenant.limits.scroll_bytes.is_some_and(|max| text.len() as u64 > max);
+                self.refuse_if(is_large && text.len() > old.len(), 409);
                 let place = target(&note.place).unwrap_or(&note.place);
                 let edit = self.new_change(place, Some(Content::text(&text)));
                 self.push(Change { deadline: note.deadline, ..edit });

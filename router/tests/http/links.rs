@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use http::Method;
 use ranch_proto::Shards;
 use ranch_proto::versions::Feature;
+use ranch_router::Options;
 use serde_json::{Value, json};
 
 use crate::support::client::Reply;
@@ -295,4 +296,14 @@ async fn a_move_whose_links_cannot_be_updated_changes_nothing() {
     router.shards.directory().write().cluster.as_mut().unwrap().version =
         Feature::LinkUpdates.since() - 1;
     fails(&client.post(MOVE, "").await, 409, "needs cluster version");
+}
+
+#[tokio::test]
+async fn the_error_names_a_note_that_its_links_would_make_too_large() {
+    let scroll_max_bytes = BEFORE[0].1.len() as u64;
+    let router = Router::with(Options { scroll_max_bytes, ..Router::options() }).await;
+    let client = router.client(WILL);
+    write(&client, BEFORE).await;
+    fails(&client.post(MOVE, "").await, 409, "would make Home.md larger than");
+    assert_eq!(notes(&client).await, map(&BEFORE));
 }

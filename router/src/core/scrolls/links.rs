@@ -110,8 +110,11 @@ impl LinkPlanner {
         };
         self.time_left = self.deadline.saturating_duration_since(Instant::now());
         let limit = self.scroll_max_bytes;
-        if plan.edits.values().any(|(edit, _)| grows_beyond(edit, limit)) {
-            return Err(ApiError::ScrollTooLarge { limit });
+        if let Some((edit, _)) = plan.edits.values().find(|(edit, _)| grows_beyond(edit, limit)) {
+            let note = decode(&edit.coordinate)?;
+            return Err(refused(&format!(
+                "the new links would make {note} larger than the {limit} bytes a scroll may have"
+            )));
         }
         Ok(LinkEdits {
             edits: plan.edits.values().map(|(edit, _)| edit.clone()).collect(),
