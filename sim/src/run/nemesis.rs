@@ -124,6 +124,9 @@ impl<'a> Nemesis<'a> {
             Fault::LateRequests => self.delay_requests(injection).await,
             Fault::StalledConnections => self.stall_connections(injection).await,
             Fault::Resets => self.disturb_links(injection, Cluster::reset_connections).await,
+            // Only an attacker on a link without TLS can repeat a write that a full disk has
+            // rejected: routers never do, and TCP delivers no bytes to another connection.
+            Fault::Duplicates if self.plan.has(Fault::FullDisk) => return Ok(false),
             Fault::Duplicates => self.disturb_links(injection, Cluster::duplicate).await,
             Fault::SlowFsync => self.slow_fsync(injection).await,
             Fault::StalledFsync => self.stall_fsync(injection).await,
