@@ -30,6 +30,8 @@ pub const ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
 /// The name of power cuts in [`Cluster::log_counts`].
 pub const POWER_OFF: &str = "a machine loses power";
+/// The name of cuts of the network in [`Cluster::log_counts`].
+pub const CUT: &str = "a link is cut";
 
 const VERSION: &str = "simulated";
 const NODE_PORT: u16 = 7_100;
@@ -251,6 +253,7 @@ impl Cluster {
     /// Holds back all packets in one direction until [`Cluster::heal`].
     pub fn cut(&self, from: Host, to: Host) {
         self.trace(format_args!("cut {from} > {to}"));
+        self.world.trace.count(CUT);
         self.world.network.lock().cut(from, to);
     }
 

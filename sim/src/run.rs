@@ -23,7 +23,7 @@ use fastrand::Rng;
 use ranch_chaos::locks;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Cluster, POWER_OFF};
+use crate::cluster::{CUT, Cluster, POWER_OFF};
 use failure::Failure;
 use load::Load;
 use machines::Machines;
@@ -132,9 +132,10 @@ async fn run_episodes(
 }
 
 /// The time by which a lock may outlast an episode. An outage does not count towards its deadline
-/// if the leader's machine has failed, and the next leader has no reading of its clock (R17).
+/// if the leader is off or cut off, and the next leader has no reading of its clock (R17).
 fn expiry_delay(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> Duration {
     let has_happened = |name: &str| after.get(name) > before.get(name);
-    let is_delayed = has_happened(POWER_OFF) && has_happened(rare_paths::CLOCK_UNKNOWN);
+    let was_unreachable = has_happened(POWER_OFF) || has_happened(CUT);
+    let is_delayed = was_unreachable && has_happened(rare_paths::CLOCK_UNKNOWN);
     if is_delayed { locks::TTL } else { Duration::ZERO }
 }
