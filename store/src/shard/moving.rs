@@ -134,7 +134,9 @@ impl ShardMachine {
                 if state == State::Incoming {
                     self.remove_tenant(tenant, true, batch)?;
                 }
-                self.executor.skip_revisions(tenant, generation_of(command), time.stamp_ms)?;
+                if !self.is_purged(command)? {
+                    self.executor.skip_revisions(tenant, generation_of(command), time.stamp_ms)?;
+                }
                 let (floor, upload_offset) = (tenure_of(command), fence.upload_offset);
                 TenantFence { floor, upload_offset, ..fresh }
             }

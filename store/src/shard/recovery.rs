@@ -25,8 +25,7 @@ impl ShardMachine {
         if !is_tenant_id(&command.tenant) || has_left || fence.state() == State::Incoming {
             return Ok(());
         }
-        // The survivor lists its tenants before it applies the end of its log, which may purge one.
-        if self.executor.allows(Feature::LossMarks) && self.executor.is_purged(command)? {
+        if self.is_purged(command)? {
             return Ok(());
         }
         // The first job of a tenant may be all that the shard has of it.
@@ -37,5 +36,14 @@ impl ShardMachine {
             self.purge(&Command { generation, ..command.clone() }, batch)?;
         }
         self.executor.skip_revisions(&command.tenant, generation_of(command), stamp_ms)
+    }
+
+    /// Whether the command's tenant is purged, and has no successor here. The survivor lists its
+    /// tenants before it applies the end of its log, which may purge one.
+    pub(super) fn is_purged(&mut self, command: &Command) -> Result<bool, StateError> {
+        let has_later_job = self.generation_of_job(&command.tenant) > Some(generation_of(command));
+        Ok(self.executor.allows(Feature::LossMarks)
+            && !has_later_job
+            && self.executor.is_purged(command)?)
     }
 }

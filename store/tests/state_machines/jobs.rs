@@ -191,12 +191,23 @@ fn a_recovery_in_the_middle_does_not_break_later_conditions() {
     assert_eq!(leader.replica.text(&format!("a/n{}", NOTES - 1)).unwrap(), "end");
 }
 
+fn of(number: u64, command: Command) -> Command {
+    Command { generation: Some(TenantGeneration { number, purge: false }), ..command }
+}
+
+#[test]
+fn a_recovery_skips_revisions_for_the_first_job_of_a_successor() {
+    let mut leader = Leader::new();
+    let generation = Some(TenantGeneration { number: 1, purge: true });
+    leader.propose(&Command { generation, ..command(Vec::new()) });
+    let id = leader.begin(&of(2, command(notes("a", 10))));
+    leader.propose(&of(1, Command { skip_revisions: true, ..command(Vec::new()) }));
+    leader.finish(id);
+    assert!(leader.replica.reader().usage(TENANT).unwrap().revision > 1_000_000_000);
+}
+
 #[test]
 fn a_recovery_ends_the_job_of_an_earlier_tenant_with_the_same_id() {
-    let of = |number, command| Command {
-        generation: Some(TenantGeneration { number, purge: false }),
-        ..command
-    };
     let mut leader = Leader::new();
     let id = leader.begin(&of(1, command(notes("a", 10))));
     leader.propose(&of(2, Command { skip_revisions: true, ..command(Vec::new()) }));

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use ranch_proto::ids::{GroupId, NodeId};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::meta_command::Action;
+use ranch_proto::schema::move_step::Step;
 use ranch_proto::schema::{
-    ClearLoss, Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant,
-    Reconcile, Recover, ShardEntry, TenantGeneration,
+    ClearLoss, Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, MoveStep, Op,
+    PutTenant, Reconcile, Recover, ShardEntry, TenantGeneration,
 };
 use ranch_store::HISTORY_MS;
 
@@ -89,8 +90,12 @@ fn a_lost_purge_is_repeated_before_a_new_tenant_of_the_same_id_continues() {
 
 #[test]
 fn a_purged_tenant_gets_no_revision_but_its_successor_does() {
+    let move_step = Some(Box::new(MoveStep { attempt: 8, step: Some(Step::Reopen(true)) }));
+    let reopen = Command { move_step, skip_revisions: false, ..skip() };
     // Release 0.3.0 applies the entries of version 4, too.
-    for (version, expected) in [(4, NOW_MS * 1_000 + 1), (5, 1)] {
+    for (version, recover, expected) in
+        [(4, skip(), NOW_MS * 1_000 + 1), (5, skip(), 1), (5, reopen, 1)]
+    {
         let mut replica = Replica::new();
         let write_as = |replica: &mut Replica, generation| {
             replica.run(NOW_MS, of(generation, command(vec![write("a", "b")]))).results[0].revision
@@ -98,7 +103,7 @@ fn a_purged_tenant_gets_no_revision_but_its_successor_does() {
         write_as(&mut replica, 7);
         let generation = Some(TenantGeneration { number: 7, purge: true });
         replica.run(NOW_MS, Command { generation, ..command(Vec::new()) });
-        replica.apply(&[ShardEntry { version, ..entry(NOW_MS, vec![of(7, skip())]) }]);
+        replica.apply(&[ShardEntry { version, ..entry(NOW_MS, vec![of(7, recover)]) }]);
         assert_eq!(write_as(&mut replica, 9), expected);
         // The directory has lost the successor.
         replica.run(NOW_MS, of(7, skip()));
