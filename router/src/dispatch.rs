@@ -388,8 +388,9 @@ async fn tenant(
         (Identity::Admin, None) => Err(ApiError::TenantNeeded),
         (Identity::Admin, Some(id)) => {
             let mut caller = Box::pin(app.look_up(|it| auth::on_behalf_of(it, id))).await?;
-            let directory = app.directory().read();
-            caller.shard.key = auth::find_key(&directory, headers).and_then(RequestKey::of);
+            // The key may have been revoked while the directory caught up.
+            let key = auth::find_key(&app.directory().read(), headers).map(RequestKey::of);
+            caller.shard.key = key.ok_or(ApiError::Unauthorized)?;
             Ok(caller)
         }
         (Identity::Tenant(caller), Some(id)) if id != caller.tenant => Err(ApiError::OtherTenant),

@@ -60,6 +60,12 @@ async fn demo(plan: &Plan, http: &Http) -> Result<Demo, CliError> {
     }
     let aside = plan.root().join(NEW_DEMO_KEY_FILE);
     let key = key_file::read_or_create(&aside)?;
+    // Unlike an attempt to add the tenant, this works without a majority of the nodes.
+    let lookup =
+        super::Call::get(format!("/api/v2/admin/tenants/{DEMO}"), "finding the demo tenant");
+    if http.ask_bytes(&lookup).await.is_ok() {
+        return adopt(plan, &aside, key).await;
+    }
     let tenant = NewTenant {
         tenant_id: DEMO.to_owned(),
         key: Some(key.expose().to_owned()),

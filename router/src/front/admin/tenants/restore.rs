@@ -165,11 +165,14 @@ async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
 
 /// A tenant that is being restored.
 async fn restoring(call: &Call<'_>, id: &str) -> Result<TenantRecord, ApiError> {
-    let tenant = call.app.tenant(id).await?;
-    if tenant.purging || tenant.restored.as_ref().is_none_or(|from| from.complete) {
-        return Err(ApiError::NotNow { reason: format!("tenant {id} is not being restored") });
-    }
-    Ok(tenant)
+    let found = call.app.look_up(|directory| match directory.tenants.get(id) {
+        None => Err(ApiError::NoTenant { tenant: id.to_owned() }),
+        Some(it) if it.purging || it.restored.as_ref().is_none_or(|from| from.complete) => {
+            Err(ApiError::NotNow { reason: format!("tenant {id} is not being restored") })
+        }
+        Some(tenant) => Ok(tenant.clone()),
+    });
+    found.await
 }
 
 async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response, ApiError> {
