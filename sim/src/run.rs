@@ -113,9 +113,9 @@ async fn run_episodes(
     rng: &mut Rng,
 ) -> Result<Vec<Range<Duration>>, Failure> {
     let mut outages = Vec::new();
-    for episode in &plan.episodes {
+    for (index, episode) in plan.episodes.iter().enumerate() {
         let (began, before) = (load.elapsed(), machines.cluster.log_counts());
-        Nemesis::new(plan, machines, counts).run(episode, rng).await?;
+        Nemesis::new(plan, index, machines, counts).run(episode, rng).await?;
         machines.cluster.trace("all faults have ended");
         recovery::wait_until_healthy(machines, Some(load)).await?;
         let delay = expiry_delay(&before, &machines.cluster.log_counts());

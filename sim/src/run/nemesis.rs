@@ -41,6 +41,8 @@ pub struct Nemesis<'a> {
     links: Links<'a>,
     /// The members at the beginning of the episode.
     initial_ids: Vec<u32>,
+    /// Whether this episode or an earlier one fills a disk.
+    has_had_full_disk: bool,
     may_lose_data: AtomicBool,
     may_remove_node: AtomicBool,
 }
@@ -55,9 +57,10 @@ struct Injection {
 
 impl<'a> Nemesis<'a> {
     /// The cluster must be healthy.
-    pub fn new(plan: &'a Plan, machines: &'a Machines, counts: &'a Counts) -> Self {
+    pub fn new(plan: &'a Plan, episode: usize, machines: &'a Machines, counts: &'a Counts) -> Self {
         let (cluster, is_redundant) =
             (&machines.cluster, machines.nodes().len() >= REDUNDANT_NODES);
+        let mut so_far = plan.episodes[..=episode].iter().flatten();
         Self {
             plan,
             machines,
@@ -65,6 +68,7 @@ impl<'a> Nemesis<'a> {
             counts,
             links: Links::new(cluster),
             initial_ids: machines.member_ids(),
+            has_had_full_disk: so_far.any(|planned| planned.fault == Fault::FullDisk),
             may_lose_data: is_redundant.into(),
             may_remove_node: is_redundant.into(),
         }
@@ -126,7 +130,7 @@ impl<'a> Nemesis<'a> {
             Fault::Resets => self.disturb_links(injection, Cluster::reset_connections).await,
             // Only an attacker on a link without TLS can repeat a write that a full disk has
             // rejected: routers never do, and TCP delivers no bytes to another connection.
-            Fault::Duplicates if self.plan.has(Fault::FullDisk) => return Ok(false),
+            Fault::Duplicates if self.has_had_full_disk => return Ok(false),
             Fault::Duplicates => self.disturb_links(injection, Cluster::duplicate).await,
             Fault::SlowFsync => self.slow_fsync(injection).await,
             Fault::StalledFsync => self.stall_fsync(injection).await,
