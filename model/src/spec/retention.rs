@@ -124,10 +124,13 @@ impl Tenant {
         let lost = beginnings.iter().filter(|version| version.size() > least / 16);
         let lost = lost.map(|version| version.revision).chain([old.revision]).collect();
         // A restore in several steps raises the budget for a while.
-        let is_dropped = cost > most
-            && old.size() > SHORT_BYTES_MAX
-            && !change.is_append
-            && self.limits.atomic_scrolls.is_none();
+        let has_restored = || self.changes.iter().any(|it| it.cause == Some("restore"));
+        let may_be_raised = self.limits.atomic_scrolls.is_some()
+            || (self.limits.step_work.is_some() && has_restored());
+        // Scrolls that expire together make room for each other.
+        let most = if change.cause == Some("expiry") { self.budget(0) } else { most };
+        let is_dropped =
+            cost > most && old.size() > SHORT_BYTES_MAX && !change.is_append && !may_be_raised;
         let kept = beginnings.iter().map(|version| version.size()).find(|size| *size <= most);
         (if is_dropped { overhead + kept.unwrap_or(0) } else { cost }, lost)
     }
