@@ -92,9 +92,9 @@ fn a_lost_purge_is_repeated_before_a_new_tenant_of_the_same_id_continues() {
 fn a_purged_tenant_gets_no_revision_but_its_successor_does() {
     let move_step = Some(Box::new(MoveStep { attempt: 8, step: Some(Step::Reopen(true)) }));
     let reopen = Command { move_step, skip_revisions: false, ..skip() };
-    // Release 0.3.0 applies the entries of version 4, too.
+    // Release 0.3.0 applies the entries of version 4, too. A successor leaves a gap of one.
     for (version, recover, expected) in
-        [(4, skip(), NOW_MS * 1_000 + 1), (5, skip(), 1), (5, reopen, 1)]
+        [(4, skip(), NOW_MS * 1_000 + 1), (5, skip(), 3), (5, reopen, 3)]
     {
         let mut replica = Replica::new();
         let write_as = |replica: &mut Replica, generation| {
