@@ -28,6 +28,9 @@ pub(crate) struct HistoryClock {
     pub(crate) now_ms: u64,
     /// Time until all versions from before the last jump have expired.
     pub(crate) unsettled_ms: u64,
+    /// While unsettled: a stamp since which the clock has not jumped back. `None` before
+    /// `Feature::ConfirmedTime`.
+    pub(crate) monotonic_since_ms: Option<u64>,
 }
 
 /// Says which versions have expired, by the stamp of the change that replaced them.
@@ -49,28 +52,38 @@ pub(crate) struct Expiry {
 impl HistoryClock {
     /// Starts the clock at a stamp, without any knowledge of earlier jumps.
     pub(crate) fn starting_at(stamp_ms: u64) -> Self {
-        Self { now_ms: stamp_ms, unsettled_ms: HISTORY_MS }
+        Self { now_ms: stamp_ms, unsettled_ms: HISTORY_MS, monotonic_since_ms: None }
     }
 
-    /// The clock at an entry, given its stamp and that of the previous entry.
-    pub(crate) fn advanced(self, previous_ms: u64, stamp_ms: u64) -> Self {
+    /// The clock at an entry, given the previous stamp, and its own stamp and cluster version.
+    pub(crate) fn advanced(self, previous_ms: u64, stamp_ms: u64, version: u32) -> Self {
         let step = stamp_ms.saturating_sub(previous_ms);
         let elapsed = step.min(CLOCK_JUMP_MS);
         let now_ms = self.now_ms.saturating_add(elapsed).min(stamp_ms);
         // Further jumps ahead do not restart the wait, or it would never end on a machine that only
         // runs every few days.
         let jumps_ahead = step > CLOCK_JUMP_MS && self.now_ms >= previous_ms;
-        if jumps_ahead || previous_ms.saturating_sub(stamp_ms) > SKEW_MS {
-            return Self { now_ms, unsettled_ms: HISTORY_MS };
+        let jumps_back = previous_ms.saturating_sub(stamp_ms) > SKEW_MS;
+        if jumps_ahead || jumps_back {
+            let since_ms =
+                if jumps_back { stamp_ms } else { self.monotonic_since_ms.unwrap_or(previous_ms) };
+            let monotonic_since_ms =
+                (version >= Feature::ConfirmedTime.since()).then_some(since_ms);
+            return Self { now_ms, unsettled_ms: HISTORY_MS, monotonic_since_ms };
         }
-        let unsettled_ms = self.unsettled_ms.saturating_sub(elapsed);
-        Self { now_ms: if unsettled_ms == 0 { stamp_ms } else { now_ms }, unsettled_ms }
+        match self.unsettled_ms.saturating_sub(elapsed) {
+            0 => Self { now_ms: stamp_ms, unsettled_ms: 0, monotonic_since_ms: None },
+            unsettled_ms => Self { now_ms, unsettled_ms, ..self },
+        }
     }
 
-    /// Adopts the last stamp if it agrees with a time that is known to be right.
+    /// Adopts the last stamp if it agrees with a time that is known to be right. The pause then
+    /// also counts for the versions with stamps from the future.
     pub(crate) fn confirm(&mut self, stamp_ms: u64, confirmed_ms: u64) {
         if stamp_ms.abs_diff(confirmed_ms) <= CLOCK_TOLERANCE_MS {
             self.now_ms = stamp_ms;
+            let passed_ms = self.monotonic_since_ms.map_or(0, |ms| stamp_ms.saturating_sub(ms));
+            self.unsettled_ms = self.unsettled_ms.min(HISTORY_MS.saturating_sub(passed_ms));
         }
     }
 

@@ -12,6 +12,8 @@
 //!       | 0x02 stamp_ms u64 age_ms u64 now_ms u64 unsettled_ms u64     with a history clock
 //!       | 0x03 … as 0x02, then boot u64 boot_ms u64 elapsed_ms u64     with a [`ShardTimer`]
 //! ```
+//!
+//! From cluster version 5 on, `monotonic_since_ms u64` may follow a row with a history clock.
 
 use ranch_proto::host;
 use ranch_proto::ids::GroupId;
@@ -131,7 +133,7 @@ impl Clock {
     pub(crate) fn advance(&mut self, stamp_ms: u64, version: u32) -> ClockReading {
         let age_ms = self.age_at(stamp_ms);
         let history = self.last.and_then(|last| last.history);
-        let history = history.map(|history| history.advanced(self.stamp_ms(), stamp_ms));
+        let history = history.map(|history| history.advanced(self.stamp_ms(), stamp_ms, version));
         let timer = self.last.and_then(|last| last.timer);
         let reading = Some(ClockState { stamp_ms, age_ms, history, timer });
         self.changed |= reading != self.last;
@@ -164,6 +166,7 @@ fn encode(state: ClockState) -> Vec<u8> {
     let timer = state.timer.iter().flat_map(|it| [it.last.boot, it.last.ms, it.elapsed_ms]);
     let history = state.history.iter().flat_map(|clock| [clock.now_ms, clock.unsettled_ms]);
     let numbers = [state.stamp_ms, state.age_ms].into_iter().chain(history).chain(timer);
+    let numbers = numbers.chain(state.history.and_then(|clock| clock.monotonic_since_ms));
     std::iter::once(version).chain(numbers.flat_map(u64::to_be_bytes)).collect()
 }
 
@@ -172,8 +175,19 @@ fn decode(row: &[u8]) -> Result<ClockState, StateError> {
         let (&version, row) = row.split_first()?;
         let ([stamp, age, rest @ ..], []) = row.as_chunks::<8>() else { return None };
         let number = |bytes: &[u8; 8]| u64::from_be_bytes(*bytes);
+        let (rest, monotonic_since_ms) = match (version, rest) {
+            (VERSION_WITH_HISTORY, [_, _, since])
+            | (VERSION_WITH_TIMER, [_, _, _, _, _, since]) => {
+                (&rest[..rest.len() - 1], Some(number(since)))
+            }
+            _ => (rest, None),
+        };
         let history = |now: &[u8; 8], unsettled: &[u8; 8]| {
-            Some(HistoryClock { now_ms: number(now), unsettled_ms: number(unsettled) })
+            Some(HistoryClock {
+                now_ms: number(now),
+                unsettled_ms: number(unsettled),
+                monotonic_since_ms,
+            })
         };
         let (history, timer) = match (version, rest) {
             (VERSION, []) => (None, None),
@@ -224,7 +238,7 @@ mod tests {
         assert_eq!(decode(&row).unwrap(), reading);
         assert!(decode(&row[..16]).is_err());
         assert!(decode(&[2; 17]).is_err());
-        let history = Some(HistoryClock { now_ms: 4, unsettled_ms: 5 });
+        let history = Some(HistoryClock { now_ms: 4, unsettled_ms: 5, monotonic_since_ms: None });
         let row = [&[2], &row[1..], &[4, 5].map(u64::to_be_bytes).concat()].concat();
         assert_eq!(encode(ClockState { history, ..reading }), row);
         assert_eq!(decode(&row).unwrap(), ClockState { history, ..reading });
@@ -232,5 +246,11 @@ mod tests {
         let row = [&[3], &row[1..], &[6, 7, 8].map(u64::to_be_bytes).concat()].concat();
         assert_eq!(encode(ClockState { history, timer, ..reading }), row);
         assert_eq!(decode(&row).unwrap(), ClockState { history, timer, ..reading });
+        for timer in [None, timer] {
+            let row = [encode(ClockState { history, timer, ..reading }), 9u64.to_be_bytes().into()];
+            let history = history.map(|it| HistoryClock { monotonic_since_ms: Some(9), ..it });
+            assert_eq!(encode(ClockState { history, timer, ..reading }), row.concat());
+            assert_eq!(decode(&row.concat()).unwrap(), ClockState { history, timer, ..reading });
+        }
     }
 }

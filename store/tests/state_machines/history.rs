@@ -120,6 +120,21 @@ fn a_confirmed_pause_counts_in_full() {
 }
 
 #[test]
+fn a_pause_counts_for_a_version_from_the_future_only_after_the_correction() {
+    for (corrected_day, is_gone) in [(0, true), (2, false), (8, false)] {
+        let mut replica = Replica::new();
+        delete_a_note(&mut replica, START);
+        let ahead = delete_a_note(&mut replica, START + 365 * DAY);
+        let corrected = delete_a_note(&mut replica, START + corrected_day * DAY);
+        replica.reopen();
+        let confirmed = LeaderTime { is_confirmed: true, ..leader_at(START + 8 * DAY + HOUR) };
+        check_once(&mut replica, confirmed, HISTORY_MS);
+        let are_gone = [ahead, corrected].map(|note| is_dropped(&replica, note));
+        assert_eq!(are_gone, [is_gone; 2], "day {corrected_day}");
+    }
+}
+
+#[test]
 fn a_confirmation_is_void_if_the_clock_jumps_before_it_is_proposed() {
     let mut replica = Replica::new();
     let note = delete_a_note(&mut replica, START);
