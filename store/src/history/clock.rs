@@ -23,6 +23,7 @@ const SKEW_MS: u64 = 60_000;
 pub const CLOCK_TOLERANCE_MS: u64 = 10 * 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
 pub(crate) struct HistoryClock {
     /// Never later than the last stamp.
     pub(crate) now_ms: u64,
@@ -65,8 +66,11 @@ impl HistoryClock {
         let jumps_ahead = step > CLOCK_JUMP_MS && self.now_ms >= previous_ms;
         let jumps_back = previous_ms.saturating_sub(stamp_ms) > SKEW_MS;
         if jumps_ahead || jumps_back {
-            let since_ms =
-                if jumps_back { stamp_ms } else { self.monotonic_since_ms.unwrap_or(previous_ms) };
+            let since_ms = match self.monotonic_since_ms {
+                // A clock that jumps back too far must not look like a pause later.
+                known if jumps_back => stamp_ms.max(known.unwrap_or(0)),
+                known => known.unwrap_or(previous_ms),
+            };
             let monotonic_since_ms =
                 (version >= Feature::ConfirmedTime.since()).then_some(since_ms);
             return Self { now_ms, unsettled_ms: HISTORY_MS, monotonic_since_ms };

@@ -135,6 +135,17 @@ fn a_pause_counts_for_a_version_from_the_future_only_after_the_correction() {
 }
 
 #[test]
+fn a_clock_that_was_behind_does_not_count_as_a_pause() {
+    let (mut replica, today_ms) = (Replica::new(), START + 30 * DAY);
+    replica.apply(&[entry(today_ms, Vec::new())]);
+    let ahead = delete_a_note(&mut replica, today_ms + 365 * DAY);
+    replica.apply(&[entry(START, Vec::new())]);
+    let confirmed = LeaderTime { is_confirmed: true, ..leader_at(today_ms + HOUR) };
+    check_once(&mut replica, confirmed, HISTORY_MS);
+    assert!(!is_dropped(&replica, ahead));
+}
+
+#[test]
 fn a_confirmation_is_void_if_the_clock_jumps_before_it_is_proposed() {
     let mut replica = Replica::new();
     let note = delete_a_note(&mut replica, START);
