@@ -260,3 +260,22 @@ async fn nothing_is_sent_to_nodes_of_an_earlier_version() {
         assert_eq!(send(&router.client(WILL), request, "").await.0, 409, "{request}");
     }
 }
+
+#[tokio::test]
+async fn a_deletion_at_the_source_of_a_move_does_not_hide_that_a_version_is_erased() {
+    let router = Router::start().await;
+    let client = router.client(WILL);
+    for (request, body) in [
+        ("POST write/target", "secret"),
+        ("POST write/source", "first"),
+        ("DELETE delete/source", ""),
+        ("POST write/target", "public"),
+        ("DELETE history/target", ""),
+        ("DELETE delete/target", ""),
+        ("POST write/source", "second"),
+        ("POST move?from=source&to=target", ""),
+    ] {
+        ok(&client, request, body).await;
+    }
+    assert_eq!(send(&client, "GET read/target?at=3", "").await.0, 410);
+}

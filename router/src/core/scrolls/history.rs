@@ -163,7 +163,8 @@ pub async fn part(
         return found;
     }
     let page = list(call, caller, address, revision.saturating_add(1), 1).await?;
-    match page.versions.first().filter(|it| it.revision == revision).and_then(earlier_address) {
+    let has_text = |it: &&Change| it.revision == revision && it.kind() != ChangeKind::ChangeDelete;
+    match page.versions.first().filter(has_text).and_then(earlier_address) {
         Some(earlier) => part_at(call, caller, &earlier, at, part).await,
         None => found,
     }
