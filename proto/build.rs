@@ -22,6 +22,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Reply.body.meta").boxed(".ranch.v1.StepPlan.action.long_op");
     // These fields are rarely set. Unboxed, they would enlarge every operation and change.
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
+    config.boxed(".ranch.v1.Command.add_parts").boxed(".ranch.v1.CommandResult.upload");
+    config.boxed(".ranch.v1.Op.uploaded");
     // A join request contains a secret, so `join_token.rs` implements a `Debug` that omits it.
     config.skip_debug([".ranch.v1.JoinRequest"]);
     config.compile_fds(files)?;

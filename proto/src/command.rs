@@ -5,8 +5,8 @@
 //! meaning to a combination of fields, because all code that tests one of them would see it.
 
 use crate::schema::{
-    Command, JobStep, MoveStep, Op, RangeOp, StageCommit, StagePart, StoreVectors, TenantCalls,
-    Trial,
+    AddParts, Command, JobStep, MoveStep, Op, RangeOp, StageCommit, StagePart, StoreVectors,
+    TenantCalls, Trial,
 };
 
 /// What a command does.
@@ -32,6 +32,8 @@ pub enum CommandKind<'a> {
     Vectors(&'a StoreVectors),
     /// Stores a part of a large command.
     Stage(&'a StagePart),
+    /// Continues or abandons an upload.
+    AddParts(&'a AddParts),
     /// Asks whether a large command would be refused.
     Trial(&'a Trial),
     /// A step of an operation on many scrolls.
@@ -59,6 +61,7 @@ impl Command {
             Self { generation: Some(generation), .. } if generation.purge => CommandKind::Purge,
             Self { vectors: Some(vectors), .. } => CommandKind::Vectors(vectors),
             Self { stage: Some(part), .. } => CommandKind::Stage(part),
+            Self { add_parts: Some(parts), .. } => CommandKind::AddParts(parts),
             Self { trial: Some(trial), .. } => CommandKind::Trial(trial),
             Self { range: Some(range), .. } => CommandKind::Range(range),
             Self { commit: Some(commit), .. } => CommandKind::Commit(commit),

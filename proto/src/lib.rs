@@ -29,6 +29,7 @@ pub mod media_type;
 pub mod memory;
 pub mod metrics;
 pub mod open_files;
+pub mod parts;
 mod patch;
 pub mod pattern;
 pub mod phext;

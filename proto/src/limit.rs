@@ -42,6 +42,8 @@ pub enum Limit {
     DirectoryChanges,
     /// Size of a command that is sent in one piece, in bytes.
     CommandBytes,
+    /// Minimum size of a part of a file, in bytes. The other sizes of parts shrink with it.
+    PartBytes,
     /// Size of a piece of a snapshot or of a moving tenant, in bytes.
     TransferBytes,
     /// Number of entries that a leader has proposed and not applied.

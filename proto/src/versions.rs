@@ -55,6 +55,8 @@ pub enum Feature {
     DropCopies,
     /// The directory records the restores in place that have not ended.
     InPlaceRestores,
+    /// Files and long texts are lists of parts, which uploads bring. Versions have attributes.
+    Parts,
 
     // Every served cluster has these. Only apply asks for them, to replay older entries.
     /// A path that resembles a coordinate is stored as it is written. Patterns and prefixes select
@@ -114,7 +116,8 @@ impl Feature {
             | Self::Similarity
             | Self::SetAside
             | Self::DropCopies
-            | Self::InPlaceRestores => 6,
+            | Self::InPlaceRestores
+            | Self::Parts => 6,
             Self::LiteralPaths
             | Self::Grants
             | Self::Files
