@@ -12,7 +12,7 @@
 //! assumes that the other writes of unknown outcome did not take effect, and tries all combinations
 //! only if that finds no order.
 
-mod order;
+pub mod order;
 mod scroll;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,10 +110,10 @@ fn select_scrolls(history: &[Operation], sampling: Sampling) -> Vec<(Key<'_>, Ve
 
 fn judge(operations: &[&Operation], budget: u64) -> SearchOutcome {
     let entries = Entries::of(operations);
-    match order::search(&entries.without_unseen(), budget) {
+    match entries.without_unseen().search(budget) {
         SearchOutcome::Found => SearchOutcome::Found,
         stuck if !entries.has_unseen() => stuck,
-        _ => order::search(&entries, budget),
+        _ => entries.search(budget),
     }
 }
 

@@ -1,11 +1,19 @@
-//! The search for an order, one answer at a time.
+//! The search for an order, one answer at a time. The caller defines the states and the effects.
 
 use std::collections::HashMap;
-
-use super::scroll::{Entries, Entry, State};
+use std::hash::Hash;
 
 /// Maximum number of concurrent operations, including those that may never take effect.
 const PLACES: usize = 64;
+
+/// The time in which an operation may take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Interval {
+    /// When it was sent.
+    pub invoked_us: u64,
+    /// The latest moment at which it took effect; absent if it may never have.
+    pub due_us: Option<u64>,
+}
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,18 +29,18 @@ pub enum SearchOutcome {
     GaveUp,
 }
 
-/// The concurrent operations that have taken effect, and the resulting state of the scroll.
-type Configuration = (u64, State);
+/// The concurrent operations that have taken effect, and the resulting state.
+type Configuration<S> = (u64, S);
 
 /// Configurations from which the search continues. If two differ only in optional operations, the
 /// one in which fewer took effect can reach everything that the other can, so the other is dropped.
 #[derive(Default)]
-struct Frontier(HashMap<Configuration, Vec<u64>>);
+struct Frontier<S>(HashMap<Configuration<S>, Vec<u64>>);
 
-impl Frontier {
+impl<S: Copy + Eq + Hash> Frontier<S> {
     /// Adds a configuration unless an equivalent one exists. `optional` has the operations that may
     /// never take effect.
-    fn add(&mut self, (done, state): Configuration, optional: u64) -> bool {
+    fn add(&mut self, (done, state): Configuration<S>, optional: u64) -> bool {
         let used = done & optional;
         let others = self.0.entry((done & !optional, state)).or_default();
         if others.iter().any(|other| other & used == *other) {
@@ -43,40 +51,45 @@ impl Frontier {
         true
     }
 
-    fn all(&self) -> impl Iterator<Item = Configuration> {
+    fn all(&self) -> impl Iterator<Item = Configuration<S>> {
         self.0
             .iter()
             .flat_map(|((done, state), used)| used.iter().map(move |used| (done | used, *state)))
     }
 }
 
-struct ConcurrentOperations<'a> {
-    entries: &'a Entries,
-    places: [Option<&'a Entry>; PLACES],
+struct ConcurrentOperations {
+    /// The position of each operation.
+    places: [Option<usize>; PLACES],
     /// The concurrent operations that may never take effect, as a bit set.
     optional: u64,
     left: u64,
 }
 
-/// Searches for an order.
-pub fn search(entries: &Entries, budget: u64) -> SearchOutcome {
-    let due = entries.all.iter().enumerate().filter_map(|(nth, entry)| Some((entry.due_us?, nth)));
+/// Searches for an order of operations, whose intervals are sorted by their beginnings. `apply`
+/// returns the state after the operation at a position; `None` if its answer contradicts the state.
+pub fn search<S: Copy + Default + Eq + Hash>(
+    intervals: &[Interval],
+    apply: impl Fn(usize, S) -> Option<S>,
+    budget: u64,
+) -> SearchOutcome {
+    let due = intervals.iter().enumerate().filter_map(|(at, it)| Some((it.due_us?, at)));
     let mut due: Vec<(u64, usize)> = due.collect();
     due.sort_unstable();
-    let mut asked = entries.all.iter().peekable();
-    let mut concurrent =
-        ConcurrentOperations { entries, places: [None; PLACES], optional: 0, left: budget };
+    let mut asked = intervals.iter().enumerate().peekable();
+    let mut concurrent = ConcurrentOperations { places: [None; PLACES], optional: 0, left: budget };
     let mut frontier = Frontier::default();
-    frontier.add((0, State::default()), 0);
-    for (due_us, nth) in due {
+    frontier.add((0, S::default()), 0);
+    for (due_us, at) in due {
         // An operation sent at the instant of an answer is concurrent with it.
-        while let Some(entry) = asked.next_if(|entry| entry.invoked_us <= due_us) {
-            if !concurrent.enter(entry) {
+        while let Some((next, interval)) = asked.next_if(|(_, it)| it.invoked_us <= due_us) {
+            if !concurrent.enter(next, interval.due_us.is_none()) {
                 return SearchOutcome::GaveUp;
             }
         }
-        let at = entries.all[nth].at;
-        let Some(next) = concurrent.answer(at, &frontier) else { return SearchOutcome::GaveUp };
+        let Some(next) = concurrent.answer(at, &frontier, &apply) else {
+            return SearchOutcome::GaveUp;
+        };
         if next.0.is_empty() {
             return SearchOutcome::Stuck { at };
         }
@@ -85,11 +98,11 @@ pub fn search(entries: &Entries, budget: u64) -> SearchOutcome {
     SearchOutcome::Found
 }
 
-impl<'a> ConcurrentOperations<'a> {
-    fn enter(&mut self, entry: &'a Entry) -> bool {
+impl ConcurrentOperations {
+    fn enter(&mut self, at: usize, is_optional: bool) -> bool {
         let Some(free) = self.places.iter().position(Option::is_none) else { return false };
-        self.places[free] = Some(entry);
-        if entry.due_us.is_none() {
+        self.places[free] = Some(at);
+        if is_optional {
             self.optional |= 1 << free;
         }
         true
@@ -97,24 +110,28 @@ impl<'a> ConcurrentOperations<'a> {
 
     /// Returns the configurations in which the operation at `at` has taken effect, and removes it
     /// from the concurrent ones. `None` if the budget is exceeded.
-    fn answer(&mut self, at: usize, frontier: &Frontier) -> Option<Frontier> {
-        let is_it = |place: Option<&Entry>| place.is_some_and(|entry| entry.at == at);
-        let Some(place) = self.places.iter().copied().position(is_it) else {
+    fn answer<S: Copy + Default + Eq + Hash>(
+        &mut self,
+        at: usize,
+        frontier: &Frontier<S>,
+        apply: impl Fn(usize, S) -> Option<S>,
+    ) -> Option<Frontier<S>> {
+        let Some(place) = self.places.iter().position(|place| *place == Some(at)) else {
             return Some(Frontier::default());
         };
         let bit = 1 << place;
         let (mut next, mut visited) = (Frontier::default(), Frontier::default());
-        let mut open: Vec<Configuration> = frontier.all().collect();
+        let mut open: Vec<_> = frontier.all().collect();
         while let Some((done, state)) = open.pop() {
             if done & bit != 0 {
                 next.add((done & !bit, state), self.optional);
                 continue;
             }
             self.left = self.left.checked_sub(1)?;
-            for (other, entry) in self.places.iter().enumerate() {
-                let Some(entry) = entry.filter(|_| done & (1 << other) == 0) else { continue };
-                let Some(state) = entry.apply(state) else { continue };
-                let after = (done | 1 << other, self.entries.merged(state));
+            for (other, operation) in self.places.iter().enumerate() {
+                let waiting = operation.filter(|_| done & (1 << other) == 0);
+                let Some(state) = waiting.and_then(|at| apply(at, state)) else { continue };
+                let after = (done | 1 << other, state);
                 if visited.add(after, self.optional) {
                     open.push(after);
                 }

@@ -3,13 +3,14 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::order::{self, Interval, SearchOutcome};
 use crate::check::swaps::CONDITION_FAILED;
 use crate::history::{Action, Operation, Outcome};
 
 /// The state of a scroll. Texts are compared by a 128-bit hash of their tokens, so collisions
 /// within a history are practically impossible.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct State {
+struct State {
     text: u128,
     /// The last write, counted from 1; 0 if the scroll does not exist.
     writer: u32,
@@ -17,13 +18,10 @@ pub struct State {
 
 /// An operation, reduced to what the search needs.
 #[derive(Clone, Debug)]
-pub struct Entry {
+struct Entry {
     /// Its position among the operations of the scroll.
-    pub at: usize,
-    /// When it was sent.
-    pub invoked_us: u64,
-    /// The latest moment at which it took effect; absent if it may never have.
-    pub due_us: Option<u64>,
+    at: usize,
+    interval: Interval,
     /// Whether it carries a token that no answer shows.
     unseen: bool,
     effect: Effect,
@@ -50,7 +48,7 @@ enum Effect {
 #[derive(Clone, Debug, Default)]
 pub struct Entries {
     /// In the order in which they were sent.
-    pub all: Vec<Entry>,
+    all: Vec<Entry>,
     /// The texts that answers show, and all their prefixes.
     prefixes: HashSet<u128>,
 }
@@ -65,16 +63,27 @@ impl Entries {
             let seen = operation.action.token().and_then(|token| seen_us.get(token).copied());
             let due_us = if unknown { seen } else { operation.returned_us };
             let unseen = unknown && operation.action.token().is_some() && seen.is_none();
-            Some(Entry { at, invoked_us: operation.invoked_us, due_us, unseen, effect })
+            let interval = Interval { invoked_us: operation.invoked_us, due_us };
+            Some(Entry { at, interval, unseen, effect })
         };
         let mut entries: Vec<_> = operations.iter().enumerate().filter_map(entry).collect();
-        entries.sort_by_key(|entry| entry.invoked_us);
+        entries.sort_by_key(|entry| entry.interval.invoked_us);
         Self { all: entries, prefixes: prefixes(operations) }
+    }
+
+    /// Searches for an order. The outcome names a position among the operations of the scroll.
+    pub fn search(&self, budget: u64) -> SearchOutcome {
+        let intervals: Vec<_> = self.all.iter().map(|entry| entry.interval).collect();
+        let apply = |nth: usize, state| Some(self.merged(self.all[nth].apply(state)?));
+        match order::search(&intervals, apply, budget) {
+            SearchOutcome::Stuck { at } => SearchOutcome::Stuck { at: self.all[at].at },
+            other => other,
+        }
     }
 
     /// Gives all texts that no append can turn into a shown one the same hash. Otherwise each order
     /// of overlapping appends would be a state of its own until the next read.
-    pub fn merged(&self, state: State) -> State {
+    fn merged(&self, state: State) -> State {
         if self.prefixes.contains(&state.text) { state } else { State { text: UNSHOWN, ..state } }
     }
 
@@ -92,7 +101,7 @@ impl Entries {
 
 impl Entry {
     /// The state after the operation; `None` when its answer contradicts the state before.
-    pub fn apply(&self, state: State) -> Option<State> {
+    fn apply(&self, state: State) -> Option<State> {
         let writer = self.at as u32 + 1;
         match self.effect {
             Effect::Show(text) => (state.text == text).then_some(state),
