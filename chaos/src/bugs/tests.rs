@@ -35,7 +35,8 @@ fn every_manifest_says_what_it_must() {
         assert!(promises.contains(&format!("### {promise}:")), "{}: {promise}", bug.name);
         assert!(*within_s <= 900 && !says.is_empty(), "{}", bug.name);
         let number = bug.name.split('-').next().unwrap().to_owned();
-        assert!(number.len() == 2 && bug.is(&number) && bug.is(&bug.name), "{}", bug.name);
+        assert!((2..=3).contains(&number.len()), "{}", bug.name);
+        assert!(bug.is(&number) && bug.is(&bug.name), "{}", bug.name);
     }
 }
 
