@@ -33,6 +33,12 @@ pub struct Op {
     pub ttl_s: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_ttl: bool,
+    /// For a write: the time of modification, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mtime_ms: Option<i64>,
+    /// For a write; `None` keeps the flag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub executable: Option<bool>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -45,7 +51,17 @@ pub enum Action {
 
 impl Op {
     pub fn new(action: Action, c: String) -> Self {
-        Self { action, p: None, c, if_rev: None, ttl_s: None, keep_ttl: false }
+        let (mtime_ms, executable) = (None, None);
+        Self {
+            action,
+            p: None,
+            c,
+            if_rev: None,
+            ttl_s: None,
+            keep_ttl: false,
+            mtime_ms,
+            executable,
+        }
     }
 
     /// The purpose for error messages, as in "writing notes/todo".
@@ -103,6 +119,11 @@ pub struct OpResult {
     /// Seconds until the scroll expires.
     #[schema(nullable = false)]
     pub ttl_s: Option<u64>,
+    /// The time of modification of a scroll that was read, in milliseconds since the Unix epoch.
+    #[schema(nullable = false)]
+    pub mtime_ms: Option<i64>,
+    #[serde(default)]
+    pub executable: bool,
 }
 
 #[cfg(test)]

@@ -26,6 +26,19 @@ pub struct Change<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub media_type: Option<Cow<'a, str>>,
+    /// The XXH3-128 of the contents in hexadecimal, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub hash: Option<String>,
+    /// The time of modification that the writer has stated, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub mtime_ms: Option<i64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub executable: bool,
+    /// Whether the scroll has a time to live.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expires: bool,
     #[serde(default, deserialize_with = "known_cause", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cause: Option<ChangeCause>,

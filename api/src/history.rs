@@ -23,6 +23,15 @@ pub struct Version {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub media_type: Option<String>,
+    /// The time of modification that the writer has stated, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub mtime_ms: Option<i64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub executable: bool,
+    /// Whether the history has dropped the contents, so that they cannot be read or restored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dropped: bool,
     #[serde(default, deserialize_with = "known_cause", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub cause: Option<ChangeCause>,

@@ -18,6 +18,8 @@ pub mod ranges;
 pub mod search;
 pub mod secrets;
 pub mod tenants_file;
+pub mod uploads;
+pub mod usage;
 
 pub use contents::Contents;
 pub use cursor::{Cursor, CursorError};

@@ -11,7 +11,7 @@ pub struct EntryPage {
 }
 
 /// A scroll without its text.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 pub struct Entry {
     pub coordinate: String,
     /// Length of its text in bytes.
@@ -21,4 +21,10 @@ pub struct Entry {
     pub ttl_s: Option<u64>,
     /// Present if it is a file.
     pub media_type: Option<String>,
+    /// The XXH3-128 of its contents in hexadecimal, if it is known.
+    pub hash: Option<String>,
+    /// The time of modification that the writer has stated, in milliseconds since the Unix epoch.
+    pub mtime_ms: Option<i64>,
+    #[serde(default)]
+    pub executable: bool,
 }

@@ -29,6 +29,11 @@ pub struct RangeReport {
     /// The tenant's revision before the first change. A restore to this revision undoes the
     /// operation.
     pub undo_at: u64,
+    /// Whether the history has all versions that a restore to `undo_at` needs. Present from cluster
+    /// version 6 on, once scrolls have been changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub undoable: Option<bool>,
     /// The first 100 changes of a dry run.
     pub changes: Vec<PlannedChange>,
     /// Present for a move with `update_links`.

@@ -254,6 +254,7 @@ fn request_handler(
         tasks: Arc::default(),
         queue_max: config.limits.max_queue as usize,
         scroll_max_bytes: config.limits.scroll_max_bytes,
+        file_max_bytes: config.limits.file_max_bytes,
         damage: data.damage,
         faults,
     };

@@ -63,6 +63,8 @@ pub(crate) struct NodeContext {
     pub(crate) work_admission: Arc<Admission>,
     /// Maximum size of a scroll after an operation.
     pub(crate) scroll_max_bytes: u64,
+    /// Maximum size of a file that is uploaded in parts.
+    pub(crate) file_max_bytes: u64,
     /// Where damage is recorded for the next start.
     pub(crate) damage: DamageMarker,
     /// Fatal faults, which stop the node.

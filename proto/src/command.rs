@@ -45,6 +45,13 @@ pub enum CommandKind<'a> {
 }
 
 impl Command {
+    /// Whether the command writes a file from an upload. Its `scroll_max_bytes` is then the limit
+    /// for files, which may exceed the largest text.
+    #[must_use]
+    pub fn has_uploaded_file(&self) -> bool {
+        matches!(&self.ops[..], [op] if op.uploaded.is_some() && op.is_file())
+    }
+
     /// The order of the arms is part of the format: all replicas must agree on the kind.
     pub fn kind(&self) -> CommandKind<'_> {
         match self {

@@ -14,6 +14,8 @@ use crate::schema::Part;
 pub const PART_BYTES_MIN: usize = 32 << 10;
 /// Maximum size of a part, in bytes.
 pub const PART_BYTES_MAX: usize = 256 << 10;
+/// Maximum size of a file that is uploaded in parts, in bytes. Rows store sizes in 32 bits.
+pub const FILE_BYTES_MAX: u64 = 2 << 30;
 /// Maximum parts that one command adds, or one reply lists.
 pub const COMMAND_PARTS_MAX: usize = 256;
 

@@ -30,8 +30,10 @@ pub struct Options {
     pub oauth: OauthConfig,
     /// Whether each request is logged, without keys and texts.
     pub log_requests: bool,
-    /// Maximum size of a scroll, in bytes of UTF-8.
+    /// Maximum size of a text, and of a file that is sent in one request, in bytes.
     pub scroll_max_bytes: u64,
+    /// Maximum size of a file, in bytes.
+    pub file_max_bytes: u64,
     /// Maximum memory of the router, in bytes.
     pub memory_bytes: u64,
     /// Maximum size of a phext text in one response, in bytes.
@@ -87,6 +89,7 @@ impl Options {
             oauth: OauthConfig::default(),
             log_requests: router.log_requests,
             scroll_max_bytes: limits.scroll_max_bytes,
+            file_max_bytes: limits.file_max_bytes,
             memory_bytes: memory::router_bytes(limits, false),
             export_max_bytes: limits.export_max_bytes,
             request_deadline: Duration::from_millis(limits.request_deadline_ms),

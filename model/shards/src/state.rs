@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::boot_clock::BootClocks;
 use ranch_proto::host::Cost;
+use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{
@@ -136,7 +137,9 @@ impl State {
     }
 
     fn execute(&mut self, mut command: Command) -> CommandResult {
-        command.scroll_max_bytes = Some(self.scroll_max_bytes);
+        let limit =
+            if command.has_uploaded_file() { FILE_BYTES_MAX } else { self.scroll_max_bytes };
+        command.scroll_max_bytes = Some(limit);
         command.begins_job = command.needs_job() && self.version >= Feature::Jobs.since();
         let result = loop {
             let result = self.propose(&command);

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use ranch_net::link::Lane;
 use ranch_net::link::expiry;
 use ranch_proto::CommandKind;
+use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
     Command, GroupStatus, JoinNode, MembersReply, MetaCommand, MetaResult, MetaStatus,
     NodeStatusReply, PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows,
@@ -340,8 +341,12 @@ impl RequestHandler {
         command.history_ms = admission.history_ms;
         // A backup is restored completely, even if the limits are lower now.
         command.quota_bytes = admission.quota_bytes.filter(|_| !admission.restoring);
-        let scroll_max = if admission.restoring { SCROLL_MAX } else { context.scroll_max_bytes };
-        command.scroll_max_bytes = Some(scroll_max);
+        let (configured, highest) = if command.has_uploaded_file() {
+            (context.file_max_bytes, FILE_BYTES_MAX)
+        } else {
+            (context.scroll_max_bytes, SCROLL_MAX)
+        };
+        command.scroll_max_bytes = Some(if admission.restoring { highest } else { configured });
         let recorded = match call {
             Some(call) => {
                 self.calls.record(&shard, &command.tenant, call.method(), admission.limits)?

@@ -162,8 +162,11 @@ section! {
         /// of the process's control group, or else a quarter of the machine's memory, and a router
         /// uses at most 512 MiB of it.
         memory_mb: u64 = 0,
-        /// Maximum size of a scroll, in bytes; at most 64 MiB. Larger ones are refused with 413.
+        /// Maximum size of a text, and of a file that is sent in one request, in bytes; at most
+        /// 64 MiB. Larger ones are refused with 413.
         scroll_max_bytes: u64 = 64 << 20,
+        /// Maximum size of a file, in bytes; at most 2 GiB. Larger ones are refused with 413.
+        file_max_bytes: u64 = 1 << 30,
         /// Maximum size of a phext text that `get` returns, in bytes. Larger ones are refused with
         /// 413.
         export_max_bytes: u64 = 1 << 30,

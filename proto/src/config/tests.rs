@@ -119,6 +119,7 @@ fn values_that_break_a_rule_are_rejected() {
         (at(1, 1) + "bind='0.0.0.0:1'", "allow_plaintext = true"),
         ("[router]\nlisten = '0.0.0.0:1337'".to_owned(), "allow_plaintext = true"),
         ("[limits]\nscroll_max_bytes = 67108865".to_owned(), "[limits] scroll_max_bytes"),
+        ("[limits]\nfile_max_bytes = 2147483649".to_owned(), "[limits] file_max_bytes"),
         ("[storage]\nwrite_buffer_mb = 0".to_owned(), "[storage] write_buffer_mb"),
         ("[placement]\nmoves_at_once = 0".to_owned(), "[placement] moves_at_once"),
         ("[placement]\nreplace_dead_after_s = 3".to_owned(), "a restart for a dead machine"),

@@ -13,6 +13,7 @@ use super::{Config, host_and_port, is_loopback};
 use crate::config::{CA_STEM, ROUTER_STEM};
 use crate::ids::is_tenant_id;
 use crate::memory::MEMORY_MB_MIN;
+use crate::parts::FILE_BYTES_MAX;
 use crate::redirect_uri::RedirectUri;
 use crate::value::SCROLL_MAX;
 use crate::web_url::WebUrl;
@@ -262,6 +263,7 @@ fn embeddings(e: &EmbeddingsConfig) -> Result<(), ConfigError> {
 fn limits(l: &LimitsConfig) -> Result<(), ConfigError> {
     for (name, value, max) in [
         ("scroll_max_bytes", l.scroll_max_bytes, SCROLL_MAX),
+        ("file_max_bytes", l.file_max_bytes, FILE_BYTES_MAX),
         ("export_max_bytes", l.export_max_bytes, 1 << 50),
         ("request_deadline_ms", l.request_deadline_ms, 600_000),
         ("max_connections", l.max_connections.into(), 1 << 20),

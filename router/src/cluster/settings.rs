@@ -11,12 +11,13 @@ use ranch_proto::placement::available_nodes;
 
 /// Prefixes of the settings that should be equal on all nodes: either the value on a group's leader
 /// applies to the whole group, or the group's nodes must agree.
-const SHARED: [&str; 5] = [
+const SHARED: [&str; 6] = [
     "[cluster] heartbeat_",
     "[cluster] election_",
     "[cluster] hold_version",
     "[placement] ",
     "[limits] scroll_max_bytes",
+    "[limits] file_max_bytes",
 ];
 
 pub(super) fn notes(directory: &Directory, nodes: &[Node]) -> Vec<String> {

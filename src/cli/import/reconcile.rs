@@ -156,13 +156,8 @@ mod tests {
         for &n in file {
             contents.add(&at(n), true);
         }
-        let entry = |coordinate: String| Entry {
-            coordinate,
-            size: 1,
-            revision: 1,
-            ttl_s: None,
-            media_type: None,
-        };
+        let entry =
+            |coordinate: String| Entry { coordinate, size: 1, revision: 1, ..Entry::default() };
         for &n in listed {
             contents.listed(entry(at(n).to_string()));
         }

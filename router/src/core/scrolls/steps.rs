@@ -381,6 +381,7 @@ fn report(
         skipped: counts.skipped,
         revision: progress.revision,
         undo_at: progress.undo_at,
+        undoable: None,
         changes,
         links,
         erasure: progress.erasure.as_deref().map(erasure_report).transpose()?,
