@@ -16,6 +16,9 @@ use serde::Deserialize;
 /// The source of the rules.
 pub const RULES_JSON: &str = include_str!("../../router/explorer/secrets.json");
 
+/// Bytes at the end of a piece that are searched again with the next one. No secret is longer.
+const OVERLAP_BYTES: usize = 16 << 10;
+
 #[expect(clippy::expect_used, reason = "the file is embedded, and the tests below parse it")]
 static RULES: LazyLock<Rules> =
     LazyLock::new(|| serde_json::from_str(RULES_JSON).expect("the rules are valid"));
@@ -93,6 +96,27 @@ impl Secrets {
     #[must_use]
     pub fn in_text(&self, text: &[u8]) -> Option<Finding> {
         self.find(None, text)
+    }
+
+    /// Searches contents that arrive in large pieces: a file with this name, or else a text. Rules
+    /// about a whole file, such as a list of tenants, see only one piece at a time.
+    pub fn in_pieces<E>(
+        &self,
+        name: Option<&str>,
+        pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, E>>,
+    ) -> Result<Option<Finding>, E> {
+        let (mut window, mut lines_before) = (Vec::new(), 0);
+        for piece in pieces {
+            let searched = window.len().saturating_sub(OVERLAP_BYTES);
+            lines_before += memchr::memchr_iter(b'\n', &window[..searched]).count();
+            window.drain(..searched);
+            window.extend_from_slice(piece?.as_ref());
+            let found = name.map_or_else(|| self.in_text(&window), |it| self.in_file(it, &window));
+            if let Some(found) = found {
+                return Ok(Some(Finding { line: lines_before + found.line, ..found }));
+            }
+        }
+        Ok(None)
     }
 
     fn find(&self, name: Option<&str>, contents: &[u8]) -> Option<Finding> {
@@ -228,6 +252,14 @@ mod tests {
         }
         assert!(secrets.in_text(b"hay\n").is_some());
         assert_eq!((secrets.in_text(b"buy hay"), secrets.in_text(b"")), (None, None));
+    }
+
+    #[test]
+    fn a_key_is_found_across_pieces() {
+        let key = api_key::generate().unwrap();
+        let text = format!("{}{}", "line\n".repeat(20_000), key.expose());
+        let pieces = text.as_bytes().chunks(50_005).map(Ok::<_, ()>);
+        assert_eq!(Secrets::default().in_pieces(None, pieces).unwrap().unwrap().line, 20_001);
     }
 
     #[test]
