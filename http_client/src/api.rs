@@ -2,17 +2,20 @@
 //! queries and bodies, and decodes the responses into the types of [`ranch_api`].
 
 pub mod admin;
+mod attributes;
 mod batch;
 mod history;
 mod list;
 mod ranges;
 mod scrolls;
 mod search;
+mod transfer;
 
 use http::Method;
 use ranch_api::identity::TenantIdentity;
 use ranch_proto::coordinate::PATH_MARK;
 
+pub use attributes::Attributes;
 pub use list::{PAGE, Page};
 pub use ranch_api::Contents;
 pub use ranch_api::admin::NewTenant;
@@ -20,6 +23,9 @@ pub use ranch_api::batch::{Action, Op, batches};
 pub use ranch_api::list::Entry;
 pub use ranges::RangeRequest;
 pub use scrolls::{PART_BYTES, Precondition, Reply, Scroll};
+pub use transfer::{
+    Download, Metadata, Reader, SMALL_BYTES, Source, TransferError, Transfers, Upload,
+};
 
 use crate::{Call, ClientError, Http, percent_encode};
 

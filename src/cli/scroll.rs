@@ -188,7 +188,7 @@ async fn read_json(
     at: Coordinate,
     moment: Option<&str>,
 ) -> Result<(), CliError> {
-    let Scroll { contents, revision, ttl_s } = match client.read_scroll(&at, moment).await {
+    let Scroll { contents, revision, ttl_s, .. } = match client.read_scroll(&at, moment).await {
         Err(error) if error.is_not_found() && moment.is_none() => {
             return Err(no_scroll(client, at));
         }

@@ -150,7 +150,7 @@ impl Remote for HttpRemote {
             scrolls.iter().map(|(path, _)| Op::new(Action::Read, self.address(path))).collect();
         let found = self.client.read_many(&reads, None, "downloading files").await?;
         let convert = |found: Result<api::Scroll, ClientError>| match found {
-            Ok(api::Scroll { revision, contents, ttl_s }) => {
+            Ok(api::Scroll { revision, contents, ttl_s, .. }) => {
                 Ok(Ok(Scroll { revision, contents: contents.bytes, ttl_s }))
             }
             // The scroll has grown since it was listed.

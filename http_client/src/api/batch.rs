@@ -8,7 +8,7 @@ use ranch_api::Contents;
 use ranch_api::batch::{Action, BATCH_BYTES, Batch, Op, OpResult, Results};
 
 use super::scrolls::NO_REVISION;
-use super::{PhextClient, Precondition, Scroll};
+use super::{Attributes, PhextClient, Precondition, Scroll};
 use crate::ClientError;
 
 type OpResults = Vec<Result<OpResult, ClientError>>;
@@ -24,10 +24,12 @@ impl PhextClient {
     ) -> Result<Vec<Result<Scroll, ClientError>>, ClientError> {
         let mut results = Vec::with_capacity(reads.len());
         self.execute(reads, as_of, what, &mut results).await?;
-        let decode = |OpResult { revision, text, base64, media_type, ttl_s, .. }| {
+        let decode = |result: OpResult| {
+            let attributes = Attributes::stored(result.mtime_ms, result.executable);
+            let OpResult { revision, text, base64, media_type, ttl_s, .. } = result;
             let contents = Contents::from_json(text, base64.as_deref(), media_type);
             let contents = contents.ok_or_else(|| self.http.malformed(what, "no contents"))?;
-            Ok(Scroll { contents, revision, ttl_s })
+            Ok(Scroll { contents, revision, ttl_s, attributes })
         };
         Ok(results.into_iter().map(|result| result.and_then(decode)).collect())
     }
@@ -115,6 +117,8 @@ impl PhextClient {
         let call = client.write_call(&op.c, contents, op.if_rev.map(Precondition::of_revision));
         let call = call.with_some("ttl_s", op.ttl_s);
         let call = call.with_some("keep_ttl", op.keep_ttl.then_some(true));
+        let attributes = Attributes { mtime_ms: op.mtime_ms, executable: op.executable };
+        let call = call.with_attributes(attributes);
         let reply = match self.change(&call).await {
             Err(error) if error.is_precondition() => return Ok(vec![Err(error)]),
             reply => reply?,

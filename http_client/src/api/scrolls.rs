@@ -10,7 +10,7 @@ use ranch_api::Contents;
 use ranch_api::batch::{Action, Batch, Op};
 use ranch_proto::Coordinate;
 
-use super::{PhextClient, resource};
+use super::{Attributes, PhextClient, resource};
 use crate::{Call, ClientError};
 
 /// A download in parts loses at most this number of bytes when a connection breaks.
@@ -20,7 +20,7 @@ const NOTHING_REMOVED: &[u8] = b"Removed 0 bytes";
 pub(super) const NO_REVISION: &str = "the revision is missing";
 const TEXT: &str = "text/plain; charset=utf-8";
 /// The header of a response about a file.
-const MEDIA_TYPE: &str = "x-ranch-media-type";
+pub(super) const MEDIA_TYPE: &str = "x-ranch-media-type";
 
 /// A scroll with what a client needs to write it back.
 #[derive(Debug)]
@@ -29,6 +29,7 @@ pub struct Scroll {
     pub revision: u64,
     /// Seconds until it expires.
     pub ttl_s: Option<u64>,
+    pub attributes: Attributes,
 }
 
 /// The response to a change of one scroll.
@@ -65,7 +66,7 @@ impl Precondition {
 }
 
 impl Call {
-    fn only_if(self, condition: Option<Precondition>) -> Self {
+    pub(super) fn only_if(self, condition: Option<Precondition>) -> Self {
         match condition {
             None => self,
             Some(Precondition::Absent) => self.with_header("if-none-match", "*"),
@@ -95,7 +96,7 @@ impl PhextClient {
         let malformed = || self.http.malformed(&format!("reading {at}"), NO_REVISION);
         let revision = revision_in(&headers).ok_or_else(malformed)?;
         let ttl_s = header(&headers, "x-ranch-ttl").and_then(|seconds| seconds.parse().ok());
-        Ok(Scroll { contents, revision, ttl_s })
+        Ok(Scroll { contents, revision, ttl_s, attributes: Attributes::in_headers(&headers) })
     }
 
     /// Reads a text or a file, now or as it was at `moment`, a revision or a time.
@@ -250,7 +251,7 @@ impl PhextClient {
 }
 
 /// The revision of the scroll that a request has read or written.
-fn revision_in(headers: &HeaderMap) -> Option<u64> {
+pub(super) fn revision_in(headers: &HeaderMap) -> Option<u64> {
     // Proxies that compress responses make tags weak.
     let tag = header(headers, "etag").map(|tag| tag.trim_start_matches("W/").trim_matches('"'));
     header(headers, "x-ranch-revision").or(tag)?.parse().ok()
@@ -264,6 +265,6 @@ pub(super) fn found<T>(response: Result<T, ClientError>) -> Result<Option<T>, Cl
     }
 }
 
-fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }

@@ -1,0 +1,66 @@
+//! Uploads and downloads of any size. They need little memory, continue after an interruption, and
+//! skip the parts that the other side has.
+//!
+//! A transfer has one request in flight, so other requests get their share of a slow link. Dropping
+//! its future cancels it, and the next transfer of the same contents continues where it stopped.
+
+mod download;
+mod metadata;
+mod parts;
+mod reader;
+mod request_size;
+mod source;
+mod upload;
+
+use std::io;
+
+use http::Method;
+use ranch_api::batch::BATCH_BYTES;
+use ranch_api::identity::TenantIdentity;
+
+pub use download::Download;
+pub use metadata::Metadata;
+pub use reader::Reader;
+pub use source::Source;
+pub use upload::Upload;
+
+use super::PhextClient;
+use crate::ClientError;
+
+/// Contents of up to this many bytes travel in one request, which is repeated as a whole.
+pub const SMALL_BYTES: u64 = BATCH_BYTES as u64;
+
+/// Why a transfer has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The local file cannot be read or written, or has changed during its upload.
+    #[error(transparent)]
+    Local(#[from] io::Error),
+}
+
+/// Transfers the scrolls of one phext, in the best way that its ranch supports.
+#[derive(Clone)]
+pub struct Transfers {
+    pub client: PhextClient,
+    /// As in [`TenantIdentity`]. `None` if the ranch knows neither parts nor attributes.
+    pub file_max_bytes: Option<u64>,
+}
+
+impl Transfers {
+    /// Asks the ranch what it supports.
+    pub async fn new(client: &PhextClient) -> Result<Self, ClientError> {
+        let call = client.call(Method::GET, "identity", "checking the key");
+        let file_max_bytes = match client.http.ask_json::<TenantIdentity>(&call).await {
+            Err(error) if error.is_unsupported() => None,
+            identity => identity?.file_max_bytes,
+        };
+        Ok(Self { client: client.clone(), file_max_bytes })
+    }
+
+    /// Whether the ranch accepts uploads in parts, and attributes.
+    pub fn has_parts(&self) -> bool {
+        self.file_max_bytes.is_some()
+    }
+}

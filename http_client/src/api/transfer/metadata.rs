@@ -1,0 +1,51 @@
+//! What a ranch knows about a version besides its bytes.
+
+use http::{HeaderMap, Method, StatusCode};
+
+use super::super::scrolls::{MEDIA_TYPE, header, revision_in};
+use super::super::{Attributes, PhextClient, resource};
+use crate::ClientError;
+
+/// A version of a scroll without its bytes.
+#[derive(Clone, Debug, Default)]
+pub struct Metadata {
+    pub revision: u64,
+    pub size: u64,
+    /// As [`Source::hash`](super::Source::hash); `None` if the ranch does not know it.
+    pub hash: Option<String>,
+    /// Present if it is a file.
+    pub media_type: Option<String>,
+    pub attributes: Attributes,
+    /// Seconds until it expires.
+    pub ttl_s: Option<u64>,
+}
+
+impl Metadata {
+    /// Parses the headers of a whole version; `None` if its revision or its size is missing.
+    pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
+        Some(Self {
+            revision: revision_in(headers)?,
+            size: header(headers, "content-length")?.parse().ok()?,
+            hash: header(headers, "x-ranch-hash").map(str::to_owned),
+            media_type: header(headers, MEDIA_TYPE).map(str::to_owned),
+            attributes: Attributes::in_headers(headers),
+            ttl_s: header(headers, "x-ranch-ttl").and_then(|seconds| seconds.parse().ok()),
+        })
+    }
+}
+
+impl PhextClient {
+    /// Describes the current version of a scroll; `None` if there is none.
+    pub async fn metadata(&self, at: &str) -> Result<Option<Metadata>, ClientError> {
+        let mut call = self.call(Method::HEAD, &resource("files", at), format!("reading {at}"));
+        call.changes = false;
+        match self.http.ask(&call).await {
+            // Without a body, the 404 of Ranch looks like that of any other server.
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
+            response => {
+                let missing = || self.http.malformed(&call.what, "the revision or size is missing");
+                Metadata::of(response?.headers()).map(Some).ok_or_else(missing)
+            }
+        }
+    }
+}

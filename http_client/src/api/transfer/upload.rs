@@ -1,0 +1,310 @@
+//! Uploads in parts. The hash of the contents names the upload, so a client needs no state to
+//! continue one.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use ranch_api::Contents;
+use ranch_api::uploads::UploadState;
+use ranch_proto::phext::SCROLL_BYTES_MAX;
+use tokio::time::Instant;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::super::{Attributes, Precondition, Reply, resource};
+use super::parts::{self, StoredParts};
+use super::request_size::RequestSize;
+use super::source::{changed, hash_of};
+use super::{SMALL_BYTES, Source, TransferError, Transfers};
+use crate::call::JSON;
+use crate::{Attempts, Call, ClientError};
+
+/// Maximum bytes that one request copies from the base.
+const COPIED_BYTES_MAX: u64 = 64 << 20;
+/// Bytes that a router is assumed to check in a second, when it commits an upload.
+const CHECKED_BYTES_PER_S: u64 = 4 << 20;
+
+/// A write of a text or a file.
+#[derive(Clone, Copy)]
+pub struct Upload<'a> {
+    pub at: &'a str,
+    pub source: &'a Source,
+    /// As in [`Contents`].
+    pub media_type: Option<&'a str>,
+    /// They are left out if the ranch cannot store them.
+    pub attributes: Attributes,
+    pub only_if: Option<Precondition>,
+    /// Further parameters of the write, such as `ttl_s`.
+    pub pairs: &'a [(&'a str, &'a str)],
+    /// The scroll that probably has most parts already, if it is not the one at `at`.
+    pub base: Option<&'a str>,
+}
+
+impl<'a> Upload<'a> {
+    pub fn new(at: &'a str, source: &'a Source) -> Self {
+        let attributes = Attributes::default();
+        Self { at, source, media_type: None, attributes, only_if: None, pairs: &[], base: None }
+    }
+
+    fn refusal(&self, status: StatusCode, detail: &str) -> TransferError {
+        let (what, detail) = (format!("writing {}", self.at), detail.to_owned());
+        ClientError::Refused { what, status, detail }.into()
+    }
+}
+
+impl Transfers {
+    /// Stores contents, and calls `progress` with the number of bytes that the ranch has of them.
+    pub async fn upload(
+        &self,
+        upload: Upload<'_>,
+        progress: impl Fn(u64),
+    ) -> Result<Reply, TransferError> {
+        let reply = if self.has_parts() && upload.source.size() > SMALL_BYTES {
+            Box::pin(self.upload_in_parts(upload, &progress)).await?
+        } else {
+            Box::pin(self.upload_whole(upload)).await?
+        };
+        progress(upload.source.size());
+        Ok(reply)
+    }
+
+    async fn upload_whole(&self, upload: Upload<'_>) -> Result<Reply, TransferError> {
+        let Upload { at, source, media_type, only_if, pairs, .. } = upload;
+        if source.size() > SCROLL_BYTES_MAX as u64 {
+            let detail = "it is larger than 64 MiB, which needs cluster version 6";
+            return Err(upload.refusal(StatusCode::PAYLOAD_TOO_LARGE, detail));
+        }
+        let bytes = source.read(0..source.size())?;
+        let contents = Contents { bytes, media_type: media_type.map(str::to_owned) };
+        let attributes = if self.has_parts() { upload.attributes } else { Attributes::default() };
+        let call = self.client.write_call(&at, &contents, only_if).with_attributes(attributes);
+        Ok(self.client.change(&call.with_all(pairs)).await?)
+    }
+
+    async fn upload_in_parts(
+        &self,
+        upload: Upload<'_>,
+        progress: &impl Fn(u64),
+    ) -> Result<Reply, TransferError> {
+        let base = self.stored_parts(upload.base.unwrap_or(upload.at), None).await?;
+        // The commit would fail, after all bytes were sent in vain.
+        if let (Some(condition), Some(current), None) = (upload.only_if, &base, upload.base)
+            && condition != Precondition::Revision(current.revision)
+        {
+            let detail = format!("the scroll has revision {}", current.revision);
+            return Err(upload.refusal(StatusCode::PRECONDITION_FAILED, &detail));
+        }
+        let mut sender = Sender::plan(self, upload, base).await?;
+        let mut stored = sender.store(progress).await;
+        if matches!(&stored, Err(TransferError::Client(error)) if error.is_conflict()) {
+            // Another process with the same key has committed the same upload.
+            stored = sender.store(progress).await;
+        }
+        match &stored {
+            Ok(_) => {}
+            Err(TransferError::Client(error)) if error.is_transient() => {}
+            Err(_) => sender.abandon().await,
+        }
+        stored
+    }
+}
+
+/// One or more consecutive parts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Span {
+    range: Range<u64>,
+    /// The offset of the same bytes in the base, if it has them.
+    in_base: Option<u64>,
+}
+
+impl Span {
+    fn length(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
+    fn end_in_base(&self) -> Option<u64> {
+        self.in_base.map(|start| start + self.length())
+    }
+
+    fn is_in(&self, state: &UploadState) -> bool {
+        state.received.iter().any(|it| it.start <= self.range.start && self.range.end <= it.end)
+    }
+
+    /// What the next request sends or copies: the first missing parts of one kind.
+    fn next(parts: &[Self], state: &UploadState, sent_bytes_max: u64) -> Option<Self> {
+        let mut missing = parts.iter().filter(|part| !part.is_in(state));
+        let mut span = missing.next()?.clone();
+        let bytes_max = if span.in_base.is_some() { COPIED_BYTES_MAX } else { sent_bytes_max };
+        for part in missing {
+            let follows = part.range.start == span.range.end && part.in_base == span.end_in_base();
+            if !follows || span.length() + part.length() > bytes_max {
+                break;
+            }
+            span.range.end = part.range.end;
+        }
+        Some(span)
+    }
+}
+
+/// An upload in progress.
+struct Sender<'a> {
+    transfers: &'a Transfers,
+    upload: Upload<'a>,
+    hash: String,
+    parts: Vec<Span>,
+    base_revision: Option<u64>,
+}
+
+impl<'a> Sender<'a> {
+    /// Cuts the contents, and finds their parts in the base.
+    async fn plan(
+        transfers: &'a Transfers,
+        upload: Upload<'a>,
+        base: Option<StoredParts>,
+    ) -> Result<Self, TransferError> {
+        let known = || base.iter().flat_map(|base| &base.parts);
+        let digests: HashMap<_, _> = known().map(|(at, digest)| (at.start, *digest)).collect();
+        let offsets: HashMap<_, _> =
+            known().rev().map(|(at, digest)| (*digest, at.start)).collect();
+        let (mut hasher, mut spans) = (Xxh3::new(), Vec::<Span>::new());
+        parts::cut(upload.source, |offset, part| {
+            hasher.update(part);
+            let in_base = base.as_ref().and_then(|_| {
+                // Of equal parts, the one that continues the last match saves a request.
+                let (digest, next) =
+                    (parts::digest(part), spans.last().and_then(Span::end_in_base));
+                let next = next.filter(|next| digests.get(next) == Some(&digest));
+                next.or(offsets.get(&digest).copied())
+            });
+            spans.push(Span { range: offset..offset + part.len() as u64, in_base });
+        })
+        .await?;
+        let base_revision = base.map(|base| base.revision);
+        Ok(Self { transfers, upload, hash: hash_of(&hasher), parts: spans, base_revision })
+    }
+
+    async fn store(&mut self, progress: &impl Fn(u64)) -> Result<Reply, TransferError> {
+        Box::pin(self.send(progress)).await?;
+        match Box::pin(self.commit()).await {
+            Err(error) if error.status() == Some(StatusCode::UNPROCESSABLE_ENTITY) => {
+                Err(changed().into())
+            }
+            reply => Ok(reply?),
+        }
+    }
+
+    /// Sends what the ranch lacks. Only failures without progress in between use up the patience.
+    async fn send(&mut self, progress: &impl Fn(u64)) -> Result<(), TransferError> {
+        let (transfers, question) = (self.transfers, self.put(0));
+        let http = &transfers.client.http;
+        let (mut attempts, mut size) = (Attempts::new(http, &question), RequestSize::new());
+        let (mut arrived, mut most_bytes) = (None::<UploadState>, 0);
+        loop {
+            // After a failure, only the ranch knows what has arrived.
+            let span = match arrived.take().map(|it| Span::next(&self.parts, &it, size.bytes())) {
+                Some(None) => return Ok(()),
+                span => span.flatten(),
+            };
+            let call = span.as_ref().map_or_else(|| Ok(question.clone()), |it| self.request(it))?;
+            let (sent_bytes, began) = (call.body.len() as u64, Instant::now());
+            let is_copy = span.as_ref().is_some_and(|span| span.in_base.is_some());
+            match self.ask_once(&call).await {
+                Ok(now) if span.as_ref().is_some_and(|span| !span.is_in(&now)) => {
+                    return Err(http.malformed(&call.what, "sent bytes are missing").into());
+                }
+                Ok(now) => {
+                    size.succeeded(sent_bytes, began.elapsed());
+                    let bytes = now.received.iter().map(|it| it.end.saturating_sub(it.start)).sum();
+                    progress(bytes);
+                    if bytes > most_bytes {
+                        (attempts, most_bytes) = (Attempts::new(http, &question), bytes);
+                    }
+                    arrived = Some(now);
+                }
+                Err(error) if error.is_too_large() && size.refused(sent_bytes) => {}
+                // The history has dropped the base meanwhile.
+                Err(error) if is_copy && !error.is_transient() => {
+                    for part in &mut self.parts {
+                        part.in_base = None;
+                    }
+                }
+                Err(error) => {
+                    if sent_bytes > 0 && !matches!(error, ClientError::RateLimited { .. }) {
+                        size.failed();
+                    }
+                    attempts.retry(error).await?;
+                }
+            }
+        }
+    }
+
+    async fn ask_once(&self, call: &Call) -> Result<UploadState, ClientError> {
+        let http = &self.transfers.client.http;
+        let body = http.whole(http.ask_once(call).await?.into_body(), &call.what).await?;
+        serde_json::from_slice(&body).map_err(|error| http.unexpected(&call.what, &error))
+    }
+
+    fn call(&self, method: Method, endpoint: &str) -> Call {
+        let (client, at) = (&self.transfers.client, self.upload.at);
+        let call = client.call(method, &resource(endpoint, at), format!("writing {at}"));
+        call.with("upload", &self.hash)
+    }
+
+    /// A request without bytes, which begins the upload if necessary.
+    fn put(&self, offset: u64) -> Call {
+        let call = self.call(Method::PUT, "uploads").with_header("accept", JSON);
+        let call = call.with("size", self.upload.source.size()).with("offset", offset);
+        // No scroll changes before the commit.
+        Call { changes: false, ..call }
+    }
+
+    fn request(&self, span: &Span) -> std::io::Result<Call> {
+        let call = self.put(span.range.start);
+        let Some(offset) = span.in_base else {
+            return Ok(call.with_body(self.upload.source.read(span.range.clone())?));
+        };
+        let call = call.with("from", self.upload.base.unwrap_or(self.upload.at));
+        let call = call.with_some("from_revision", self.base_revision);
+        Ok(call.with("from_offset", offset).with("length", span.length()))
+    }
+
+    async fn commit(&self) -> Result<Reply, ClientError> {
+        let Upload { source, media_type, attributes, only_if, pairs, .. } = self.upload;
+        let call = self.call(Method::PUT, "files").with("hash", &self.hash).only_if(only_if);
+        let call = call.with_some("media_type", media_type).with_attributes(attributes);
+        let mut client = self.transfers.client.clone();
+        client.http =
+            client.http.held_for(Duration::from_secs(source.size() / CHECKED_BYTES_PER_S));
+        client.change(&call.with_all(pairs)).await
+    }
+
+    /// Frees the tenant's quota of an upload that cannot succeed.
+    async fn abandon(&self) {
+        // If this fails, the upload expires.
+        let _ = self.transfers.client.http.ask_once(&self.call(Method::DELETE, "uploads")).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ranch_api::uploads::ByteRange;
+
+    use super::*;
+
+    #[test]
+    fn a_request_takes_consecutive_missing_parts_of_one_kind() {
+        let in_base = [None, None, None, Some(0), Some(10), Some(0), None, None, None];
+        let part = |(number, in_base)| Span { range: number * 10..number * 10 + 10, in_base };
+        let parts: Vec<_> = (0..).zip(in_base).map(part).collect();
+        let (mut arrived, mut spans) = (UploadState::default(), Vec::new());
+        arrived.received.push(ByteRange { start: 70, end: 80 });
+        while let Some(span) = Span::next(&parts, &arrived, 25) {
+            spans.push((span.range.start, span.range.end, span.in_base));
+            arrived.received.push(ByteRange { start: span.range.start, end: span.range.end });
+        }
+        let copies = [(30, 50, Some(0)), (50, 60, Some(0))];
+        let expected = [[(0, 20, None), (20, 30, None)], copies, [(60, 70, None), (80, 90, None)]];
+        assert_eq!(spans, expected.concat());
+    }
+}
