@@ -22,7 +22,7 @@ pub use ranch_api::admin::NewTenant;
 pub use ranch_api::batch::{Action, Op, batches};
 pub use ranch_api::list::Entry;
 pub use ranges::RangeRequest;
-pub use scrolls::{PART_BYTES, Precondition, Reply, Scroll};
+pub use scrolls::{Precondition, Reply, Scroll};
 pub use transfer::{
     Download, Metadata, Reader, SMALL_BYTES, Source, TransferError, Transfers, Upload,
 };

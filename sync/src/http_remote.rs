@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use ranch_api::changes::{ChangeCause, ChangeOp, PollResponse};
 use ranch_api::history::{self, History, VersionOp};
-use ranch_http_client::api::{self, Action, Contents, Op, PART_BYTES, PhextClient, RangeRequest};
+use ranch_http_client::api::{self, Action, Contents, Op, PhextClient, RangeRequest, SMALL_BYTES};
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
@@ -53,7 +53,7 @@ impl HttpRemote {
     pub(crate) async fn wait_for_change(&self, mut revision: u64) -> Result<(), ClientError> {
         let once = PhextClient { http: self.client.http.without_retries(), ..self.client.clone() };
         loop {
-            let poll = once.poll(&self.pattern(), revision, POLL).await?;
+            let poll: PollResponse<'_> = once.poll(&self.pattern(), revision, POLL).await?;
             if !poll.changes.is_empty() {
                 return Ok(());
             }
@@ -78,7 +78,10 @@ impl HttpRemote {
     }
 
     async fn download(&self, path: &str, version: RemoteFile) -> Result<Bytes, ClientError> {
-        self.client.read_in_parts(&self.address(path), version.revision, version.size).await
+        self.client
+            .reader(&self.address(path), version.revision, 0..version.size)
+            .read_to_end()
+            .await
     }
 }
 
@@ -141,7 +144,7 @@ impl Remote for HttpRemote {
         scrolls: &[(&str, RemoteFile)],
     ) -> Result<Vec<Result<Scroll, Failure>>, ClientError> {
         if let [(path, version)] = *scrolls
-            && version.size > PART_BYTES
+            && version.size > SMALL_BYTES
         {
             let scroll = |contents| Scroll { revision: version.revision, contents, ttl_s: None };
             return Ok(vec![separate(self.download(path, version).await.map(scroll))?]);

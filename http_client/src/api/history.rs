@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use hyper::body::Incoming;
-use ranch_api::changes::PollResponse;
 use ranch_api::history::History;
 use ranch_proto::Coordinate;
+use serde::de::DeserializeOwned;
 
 use super::{PhextClient, Reply, resource};
 use crate::ClientError;
@@ -44,13 +44,13 @@ impl PhextClient {
     }
 
     /// The changes after a revision of the scrolls that match `pattern`. If there are none, the
-    /// router waits for up to `wait`.
-    pub async fn poll(
+    /// router waits for up to `wait`. `T` has the JSON of a `PollResponse`.
+    pub async fn poll<T: DeserializeOwned>(
         &self,
         pattern: &str,
         after: u64,
         wait: Duration,
-    ) -> Result<PollResponse<'static>, ClientError> {
+    ) -> Result<T, ClientError> {
         let call = self.call(Method::GET, "watch", "asking for changes").with("in", pattern);
         let call = call.with("from", after).with("wait", wait.as_secs());
         self.http.held_for(wait).ask_json(&call).await

@@ -13,8 +13,6 @@ use ranch_proto::Coordinate;
 use super::{Attributes, PhextClient, resource};
 use crate::{Call, ClientError};
 
-/// A download in parts loses at most this number of bytes when a connection breaks.
-pub const PART_BYTES: u64 = 2 << 20;
 /// Response to the deletion of a scroll that does not exist, or of an empty file.
 const NOTHING_REMOVED: &[u8] = b"Removed 0 bytes";
 pub(super) const NO_REVISION: &str = "the revision is missing";
@@ -123,32 +121,6 @@ impl PhextClient {
         };
         let media_type = header(&headers, MEDIA_TYPE).map(str::to_owned);
         Ok((headers, Contents { bytes, media_type }))
-    }
-
-    /// Reads a revision of a scroll whose size is known, in parts of [`PART_BYTES`].
-    pub async fn read_in_parts(
-        &self,
-        at: &str,
-        revision: u64,
-        size: u64,
-    ) -> Result<Bytes, ClientError> {
-        let call = self.call(Method::GET, &resource("files", at), format!("downloading {at}"));
-        let (mut call, mut contents) = (call.with("at", revision), Vec::new());
-        while (contents.len() as u64) < size {
-            let start = contents.len() as u64;
-            let end = (start + PART_BYTES).min(size);
-            call = call.with_header("range", format!("bytes={start}-{}", end - 1));
-            let part = self.http.ask_bytes(&call).await?;
-            // A proxy may ignore the range.
-            if part.len() as u64 == size {
-                return Ok(part);
-            }
-            if part.len() as u64 != end - start {
-                return Err(self.http.malformed(&call.what, "a part has the wrong length"));
-            }
-            contents.extend_from_slice(&part);
-        }
-        Ok(contents.into())
     }
 
     /// Replaces the scroll at `at` by a text.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::super::{Attributes, Precondition, Reply, resource};
-use super::parts::{self, StoredParts};
+use super::parts;
 use super::request_size::RequestSize;
 use super::source::{changed, hash_of};
 use super::{SMALL_BYTES, Source, TransferError, Transfers};
@@ -24,6 +24,8 @@ use crate::{Attempts, Call, ClientError};
 const COPIED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes that a router is assumed to check in a second, when it commits an upload.
 const CHECKED_BYTES_PER_S: u64 = 4 << 20;
+/// Factor by which the requests of [`Transfers::send`] are shorter than those of other uploads.
+const BACKGROUND_BREVITY: u32 = 4;
 
 /// A write of a text or a file.
 #[derive(Clone, Copy)]
@@ -87,26 +89,49 @@ impl Transfers {
         upload: Upload<'_>,
         progress: &impl Fn(u64),
     ) -> Result<Reply, TransferError> {
-        let base = self.stored_parts(upload.base.unwrap_or(upload.at), None).await?;
-        // The commit would fail, after all bytes were sent in vain.
-        if let (Some(condition), Some(current), None) = (upload.only_if, &base, upload.base)
-            && condition != Precondition::Revision(current.revision)
-        {
-            let detail = format!("the scroll has revision {}", current.revision);
-            return Err(upload.refusal(StatusCode::PRECONDITION_FAILED, &detail));
-        }
-        let mut sender = Sender::plan(self, upload, base).await?;
+        let mut sender = Sender::plan(self, upload).await?;
         let mut stored = sender.store(progress).await;
         if matches!(&stored, Err(TransferError::Client(error)) if error.is_conflict()) {
             // Another process with the same key has committed the same upload.
             stored = sender.store(progress).await;
         }
-        match &stored {
-            Ok(_) => {}
-            Err(TransferError::Client(error)) if error.is_transient() => {}
-            Err(_) => sender.abandon().await,
-        }
-        stored
+        sender.conclude(stored).await
+    }
+
+    /// Sends the bytes of an upload, and returns their hash for [`Transfers::commit`]. Its requests
+    /// are short, so that few bytes wait in the buffers of a slow link. Needs a ranch with parts.
+    pub async fn send(
+        &self,
+        upload: Upload<'_>,
+        progress: impl Fn(u64),
+    ) -> Result<String, TransferError> {
+        let mut sender =
+            Sender { brevity: BACKGROUND_BREVITY, ..Sender::plan(self, upload).await? };
+        let sent = Box::pin(sender.send(&progress)).await;
+        sender.conclude(sent).await.map(|()| sender.hash)
+    }
+
+    /// Stores the contents that were sent with this hash.
+    pub async fn commit(&self, upload: Upload<'_>, hash: &str) -> Result<Reply, ClientError> {
+        let Upload { at, source, media_type, attributes, only_if, pairs, .. } = upload;
+        let call = self.upload_call(Method::PUT, "files", at, hash).with("hash", hash);
+        let call = call.with_some("media_type", media_type).with_attributes(attributes);
+        let mut client = self.client.clone();
+        client.http =
+            client.http.held_for(Duration::from_secs(source.size() / CHECKED_BYTES_PER_S));
+        client.change(&call.only_if(only_if).with_all(pairs)).await
+    }
+
+    /// Frees the tenant's quota of an upload that cannot succeed.
+    pub async fn abandon(&self, at: &str, hash: &str) {
+        // If this fails, the upload expires.
+        let _ =
+            self.client.http.ask_once(&self.upload_call(Method::DELETE, "uploads", at, hash)).await;
+    }
+
+    fn upload_call(&self, method: Method, endpoint: &str, at: &str, hash: &str) -> Call {
+        let call = self.client.call(method, &resource(endpoint, at), format!("writing {at}"));
+        call.with("upload", hash)
     }
 }
 
@@ -154,15 +179,21 @@ struct Sender<'a> {
     hash: String,
     parts: Vec<Span>,
     base_revision: Option<u64>,
+    /// Factor by which requests are shorter than usual.
+    brevity: u32,
 }
 
 impl<'a> Sender<'a> {
     /// Cuts the contents, and finds their parts in the base.
-    async fn plan(
-        transfers: &'a Transfers,
-        upload: Upload<'a>,
-        base: Option<StoredParts>,
-    ) -> Result<Self, TransferError> {
+    async fn plan(transfers: &'a Transfers, upload: Upload<'a>) -> Result<Self, TransferError> {
+        let base = transfers.stored_parts(upload.base.unwrap_or(upload.at), None).await?;
+        // The commit would fail, after all bytes were sent in vain.
+        if let (Some(condition), Some(current), None) = (upload.only_if, &base, upload.base)
+            && condition != Precondition::Revision(current.revision)
+        {
+            let detail = format!("the scroll has revision {}", current.revision);
+            return Err(upload.refusal(StatusCode::PRECONDITION_FAILED, &detail));
+        }
         let known = || base.iter().flat_map(|base| &base.parts);
         let digests: HashMap<_, _> = known().map(|(at, digest)| (at.start, *digest)).collect();
         let offsets: HashMap<_, _> =
@@ -181,12 +212,19 @@ impl<'a> Sender<'a> {
         })
         .await?;
         let base_revision = base.map(|base| base.revision);
-        Ok(Self { transfers, upload, hash: hash_of(&hasher), parts: spans, base_revision })
+        Ok(Self {
+            transfers,
+            upload,
+            hash: hash_of(&hasher),
+            parts: spans,
+            base_revision,
+            brevity: 1,
+        })
     }
 
     async fn store(&mut self, progress: &impl Fn(u64)) -> Result<Reply, TransferError> {
         Box::pin(self.send(progress)).await?;
-        match Box::pin(self.commit()).await {
+        match Box::pin(self.transfers.commit(self.upload, &self.hash)).await {
             Err(error) if error.status() == Some(StatusCode::UNPROCESSABLE_ENTITY) => {
                 Err(changed().into())
             }
@@ -214,7 +252,7 @@ impl<'a> Sender<'a> {
                     return Err(http.malformed(&call.what, "sent bytes are missing").into());
                 }
                 Ok(now) => {
-                    size.succeeded(sent_bytes, began.elapsed());
+                    size.succeeded(sent_bytes, began.elapsed() * self.brevity);
                     let bytes = now.received.iter().map(|it| it.end.saturating_sub(it.start)).sum();
                     progress(bytes);
                     if bytes > most_bytes {
@@ -245,18 +283,12 @@ impl<'a> Sender<'a> {
         serde_json::from_slice(&body).map_err(|error| http.unexpected(&call.what, &error))
     }
 
-    fn call(&self, method: Method, endpoint: &str) -> Call {
-        let (client, at) = (&self.transfers.client, self.upload.at);
-        let call = client.call(method, &resource(endpoint, at), format!("writing {at}"));
-        call.with("upload", &self.hash)
-    }
-
     /// A request without bytes, which begins the upload if necessary.
     fn put(&self, offset: u64) -> Call {
-        let call = self.call(Method::PUT, "uploads").with_header("accept", JSON);
+        let call = self.transfers.upload_call(Method::PUT, "uploads", self.upload.at, &self.hash);
         let call = call.with("size", self.upload.source.size()).with("offset", offset);
         // No scroll changes before the commit.
-        Call { changes: false, ..call }
+        Call { changes: false, ..call.with_header("accept", JSON) }
     }
 
     fn request(&self, span: &Span) -> std::io::Result<Call> {
@@ -269,20 +301,14 @@ impl<'a> Sender<'a> {
         Ok(call.with("from_offset", offset).with("length", span.length()))
     }
 
-    async fn commit(&self) -> Result<Reply, ClientError> {
-        let Upload { source, media_type, attributes, only_if, pairs, .. } = self.upload;
-        let call = self.call(Method::PUT, "files").with("hash", &self.hash).only_if(only_if);
-        let call = call.with_some("media_type", media_type).with_attributes(attributes);
-        let mut client = self.transfers.client.clone();
-        client.http =
-            client.http.held_for(Duration::from_secs(source.size() / CHECKED_BYTES_PER_S));
-        client.change(&call.with_all(pairs)).await
-    }
-
-    /// Frees the tenant's quota of an upload that cannot succeed.
-    async fn abandon(&self) {
-        // If this fails, the upload expires.
-        let _ = self.transfers.client.http.ask_once(&self.call(Method::DELETE, "uploads")).await;
+    /// Abandons the upload after an error that a later attempt would have, too.
+    async fn conclude<T>(&self, result: Result<T, TransferError>) -> Result<T, TransferError> {
+        match &result {
+            Ok(_) => {}
+            Err(TransferError::Client(error)) if error.is_transient() => {}
+            Err(_) => self.transfers.abandon(self.upload.at, &self.hash).await,
+        }
+        result
     }
 }
 
