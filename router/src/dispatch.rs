@@ -29,7 +29,7 @@ use crate::core::wait_for_directory::DIRECTORY_TIMEOUT;
 use crate::core::{audit, call_accounting, known_length, open_tenant, tokens};
 use crate::front::admin::{health, reload};
 use crate::front::explorer::{markdown, permissions};
-use crate::front::rest::{batch, identity, phexts, ranges, search, watch};
+use crate::front::rest::{batch, identity, phexts, ranges, search, usage, watch};
 use crate::front::sq::whole;
 use crate::front::{admin, explorer, mcp, oauth, rest, sq};
 use crate::http::body::Incoming;
@@ -219,8 +219,8 @@ async fn route(
     match &*seen {
         Some(caller) => {
             let method = match paths::verb(parts.uri.path()) {
-                "files" if parts.method == Method::PUT => CallMethod::Write,
-                "files" => CallMethod::Read,
+                "files" | "uploads" if !parts.method.is_safe() => CallMethod::Write,
+                "files" | "uploads" | "parts" => CallMethod::Read,
                 verb => CallMethod::from_verb(verb),
             };
             call_accounting::counted(app, caller, method, served).await
@@ -308,6 +308,7 @@ async fn serve(
         }
         (Route::Phexts, Some(caller)) => Box::pin(phexts::respond(&call, caller)).await,
         (Route::Identity, Some(caller)) => identity::respond(&call, caller),
+        (Route::Usage, Some(caller)) => Box::pin(usage::respond(&call, caller)).await,
         (Route::Search, Some(caller)) => Box::pin(search::respond(&call, caller, body)).await,
         (Route::Watch, Some(caller)) => Box::pin(watch::respond(&call, caller)).await,
         (Route::Batch, Some(caller)) => Box::pin(batch::respond(&call, caller, body)).await,

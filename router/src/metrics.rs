@@ -22,7 +22,7 @@ const BUCKETS: usize = BOUNDS_US.len() + 1;
 /// Status classes, from 1xx to 5xx.
 const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 /// Endpoints that are not calls of a tenant.
-const OTHERS: [&str; 4] = ["admin", "health", "metrics", "files"];
+const OTHERS: [&str; 6] = ["admin", "health", "metrics", "files", "uploads", "parts"];
 const ENDPOINTS: usize = METHODS + OTHERS.len();
 
 /// The endpoint of a request, as far as metrics distinguish them.

@@ -33,6 +33,8 @@ pub(crate) enum Route<'a> {
     Phexts,
     /// The tenant and the key of the request.
     Identity,
+    /// The storage of the tenant, and the reach of its history.
+    Usage,
     /// Finds scrolls by their text.
     Search,
     /// The tenant's changes.
@@ -101,6 +103,7 @@ impl<'a> Route<'a> {
                 .or_else(|| (name == "batch").then_some(Self::Batch))
                 .or_else(|| (name == "phexts").then_some(Self::Phexts))
                 .or_else(|| (name == "identity").then_some(Self::Identity))
+                .or_else(|| (name == "usage").then_some(Self::Usage))
                 .or_else(|| (name == "search").then_some(Self::Search))
                 .or_else(|| (name == "watch").then_some(Self::Watch))
                 .or_else(|| (name == "markdown").then_some(Self::Markdown))
@@ -127,6 +130,7 @@ impl<'a> Route<'a> {
             | Self::Batch
             | Self::Phexts
             | Self::Identity
+            | Self::Usage
             | Self::Markdown
             | Self::Permissions
             | Self::Mcp
@@ -161,7 +165,7 @@ impl<'a> Route<'a> {
             Self::Health(_) | Self::OpenApi | Self::Permissions | Self::Phexts | Self::Watch => {
                 Methods::READ.usage(method)
             }
-            Self::Identity => Methods::READ.usage(method),
+            Self::Identity | Self::Usage => Methods::READ.usage(method),
             Self::Search => Methods::ASK.usage(method),
             Self::Whole(endpoint) => endpoint.methods().usage(method),
             Self::Sq(endpoint) => endpoint.methods().usage(method),
@@ -178,18 +182,19 @@ impl<'a> Route<'a> {
     /// Memory to reserve for the replies of shards and the responses built from them, in bytes.
     /// Batches, watches and MCP reserve memory later, when they know what they read.
     pub fn page_memory_bytes(&self, query: &Query<'_>) -> u64 {
-        use rest::Endpoint::{Diff, History, List, Read, Restore};
+        use rest::Endpoint::{Diff, History, List, Parts, Read, Restore, Uploads};
         match self {
             Self::Whole(
                 whole::Endpoint::Delta | whole::Endpoint::Fetch | whole::Endpoint::Query,
             )
             | Self::Admin(admin::Endpoint::Archive(_)) => 2 * PAGE_MEMORY_BYTES,
-            Self::Whole(_) | Self::Phexts | Self::Rest(Diff | List | Restore, _) => {
+            Self::Whole(_) | Self::Phexts | Self::Rest(Diff | List | Parts | Restore, _) => {
                 PAGE_MEMORY_BYTES
             }
             Self::Rest(Read, _) | Self::Sq(sq::Endpoint::Select) if query.get("at").is_some() => {
                 PAGE_MEMORY_BYTES
             }
+            Self::Rest(Uploads, _) if query.get("from").is_some() => PAGE_MEMORY_BYTES,
             Self::Search | Self::Rest(History, _) => PAGE_MEMORY_BYTES / 8,
             _ => 0,
         }
@@ -213,6 +218,7 @@ impl<'a> Route<'a> {
             | Self::Batch
             | Self::Phexts
             | Self::Identity
+            | Self::Usage
             | Self::Search
             | Self::Watch
             | Self::Markdown

@@ -16,6 +16,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::{Forward, ForwardError};
 use crate::core::pending_calls::PendingCalls;
 use crate::core::tokens::Issuer;
+use crate::core::upload_digests::UploadDigests;
 use crate::core::wait_for_directory::{DIRECTORY_TIMEOUT, wait_for_directory};
 use crate::http::cors::{Cors, OriginError};
 use crate::http::date;
@@ -41,6 +42,7 @@ pub struct App {
     pub metrics: Arc<Metrics>,
     pub budget: Budget,
     pub checksums: ChecksumCache,
+    pub upload_digests: UploadDigests,
 }
 
 impl App {
@@ -58,6 +60,7 @@ impl App {
             feeds: ChangeFeeds::default(),
             budget: Budget::new(&options),
             checksums: ChecksumCache::default(),
+            upload_digests: UploadDigests::default(),
             shards,
             options,
         })

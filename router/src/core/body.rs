@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt};
 use http_body::Body;
 use http_body_util::BodyExt;
 use ranch_proto::shares::{Owner, Share};
@@ -94,17 +95,9 @@ pub async fn read(
     let wait_max = app.options.body_timeout;
     let mut started = Instant::now();
     let (mut first, mut all) = (Bytes::new(), Vec::new());
-    loop {
-        let frame = tokio::time::timeout(wait_max, body.frame());
-        let Some(frame) = frame.await.map_err(|_| ApiError::SlowBody)? else { break };
-        let Ok(data) = frame.map_err(|_| ApiError::BrokenBody)?.into_data() else { continue };
+    while let Some(data) = next_data(&mut body, wait_max).await? {
         let received = (first.len() + all.len() + data.len()) as u64;
-        if received > limit {
-            return Err(ApiError::BodyTooLarge { limit });
-        }
-        if started.elapsed() > wait_max + Duration::from_secs(received / RATE_MIN) {
-            return Err(ApiError::SlowBody);
-        }
+        check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
         let assumed = if received <= ASSUMED_BYTES { ASSUMED_BYTES.min(limit) } else { limit };
         let expected = announced.exact().unwrap_or(assumed);
         let capacity = capacity(received, expected);
@@ -126,6 +119,60 @@ pub async fn read(
         all.extend_from_slice(&data);
     }
     Ok(Received { bytes: if all.is_empty() { first } else { all.into() }, share })
+}
+
+/// The pieces of a body as they arrive, for a caller that reserves their memory. The stream fails
+/// as [`read`] does if the body is too large, too slow or broken.
+pub fn pieces(
+    call: &Call<'_>,
+    body: Incoming,
+    limit: u64,
+) -> BoxStream<'static, Result<Bytes, ApiError>> {
+    let (wait_max, started) = (call.app.options.body_timeout, Instant::now());
+    let next = move |(mut body, received): (Incoming, u64)| async move {
+        let Some(data) = next_data(&mut body, wait_max).await? else { return Ok(None) };
+        let received = received + data.len() as u64;
+        check_progress(received, limit, started.elapsed().saturating_sub(wait_max))?;
+        Ok::<_, ApiError>(Some((data, (body, received))))
+    };
+    stream::try_unfold((body, 0), next).boxed()
+}
+
+/// Refuses a body that is not empty. `expected` completes the sentence "body must be".
+pub async fn refuse(
+    call: &Call<'_>,
+    caller: &Caller,
+    body: Incoming,
+    expected: &'static str,
+) -> Result<(), ApiError> {
+    match read(call, Some(caller), body, BodyLimit::plain(0)).await {
+        Err(ApiError::BodyTooLarge { .. }) => {
+            Err(ApiError::BadParameter { field: "body", expected })
+        }
+        outcome => outcome.map(drop),
+    }
+}
+
+/// The next bytes of a body; `None` at its end.
+async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Bytes>, ApiError> {
+    loop {
+        let frame = tokio::time::timeout(wait_max, body.frame());
+        let Some(frame) = frame.await.map_err(|_| ApiError::SlowBody)? else { return Ok(None) };
+        if let Ok(data) = frame.map_err(|_| ApiError::BrokenBody)?.into_data() {
+            return Ok(Some(data));
+        }
+    }
+}
+
+/// Checks the bytes that have arrived. `overtime` is the time since the first timeout.
+fn check_progress(received: u64, limit: u64, overtime: Duration) -> Result<(), ApiError> {
+    if received > limit {
+        return Err(ApiError::BodyTooLarge { limit });
+    }
+    if overtime > Duration::from_secs(received / RATE_MIN) {
+        return Err(ApiError::SlowBody);
+    }
+    Ok(())
 }
 
 /// The size of a buffer for `received` bytes, in steps that end exactly at the `expected` length.

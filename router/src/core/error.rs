@@ -137,6 +137,24 @@ pub enum ApiError {
     FileAtCoordinate,
     #[error("the range begins after the end of the scroll, which has {length} bytes")]
     RangeBeyondEnd { length: u64 },
+    #[error("there is no such upload: it was committed or abandoned, has expired, or never began")]
+    NoUpload,
+    /// A write needs an upload that does not exist.
+    #[error(
+        "there is no such upload: it was committed or abandoned, has expired, or never began; \
+         nothing was changed. Send its bytes again"
+    )]
+    UploadEnded,
+    #[error("the upload lacks the bytes from {start} up to {end}; nothing was changed")]
+    UploadIncomplete { start: u64, end: u64 },
+    #[error("the upload with this name has the size {size}; abandon it, or use another name")]
+    UploadSize { size: u64 },
+    #[error("the uploaded bytes have the hash {found}; nothing was changed. Send them again")]
+    UploadHash { found: String },
+    #[error("the upload has too many gaps or small pieces; abandon it, and send longer ranges")]
+    UploadFragmented,
+    #[error("this tenant has too many open uploads; commit or abandon some of them")]
+    TooManyUploads,
     /// The client stopped sending in the middle of a body.
     #[error("the body ended early")]
     BrokenBody,

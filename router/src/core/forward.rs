@@ -17,9 +17,12 @@ mod relocate;
 mod retry_policy;
 mod scope;
 mod staged;
+mod uploads;
 
 pub use error::ForwardError;
 pub use scope::{Permissions, RequestKey};
+pub use uploads::UploadId;
+pub(crate) use uploads::text_of_upload;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -130,9 +133,15 @@ impl<S: Shards> Forward<S> {
         crate::core::access::note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
         let bytes = command.encoded_len() + ADDED_BYTES_MAX;
-        if bytes > Limit::CommandBytes.of(COMMAND_BYTES_MAX) && command.range.is_none() {
-            // This path is rare and its future is large. With the box, the future of a plain write
-            // stays small.
+        if bytes > Limit::CommandBytes.of(COMMAND_BYTES_MAX)
+            && command.range.is_none()
+            && command.ops.first().is_some_and(|op| op.uploaded.is_none())
+        {
+            // These paths are rare and their futures are large. With the boxes, the future of a
+            // plain write stays small.
+            if self.can_upload(&command) {
+                return Box::pin(self.write_uploaded(location, command)).await;
+            }
             return Box::pin(self.staged(location, command)).await;
         }
         command.sent_after = Some(self.sent_after(location.shard).await);

@@ -1,10 +1,12 @@
 //! Single scrolls: their addresses, reading and changing them. All endpoints for single scrolls use
 //! this, so that limits, conditions and headers are the same everywhere.
 
+pub(crate) mod attributes;
 pub(crate) mod exclusions;
 pub(crate) mod expiry;
 mod feed_reader;
 pub(crate) mod files;
+mod followed;
 pub(crate) mod history;
 pub(crate) mod links;
 pub(crate) mod pages;
@@ -16,14 +18,17 @@ pub(crate) mod scroll_counts;
 pub(crate) mod search;
 pub(crate) mod source;
 pub(crate) mod steps;
+pub(crate) mod uploads;
+pub(crate) mod usage;
 pub(crate) mod watcher;
 
 use bytes::Bytes;
 use http::header::{HeaderName, HeaderValue};
+use prost::Message as _;
 use ranch_proto::phext::{PhextName, find_delimiter};
 use ranch_proto::schema::{
-    Command, GetScroll, Idempotency, Op, OpResult, OpStatus, ReadRequest, Scroll, op::Kind,
-    read_reply, read_request,
+    Attributes, Command, GetScroll, Idempotency, Op, OpResult, OpStatus, ReadRequest, Scroll,
+    UploadedContents, op::Kind, read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, RequestId, ScrollType};
@@ -117,10 +122,12 @@ pub async fn update(
     address: ScrollAddress,
     body: Incoming,
 ) -> Result<Response, ApiError> {
+    let attributes = attributes::of_query(call)?;
     let text = self::text(call, caller, body).await?;
     let length = text.len();
     let sentence = |_| format!("Updated {length} bytes");
-    change(call, caller, address, Change::new(Kind::Write, text), sentence).await
+    let write = Change { attributes, ..Change::new(Kind::Write, text) };
+    change(call, caller, address, write, sentence).await
 }
 
 /// Deletes a scroll, also for `delete/{c}`.
@@ -213,94 +220,152 @@ pub struct Change<'a> {
     pub kind: Kind,
     pub text: Bytes,
     pub scroll_type: ScrollType<'a>,
-    pub restore: Option<Restore<'a>>,
+    pub attributes: Option<Attributes>,
+    /// The upload that has the contents, of which `text` is then the beginning.
+    pub uploaded: Option<Box<UploadedContents>>,
+    /// How the request names contents that it does not carry: the `at` of a restore, or the
+    /// parameters of a commit. This identifies the request instead of the contents, because an age
+    /// such as `10m` may lead to another text in a retry, and a committed upload is gone.
+    pub reference: Option<&'a str>,
+    /// The revision of a restored version, if it was at the same address; otherwise 0.
+    pub reverts_to: u64,
 }
 
 impl Change<'_> {
     pub fn new(kind: Kind, text: Bytes) -> Self {
-        Self { kind, text, scroll_type: ScrollType::Text, restore: None }
+        Self {
+            kind,
+            text,
+            scroll_type: ScrollType::Text,
+            attributes: None,
+            uploaded: None,
+            reference: None,
+            reverts_to: 0,
+        }
     }
-}
-
-/// What makes a write a restore.
-#[derive(Clone, Copy)]
-pub struct Restore<'a> {
-    /// The `at` from which the text was taken.
-    pub moment: &'a str,
-    /// The revision of that version, if it was at the same address; otherwise 0.
-    pub revision: u64,
 }
 
 /// Serves an HTTP request that changes one scroll. The response has the text that `sentence` builds
 /// from the number of bytes that the shard has counted.
-///
-/// The moment of a restore identifies the request instead of the text, because an age such as `10m`
-/// may lead to another text in a retry.
-/// A restore without contents changes nothing: it gets the first response for its idempotency key,
-/// or [`ApiError::Changed`].
 pub async fn change(
     call: &Call<'_>,
     caller: &Caller,
     address: ScrollAddress,
-    Change { kind, text, scroll_type, restore }: Change<'_>,
+    change: Change<'_>,
     sentence: impl FnOnce(u64) -> String,
 ) -> Result<Response, ApiError> {
-    let moment = restore.map(|restore| restore.moment);
+    let Change { kind, text, scroll_type, attributes, uploaded, reference, reverts_to } = change;
     let is_empty = kind == Kind::Write && text.is_empty() && scroll_type == ScrollType::Text;
-    let kind = if is_empty && moment.is_none() { Kind::Delete } else { kind };
-    let coordinate = address.coordinate;
+    let kind = if is_empty { Kind::Delete } else { kind };
+    let (op, revisions) = requested_op(call, kind, address.phext, &address.coordinate)?;
+    let (media_type, attributes) = (scroll_type.to_wire(), attributes.filter(|_| !is_empty));
+    let op = Op { text, media_type, attributes, uploaded, reverts_to, ..op };
+    let idempotency = idempotency_of(call, caller, &op, reference, &revisions).await?;
+    let result = apply(call, caller, op, revisions, idempotency).await?;
+    if kind == Kind::Touch && result.revision == 0 {
+        let coordinate = address.coordinate.to_string();
+        return Err(ApiError::NoScroll { coordinate, applied: None });
+    }
+    let scroll_type = if kind == Kind::Write { scroll_type } else { result.scroll_type() };
+    Ok(changed(caller, &address.coordinate, &result, scroll_type, sentence))
+}
+
+/// Serves a write whose contents are `gone`, perhaps because its first attempt has succeeded. This
+/// changes nothing: the result is the first response for the idempotency key, or else `gone`.
+pub async fn repeat(
+    call: &Call<'_>,
+    caller: &Caller,
+    address: &ScrollAddress,
+    reference: &str,
+    gone: ApiError,
+    sentence: impl FnOnce(u64) -> String,
+) -> Result<Response, ApiError> {
+    if !has_idempotency_key(call) {
+        return Err(gone);
+    }
+    let (phext, coordinate) = (address.phext.clone(), &address.coordinate);
+    let (op, revisions) = requested_op(call, Kind::Write, phext, coordinate)?;
+    let idempotency = idempotency_of(call, caller, &op, Some(reference), &revisions).await?;
+    // No scroll has this revision, so only a known idempotency key succeeds.
+    let probe = Op { if_revision: Some(u64::MAX), ..op };
+    let result = match apply(call, caller, probe, Vec::new(), idempotency).await {
+        Err(ApiError::Changed { .. }) => return Err(gone),
+        repeated => repeated?,
+    };
+    // The write has succeeded, whether or not its media type can still be found.
+    let page = history::list(call, caller, address, result.revision + 1, 1).await;
+    let versions = page.unwrap_or_default().versions;
+    let written = versions.first().filter(|version| version.revision == result.revision);
+    let media_type = written.and_then(ranch_proto::schema::Change::media_type);
+    let scroll_type = ScrollType::from_wire(media_type.unwrap_or_default());
+    Ok(changed(caller, coordinate, &result, scroll_type, sentence))
+}
+
+/// An operation without contents, with the condition and the expiry of the request. The second
+/// value has further revisions that the condition accepts.
+fn requested_op(
+    call: &Call<'_>,
+    kind: Kind,
+    phext: String,
+    coordinate: &Coordinate,
+) -> Result<(Op, Vec<u64>), ApiError> {
     let mut revisions = preconditions::for_write(call.headers)?;
     revisions.reverse();
     let Lifetime { ttl_ms, keeps_expiry } = Lifetime::of_query(call)?;
-    let mut op = Op {
+    let op = Op {
         kind: kind.into(),
-        phext: address.phext,
+        phext,
         coordinate: coordinate.to_key().into(),
-        text,
         if_revision: revisions.pop(),
         ttl_ms,
         keeps_expiry,
-        media_type: scroll_type.to_wire(),
-        reverts_to: restore.map_or(0, |restore| restore.revision),
         ..Op::default()
     };
-    let mut content = Bytes::new();
-    if has_idempotency_key(call) {
-        let op = Op {
-            text: if moment.is_some() { Bytes::new() } else { op.text.clone() },
-            media_type: if moment.is_some() { String::new() } else { op.media_type.clone() },
-            ..op.clone()
-        };
-        let (length, of_op) = (op.text.len(), move || content_of(&op));
-        content = call.app.budget.compute(caller.owner(), length, of_op).await?;
-        if moment.is_some() || !revisions.is_empty() {
-            let others: Vec<_> = revisions.iter().flat_map(|it| it.to_be_bytes()).collect();
-            content = hash([&content, moment.unwrap_or_default().as_bytes(), &others]);
-        }
+    Ok((op, revisions))
+}
+
+/// The Idempotency-Key of a request that changes one scroll, if it has one.
+async fn idempotency_of(
+    call: &Call<'_>,
+    caller: &Caller,
+    op: &Op,
+    reference: Option<&str>,
+    other_revisions: &[u64],
+) -> Result<Option<Idempotency>, ApiError> {
+    if !has_idempotency_key(call) {
+        return Ok(None);
     }
-    let idempotency = idempotency(call, &caller.tenant, || content)?;
-    if is_empty && moment.is_some() {
-        // No scroll has this revision, so only a known idempotency key succeeds.
-        op.if_revision = Some(u64::MAX);
-        revisions.clear();
+    let mut op = Box::new(op.clone());
+    if reference.is_some() {
+        (op.text, op.media_type, op.attributes) = (Bytes::new(), String::new(), None);
     }
-    let result = apply(call, caller, op, revisions, idempotency).await?;
-    if kind == Kind::Touch && result.revision == 0 {
-        return Err(ApiError::NoScroll { coordinate: coordinate.to_string(), applied: None });
+    let (length, of_op) = (op.text.len(), move || content_of(&op));
+    let mut content = call.app.budget.compute(caller.owner(), length, of_op).await?;
+    if reference.is_some() || !other_revisions.is_empty() {
+        let others: Vec<_> = other_revisions.iter().flat_map(|it| it.to_be_bytes()).collect();
+        content = hash([&content, reference.unwrap_or_default().as_bytes(), &others]);
     }
+    idempotency(call, &caller.tenant, || content)
+}
+
+/// The response to a change of one scroll.
+fn changed(
+    caller: &Caller,
+    coordinate: &Coordinate,
+    result: &OpResult,
+    scroll_type: ScrollType<'_>,
+    sentence: impl FnOnce(u64) -> String,
+) -> Response {
     let mut response = response::text(sentence(result.bytes));
     expiry::add_header(&mut response, result.ttl_ms);
-    files::add_header(
-        &mut response,
-        if kind == Kind::Write { scroll_type } else { result.scroll_type() },
-    );
+    files::add_header(&mut response, scroll_type);
     let headers = response.headers_mut();
     headers.insert(REVISION, HeaderValue::from(result.revision));
     let stored_at = coordinate.namespaced(&caller.tenant);
     if let Ok(stored_at) = HeaderValue::from_maybe_shared(Bytes::from(stored_at)) {
         headers.insert(STORED_AT, stored_at);
     }
-    Ok(response)
+    response
 }
 
 /// Applies one operation exactly once, for any front end. Its condition also holds if the scroll
@@ -337,6 +402,8 @@ pub fn check(result: &OpResult) -> Result<(), ApiError> {
         OpStatus::OpQuotaExceeded => Err(ApiError::QuotaExceeded),
         OpStatus::OpTooLarge => Err(ApiError::ScrollFull),
         OpStatus::OpIsFile => Err(ApiError::IsFile),
+        OpStatus::OpNotStaged => Err(ApiError::UploadEnded),
+        OpStatus::OpStagingFull => Err(ApiError::TooManyUploads),
         OpStatus::OpKeyReused => Err(ApiError::KeyReused),
         OpStatus::OpTenantGone => Err(ApiError::Unauthorized),
         status => {
@@ -380,6 +447,10 @@ pub fn content_of(op: &Op) -> Bytes {
     let content = match op.scroll_type() {
         ScrollType::Text => content,
         ScrollType::File(media_type) => hash([&content[..], b"file", media_type.as_bytes()]),
+    };
+    let content = match &op.attributes {
+        None => content,
+        Some(attributes) => hash([&content[..], b"attributes", &attributes.encode_to_vec()]),
     };
     // Operations without a time to live keep the hash that earlier versions compute.
     match op.ttl_ms {

@@ -7,10 +7,13 @@ mod groups;
 mod history;
 pub(crate) mod identity;
 pub(crate) mod list;
+mod parts;
 pub(crate) mod phexts;
 pub(crate) mod ranges;
 pub(crate) mod search;
 mod touch;
+mod uploads;
+pub(crate) mod usage;
 pub(crate) mod watch;
 
 use http::StatusCode;
@@ -26,6 +29,7 @@ use crate::core::describe::{
 };
 use crate::core::error::ApiError;
 use crate::core::params::path_argument;
+use crate::core::scrolls::attributes::{EXECUTABLE, MTIME_MS};
 use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
 use crate::core::scrolls::past::{self, AS_OF, MOMENT};
 use crate::core::scrolls::{self, ScrollAddress};
@@ -55,6 +59,10 @@ pub enum Endpoint {
     Touch,
     /// Downloads or uploads any bytes.
     Files,
+    /// Adds bytes to an upload, shows it or abandons it.
+    Uploads,
+    /// Lists the parts of a version.
+    Parts,
 }
 
 impl Endpoint {
@@ -69,16 +77,19 @@ impl Endpoint {
             "restore" => Self::Restore,
             "touch" => Self::Touch,
             "files" => Self::Files,
+            "uploads" => Self::Uploads,
+            "parts" => Self::Parts,
             _ => return None,
         })
     }
 
     pub fn methods(self) -> Methods {
         match self {
-            Self::Read | Self::List | Self::Diff => Methods::READ,
+            Self::Read | Self::List | Self::Diff | Self::Parts => Methods::READ,
             Self::History => Methods::READ_AND_DELETE,
             Self::Write => Methods::PUT,
             Self::Files => files::METHODS,
+            Self::Uploads => uploads::METHODS,
             Self::Delete => Methods::DELETE,
             Self::Restore | Self::Touch => Methods::POST,
         }
@@ -92,7 +103,13 @@ impl Endpoint {
             Self::List => ["group", "at", "deleted"].iter().any(|it| params::is_given(query, it)),
             Self::Delete => params::is_given(query, "recursive"),
             Self::Write => false,
-            Self::Diff | Self::History | Self::Restore | Self::Touch | Self::Files => true,
+            Self::Diff
+            | Self::History
+            | Self::Restore
+            | Self::Touch
+            | Self::Files
+            | Self::Uploads
+            | Self::Parts => true,
         }
     }
 }
@@ -122,6 +139,8 @@ pub async fn respond(
         Endpoint::Write => scrolls::update(call, caller, address, body).await,
         Endpoint::Delete => scrolls::delete(call, caller, address).await,
         Endpoint::Files => Box::pin(files::respond(call, caller, address, body)).await,
+        Endpoint::Uploads => Box::pin(uploads::respond(call, caller, address, body)).await,
+        Endpoint::Parts => Box::pin(parts::respond(call, caller, address)).await,
         Endpoint::Touch => Box::pin(touch::respond(call, caller, address)).await,
         Endpoint::History if call.method == http::Method::DELETE => {
             Box::pin(ranges::erase_history(call, caller, address)).await
@@ -164,11 +183,14 @@ async fn read(
     Ok(response)
 }
 
-const WRITE: &[Parameter] = &[AT, P, S, TTL_S, KEEP_TTL, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
+const WRITE: &[Parameter] =
+    &[AT, P, S, TTL_S, KEEP_TTL, MTIME_MS, EXECUTABLE, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const UPDATED: &[Reply] = &[text("`Updated N bytes`.")];
 const LISTED: &[Reply] = &[text("One coordinate a line, or JSON if requested or with `group`.")
     .or_json::<list::ListResponse<'_>>()];
 const LONG: Parameter = query("long", describe::FLAG, "Include sizes, revisions and times.");
+const HASHES: Parameter =
+    query("hashes", describe::FLAG, "Also compute the hashes of texts that were appended to.");
 const GROUP: Parameter = query(
     "group",
     r#"{"type": "integer", "enum": [3, 6, 9]}"#,
@@ -201,6 +223,10 @@ pub static OPERATIONS: &[Operation] = &[
     touch::TOUCH,
     files::DOWNLOAD,
     files::UPLOAD,
+    uploads::ADD,
+    uploads::SHOW,
+    uploads::ABANDON,
+    parts::LIST,
     operation(
         HttpMethod::Get,
         "history/{c}",
@@ -238,14 +264,14 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Get,
         "list",
         "List all coordinates",
-        &[P, LONG, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
+        &[P, LONG, HASHES, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
         LISTED,
     ),
     operation(
         HttpMethod::Get,
         "list/{prefix}",
         "List the coordinates that match a pattern",
-        &[PREFIX, P, LONG, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
+        &[PREFIX, P, LONG, HASHES, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
         LISTED,
     ),
 ];

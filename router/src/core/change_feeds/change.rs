@@ -4,11 +4,12 @@ use bytes::Bytes;
 use ranch_api::changes::{self, ChangeCause, ChangeOp};
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_BYTES_MAX;
-use ranch_proto::schema::{Change, ChangeKind};
+use ranch_proto::schema::{Attributes, Change, ChangeKind};
 use ranch_proto::shares::Share;
 
 use super::Cursor;
 use crate::core::forward::ForwardError;
+use crate::core::version_info;
 use crate::http::date;
 
 /// What ends a server-sent event.
@@ -29,6 +30,9 @@ pub struct SharedChange {
     pub cause: Option<ChangeCause>,
     /// Present if a file was written.
     pub media_type: Option<String>,
+    /// The printed hash of the contents, if it is known.
+    pub hash: Option<String>,
+    pub attributes: Attributes,
     event: Bytes,
     /// Where the JSON begins in `event`.
     json_at: usize,
@@ -46,6 +50,8 @@ impl SharedChange {
         let is_deletion = change.kind() == ChangeKind::ChangeDelete;
         let cursor = Cursor::new(change.revision, listed);
         let cause = ChangeCause::of(&change);
+        let hash = version_info::printed_hash(&change.hash);
+        let attributes = version_info::attributes(&change);
         let data = changes::Change {
             revision: change.revision,
             op: if is_deletion { ChangeOp::Delete } else { ChangeOp::Write },
@@ -55,6 +61,10 @@ impl SharedChange {
             modified: date::rfc3339(change.modified_ms),
             cause,
             media_type: change.media_type().map(Into::into),
+            hash: hash.clone(),
+            mtime_ms: attributes.mtime_ms,
+            executable: attributes.executable(),
+            expires: change.expires,
             key_id: change.key_id().map(Into::into),
             cursor: cursor.listed().map(|_| cursor),
             text: text.map_err(|_| ForwardError::InvalidReply)?.map(Into::into),
@@ -77,6 +87,8 @@ impl SharedChange {
             modified_ms,
             cause,
             media_type,
+            hash,
+            attributes,
             event,
             json_at,
         })

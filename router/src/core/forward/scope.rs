@@ -3,6 +3,7 @@
 //! - A request that names scrolls is refused unless all of them are in the scope.
 //! - A request that selects scrolls carries the scope, and the shard treats all other scrolls as
 //!   absent. Its reply is checked again.
+//! - A request about an upload needs an id, which a key gets only for a scroll that it may write.
 //! - Any other request is refused, including kinds of requests that are added later.
 
 use std::mem::take;
@@ -42,6 +43,10 @@ impl RequestKey {
         let scope_bytes = record.scope.iter().map(of_rule).sum::<usize>() as u32;
         let (is_scoped, is_grant) = (record.is_scoped(), record.grant.is_some());
         Some(Self { hash, is_scoped, is_grant, scope_bytes })
+    }
+
+    pub(super) fn hash(self) -> KeyHash {
+        self.hash
     }
 
     /// The memory that the key's scope takes while a request waits for its shard, in bytes.
@@ -203,6 +208,7 @@ impl Permissions {
                 many.scrolls.iter().all(|get| has(&get.phext, &get.coordinate))
             }
             Some(Kind::Part(get)) => has(&get.phext, &get.coordinate),
+            Some(Kind::Parts(list)) => has(&list.phext, &list.coordinate),
             Some(Kind::Versions(list)) => has(&list.phext, &list.coordinate),
             Some(Kind::Version(get)) => has(&get.phext, &get.coordinate),
             Some(
@@ -235,6 +241,7 @@ impl Permissions {
                 Kind::Get(_)
                 | Kind::Many(_)
                 | Kind::Part(_)
+                | Kind::Parts(_)
                 | Kind::Revision(_)
                 | Kind::Dropped(_)
                 | Kind::Size(_),

@@ -5,6 +5,8 @@
 //!
 //! Each part finds the leader on its own, so a change of the leader needs no handling here. If the
 //! parts are gone when they are to be executed, all are sent again.
+//!
+//! From cluster version 6 on, a command with a single write is sent as an upload instead.
 
 use std::time::{Duration, Instant};
 
@@ -47,8 +49,7 @@ impl<S: Shards> Forward<S> {
         if cut.length() > STAGED_BYTES_MAX {
             return Err(ForwardError::Invalid);
         }
-        let mib = u32::try_from(cut.length() >> 20).unwrap_or(u32::MAX);
-        let until = Instant::now() + self.deadline + TIME_PER_MIB * mib;
+        let until = self.staging_deadline(cut.length());
         for _ in 0..ROUNDS {
             host::reached("a command is sent in parts");
             self.stage(location, &cut, until).await?;
@@ -65,8 +66,14 @@ impl<S: Shards> Forward<S> {
         Err(ForwardError::Unavailable)
     }
 
+    /// The time by which all parts of a command with this many bytes must have been stored.
+    pub(super) fn staging_deadline(&self, length: u64) -> Instant {
+        let mib = (length.min(STAGED_BYTES_MAX) >> 20) as u32;
+        Instant::now() + self.deadline + TIME_PER_MIB * mib
+    }
+
     /// Asks the shard whether it would refuse a command, and returns the refusal.
-    async fn try_out(
+    pub(super) async fn try_out(
         &self,
         location: TenantLocation,
         command: &Command,
@@ -106,15 +113,28 @@ impl<S: Shards> Forward<S> {
         part: u32,
         until: Instant,
     ) -> Result<(), ForwardError> {
+        let result = self.send_part(location, cut.part(part), until).await?;
+        // If the tenant is gone, the commit reports it.
+        if is(&result, OpStatus::OpOk) || is(&result, OpStatus::OpTenantGone) {
+            return Ok(());
+        }
+        Err(invalid_reply(location.shard))
+    }
+
+    /// Sends a command that stores a part, and repeats it while the shard has no room.
+    pub(super) async fn send_part(
+        &self,
+        location: TenantLocation,
+        part: Command,
+        until: Instant,
+    ) -> Result<CommandResult, ForwardError> {
         loop {
-            let sent = self.command_by(location, cut.part(part), RequestKind::Write, until).await;
+            let request_id = Bytes::copy_from_slice(&RequestId::random().0);
+            let attempt = Command { request_id, ..part.clone() };
+            let sent = self.command_by(location, attempt, RequestKind::Write, until).await;
             let result = sent.map_err(without_effect)?;
-            // If the tenant is gone, the commit reports it.
-            if is(&result, OpStatus::OpOk) || is(&result, OpStatus::OpTenantGone) {
-                return Ok(());
-            }
             if !is(&result, OpStatus::OpStagingFull) {
-                return Err(invalid_reply(location.shard));
+                return Ok(result);
             }
             if Instant::now() + WAIT >= until {
                 return Err(ForwardError::Overloaded);
@@ -124,7 +144,7 @@ impl<S: Shards> Forward<S> {
     }
 
     /// Sends a command with the usual request deadline, or with `until` if that is earlier.
-    async fn command_by(
+    pub(super) async fn command_by(
         &self,
         location: TenantLocation,
         command: Command,
@@ -163,7 +183,7 @@ fn trial_of(command: &Command) -> Option<Command> {
 
 /// Converts the error of a part or a trial. Neither has an effect on its own, so its outcome is
 /// never unknown.
-fn without_effect(error: ForwardError) -> ForwardError {
+pub(super) fn without_effect(error: ForwardError) -> ForwardError {
     match error {
         ForwardError::OutcomeUnknown => ForwardError::Unavailable,
         other => other,
@@ -176,6 +196,6 @@ pub(super) fn lacks_parts(reply: &reply::Body) -> bool {
 }
 
 /// Whether the command has a single result with this status.
-fn is(result: &CommandResult, status: OpStatus) -> bool {
+pub(super) fn is(result: &CommandResult, status: OpStatus) -> bool {
     matches!(&result.results[..], [only] if only.status() == status)
 }

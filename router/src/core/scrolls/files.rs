@@ -4,22 +4,26 @@
 //! [`Source::with_files`] do. So code that knows only texts never receives other bytes.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::stream::{self, BoxStream, StreamExt};
 use http::header::{HeaderName, HeaderValue};
 use ranch_proto::schema::get_version::At;
-use ranch_proto::schema::{GetScroll, Scroll};
+use ranch_proto::schema::{self, GetScroll, ListParts, Scroll, read_reply, read_request};
 use ranch_proto::value::PART_BYTES;
 use ranch_proto::{Coordinate, ScrollType, media_type};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls::ScrollAddress;
+use crate::core::scrolls::followed::FollowedVersion;
 use crate::core::scrolls::history::{self, Part};
 use crate::core::scrolls::source::Source;
+use crate::core::version_info;
 use crate::http::SMALL_BYTES;
 use crate::http::response::Response;
 
@@ -46,6 +50,11 @@ pub fn type_at(coordinate: &Coordinate, given: Option<String>) -> Result<String,
     Ok(given.unwrap_or_else(|| of_path().to_owned()))
 }
 
+/// Checks the size of a new file.
+pub fn check_size(length: u64, limit: u64) -> Result<(), ApiError> {
+    if length > limit { Err(ApiError::ScrollTooLarge { limit }) } else { Ok(()) }
+}
+
 /// Adds the media type to a response about one scroll, if that is a file.
 pub fn add_header(response: &mut Response, scroll_type: ScrollType<'_>) {
     if let Some(Ok(value)) = scroll_type.media_type().map(HeaderValue::from_str) {
@@ -54,6 +63,7 @@ pub fn add_header(response: &mut Response, scroll_type: ScrollType<'_>) {
 }
 
 /// One version of a text or a file, of which at most the first part has been read.
+#[derive(Clone)]
 pub struct Download {
     source: Source,
     /// Differs from the requested phext for a version from before a move.
@@ -73,24 +83,58 @@ impl Download {
     ) -> Result<Self, ApiError> {
         let source = Source::new(call, caller)?.with_files();
         if let Some(at) = at {
-            let Part { address, version, text, .. } =
-                history::part(call, caller, address, at, 0).await?;
-            let scroll = Scroll {
-                coordinate: address.key(),
-                revision: version.revision,
-                modified_ms: version.modified_ms,
-                length: version.length,
-                media_type: version.media_type().unwrap_or_default().to_owned(),
-                text: Some(text),
-                ..Scroll::default()
-            };
-            return Ok(Self { source, phext: address.phext, scroll, applied: None });
+            return Ok(Self::of_version(
+                source,
+                history::part(call, caller, address, at, 0).await?,
+            ));
         }
         let phext = address.phext.clone();
         let get = GetScroll { phext: phext.clone(), coordinate: address.key() };
         let (scroll, applied) = source.scroll(get).await?;
         let none = || ApiError::NoScroll { coordinate: address.coordinate.to_string(), applied };
         Ok(Self { source, phext, scroll: scroll.ok_or_else(none)?, applied })
+    }
+
+    /// The version of which `first` is the first part.
+    pub fn of_version(source: Source, first: Part) -> Self {
+        let Part { address, version, text, parts } = first;
+        let mut scroll = Scroll {
+            coordinate: address.key(),
+            revision: version.revision,
+            modified_ms: version.modified_ms,
+            length: version.length,
+            media_type: version.media_type().unwrap_or_default().to_owned(),
+            attributes: Some(version_info::attributes(&version)),
+            hash: version.hash,
+            ..Scroll::default()
+        };
+        if scroll.hash.is_empty() && parts <= 1 {
+            scroll.hash = Bytes::copy_from_slice(&xxh3_128(&text).to_be_bytes());
+        }
+        scroll.text = Some(text);
+        Self { source, phext: address.phext, scroll, applied: None }
+    }
+
+    /// Some consecutive stored parts without their bytes, and the position of the first one, which
+    /// contains `offset`. There are none if that byte is in no part, such as an appended one.
+    pub async fn stored_parts(
+        &self,
+        offset: u64,
+    ) -> Result<(u64, Vec<schema::Part>), ForwardError> {
+        let (phext, coordinate) = (self.phext.clone(), self.scroll.coordinate.clone());
+        let list = ListParts { phext, coordinate, revision: self.scroll.revision, offset };
+        let leader = self.source.clone().pinned(self.scroll.revision);
+        let Some(read_reply::Kind::Parts(page)) =
+            leader.ask(read_request::Kind::Parts(list)).await?.0
+        else {
+            return Err(ForwardError::InvalidReply);
+        };
+        let first =
+            page.parts.first().map(|part| page.offset..page.offset + u64::from(part.length));
+        if first.is_some_and(|first| !first.contains(&offset)) {
+            return Err(ForwardError::InvalidReply);
+        }
+        Ok((page.offset, page.parts))
     }
 
     /// All bytes, if they are too few to count towards the tenant's share of the memory.
@@ -100,21 +144,19 @@ impl Download {
     }
 
     /// Streams a range that lies within the scroll. Only the parts that overlap it are read, and
-    /// the memory does not depend on its length. The stream fails if the version is replaced
-    /// meanwhile and the history has no room for it.
+    /// the memory does not depend on its length. The stream continues if the scroll is moved. It
+    /// fails if the version is replaced meanwhile and the history has no room for it.
     pub async fn read(
         self,
         range: Range<u64>,
-    ) -> Result<impl Stream<Item = Result<Bytes, ForwardError>> + Send + 'static + use<>, ApiError>
-    {
+    ) -> Result<BoxStream<'static, Result<Bytes, ForwardError>>, ForwardError> {
         let Self { source, phext, mut scroll, .. } = self;
         let part_bytes = PART_BYTES as u64;
         // One more part is being sent.
         let memory = scroll.length.min((IN_FLIGHT as u64 + 1) * part_bytes);
         let mut first = scroll.text.take().filter(|_| range.start < part_bytes);
-        // The other fields would keep the buffer of the first part alive.
-        let coordinate = scroll.coordinate.to_vec().into();
-        let version = Scroll { coordinate, revision: scroll.revision, ..Scroll::default() };
+        let version = Arc::new(FollowedVersion::new(source.clone(), phext, &scroll));
+        // Its other fields would keep the buffer of the first part alive.
         drop(scroll);
         let share = if let Some(share) = source.budget().texts.try_take(source.owner(), memory) {
             share
@@ -125,16 +167,15 @@ impl Download {
         let parts = range.start / part_bytes..range.end.div_ceil(part_bytes);
         let pieces = stream::iter(parts).map(move |number| {
             let _held = &share;
-            let (source, phext, version) = (source.clone(), phext.clone(), version.clone());
+            let version = Arc::clone(&version);
             let (known, offset) = (first.take(), number * part_bytes);
             let start = range.start.saturating_sub(offset) as usize;
             let end = (range.end - offset).min(part_bytes) as usize;
             async move {
                 let part = match known {
-                    Some(part) => Some(part),
-                    None => source.part(&phext, &version, number as u32).await?,
+                    Some(part) => part,
+                    None => version.part(number as u32).await?,
                 };
-                let part = part.ok_or(ForwardError::HistoryDropped)?;
                 if part.len() < end {
                     Err(ForwardError::InvalidReply)
                 } else {
@@ -142,6 +183,6 @@ impl Download {
                 }
             }
         });
-        Ok(pieces.buffered(IN_FLIGHT))
+        Ok(pieces.buffered(IN_FLIGHT).boxed())
     }
 }

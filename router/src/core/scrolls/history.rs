@@ -20,6 +20,7 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::params::Query;
 use crate::core::scrolls::ScrollAddress;
+use crate::core::version_info;
 use crate::http::date;
 
 /// Maximum versions in a response.
@@ -53,12 +54,17 @@ pub fn described(call: &Call<'_>, caller: &Caller, change: &Change) -> Version {
     let (revision, bytes, cause) = (change.revision, change.length, ChangeCause::of(change));
     let key_id = key_id.map(str::to_owned);
     let media_type = change.media_type().map(str::to_owned);
+    let attributes = version_info::attributes(change);
     Version {
         revision,
         op,
         bytes,
         modified,
         media_type,
+        hash: version_info::printed_hash(&change.hash),
+        mtime_ms: attributes.mtime_ms,
+        executable: attributes.executable(),
+        dropped: change.is_dropped,
         cause,
         key_id,
         key_label,
@@ -105,6 +111,17 @@ pub async fn list(
     let (phext, coordinate) = (address.phext.clone(), address.key());
     let list = ListVersions { phext, coordinate, before, limit, moves_until: Some(u64::MAX) };
     moves::page(call, caller, list).await
+}
+
+/// Whether the history has the version that the change with this revision has replaced or deleted.
+pub async fn can_undo(
+    call: &Call<'_>,
+    caller: &Caller,
+    address: &ScrollAddress,
+    revision: u64,
+) -> bool {
+    let page = list(call, caller, address, revision, 1).await.unwrap_or_default();
+    page.versions.first().is_some_and(|it| it.kind() != ChangeKind::ChangeDelete && !it.is_dropped)
 }
 
 /// A page of the versions at one address. It can exceed the limit if the shard pauses among erased

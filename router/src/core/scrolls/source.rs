@@ -11,7 +11,7 @@ use ranch_proto::schema::{
     GetMany, GetPart, GetScroll, ReadRequest, Scroll, TenantRecord, read_reply, read_request,
 };
 use ranch_proto::shares::Owner;
-use ranch_proto::value::PART_BYTES;
+use ranch_proto::value::{PART_BYTES, SCROLL_MAX};
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
@@ -161,6 +161,10 @@ impl Source {
         for _ in 0..ATTEMPTS {
             if known.parts == 0 && known.length <= SMALL_BYTES {
                 return Ok(Some(known));
+            }
+            if known.length > SCROLL_MAX {
+                // A large file has replaced the text. The next request will find the file at once.
+                break;
             }
             let in_flight = if known.parts == 0 { 0 } else { (IN_FLIGHT * PART_BYTES) as u64 };
             let bytes = known.length + in_flight.min(known.length);

@@ -24,7 +24,7 @@ use crate::core::forward::{ForwardError, Permissions};
 use crate::core::hash::hash;
 use crate::core::scrolls;
 use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{content_of, delimiter_in, expiry};
+use crate::core::scrolls::{attributes, content_of, delimiter_in, expiry};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
 
@@ -66,6 +66,8 @@ pub async fn respond(
     let checker = Checker {
         phext: call.query.get("p").map(str::to_owned),
         text_max: call.app.options.scroll_max_bytes,
+        file_max: call.app.options.file_max_bytes,
+        allows_attributes: attributes::require(call),
         may_write: caller.may_write,
         permissions: call.app.forward.permissions(caller.shard)?,
         has_key: scrolls::has_idempotency_key(call),
@@ -100,6 +102,9 @@ struct Checker {
     /// Default phext for operations that do not name one.
     phext: Option<String>,
     text_max: u64,
+    file_max: u64,
+    /// Whether the cluster version allows attributes.
+    allows_attributes: Result<(), ApiError>,
     may_write: bool,
     /// The key's scope, checked here so that only the forbidden operations fail. `Forward` would
     /// refuse the whole batch.
@@ -159,6 +164,17 @@ impl Checker {
             let expected = "omitted, except for write and append without ttl_s";
             return Err(ApiError::BadParameter { field: "keep_ttl", expected });
         }
+        let attributes = attributes::new(given.mtime_ms, given.executable)?;
+        if attributes.is_some() {
+            if given.kind != Kind::Write {
+                let field = if given.mtime_ms.is_some() { "mtime_ms" } else { "executable" };
+                return Err(ApiError::BadParameter {
+                    field,
+                    expected: "omitted, except for write",
+                });
+            }
+            self.allows_attributes.clone()?;
+        }
         // Writing an empty text deletes the scroll.
         let removes = given.kind == Kind::Write && text.is_empty() && media_type.is_none();
         Ok(Op {
@@ -170,6 +186,7 @@ impl Checker {
             ttl_ms,
             keeps_expiry: given.keep_ttl,
             media_type: media_type.unwrap_or_default(),
+            attributes: attributes.filter(|_| !removes),
             reads_files: reads_files && given.kind == Kind::Read,
             ..Op::default()
         })
@@ -203,6 +220,7 @@ impl Checker {
         if !is_encoded || (given.media_type.is_none() && media_type::is_text(&bytes)) {
             return delimiter_in(&bytes).map_or(Ok((bytes, None)), Err);
         }
+        scrolls::files::check_size(bytes.len() as u64, self.file_max)?;
         let given = given.media_type.as_deref();
         let given = given.map(|given| scrolls::files::parse_type("media_type", given));
         Ok((bytes, Some(scrolls::files::type_at(coordinate, given.transpose()?)?)))
@@ -281,6 +299,7 @@ fn read_outcome(op: &Op, scroll: Option<Scroll>) -> Result<OpResult, ApiError> {
         revision: found,
         bytes: scroll.as_ref().map_or(0, |scroll| scroll.length),
         ttl_ms: scroll.as_ref().map_or(0, |scroll| scroll.ttl_ms),
+        attributes: scroll.as_ref().and_then(|scroll| scroll.attributes),
         text: scroll.and_then(|scroll| scroll.text),
     })
 }

@@ -8,6 +8,7 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ranch_proto::hex;
 use ranch_proto::media_type::{self, ScrollType};
 use ranch_proto::schema::op::Kind;
 
@@ -18,11 +19,14 @@ use crate::core::describe::{
     header, operation, query, reply, text,
 };
 use crate::core::error::ApiError;
-use crate::core::preconditions;
+use crate::core::scrolls::attributes::{self, EXECUTABLE, MTIME_MS};
 use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
 use crate::core::scrolls::files::{self, Download};
 use crate::core::scrolls::past::AS_OF;
+use crate::core::scrolls::uploads::{self, Upload};
 use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, history};
+use crate::core::version_info;
+use crate::core::{body, preconditions};
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::range::{self, Requested};
@@ -45,6 +49,8 @@ const INLINE: [&str; 6] =
     ["image/avif", "image/gif", "image/jpeg", "image/png", "image/webp", "text/plain"];
 /// Content types that clients send when their user has named none.
 const UNSPECIFIC: [&str; 2] = [media_type::UNKNOWN, "application/x-www-form-urlencoded"];
+/// The parameters that identify a commit under its idempotency key, instead of its contents.
+const COMMIT_PARAMETERS: [&str; 5] = ["upload", "hash", "media_type", "mtime_ms", "executable"];
 /// Characters that are encoded in a file name (RFC 8187).
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
 
@@ -54,27 +60,26 @@ pub async fn respond(
     address: ScrollAddress,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    if call.method == Method::PUT {
-        upload(call, caller, address, body).await
-    } else {
+    if call.method != Method::PUT {
         download(call, caller, &address).await
+    } else if call.query.get("upload").is_some() {
+        commit(call, caller, &address, body).await
+    } else {
+        upload(call, caller, address, body).await
     }
 }
 
+/// Stores the body of the request.
 async fn upload(
     call: &Call<'_>,
     caller: &Caller,
     address: ScrollAddress,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let given = call.query.get("media_type").map(|given| files::parse_type("media_type", given));
-    let given = given.transpose()?;
-    let declared = declared_type(call.headers);
-    let is_form = |declared: &String| media_type::essence(declared) == "multipart/form-data";
-    if given.is_none() && declared.as_ref().is_ok_and(|it| it.as_ref().is_some_and(is_form)) {
-        let expected = "the type of the file: send its bytes as the body, not in a form";
-        return Err(ApiError::BadParameter { field: "Content-Type", expected });
+    if call.query.get("hash").is_some() {
+        return Err(ApiError::BadParameter { field: "hash", expected: "given with upload" });
     }
+    let (given, attributes) = (given_type(call)?, attributes::of_query(call)?);
     let bytes = scrolls::contents(call, caller, body).await?;
     let (length, checked) = (bytes.len(), bytes.clone());
     let is_text = move || media_type::is_text(&checked);
@@ -82,13 +87,99 @@ async fn upload(
         if given.is_none() && call.app.budget.compute(caller.owner(), length, is_text).await? {
             None
         } else {
-            let given = if given.is_some() { given } else { declared? };
-            Some(files::type_at(&address.coordinate, given)?)
+            Some(file_type(call, &address, given, length as u64)?)
         };
-    let sentence = |_| format!("Updated {length} bytes");
     let scroll_type = media_type.as_deref().map_or(ScrollType::Text, ScrollType::File);
-    let change = Change { scroll_type, ..Change::new(Kind::Write, bytes) };
-    scrolls::change(call, caller, address, change, sentence).await
+    let change = Change { scroll_type, attributes, ..Change::new(Kind::Write, bytes) };
+    scrolls::change(call, caller, address, change, |_| updated(length as u64)).await
+}
+
+/// Stores the contents of a complete upload.
+async fn commit(
+    call: &Call<'_>,
+    caller: &Caller,
+    address: &ScrollAddress,
+    body: Incoming,
+) -> Result<Response, ApiError> {
+    let id = uploads::named(call, caller, address)?;
+    let (given, attributes) = (given_type(call)?, attributes::of_query(call)?);
+    let expected = expected_hash(call)?;
+    if call.query.get("s").is_some() {
+        return Err(ApiError::BadParameter { field: "s", expected: "omitted with upload" });
+    }
+    body::refuse(call, caller, body, "omitted with upload; send the bytes to uploads/").await?;
+    let reference = COMMIT_PARAMETERS.map(|name| call.query.get(name).unwrap_or("-")).join("\n");
+    let committed = async {
+        let upload = Upload::find(call.app, id.clone()).await?.ok_or(ApiError::UploadEnded)?;
+        let digest = upload.digest().await?;
+        let (hash, length) = (digest.hash(), upload.length());
+        if expected.is_some_and(|expected| hash != expected) {
+            upload.abandon().await;
+            return Err(ApiError::UploadHash { found: hex::encode(&hash) });
+        }
+        let is_text =
+            given.is_none() && digest.is_text() && length <= call.app.options.scroll_max_bytes;
+        let media_type = (!is_text).then(|| file_type(call, address, given, length)).transpose()?;
+        let change = Change {
+            scroll_type: media_type.as_deref().map_or(ScrollType::Text, ScrollType::File),
+            attributes,
+            uploaded: Some(Box::new(upload.contents(hash))),
+            reference: Some(&reference),
+            ..Change::new(Kind::Write, digest.text())
+        };
+        let response = scrolls::change(call, caller, address.clone(), change, updated).await?;
+        // A client that has sent everything again gets the first response, which adopts nothing.
+        if scrolls::has_idempotency_key(call)
+            && matches!(Upload::find(call.app, id).await, Ok(Some(_)))
+        {
+            upload.abandon().await;
+        }
+        Ok(response)
+    };
+    match committed.await {
+        Err(gone @ (ApiError::UploadEnded | ApiError::UploadIncomplete { .. })) => {
+            scrolls::repeat(call, caller, address, &reference, gone, updated).await
+        }
+        outcome => outcome,
+    }
+}
+
+fn updated(length: u64) -> String {
+    format!("Updated {length} bytes")
+}
+
+/// The XXH3-128 that the client expects its upload to have.
+fn expected_hash(call: &Call<'_>) -> Result<Option<Vec<u8>>, ApiError> {
+    let Some(given) = call.query.get("hash") else { return Ok(None) };
+    let hash = hex::decode(given).filter(|hash| hash.len() == size_of::<u128>());
+    let expected = "the XXH3-128 of the contents, in 32 hexadecimal digits";
+    hash.map(Some).ok_or(ApiError::BadParameter { field: "hash", expected })
+}
+
+/// The media type in the parameter `media_type`. Without it, a form is refused.
+fn given_type(call: &Call<'_>) -> Result<Option<String>, ApiError> {
+    if let Some(given) = call.query.get("media_type") {
+        return files::parse_type("media_type", given).map(Some);
+    }
+    let is_form = |declared: String| media_type::essence(&declared) == "multipart/form-data";
+    if declared_type(call.headers).is_ok_and(|declared| declared.is_some_and(is_form)) {
+        let expected = "the type of the file: send its bytes as the body, not in a form";
+        return Err(ApiError::BadParameter { field: "Content-Type", expected });
+    }
+    Ok(None)
+}
+
+/// The media type of a new file, if a file of this length may be stored at the address.
+fn file_type(
+    call: &Call<'_>,
+    address: &ScrollAddress,
+    given: Option<String>,
+    length: u64,
+) -> Result<String, ApiError> {
+    let given = if given.is_some() { given } else { declared_type(call.headers)? };
+    let media_type = files::type_at(&address.coordinate, given)?;
+    files::check_size(length, call.app.options.file_max_bytes)?;
+    Ok(media_type)
 }
 
 /// The media type in `Content-Type`, if it says anything about the contents.
@@ -162,6 +253,7 @@ fn describe_version(found: &Download, path: &str) -> Response {
     if let Ok(modified) = HeaderValue::from_maybe_shared(date::http(scroll.modified_ms)) {
         headers.insert(LAST_MODIFIED, modified);
     }
+    version_info::add_headers(headers, scroll);
     files::add_header(&mut response, scroll.scroll_type());
     expiry::add_header(&mut response, scroll.ttl_ms);
     response::mark_stale(&mut response, found.applied);
@@ -205,6 +297,10 @@ pub const UPLOAD: Operation = operation(
         P,
         S,
         query("media_type", describe::STRING, "Store a file of this type, whatever the bytes."),
+        query("upload", describe::STRING, "Store the bytes of this upload instead of a body."),
+        query("hash", describe::STRING, "With `upload`: the XXH3-128 that its bytes must have."),
+        MTIME_MS,
+        EXECUTABLE,
         TTL_S,
         KEEP_TTL,
         IDEMPOTENCY_KEY,

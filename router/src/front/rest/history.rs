@@ -5,17 +5,22 @@ use http::StatusCode;
 use http::header::{ETAG, HeaderValue, LAST_MODIFIED};
 use ranch_api::history::History;
 use ranch_proto::ScrollType;
-use ranch_proto::schema::op::Kind;
+use ranch_proto::schema::{Attributes, get_version::At, op::Kind};
 use ranch_proto::versions::Feature;
 
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::error::ApiError;
+use crate::core::forward::{ForwardError, text_of_upload};
 use crate::core::preconditions;
+use crate::core::scrolls::files::Download;
 use crate::core::scrolls::history::{self, CompleteVersion, VERSIONS_MAX};
+use crate::core::scrolls::source::Source;
+use crate::core::scrolls::uploads::Upload;
 use crate::core::scrolls::{self, Change, REVISION, ScrollAddress};
-use crate::http::date;
+use crate::core::version_info;
 use crate::http::response::{self, Response};
+use crate::http::{SMALL_BYTES, date};
 
 /// Lists the versions of a scroll and its deletions, newest first.
 pub async fn history(
@@ -58,44 +63,77 @@ pub async fn read(
     Ok(response)
 }
 
-/// Writes an earlier version of a scroll again, as a new revision.
+/// Writes an earlier version of a scroll again, as a new revision with the same attributes. Long
+/// contents are not copied: an upload refers to their parts.
 pub async fn restore(
     call: &Call<'_>,
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
     let moment = call.query.get("at").unwrap_or_default();
-    let (at, sentence) =
-        (history::moment("at", moment)?, |bytes| format!("Restored {bytes} bytes"));
-    let mut restore = scrolls::Restore { moment, revision: 0 };
-    let found = async {
-        let first = history::part(call, caller, &address, at, 0).await?;
-        let is_own = (&first.address.phext, &first.address.coordinate)
-            == (&address.phext, &address.coordinate);
-        if is_own && call.app.directory().read().allows(Feature::ErasureAcrossMoves) {
-            restore.revision = first.version.revision;
-        }
-        history::complete(call, caller, first).await
-    };
-    let CompleteVersion { version, text } = match found.await {
+    let at = history::moment("at", moment)?;
+    match write_again(call, caller, &address, at, moment).await {
         // The first attempt of a retry may itself have pushed the version out of the history.
-        Err(gone @ (ApiError::NoVersion { .. } | ApiError::VersionDropped { .. }))
-            if scrolls::has_idempotency_key(call) =>
-        {
-            let nothing =
-                Change { restore: Some(restore), ..Change::new(Kind::Write, Bytes::new()) };
-            return match scrolls::change(call, caller, address, nothing, sentence).await {
-                Err(ApiError::Changed { .. }) => Err(gone),
-                repeated => repeated,
-            };
-        }
-        found => found?,
-    };
-    let scroll_type = version.media_type().map_or(ScrollType::Text, ScrollType::File);
+        Err(
+            gone @ (ApiError::NoVersion { .. }
+            | ApiError::VersionDropped { .. }
+            | ApiError::Forward(ForwardError::HistoryDropped)),
+        ) => scrolls::repeat(call, caller, &address, moment, gone, restored).await,
+        // The client knows nothing about this upload.
+        Err(ApiError::UploadEnded) => Err(ForwardError::Unavailable.into()),
+        outcome => outcome,
+    }
+}
+
+/// `moment` is `at` as the client gave it.
+async fn write_again(
+    call: &Call<'_>,
+    caller: &Caller,
+    address: &ScrollAddress,
+    at: At,
+    moment: &str,
+) -> Result<Response, ApiError> {
+    let first = history::part(call, caller, address, at, 0).await?;
+    let allows = |feature| call.app.directory().read().allows(feature);
+    let media_type = first.version.media_type().map(str::to_owned);
     // The scroll may have been moved from a path to a numeric coordinate.
-    if scroll_type != ScrollType::Text && address.coordinate.is_numeric() {
+    if media_type.is_some() && address.coordinate.is_numeric() {
         return Err(ApiError::FileAtCoordinate);
     }
-    let change = Change { kind: Kind::Write, text, scroll_type, restore: Some(restore) };
-    scrolls::change(call, caller, address, change, sentence).await
+    let is_own = first.address == *address && allows(Feature::ErasureAcrossMoves);
+    let earlier = version_info::attributes(&first.version);
+    // A write without the flag would keep that of the current version.
+    let attributes = Attributes { executable: Some(earlier.executable()), ..earlier };
+    let change = Change {
+        scroll_type: media_type.as_deref().map_or(ScrollType::Text, ScrollType::File),
+        attributes: allows(Feature::Parts).then_some(attributes),
+        reference: Some(moment),
+        reverts_to: if is_own { first.version.revision } else { 0 },
+        ..Change::new(Kind::Write, Bytes::new())
+    };
+    let length = first.version.length;
+    if length <= SMALL_BYTES || !allows(Feature::Parts) {
+        let text = history::complete(call, caller, first).await?.text;
+        let change = Change { text, ..change };
+        return scrolls::change(call, caller, address.clone(), change, restored).await;
+    }
+    let text = text_of_upload(&first.text, length);
+    let version = Download::of_version(Source::new(call, caller)?.with_files(), first);
+    let upload = Upload::temporary(call.app, caller, length).await?;
+    let written = async {
+        upload.copy(0, &version, 0..length).await?;
+        let known = version.scroll.hash.clone();
+        let hash = if known.is_empty() { upload.digest().await?.hash() } else { known };
+        let change = Change { text, uploaded: Some(Box::new(upload.contents(hash))), ..change };
+        scrolls::change(call, caller, address.clone(), change, restored).await
+    };
+    let outcome = written.await;
+    if outcome.is_err() || scrolls::has_idempotency_key(call) {
+        upload.abandon().await;
+    }
+    outcome
+}
+
+fn restored(length: u64) -> String {
+    format!("Restored {length} bytes")
 }

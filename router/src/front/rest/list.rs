@@ -16,6 +16,7 @@ use crate::core::scrolls;
 use crate::core::scrolls::pages::{self, Render};
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{expiry, past};
+use crate::core::version_info;
 use crate::front::rest::groups;
 use crate::http::response::{JSON, Response, TEXT};
 use crate::http::{date, negotiate};
@@ -40,6 +41,7 @@ pub async fn respond(call: &Call<'_>, caller: &Caller, prefix: &str) -> Result<R
         after: after.map(|coordinate| coordinate.to_key()).unwrap_or_default().into(),
         pattern: pattern.to_wire(),
         deleted,
+        hashes: Some(call.query.flag("hashes")?),
         ..ScanScrolls::default()
     };
     let long = call.query.flag("long")?;
@@ -53,7 +55,8 @@ pub async fn respond(call: &Call<'_>, caller: &Caller, prefix: &str) -> Result<R
     } else {
         Source::as_of(call, caller).await?
     };
-    let pages = source.pages(scan, call.query.number("limit")?);
+    // Otherwise, a scan for hashes would omit files.
+    let pages = source.clone().with_files().pages(scan, call.query.number("limit")?);
     let mut response = if negotiate::asks_for_json(call.headers) {
         pages::respond(pages, JSON, JsonList { last: None }).await?
     } else {
@@ -108,6 +111,16 @@ struct Item<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     media_type: Option<&'a str>,
+    /// The XXH3-128 of the contents in hexadecimal, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    hash: Option<String>,
+    /// The time of modification that the writer has stated, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    mtime_ms: Option<i64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    executable: bool,
     /// Seconds until the scroll expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -145,6 +158,7 @@ impl Render for JsonList {
         if self.last.is_some() {
             out.push(b',');
         }
+        let attributes = scroll.attributes.unwrap_or_default();
         let item = Item {
             coordinate: &coordinate,
             bytes: scroll.length,
@@ -152,6 +166,9 @@ impl Render for JsonList {
             revision: scroll.revision,
             modified: date::rfc3339(scroll.modified_ms),
             media_type: scroll.scroll_type().media_type(),
+            hash: version_info::printed_hash(&scroll.hash),
+            mtime_ms: attributes.mtime_ms,
+            executable: attributes.executable(),
             ttl_s: expiry::ttl_s(scroll.ttl_ms),
             cause: ChangeCause::new(scroll.cause()),
         };

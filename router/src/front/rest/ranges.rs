@@ -15,7 +15,7 @@ use crate::core::describe::{
 use crate::core::error::ApiError;
 use crate::core::params::Query;
 use crate::core::scrolls::steps::{Operation, Transfer};
-use crate::core::scrolls::{self, REVISION, ScrollAddress, past};
+use crate::core::scrolls::{self, REVISION, ScrollAddress, past, usage};
 use crate::http::response::{self, Response};
 
 /// `move` and `copy`.
@@ -107,6 +107,7 @@ async fn respond(
         return Err(ApiError::BadParameter { field: "Idempotency-Key", expected });
     }
     let report = operation.dry_run(dry_run).run(call, caller, reports_progress).await?;
+    let report = usage::with_undoable(call, caller, report).await;
     let status = if report.done { StatusCode::OK } else { StatusCode::ACCEPTED };
     let mut response = response::json(status, &report);
     response.headers_mut().insert(REVISION, HeaderValue::from(report.revision));

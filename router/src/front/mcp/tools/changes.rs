@@ -9,6 +9,7 @@ use rmcp::model::CallToolResult;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::list::Details;
 use super::{Items, ToolError};
 use crate::core::auth::Caller;
 use crate::core::call::Call;
@@ -59,6 +60,8 @@ struct ChangeItem<'a> {
     cause: Option<ChangeCause>,
     #[serde(skip_serializing_if = "Option::is_none")]
     media_type: Option<&'a str>,
+    #[serde(flatten)]
+    details: Details,
 }
 
 impl<'a> From<&'a SharedChange> for ChangeItem<'a> {
@@ -72,6 +75,7 @@ impl<'a> From<&'a SharedChange> for ChangeItem<'a> {
             modified: date::rfc3339(change.modified_ms),
             cause: change.cause,
             media_type: change.media_type.as_deref(),
+            details: Details::new(change.hash.clone(), change.attributes),
         }
     }
 }

@@ -7,6 +7,7 @@ use super::{ToolError, phext};
 use crate::core::auth::Caller;
 use crate::core::call::Call;
 use crate::core::scrolls::steps::{Operation, Transfer};
+use crate::core::scrolls::usage;
 
 /// Maximum changes that a dry run shows to an agent.
 const PREVIEW_MAX: usize = 20;
@@ -102,7 +103,8 @@ async fn run(
     caller: &Caller,
     operation: Operation,
 ) -> Result<CallToolResult, ToolError> {
-    let mut report = operation.run(call, caller, false).await?;
+    let report = operation.run(call, caller, false).await?;
+    let mut report = usage::with_undoable(call, caller, report).await;
     report.changes.truncate(PREVIEW_MAX);
     if let Some(links) = &mut report.links {
         links.changes.truncate(PREVIEW_MAX);

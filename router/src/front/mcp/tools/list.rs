@@ -1,6 +1,7 @@
 //! Lists in tool results: `{"results":[…],"next":…}`, cut off at the size limit of a result. `next`
 //! is the value of `after` for the next page.
 
+use ranch_proto::schema::Attributes;
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Serialize;
 use serde_json::Value;
@@ -13,6 +14,23 @@ pub struct Items {
     json: String,
     /// The position of the last item, for `next`.
     last: Option<Value>,
+}
+
+/// The hash and the attributes of a listed scroll, as far as it has them.
+#[derive(Serialize)]
+pub struct Details {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hash: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mtime_ms: Option<i64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    executable: bool,
+}
+
+impl Details {
+    pub fn new(hash: Option<String>, attributes: Attributes) -> Self {
+        Self { hash, mtime_ms: attributes.mtime_ms, executable: attributes.executable() }
+    }
 }
 
 impl Items {

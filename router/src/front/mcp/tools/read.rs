@@ -5,6 +5,7 @@ use ranch_proto::{Coordinate, Pattern, media_type};
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 
+use super::list::Details;
 use super::{Excerpt, Items, ToolError};
 use crate::core::auth::Caller;
 use crate::core::call::Call;
@@ -12,6 +13,7 @@ use crate::core::error::ApiError;
 use crate::core::scrolls::pages::{self, Pages};
 use crate::core::scrolls::phexts::{self, Phext, PhextPages};
 use crate::core::scrolls::source::Source;
+use crate::core::version_info::printed_hash;
 
 /// The types of pictures that models accept.
 const PICTURES: [&str; 4] = ["image/gif", "image/jpeg", "image/png", "image/webp"];
@@ -60,6 +62,8 @@ struct ScrollItem<'a> {
     first_line: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     media_type: Option<&'a str>,
+    #[serde(flatten)]
+    details: Details,
 }
 
 pub async fn list_phexts(
@@ -119,6 +123,10 @@ pub async fn toc(
                 bytes: scroll.length,
                 first_line: &scroll.first_line,
                 media_type: scroll.scroll_type().media_type(),
+                details: Details::new(
+                    printed_hash(&scroll.hash),
+                    scroll.attributes.unwrap_or_default(),
+                ),
             };
             if !items.add(coordinate.as_str(), &item) {
                 return Ok((items, true));

@@ -17,12 +17,14 @@ use crate::core::forward::ForwardError;
 use crate::core::hash::hash;
 use crate::core::scrolls::expiry::{self, Lifetime};
 use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{self, ScrollAddress};
+use crate::core::scrolls::{self, ScrollAddress, history};
 use crate::http::SMALL_BYTES;
 
 const DELETED: &str = "The empty text has deleted the scroll. To undo this, find its last revision \
                        with scroll_history, read it with read_scroll, and write it again.";
 const FILE_DELETED: &str = "The empty text has deleted the file. restore_scrolls brings it back.";
+const DELETED_FOR_GOOD: &str =
+    "The empty text has deleted the scroll. The history has not kept it, so this cannot be undone.";
 const NOTHING_DELETED: &str = "Nothing was deleted: there is no scroll at this coordinate.";
 
 /// Arguments of `write_scroll` and `append_scroll`.
@@ -277,7 +279,10 @@ async fn respond(
             let coordinate = address.coordinate.to_string();
             let is_file = result.is_file();
             let deleted = (kind == Kind::Delete).then_some(bytes > 0 || is_file);
+            let is_lost =
+                deleted == Some(true) && !history::can_undo(call, caller, address, revision).await;
             let note = deleted.map(|deleted| match deleted {
+                true if is_lost => DELETED_FOR_GOOD,
                 true if is_file => FILE_DELETED,
                 true => DELETED,
                 false => NOTHING_DELETED,

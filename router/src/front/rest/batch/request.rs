@@ -53,6 +53,12 @@ pub struct RequestedOp {
     /// Keep the expiry of the scroll that is replaced.
     #[schema(required = false, default = false)]
     pub keep_ttl: bool,
+    /// For a write: the time of modification, in milliseconds since the Unix epoch.
+    #[schema(nullable = false)]
+    pub mtime_ms: Option<i64>,
+    /// For a write: whether the file is executable; unchanged if absent.
+    #[schema(nullable = false)]
+    pub executable: Option<bool>,
 }
 
 impl Request {
@@ -172,6 +178,7 @@ impl<'de> Visitor<'de> for OneOp {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RequestedOp, A::Error> {
         let (mut kind, mut keep_ttl, mut base64, mut media_type) = (None, None, None, None);
         let (mut p, mut c, mut text, mut if_rev, mut ttl_s) = (None, None, None, None, None);
+        let (mut mtime_ms, mut executable) = (None, None);
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
                 "op" if kind.is_none() => {
@@ -187,8 +194,13 @@ impl<'de> Visitor<'de> for OneOp {
                 "media_type" if media_type.is_none() => {
                     media_type = Some(field(&mut map, "media_type")?);
                 }
+                "mtime_ms" if mtime_ms.is_none() => mtime_ms = Some(field(&mut map, "mtime_ms")?),
+                "executable" if executable.is_none() => {
+                    executable = Some(field(&mut map, "executable")?);
+                }
                 _ => {
-                    let known = "op, p, c, text, if_rev, ttl_s, keep_ttl, base64 and media_type";
+                    let known = "op, p, c, text, if_rev, ttl_s, keep_ttl, base64, media_type, \
+                                 mtime_ms and executable";
                     return Err(unexpected(&name, known));
                 }
             }
@@ -198,7 +210,20 @@ impl<'de> Visitor<'de> for OneOp {
         let (if_rev, ttl_s) = (if_rev.flatten(), ttl_s.flatten());
         let keep_ttl = keep_ttl.flatten().unwrap_or(false);
         let (base64, media_type) = (base64.flatten(), media_type.flatten());
-        Ok(RequestedOp { kind, p, c, text, base64, media_type, if_rev, ttl_s, keep_ttl })
+        let (mtime_ms, executable) = (mtime_ms.flatten(), executable.flatten());
+        Ok(RequestedOp {
+            kind,
+            p,
+            c,
+            text,
+            base64,
+            media_type,
+            if_rev,
+            ttl_s,
+            keep_ttl,
+            mtime_ms,
+            executable,
+        })
     }
 }
 
@@ -258,6 +283,8 @@ mod tests {
             media_type: None,
             ttl_s: None,
             keep_ttl: false,
+            mtime_ms: None,
+            executable: None,
         };
         let second = RequestedOp {
             kind: Kind::Read,
@@ -269,6 +296,8 @@ mod tests {
             media_type: None,
             ttl_s: None,
             keep_ttl: false,
+            mtime_ms: None,
+            executable: None,
         };
         assert_eq!(request.ops, [first, second]);
         assert!(Request::parse(br#"{"ops":[]}"#, 0).unwrap().atomic);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
-use ranch_proto::schema::{Op, OpResult, op::Kind};
+use ranch_proto::schema::{Attributes, Op, OpResult, op::Kind};
 
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
@@ -22,6 +22,7 @@ pub struct Item {
     media_type: Option<String>,
     error: Option<String>,
     ttl_s: Option<u64>,
+    attributes: Attributes,
 }
 
 #[derive(Debug, Default)]
@@ -47,11 +48,12 @@ impl Item {
         let scroll_type =
             if op.kind() == Kind::Read { result.scroll_type() } else { op.scroll_type() };
         let media_type = scroll_type.media_type().map(str::to_owned);
+        let attributes = result.attributes.unwrap_or_default();
         let (text, base64) = match media_type {
             Some(_) => (None, result.text),
             None => (result.text, None),
         };
-        Ok(Self { status, revision, text, base64, media_type, error: None, ttl_s })
+        Ok(Self { status, revision, text, base64, media_type, error: None, ttl_s, attributes })
     }
 
     /// The result of a failed operation. `found` is the scroll's current revision if a condition
@@ -75,15 +77,21 @@ impl Results {
     pub fn respond(self) -> Result<Response, ForwardError> {
         let mut out = Output::default();
         out.extend_from_slice(br#"{"results":["#);
-        for (index, Item { status, revision, text, base64, media_type, error, ttl_s }) in
-            self.results.into_iter().enumerate()
-        {
+        for (index, item) in self.results.into_iter().enumerate() {
+            let Item { status, revision, text, base64, media_type, error, ttl_s, attributes } =
+                item;
             let comma = if index > 0 { "," } else { "" };
             out.extend_from_slice(
                 format!(r#"{comma}{{"status":{status},"revision":{revision}"#).as_bytes(),
             );
             if let Some(ttl_s) = ttl_s {
                 out.extend_from_slice(format!(r#","ttl_s":{ttl_s}"#).as_bytes());
+            }
+            if let Some(mtime_ms) = attributes.mtime_ms {
+                out.extend_from_slice(format!(r#","mtime_ms":{mtime_ms}"#).as_bytes());
+            }
+            if attributes.executable() {
+                out.extend_from_slice(br#","executable":true"#);
             }
             if text.is_some() {
                 out.extend_from_slice(br#","text":"#);

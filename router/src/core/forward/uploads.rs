@@ -1,0 +1,215 @@
+//! Requests that concern an upload. They name no scroll, so the scope of a key is checked when it
+//! obtains the [`UploadId`].
+//!
+//! A large text or file of a single write also travels as an upload, which lasts only as long as
+//! its request.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ranch_proto::schema::{
+    AddParts, ByteRange, Command, CommandResult, GetUpload, Op, OpStatus, Part, ReadRequest,
+    TenantGeneration, UploadReply, UploadedContents, op, read_reply, read_request,
+};
+use ranch_proto::value::{FIRST_LINE_MAX, INLINE_MAX};
+use ranch_proto::versions::Feature;
+use ranch_proto::{RequestId, Shards, host, parts};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::staged::{is, without_effect};
+use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply};
+use crate::core::cutting::{IN_FLIGHT, take_group};
+
+/// Size of the id of an upload, in bytes.
+const ID_BYTES: usize = 16;
+
+/// An upload that the key of a request may use.
+#[derive(Clone, Debug)]
+pub struct UploadId {
+    location: TenantLocation,
+    tenant: String,
+    id: Bytes,
+}
+
+impl UploadId {
+    /// An id that no other request knows.
+    pub fn random(location: TenantLocation, tenant: &str) -> Self {
+        Self { location, tenant: tenant.to_owned(), id: random_id() }
+    }
+
+    pub fn id(&self) -> Bytes {
+        self.id.clone()
+    }
+
+    pub fn tenant(&self) -> &str {
+        &self.tenant
+    }
+
+    pub fn generation(&self) -> u64 {
+        self.location.generation
+    }
+}
+
+/// The `text` of a write whose contents are uploaded. `start` has at least their first
+/// [`INLINE_MAX`] bytes, or all of them.
+pub fn text_of_upload(start: &[u8], length: u64) -> Bytes {
+    if length <= INLINE_MAX {
+        return Bytes::copy_from_slice(start);
+    }
+    let start = &start[..start.len().min(2 * FIRST_LINE_MAX)];
+    let valid = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    Bytes::copy_from_slice(valid.as_bytes())
+}
+
+impl<S: Shards> Forward<S> {
+    /// The upload with this name, for the key of the request and one address. The id is a
+    /// cryptographic hash, so no name leads to the upload of another key or address.
+    ///
+    /// # Errors
+    /// [`ForwardError::OutOfScope`] if the key may not write the scroll.
+    pub fn upload(
+        &self,
+        location: TenantLocation,
+        tenant: &str,
+        phext: &str,
+        coordinate: &[u8],
+        name: &str,
+    ) -> Result<UploadId, ForwardError> {
+        let permissions = self.permissions(location)?;
+        if permissions.is_some_and(|it| !it.scope(op::Kind::Write).contains(phext, coordinate)) {
+            return Err(ForwardError::OutOfScope);
+        }
+        let key = location.key.map(|key| key.hash().0.to_vec()).unwrap_or_default();
+        let fields = [&key[..], phext.as_bytes(), coordinate, name.as_bytes()].map(parts::hash);
+        let id = Bytes::copy_from_slice(&parts::hash(fields.as_flattened())[..ID_BYTES]);
+        Ok(UploadId { location, tenant: tenant.to_owned(), id })
+    }
+
+    /// Begins, continues or abandons an upload. One that is not resumable waits until the shard has
+    /// room for it.
+    ///
+    /// # Errors
+    /// Any but [`ForwardError::OutcomeUnknown`], because no reader sees an upload.
+    pub async fn add_parts(
+        &self,
+        upload: &UploadId,
+        parts: AddParts,
+    ) -> Result<CommandResult, ForwardError> {
+        let UploadId { location, tenant, id } = upload.clone();
+        let (until, is_resumable) = (self.staging_deadline(parts.length), parts.is_resumable);
+        let command = Command {
+            request_id: random_id(),
+            tenant,
+            generation: Some(TenantGeneration { number: location.generation, purge: false }),
+            add_parts: Some(Box::new(AddParts { upload: id, ..parts })),
+            ..Command::default()
+        };
+        if is_resumable {
+            let sent = self.command_by(location, command, RequestKind::Write, until).await;
+            return sent.map_err(without_effect);
+        }
+        self.send_part(location, command, until).await
+    }
+
+    /// Deletes an upload, if it has this number or `number` is 0.
+    ///
+    /// # Errors
+    /// As [`Forward::add_parts`].
+    pub async fn abandon(&self, upload: &UploadId, number: u64) -> Result<(), ForwardError> {
+        let abandon = AddParts { abandons: true, number, ..AddParts::default() };
+        self.add_parts(upload, abandon).await.map(drop)
+    }
+
+    /// Reads the state of an upload, and the first bytes of a range that it has received.
+    ///
+    /// # Errors
+    /// As [`Forward::read`].
+    pub async fn read_upload(
+        &self,
+        upload: &UploadId,
+        range: Option<ByteRange>,
+    ) -> Result<UploadReply, ForwardError> {
+        let kind = Some(read_request::Kind::Upload(GetUpload { upload: upload.id(), range }));
+        let read = ReadRequest { tenant: upload.tenant.clone(), kind, ..ReadRequest::default() };
+        match self.send_read(upload.location, read, RequestKind::Read).await?.kind {
+            Some(read_reply::Kind::Upload(reply)) => Ok(reply),
+            _ => Err(invalid_reply(upload.location.shard)),
+        }
+    }
+
+    /// Whether a large command is sent by [`Forward::write_uploaded`] instead of being staged.
+    pub(super) fn can_upload(&self, command: &Command) -> bool {
+        let is_long = |op: &Op| op.kind() == op::Kind::Write && op.text.len() as u64 > INLINE_MAX;
+        matches!(&command.ops[..], [op] if is_long(op))
+            && self.shards.directory().read().allows(Feature::Parts)
+    }
+
+    /// Executes a command with one large write exactly once. A trial comes first, so that a write
+    /// which the shard would refuse sends no part.
+    pub(super) async fn write_uploaded(
+        &self,
+        location: TenantLocation,
+        mut command: Command,
+    ) -> Result<CommandResult, ForwardError> {
+        if let Some(refusal) = self.try_out(location, &command).await? {
+            return Ok(refusal);
+        }
+        host::reached("a write is sent as an upload");
+        let upload = UploadId::random(location, &command.tenant);
+        let text = std::mem::take(&mut command.ops[0].text);
+        let (length, hashed) = (text.len() as u64, text.clone());
+        command.ops[0].text = text_of_upload(&text, length);
+        let hash = host::spawn_blocking(move || xxh3_128(&hashed).to_be_bytes());
+        let last = self.send_contents(&upload, text).await?;
+        if !is(&last, OpStatus::OpOk) {
+            return Ok(last);
+        }
+        let number = last.upload.map_or(0, |state| state.number);
+        let hash = Bytes::copy_from_slice(&hash.await.map_err(|_| ForwardError::Unavailable)?);
+        let uploaded = UploadedContents { upload: upload.id(), number, length, hash };
+        command.ops[0].uploaded = Some(Box::new(uploaded));
+        command.sent_after = Some(self.sent_after(location.shard).await);
+        let until = Instant::now() + self.deadline;
+        let result = self.command_by(location, command, RequestKind::Write, until).await?;
+        if result.repeated_request || !is(&result, OpStatus::OpOk) {
+            // Ignore an error: the upload also expires.
+            let _ = self.abandon(&upload, 0).await;
+        }
+        if is(&result, OpStatus::OpNotStaged) { Err(ForwardError::Unavailable) } else { Ok(result) }
+    }
+
+    /// Sends all parts of some contents. Returns the first refusal, or else the last result.
+    async fn send_contents(
+        &self,
+        upload: &UploadId,
+        contents: Bytes,
+    ) -> Result<CommandResult, ForwardError> {
+        let length = contents.len() as u64;
+        let cut = move |mut rest: Bytes| {
+            let offset = length - rest.len() as u64;
+            let parts: Vec<_> = take_group(&mut rest, true).into_iter().map(Part::of).collect();
+            // The trial has checked the quota.
+            let add = AddParts { length, offset, replaced_bytes: length, ..AddParts::default() };
+            (!parts.is_empty()).then_some((AddParts { parts, ..add }, rest))
+        };
+        let groups = stream::try_unfold(contents, move |rest| async move {
+            // Use another thread: cutting and hashing would block this worker.
+            host::spawn_blocking(move || cut(rest)).await.map_err(|_| ForwardError::Unavailable)
+        });
+        let sent = groups.boxed().map_ok(move |parts| self.add_parts(upload, parts));
+        let mut results = sent.try_buffered(IN_FLIGHT).boxed();
+        let mut last = CommandResult::default();
+        while let Some(result) = results.try_next().await? {
+            last = result;
+            if !is(&last, OpStatus::OpOk) {
+                break;
+            }
+        }
+        Ok(last)
+    }
+}
+
+fn random_id() -> Bytes {
+    Bytes::copy_from_slice(&RequestId::random().0)
+}

@@ -1,0 +1,291 @@
+//! Uploads: contents that arrive in any number of requests, until a write adopts them.
+//!
+//! A client never names a part by its hash. It sends bytes, or refers to a version that its key may
+//! read. An upload also reserves its whole size, so no answer tells which parts the tenant has.
+
+mod ranges;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use ranch_api::uploads::{self, UploadState};
+use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedContents};
+use ranch_proto::shares::{Owner, Share};
+use ranch_proto::value::PART_BYTES;
+use ranch_proto::versions::Feature;
+
+use crate::core::app::App;
+use crate::core::auth::Caller;
+use crate::core::call::Call;
+use crate::core::cutting::{self, IN_FLIGHT};
+use crate::core::error::ApiError;
+use crate::core::forward::UploadId;
+use crate::core::scrolls::files::Download;
+use crate::core::scrolls::{self, ScrollAddress, history};
+use crate::core::upload_digests::{Digest, SharedDigest};
+use ranges::{Run, gaps};
+
+/// Maximum length of the name of an upload, in bytes.
+const NAME_BYTES_MAX: usize = 128;
+
+/// An upload that exists in its shard.
+pub struct Upload<'a> {
+    app: &'a Arc<App>,
+    id: UploadId,
+    /// Number, length and kind of the upload, as all of its commands repeat them.
+    command: AddParts,
+    /// The most complete of the states that the shard has reported.
+    received: Mutex<Vec<ByteRange>>,
+    digest: SharedDigest,
+}
+
+/// The upload that the parameter `upload` names.
+pub fn named(
+    call: &Call<'_>,
+    caller: &Caller,
+    address: &ScrollAddress,
+) -> Result<UploadId, ApiError> {
+    scrolls::require(call, Feature::Parts, "an upload in parts")?;
+    let name = call.query.get("upload").unwrap_or_default();
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+        let expected = "a name of 1 to 128 letters, digits, _ and -";
+        return Err(ApiError::BadParameter { field: "upload", expected });
+    }
+    let (forward, coordinate) = (&call.app.forward, address.key());
+    Ok(forward.upload(caller.shard, &caller.tenant, &address.phext, &coordinate, name)?)
+}
+
+impl<'a> Upload<'a> {
+    /// Finds an upload that a client has begun.
+    pub async fn find(app: &'a Arc<App>, id: UploadId) -> Result<Option<Self>, ApiError> {
+        let state = app.forward.read_upload(&id, None).await?.upload;
+        Ok(state.map(|state| Self::new(app, id, state, true)))
+    }
+
+    /// Continues the upload of a client, or begins it if the quota has room.
+    pub async fn open(
+        call: &Call<'a>,
+        caller: &Caller,
+        address: &ScrollAddress,
+        id: UploadId,
+        length: u64,
+    ) -> Result<Self, ApiError> {
+        let upload = if let Some(upload) = Self::find(call.app, id.clone()).await? {
+            upload
+        } else {
+            let newest = history::list(call, caller, address, 0, 1).await?.versions;
+            let replaced_bytes = newest.first().map_or(0, |version| version.length);
+            let begin =
+                AddParts { length, replaced_bytes, is_resumable: true, ..AddParts::default() };
+            Self::begin(call.app, id, begin).await?
+        };
+        if upload.length() != length {
+            return Err(ApiError::UploadSize { size: upload.length() });
+        }
+        Ok(upload)
+    }
+
+    /// Begins an upload that only this request uses. Its write checks the quota.
+    pub async fn temporary(
+        app: &'a Arc<App>,
+        caller: &Caller,
+        length: u64,
+    ) -> Result<Self, ApiError> {
+        let begin = AddParts { length, replaced_bytes: length, ..AddParts::default() };
+        Self::begin(app, UploadId::random(caller.shard, &caller.tenant), begin).await
+    }
+
+    async fn begin(app: &'a Arc<App>, id: UploadId, begin: AddParts) -> Result<Self, ApiError> {
+        let is_resumable = begin.is_resumable;
+        let result = app.forward.add_parts(&id, begin).await?;
+        if let Some(state) = result.upload {
+            return Ok(Self::new(app, id, *state, is_resumable));
+        }
+        scrolls::check(result.results.first().ok_or(ApiError::InvalidReply)?)?;
+        Err(ApiError::InvalidReply)
+    }
+
+    fn new(app: &'a Arc<App>, id: UploadId, state: schema::Upload, is_resumable: bool) -> Self {
+        let schema::Upload { number, length, received } = state;
+        let command = AddParts { number, length, is_resumable, ..AddParts::default() };
+        let digest = app.upload_digests.of(&id, number);
+        Self { app, id, command, received: Mutex::new(received), digest }
+    }
+
+    pub fn length(&self) -> u64 {
+        self.command.length
+    }
+
+    /// The upload as clients receive it.
+    pub fn state(&self) -> UploadState {
+        let range = |it: &ByteRange| uploads::ByteRange { start: it.start, end: it.end };
+        let received = self.received.lock().iter().map(range).collect();
+        UploadState { size: self.length(), received }
+    }
+
+    /// Stores bytes from the start of a range on, which they must not exceed. Bytes that the upload
+    /// has are skipped. If `pieces` fails, its complete parts are stored first.
+    pub async fn write(
+        &self,
+        range: Range<u64>,
+        pieces: BoxStream<'_, Result<Bytes, ApiError>>,
+    ) -> Result<(), ApiError> {
+        let Range { start: mut offset, end } = range;
+        let groups = cutting::groups(self.app, self.owner(), pieces, end - offset, Part::of);
+        let runs = groups.map_ok(move |parts| {
+            let run = Run::new(offset, parts);
+            offset = run.range.end;
+            run
+        });
+        let stored = runs.map(move |run| async move { self.store(run?).await });
+        let mut stored = stored.buffered(IN_FLIGHT).boxed();
+        while let Some(outcome) = stored.next().await {
+            outcome?;
+        }
+        Ok(())
+    }
+
+    /// Copies a range of a version to `offset`. Whole parts are added by their hashes, and only the
+    /// other bytes pass through the router.
+    pub async fn copy(
+        &self,
+        offset: u64,
+        version: &Download,
+        range: Range<u64>,
+    ) -> Result<(), ApiError> {
+        let Range { start, end } = range;
+        let mut at = start;
+        while at < end {
+            let (mut first, mut parts) = version.stored_parts(at).await?;
+            if parts.is_empty() {
+                break;
+            }
+            at = first;
+            parts.retain(|part| {
+                let begins = at;
+                at += u64::from(part.length);
+                if begins < start {
+                    first = at;
+                }
+                begins >= start && at <= end
+            });
+            self.store(Run::new(offset + (first - start), parts)).await?;
+        }
+        for gap in self.gaps(offset..offset + (end - start)) {
+            let source = start + (gap.start - offset)..start + (gap.end - offset);
+            let pieces = version.clone().read(source).await?.map_err(ApiError::from).boxed();
+            self.write(gap, pieces).await?;
+        }
+        Ok(())
+    }
+
+    /// The digest of the complete upload. Reads the bytes that have not passed through this router
+    /// in order.
+    pub async fn digest(&self) -> Result<Digest, ApiError> {
+        let end = self.length();
+        if let Some(gap) = self.gaps(0..end).first() {
+            return Err(ApiError::UploadIncomplete { start: gap.start, end: gap.end });
+        }
+        let mut start = self.digest.get().length();
+        while start < end {
+            let _memory = self.app.budget.text(self.owner(), 2 * PART_BYTES as u64).await?;
+            let reply = self.app.forward.read_upload(&self.id, Some(ByteRange { start, end }));
+            let reply = reply.await?;
+            if reply.upload.is_none_or(|state| state.number != self.command.number) {
+                return Err(ApiError::UploadEnded);
+            }
+            if reply.bytes.is_empty() {
+                return Err(ApiError::InvalidReply);
+            }
+            start = self.add_to_digest(start, vec![reply.bytes], None).await?;
+        }
+        Ok(self.digest.get())
+    }
+
+    /// What a write needs to adopt the complete upload, whose XXH3-128 is `hash`.
+    pub fn contents(&self, hash: Bytes) -> UploadedContents {
+        let AddParts { number, length, .. } = self.command;
+        UploadedContents { upload: self.id.id(), number, length, hash }
+    }
+
+    /// Deletes the upload, unless a write has adopted it. An error is ignored, because an upload
+    /// also expires.
+    pub async fn abandon(&self) {
+        let _ = self.app.forward.abandon(&self.id, self.command.number).await;
+    }
+
+    /// Adds the parts that the upload lacks. Other requests may add the same bytes meanwhile.
+    async fn store(&self, run: Run) -> Result<(), ApiError> {
+        let mut left = self.missing(&run);
+        while let Some(run) = left.pop() {
+            let (offset, parts) = (run.range.start, run.parts.clone());
+            let add = AddParts { offset, parts, ..self.command.clone() };
+            let result = self.app.forward.add_parts(&self.id, add).await?;
+            let outcome = result.results.first().ok_or(ApiError::InvalidReply)?;
+            let Some(state) = result.upload.filter(|it| it.number == self.command.number) else {
+                return Err(scrolls::check(outcome).err().unwrap_or(ApiError::UploadEnded));
+            };
+            self.note(state.received);
+            match outcome.status() {
+                OpStatus::OpOk if outcome.bytes > 0 => self.hash_in_passing(run).await?,
+                OpStatus::OpOverlap => match self.missing(&run) {
+                    rest if rest.first() == Some(&run) => return Err(ApiError::InvalidReply),
+                    rest => left.extend(rest),
+                },
+                // The history has dropped the source of a copy. The read of its bytes reports that.
+                OpStatus::OpNotStaged => {}
+                OpStatus::OpInvalid => return Err(ApiError::UploadFragmented),
+                _ => scrolls::check(outcome)?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn hash_in_passing(&self, Run { range, parts }: Run) -> Result<(), ApiError> {
+        if parts.iter().any(|part| part.bytes.is_empty()) {
+            return Ok(());
+        }
+        let memory = self.app.budget.texts.try_take(self.owner(), range.end - range.start);
+        let pieces = parts.into_iter().map(|part| part.bytes).collect();
+        self.add_to_digest(range.start, pieces, memory).await.map(drop)
+    }
+
+    /// As [`SharedDigest::add`].
+    async fn add_to_digest(
+        &self,
+        offset: u64,
+        pieces: Vec<Bytes>,
+        memory: Option<Share>,
+    ) -> Result<u64, ApiError> {
+        let digest = self.digest.clone();
+        // Even a few bytes may complete megabytes that wait for them.
+        let add = move || digest.add(offset, pieces, memory);
+        Ok(self.app.budget.on_thread(self.owner(), add).await?)
+    }
+
+    /// Keeps the later of two states. Replies can overtake each other, but an upload only grows.
+    fn note(&self, received: Vec<ByteRange>) {
+        let total = |all: &[ByteRange]| all.iter().map(|it| it.end - it.start).sum::<u64>();
+        let mut known = self.received.lock();
+        if total(&received) > total(&known) {
+            *known = received;
+        }
+    }
+
+    fn missing(&self, run: &Run) -> Vec<Run> {
+        run.without(&self.received.lock())
+    }
+
+    fn gaps(&self, range: Range<u64>) -> Vec<Range<u64>> {
+        gaps(range, &self.received.lock())
+    }
+
+    fn owner(&self) -> Owner {
+        Owner::tenant(self.id.tenant())
+    }
+}

@@ -1,0 +1,51 @@
+//! The storage of a tenant, and how far back its history is complete.
+
+use ranch_api::ranges::RangeReport;
+use ranch_api::usage::{TenantStorage, TenantUsage};
+use ranch_proto::schema::{self, ReadRequest, read_reply, read_request};
+use ranch_proto::versions::Feature;
+
+use crate::core::auth::Caller;
+use crate::core::call::Call;
+use crate::core::error::ApiError;
+use crate::core::forward::TenantLocation;
+use crate::core::scrolls;
+use crate::http::date;
+
+/// Reads the usage of the caller's tenant. A key with a scope gets no sizes, because they would
+/// tell it about other scrolls, and about parts that these share with its own.
+pub async fn read(call: &Call<'_>, caller: &Caller) -> Result<TenantUsage, ApiError> {
+    scrolls::require(call, Feature::Parts, "the usage of a tenant")?;
+    let kind = Some(read_request::Kind::Usage(schema::TenantUsage {}));
+    let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
+    let reply =
+        call.app.forward.read(TenantLocation { key: None, ..caller.shard }, request).await?;
+    let Some(read_reply::Kind::Usage(usage)) = reply.kind else {
+        return Err(ApiError::InvalidReply);
+    };
+    let directory = call.app.directory().read();
+    let storage = TenantStorage {
+        scrolls: usage.scrolls,
+        used_bytes: usage.storage_bytes,
+        upload_bytes: usage.upload_bytes,
+        history_bytes: usage.history_bytes,
+        quota_bytes: directory.tenants.get(&caller.tenant).and_then(|tenant| tenant.quota_bytes),
+    };
+    let since_ms = usage.history_complete_from_ms;
+    Ok(TenantUsage {
+        storage: caller.shard.scoped_key().is_none().then_some(storage),
+        history_complete_from: usage.history_complete_from,
+        history_complete_since: (since_ms > 0).then(|| date::rfc3339(since_ms)),
+    })
+}
+
+/// Adds to the report of a finished operation whether a restore can undo it. The operation has
+/// succeeded, so an error only leaves that unknown.
+pub async fn with_undoable(call: &Call<'_>, caller: &Caller, report: RangeReport) -> RangeReport {
+    if !report.done || report.dry_run || report.scrolls == 0 || report.erasure.is_some() {
+        return report;
+    }
+    let usage = read(call, caller).await.ok();
+    let undoable = usage.map(|usage| usage.history_complete_from <= report.undo_at);
+    RangeReport { undoable, ..report }
+}
