@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ranch_proto::backup::PART_BYTES;
+use ranch_proto::backup::{Chunk, PART_BYTES};
 use ranch_proto::schema::export_reply::Content;
-use ranch_proto::schema::{ExportReply, ExportRequest, ExportedChunk, ExportedTenants};
+use ranch_proto::schema::{ExportReply, ExportRequest, ExportedChunk, ExportedTenants, UnchangedChunks};
 use ranch_proto::{GroupId, ShardError};
 use ranch_store::{ExportPiece, ShardExport, StateError};
 
@@ -40,6 +40,7 @@ pub(crate) struct BackupReader {
 
 struct OpenExport {
     group: GroupId,
+    has_slices: bool,
     last_used: Mutex<Instant>,
     cursor: tokio::sync::Mutex<Cursor>,
 }
@@ -78,7 +79,7 @@ impl BackupReader {
     ) -> Result<ExportReply, ShardError> {
         let id = request.export;
         if id == 0 {
-            return self.open(replicas, group, request.at_least).await;
+            return self.open(replicas, group, request.at_least, request.slices).await;
         }
         let export = self.find(group, id)?;
         if request.close {
@@ -89,15 +90,14 @@ impl BackupReader {
         let content = if let Some(from) = request.list_from {
             Content::Tenants(page(&cursor.export, from))
         } else if let Some(bits) = request.selection {
-            if !cursor.export.select(bits) {
-                return Err(ShardError::invalid("a piece of this export was already requested"));
-            }
-            Content::Selected(true)
+            selected(cursor.export.select(bits))?
+        } else if let Some(base) = request.base {
+            selected(cursor.export.add_base(base))?
         } else {
             let piece = cursor.read(request.piece).await?;
             match request.offset {
                 Some(offset) => Content::Bytes(part(piece, offset, request.length)?),
-                None => describe(piece),
+                None => describe(piece, export.has_slices),
             }
         };
         Ok(ExportReply { export: id, content: Some(content), ..ExportReply::default() })
@@ -123,6 +123,7 @@ impl BackupReader {
         replicas: &Replicas,
         group: GroupId,
         at_least: u64,
+        slices: bool,
     ) -> Result<ExportReply, ShardError> {
         let shard = replicas.shard(group).ok_or(ShardError::NoReplica)?;
         let mut applied = shard.reader().watch_applied();
@@ -131,16 +132,16 @@ impl BackupReader {
             return Err(ShardError::unavailable("this replica is behind"));
         }
         let export = ShardExport::open(&replicas.context.store, group).await;
-        let export = export.map_err(|error| unreadable(&error))?;
+        let export = export.map_err(|error| unreadable(&error))?.with_slices(slices);
         let (applied, stored_bytes) = (export.applied(), shard.reader().bytes());
-        let id = self.add(group, export)?;
+        let id = self.add(group, export, slices)?;
         tracing::info!(%group, applied, "opened an export for a backup");
-        Ok(ExportReply { export: id, applied, stored_bytes, content: None })
+        Ok(ExportReply { export: id, applied, stored_bytes, slices, content: None })
     }
 
-    fn add(&self, group: GroupId, export: ShardExport) -> Result<u64, ShardError> {
+    fn add(&self, group: GroupId, export: ShardExport, has_slices: bool) -> Result<u64, ShardError> {
         let cursor = tokio::sync::Mutex::new(Cursor { export, number: 0, piece: None });
-        let export = OpenExport { group, last_used: Mutex::new(Instant::now()), cursor };
+        let export = OpenExport { group, has_slices, last_used: Mutex::new(Instant::now()), cursor };
         let mut exports = self.exports.lock();
         if exports.len() >= OPEN_MAX
             && let Some((used, id)) =
@@ -175,12 +176,28 @@ fn page(export: &ShardExport, from: u64) -> ExportedTenants {
     ExportedTenants { tenants, more: rest.len() > PAGE_TENANTS }
 }
 
-fn describe(piece: &ExportPiece) -> Content {
+fn selected(is_in_time: bool) -> Result<Content, ShardError> {
+    if is_in_time {
+        Ok(Content::Selected(true))
+    } else {
+        Err(ShardError::invalid("a piece of this export was already requested"))
+    }
+}
+
+fn describe(piece: &ExportPiece, has_slices: bool) -> Content {
+    let describe_chunk = |chunk: &Chunk, is_slice| ExportedChunk {
+        digest: Bytes::copy_from_slice(&chunk.digest),
+        length: chunk.bytes.len() as u64,
+        // Without an outline, no later export reuses a chunk whose large scrolls lack slices.
+        outline: chunk.outline.clone().filter(|_| has_slices),
+        is_slice,
+    };
     match piece {
-        ExportPiece::Chunk(chunk) => Content::Chunk(ExportedChunk {
-            digest: Bytes::copy_from_slice(&chunk.digest),
-            length: chunk.bytes.len() as u64,
-        }),
+        ExportPiece::Chunk(chunk) => Content::Chunk(describe_chunk(chunk, false)),
+        ExportPiece::Slice(chunk) => Content::Chunk(describe_chunk(chunk, true)),
+        ExportPiece::Unchanged(positions) => {
+            Content::Unchanged(UnchangedChunks { start: positions.start, end: positions.end })
+        }
         ExportPiece::Tenant(tenant) => Content::Tenant(tenant.clone()),
         ExportPiece::End => Content::End(true),
     }
@@ -189,7 +206,7 @@ fn describe(piece: &ExportPiece) -> Content {
 /// Returns `length` bytes of a chunk from `offset` on, or as many as fit in a reply if `length` is
 /// 0.
 fn part(piece: &ExportPiece, offset: u64, length: u64) -> Result<Bytes, ShardError> {
-    let ExportPiece::Chunk(chunk) = piece else {
+    let (ExportPiece::Chunk(chunk) | ExportPiece::Slice(chunk)) = piece else {
         return Err(ShardError::invalid("this piece has no bytes"));
     };
     let start = usize::try_from(offset).unwrap_or(usize::MAX).min(chunk.bytes.len());

@@ -35,4 +35,4 @@ pub use node::Node;
 pub use options::NodeOptions;
 pub use ranch_store::background::wait_for_threads;
 pub use storage::dump::{Dump, DumpFilter};
-pub use storage::salvage::{ImportLine, SalvageError, salvage};
+pub use storage::salvage::{SalvageError, salvage, write_import_line};

@@ -1,20 +1,25 @@
-//! Content-defined chunking of backups.
+//! The chunks in which backups store scrolls and records.
 //!
-//! A chunk holds consecutive scrolls of one tenant in key order. Whether a chunk ends after a
-//! scroll depends on the hash of the scroll's key and on the size of the chunk so far. So adding or
-//! removing a scroll changes its own chunk, perhaps the next one, and no others. Chunks are named
-//! by the BLAKE3 hash of their bytes, and a backup stores only those that it does not have yet.
+//! A chunk holds consecutive scrolls of one tenant in key order, or a slice of the contents of a
+//! large scroll. Chunks are named by the BLAKE3 hash of their bytes, and a backup stores only those
+//! that it does not have yet.
+
+mod chunker;
+mod slicer;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use xxhash_rust::xxh3::xxh3_128;
+
+pub use chunker::{Chunker, deadline_hash, scroll_key};
+pub use slicer::{SLICE_BYTES_MAX, Slicer, decode_slice, needs_slices};
 
 use crate::coordinate::Coordinate;
 use crate::media_type::{self, ScrollType};
 use crate::phext::PHEXT_NAME_BYTES_MAX;
-use crate::schema::{BackupChunk, BackupRecords, BackupScroll, Record, TenantRecord, record};
+use crate::schema::{BackupChunk, BackupRecords, BackupScroll, ChunkOutline, Record, SliceRef, TenantRecord, record};
 use crate::value::{INLINE_MAX, NO_HASH, SCROLL_MAX, scroll_cost};
 
 /// The version of records, and of chunks whose scrolls do not expire.
@@ -25,21 +30,15 @@ const VERSION_WITH_EXPIRY: u32 = 2;
 /// The version of chunks with files, which an earlier release would restore as texts or reject as
 /// damaged.
 const VERSION_WITH_FILES: u32 = 3;
-/// Minimum size of a chunk, in bytes, unless it is the last one or precedes a large scroll.
-const CHUNK_BYTES_MIN: usize = 256 << 10;
-/// Average number of bytes by which a chunk exceeds [`CHUNK_BYTES_MIN`].
-const FURTHER_BYTES_AVERAGE: usize = 1 << 20;
-/// Size from which a chunk ends after any scroll, in bytes.
-const CHUNK_TARGET_BYTES: usize = 4 << 20;
-/// Size from which a scroll gets a chunk of its own, in bytes.
-const LARGE_SCROLL_BYTES: usize = 1 << 20;
-/// Approximate size of a scroll without its strings, in bytes.
-const SCROLL_OVERHEAD_BYTES: usize = 64;
+/// The version of slices, and of chunks whose scrolls have slices.
+const VERSION_WITH_SLICES: u32 = 4;
 
-/// Maximum size of a chunk, in bytes: the largest scroll, and room for everything else.
+/// Maximum size of a chunk, in bytes: the largest scroll without slices, and room for the rest.
 pub const CHUNK_BYTES_MAX: u64 = SCROLL_MAX + (1 << 20);
 /// Maximum bytes of a chunk in one reply of a node.
 pub const PART_BYTES: usize = 1 << 20;
+/// Maximum size of an encoded `ExportBase`, in bytes.
+pub const BASE_BYTES_MAX: usize = 1 << 20;
 /// Size of a [`Digest`], in bytes.
 pub const DIGEST_BYTES: usize = 32;
 
@@ -58,68 +57,50 @@ pub struct Chunk {
     pub digest: Digest,
     /// An encoded [`BackupChunk`].
     pub bytes: Bytes,
+    /// Present if a [`Chunker`] has made the chunk.
+    pub outline: Option<ChunkOutline>,
 }
 
-/// Splits the scrolls of one tenant into chunks.
-#[derive(Debug, Default)]
-pub struct Chunker {
-    scrolls: Vec<BackupScroll>,
-    bytes: usize,
-}
-
-impl Chunker {
-    /// Adds the next scroll in key order. Returns the chunks that are complete, at most two.
-    pub fn push(&mut self, scroll: BackupScroll) -> Vec<Chunk> {
-        let size = size_of(&scroll);
-        let is_large = size >= LARGE_SCROLL_BYTES;
-        let mut complete = Vec::new();
-        if is_large {
-            complete.extend(self.finish());
-        }
-        let is_boundary = is_boundary(&scroll, size);
-        self.scrolls.push(scroll);
-        self.bytes += size;
-        let ends_here = self.bytes >= CHUNK_BYTES_MIN && is_boundary;
-        if is_large || ends_here || self.bytes >= CHUNK_TARGET_BYTES {
-            complete.extend(self.finish());
-        }
-        complete
+impl BackupScroll {
+    /// Size of the contents, in bytes, whether they are in the text or in slices.
+    #[must_use]
+    pub fn length(&self) -> u64 {
+        let slices = self.slices.iter().map(|slice| slice.length);
+        slices.fold(self.text.len() as u64, u64::saturating_add)
     }
 
-    /// Returns the last chunk, if any scrolls are left.
-    pub fn finish(&mut self) -> Option<Chunk> {
-        self.bytes = 0;
-        let scrolls = std::mem::take(&mut self.scrolls);
-        (!scrolls.is_empty()).then(|| encode(scrolls))
+    /// Whether two scrolls have the same bytes. Slices are compared by the hash of the contents.
+    #[must_use]
+    pub fn has_same_contents(&self, other: &Self) -> bool {
+        if self.slices.is_empty() && other.slices.is_empty() {
+            return self.text == other.text;
+        }
+        let hash = |scroll: &Self| {
+            if scroll.slices.is_empty() {
+                Bytes::copy_from_slice(&xxh3_128(&scroll.text).to_be_bytes())
+            } else {
+                scroll.hash.clone()
+            }
+        };
+        self.length() == other.length() && hash(self) == hash(other)
     }
-}
-
-fn size_of(scroll: &BackupScroll) -> usize {
-    let names = scroll.phext.len() + scroll.coordinate.len() + scroll.media_type.len();
-    names + scroll.text.len() + SCROLL_OVERHEAD_BYTES
-}
-
-/// Whether a chunk that has its minimum size ends after this scroll. The probability is
-/// proportional to the size of the scroll, so that the average size of chunks does not depend on
-/// the sizes of scrolls.
-fn is_boundary(scroll: &BackupScroll, size: usize) -> bool {
-    let key = [scroll.phext.as_bytes(), &[0], &scroll.coordinate].concat();
-    u128::from(xxh3_64(&key)) * (FURTHER_BYTES_AVERAGE as u128) < (size as u128) << 64
 }
 
 /// Encodes scrolls that are in key order as one chunk.
 #[must_use]
 pub fn encode(scrolls: Vec<BackupScroll>) -> Chunk {
     let expires = scrolls.iter().any(|scroll| scroll.expires_ms > 0);
-    let version = if scrolls.iter().any(BackupScroll::is_file) {
+    let version = if scrolls.iter().any(|scroll| !scroll.slices.is_empty()) {
+        VERSION_WITH_SLICES
+    } else if scrolls.iter().any(BackupScroll::is_file) {
         VERSION_WITH_FILES
     } else if expires {
         VERSION_WITH_EXPIRY
     } else {
         VERSION
     };
-    let bytes: Bytes = BackupChunk { version, scrolls }.encode_to_vec().into();
-    Chunk { digest: digest(&bytes), bytes }
+    let bytes: Bytes = BackupChunk { version, scrolls, slice: Bytes::new() }.encode_to_vec().into();
+    Chunk { digest: digest(&bytes), bytes, outline: None }
 }
 
 /// Why a stored chunk or stored records cannot be read. Messages begin with "it" for the file.
@@ -144,17 +125,22 @@ pub enum BackupError {
     },
 }
 
-/// Decodes a chunk and checks each text against its stored hash.
+/// Decodes a chunk and checks each text against its stored hash. A slice has no scrolls.
 pub fn decode(bytes: Bytes) -> Result<Vec<BackupScroll>, BackupError> {
-    let chunk = BackupChunk::decode(bytes)
-        .map_err(|error| BackupError::Malformed { reason: error.to_string() })?;
-    if !matches!(chunk.version, VERSION | VERSION_WITH_EXPIRY | VERSION_WITH_FILES) {
-        return Err(BackupError::Version { found: chunk.version });
-    }
+    let chunk = decode_chunk(bytes)?;
     for scroll in &chunk.scrolls {
         check(scroll)?;
     }
     Ok(chunk.scrolls)
+}
+
+fn decode_chunk(bytes: Bytes) -> Result<BackupChunk, BackupError> {
+    let chunk = BackupChunk::decode(bytes)
+        .map_err(|error| BackupError::Malformed { reason: error.to_string() })?;
+    if !(VERSION..=VERSION_WITH_SLICES).contains(&chunk.version) {
+        return Err(BackupError::Version { found: chunk.version });
+    }
+    Ok(chunk)
 }
 
 fn check(scroll: &BackupScroll) -> Result<(), BackupError> {
@@ -168,13 +154,21 @@ fn check(scroll: &BackupScroll) -> Result<(), BackupError> {
     if name.is_empty() || name.len() > PHEXT_NAME_BYTES_MAX || name.contains(&0) {
         return fault("invalid phext name");
     }
-    let length = scroll.text.len() as u64;
+    let length = scroll.length();
     let is_valid = match scroll.scroll_type() {
         ScrollType::Text => length > 0 && str::from_utf8(&scroll.text).is_ok(),
         ScrollType::File(given) => media_type::is_valid(given),
     };
-    if !is_valid || length > SCROLL_MAX {
+    if !is_valid || scroll.text.len() as u64 > SCROLL_MAX {
         return fault("invalid text");
+    }
+    if !scroll.slices.is_empty() {
+        let is_valid = |slice: &SliceRef| slice.digest.len() == DIGEST_BYTES && slice.length > 0;
+        let are_valid = scroll.text.is_empty()
+            && scroll.hash.len() == size_of::<u128>()
+            && u32::try_from(length).is_ok()
+            && scroll.slices.iter().all(is_valid);
+        return if are_valid { Ok(()) } else { fault("invalid slices") };
     }
     // Release 0.3.0 stores no hash for some long texts. The digest of the chunk still covers them.
     let lacks_hash = length > INLINE_MAX && scroll.hash[..] == NO_HASH.to_be_bytes();
@@ -187,7 +181,7 @@ fn check(scroll: &BackupScroll) -> Result<(), BackupError> {
 /// The bytes that a scroll counts against its tenant's quota.
 #[must_use]
 pub fn cost(scroll: &BackupScroll) -> u64 {
-    scroll_cost(scroll.text.len() as u64)
+    scroll_cost(scroll.length())
 }
 
 /// Encodes records as [`BackupRecords`].
@@ -227,6 +221,7 @@ pub fn decode_records(bytes: Bytes) -> Result<Vec<Record>, BackupError> {
 mod tests {
     use std::collections::HashSet;
 
+    use super::chunker::{CHUNK_BYTES_MIN, CHUNK_TARGET_BYTES, LARGE_SCROLL_BYTES};
     use super::*;
 
     /// R20.
@@ -346,7 +341,7 @@ mod tests {
         let error = decode(damaged.into()).unwrap_err().to_string();
         assert!(error.contains("1.1.1/1.1.1/1.1.2") && error.contains("hash"), "{error}");
         assert!(decode(bytes.slice(..bytes.len() - 1)).is_err());
-        let newer = BackupChunk { version: 4, scrolls: Vec::new() }.encode_to_vec();
-        assert_eq!(decode(newer.into()), Err(BackupError::Version { found: 4 }));
+        let newer = BackupChunk { version: 5, ..BackupChunk::default() }.encode_to_vec();
+        assert_eq!(decode(newer.into()), Err(BackupError::Version { found: 5 }));
     }
 }

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use ranch_node::{Dump, DumpFilter, ImportLine, NodeError, SalvageError, salvage};
+use ranch_node::{Dump, DumpFilter, NodeError, SalvageError, salvage, write_import_line};
 use ranch_proto::GroupId;
-use ranch_proto::schema::BackupScroll;
 use serde_json::Value;
 
 use super::error::{CliError, CommandError};
@@ -114,14 +113,11 @@ pub async fn run(command: DebugCommand) -> Result<(), CliError> {
 async fn export(args: ExportArgs) -> Result<(), CliError> {
     let (dir, name) = args.source.find()?;
     let mut printed = Ok(());
-    let print = |scroll| {
-        printed = print_scroll(scroll);
+    salvage(&dir, &name, &args.tenant, args.shard.map(GroupId), |scroll| {
+        let print = |piece: &str| output::raw(piece.as_bytes());
+        printed = write_import_line(scroll, print);
         printed.is_ok()
-    };
-    salvage(&dir, &name, &args.tenant, args.shard.map(GroupId), print).await?;
+    })
+    .await?;
     printed
-}
-
-fn print_scroll(scroll: BackupScroll) -> Result<(), CliError> {
-    output::json_line(&ImportLine::try_from(scroll)?)
 }

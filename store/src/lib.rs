@@ -52,7 +52,7 @@ pub use ranch_search::{
 };
 pub use read::expired_history::LeaderTime;
 pub use read::expiry::{DueTenant, ShardExpiry};
-pub use read::export::{ExportPiece, ShardExport};
+pub use read::export::{ExportPiece, ShardExport, StoredScroll};
 pub use read::reader::ShardReader;
 pub use read::search::wrong_dimensions;
 pub use read::vectors::{

@@ -16,7 +16,7 @@ use ranch_store::StateStore;
 
 use crate::replicas::Replicas;
 use crate::storage::disk::disk_bytes;
-use crate::storage::salvage::ImportLine;
+use crate::storage::salvage::{SalvageError, write_import_line};
 
 /// The folder in the data directory.
 const FOLDER: &str = "set-aside";
@@ -120,10 +120,8 @@ fn write_file(store: &StateStore, group: GroupId, tenant: &str, path: &Path) -> 
     let mut file = AtomicFile::create_named(path, TEMPORARY.as_ref(), atomic_file::PRIVATE)?;
     let mut has_scrolls = Ok(false);
     let visited = store.visit_scrolls(group, tenant, |scroll| {
-        has_scrolls = ImportLine::try_from(scroll).map_err(io::Error::other).and_then(|line| {
-            file.write_all(&serde_json::to_vec(&line)?)?;
-            file.write_all(b"\n").map(|()| true)
-        });
+        let write = |piece: &str| file.write_all(piece.as_bytes()).map_err(SalvageError::from);
+        has_scrolls = write_import_line(scroll, write).map(|()| true).map_err(io::Error::other);
         has_scrolls.is_ok()
     });
     visited.map_err(io::Error::other)?;

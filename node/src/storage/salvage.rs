@@ -1,20 +1,21 @@
 //! Reads the scrolls of a tenant from data that no node uses: `ranch debug export`.
 //!
 //! The rows on disk can lack the last entries of the log. So these entries are applied to a
-//! temporary copy of the shard, which is then read like a shard for a backup.
+//! temporary copy of the shard, from which the scrolls are read.
 
+use std::io;
 use std::path::Path;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use prost::Message as _;
-use ranch_proto::backup::{self, BackupError};
 use ranch_proto::schema::entry::Payload;
-use ranch_proto::schema::{BackupScroll, CommandResult, LogId, ShardEntry};
+use ranch_proto::schema::{CommandResult, LogId, ShardEntry};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, GroupId};
 use ranch_store::{
-    ApplyResult, Entry, ExportPiece, ShardExport, ShardReader, StateError, StateMachine,
+    ApplyResult, Entry, ShardExport, ShardReader, StateError, StateMachine, StoredScroll,
 };
 use serde::Serialize;
 
@@ -29,7 +30,7 @@ pub enum SalvageError {
     #[error(transparent)]
     State(#[from] StateError),
     #[error(transparent)]
-    Chunk(#[from] BackupError),
+    Output(#[from] io::Error),
     #[error("the directory in this data has no tenant {tenant}: check the id, or add --shard")]
     NoTenant { tenant: String },
     #[error(
@@ -40,38 +41,50 @@ pub enum SalvageError {
     DamagedScroll { phext: String },
 }
 
-/// A scroll as a line of JSON that `ranch import` reads.
+/// The members of a line that `ranch import` reads, without the bytes of a file.
 #[derive(Serialize)]
-pub struct ImportLine {
-    p: String,
+struct ImportLine<'a> {
+    p: &'a str,
     c: String,
-    #[serde(flatten)]
-    contents: Contents,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mtime_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    executable: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    media_type: Option<&'a str>,
 }
 
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Contents {
-    Text { text: String },
-    File { base64: String, media_type: String },
-}
-
-impl TryFrom<BackupScroll> for ImportLine {
-    type Error = SalvageError;
-
-    fn try_from(scroll: BackupScroll) -> Result<Self, SalvageError> {
-        let is_file = scroll.is_file();
-        let BackupScroll { phext, coordinate, text, media_type, .. } = scroll;
-        let contents = if is_file {
-            Some(Contents::File { base64: BASE64_STANDARD.encode(text), media_type })
-        } else {
-            String::from_utf8(text.into()).ok().map(|text| Contents::Text { text })
-        };
-        match Coordinate::from_key(&coordinate).ok().zip(contents) {
-            Some((at, contents)) => Ok(Self { p: phext, c: at.to_string(), contents }),
-            None => Err(SalvageError::DamagedScroll { phext }),
+/// Passes a scroll to `write` piece by piece, as a line of JSON that `ranch import` reads.
+///
+/// # Errors
+/// When the scroll cannot be read, or `write` fails.
+pub fn write_import_line<E: From<SalvageError>>(
+    scroll: &StoredScroll<'_>,
+    mut write: impl FnMut(&str) -> Result<(), E>,
+) -> Result<(), E> {
+    let about = &scroll.about;
+    let damaged = || SalvageError::DamagedScroll { phext: about.phext.clone() };
+    let text = (!about.is_file()).then(|| scroll.whole()).transpose().map_err(SalvageError::from)?;
+    let line = ImportLine {
+        p: &about.phext,
+        c: Coordinate::from_key(&about.coordinate).map_err(|_| damaged())?.to_string(),
+        mtime_ms: about.attributes.and_then(|it| it.mtime_ms),
+        executable: about.attributes.and_then(|it| it.executable),
+        text: text.as_deref().map(str::from_utf8).transpose().map_err(|_| damaged())?,
+        media_type: about.scroll_type().media_type(),
+    };
+    let json = serde_json::to_string(&line).map_err(|_| damaged())?;
+    write(json.strip_suffix('}').unwrap_or(&json))?;
+    if about.is_file() {
+        write(r#","base64":""#)?;
+        for piece in scroll.pieces() {
+            write(&BASE64_STANDARD.encode(piece.map_err(SalvageError::from)?))?;
         }
+        write("\"")?;
     }
+    write("}\n")
 }
 
 /// Calls `emit` with each scroll that the data in `dir` has of a tenant, until it returns false.
@@ -82,7 +95,7 @@ pub async fn salvage(
     name: &str,
     tenant: &str,
     shard: Option<GroupId>,
-    mut emit: impl FnMut(BackupScroll) -> bool,
+    mut emit: impl FnMut(&StoredScroll<'_>) -> bool,
 ) -> Result<(), SalvageError> {
     let node = StoppedNode::open_dir(dir, name)?;
     let shard = match shard {
@@ -106,21 +119,21 @@ pub async fn salvage(
     finish_jobs(&mut machine, &reader)?;
 
     let mut export = ShardExport::open(&copy, shard).await?;
-    let position =
-        export.tenants().iter().position(|it| it.tenant == tenant).ok_or_else(no_rows)?;
-    let mut bits = vec![0; position / 8 + 1];
-    bits[position / 8] = 1 << (position % 8);
-    export.select(bits.into());
-    loop {
-        let scrolls = match export.next().await? {
-            ExportPiece::Chunk(chunk) => backup::decode(chunk.bytes)?,
-            ExportPiece::Tenant(_) => continue,
-            ExportPiece::End => return Ok(()),
-        };
-        if !scrolls.into_iter().all(&mut emit) {
-            return Ok(());
-        }
+    let exported = export.tenants().iter().find(|it| it.tenant == tenant).ok_or_else(no_rows)?;
+    let expected = exported.totals.as_ref().map_or(0, |totals| totals.scrolls);
+    // The export ends without reading a tenant.
+    export.select(Bytes::new());
+    export.next().await?;
+    let (mut scrolls, mut continues) = (0, true);
+    copy.visit_scrolls(shard, tenant, |scroll| {
+        scrolls += 1;
+        continues = emit(scroll);
+        continues
+    })?;
+    if continues && scrolls != expected {
+        return Err(StateError::TotalsMismatch { tenant: tenant.to_owned() }.into());
     }
+    Ok(())
 }
 
 /// Finishes the large commands in the middle of which the log ends, as the next leader would.

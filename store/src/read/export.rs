@@ -7,20 +7,26 @@
 //! The totals of all tenants are known from the start, so a backup can select those that changed.
 //! A tenant of which the snapshot has half of a job is read from a later snapshot.
 
+mod base;
+mod scroll;
+mod tenant;
+
+use std::collections::HashMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ranch_proto::backup::{self, Chunk, Chunker};
-use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
+use prost::Message as _;
+use ranch_proto::backup::Chunk;
 use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind};
-use ranch_proto::schema::{BackupScroll, ExportedTenant, Usage};
-use ranch_proto::value::ScrollHeader;
+use ranch_proto::schema::{ExportBase, ExportedTenant, Usage};
 use tokio::sync::{mpsc, oneshot};
-use xxhash_rust::xxh3::xxh3_128;
+
+pub use scroll::StoredScroll;
 
 use crate::background;
 use crate::db::applied::decode_applied;
@@ -32,7 +38,10 @@ use crate::read::expiry::fill_usage;
 use crate::read::reader::usage_row;
 use crate::scrolls::tenant_clock::TenantClock;
 use crate::shard::{Clock, read_job};
+use tenant::{Interruption, TenantExport};
 
+/// Maximum size of the bases that one export keeps in memory, in bytes.
+const BASES_BYTES_MAX: usize = 8 << 20;
 /// Pieces read before they are requested.
 const READ_AHEAD: usize = 1;
 /// Interval at which an export checks whether a job has ended. The next job of the tenant takes
@@ -44,6 +53,10 @@ const JOB_POLL_INTERVAL: Duration = Duration::from_millis(1);
 pub enum ExportPiece {
     /// Scrolls of the tenant that the next [`ExportPiece::Tenant`] names.
     Chunk(Chunk),
+    /// Contents of a scroll in the next [`ExportPiece::Chunk`].
+    Slice(Chunk),
+    /// Chunks of the tenant's base that are still current, by their positions in it.
+    Unchanged(Range<u64>),
     /// All chunks of this tenant are complete.
     Tenant(ExportedTenant),
     /// All tenants are complete.
@@ -61,8 +74,18 @@ pub struct ShardExport {
     pieces: Pieces,
 }
 
-/// A bit for each tenant, least significant bit first; `None` for all tenants.
-type Selection = Option<Bytes>;
+/// What the receiver wants.
+#[derive(Debug, Default)]
+struct Selection {
+    /// A bit for each tenant, least significant bit first; `None` for all tenants.
+    tenants: Option<Bytes>,
+    /// Whether all large scrolls get slices.
+    slices: bool,
+    /// By the position of their tenant.
+    bases: HashMap<u64, ExportBase>,
+    bases_bytes: usize,
+}
+
 /// The log index of an export, and its tenants.
 type Opened = Result<(u64, Vec<ExportedTenant>), StateError>;
 type Pieces = mpsc::Receiver<Result<ExportPiece, StateError>>;
@@ -92,7 +115,7 @@ impl ShardExport {
         });
         spawned.map_err(StateError::io("start a thread to read", "the state database"))?;
         let (applied, tenants) = opening.await.map_err(|_| LOST)??;
-        Ok(Self { applied, tenants, selection: None, begin: Some(begin), pieces })
+        Ok(Self { applied, tenants, selection: Selection::default(), begin: Some(begin), pieces })
     }
 
     /// Index of the last log entry that the export includes.
@@ -108,7 +131,25 @@ impl ShardExport {
     /// Limits the pieces to the [`ShardExport::tenants`] whose bit is set, least significant bit
     /// first. Returns false, without any effect, once a piece has been requested.
     pub fn select(&mut self, bits: Bytes) -> bool {
-        self.selection = Some(bits);
+        self.selection.tenants = Some(bits);
+        self.begin.is_some()
+    }
+
+    /// Gives slices to all large scrolls, not only to those that exceed a chunk.
+    #[must_use]
+    pub fn with_slices(mut self, slices: bool) -> Self {
+        self.selection.slices = slices;
+        self
+    }
+
+    /// Lets the export skip unchanged chunks of a tenant. It may read them anyway. Returns false
+    /// once a piece has been requested.
+    pub fn add_base(&mut self, base: ExportBase) -> bool {
+        let selection = &mut self.selection;
+        selection.bases_bytes += base.encoded_len();
+        if selection.slices && selection.bases_bytes <= BASES_BYTES_MAX {
+            selection.bases.insert(base.position, base);
+        }
         self.begin.is_some()
     }
 
@@ -119,7 +160,7 @@ impl ShardExport {
     pub async fn next(&mut self) -> Result<ExportPiece, StateError> {
         if let Some(begin) = self.begin.take() {
             // If the thread has ended, `pieces` has its error or is closed.
-            let _ = begin.send(self.selection.take());
+            let _ = begin.send(std::mem::take(&mut self.selection));
         }
         self.pieces.recv().await.ok_or(LOST)?
     }
@@ -149,18 +190,19 @@ fn read(
             return Ok(None);
         }
     };
-    let Ok(selection) = host::block_on(beginning) else { return Ok(None) };
+    let Ok(mut selection) = host::block_on(beginning) else { return Ok(None) };
     for (position, (exported, usage, view)) in tenants.into_iter().enumerate() {
         let is_set = |bits: &Bytes| {
             bits.get(position / 8).is_some_and(|byte| byte & (1 << (position % 8)) != 0)
         };
-        if !selection.as_ref().is_none_or(is_set) {
+        if !selection.tenants.as_ref().is_none_or(is_set) {
             continue;
         }
-        if !export_tenant(&view, group, &exported.tenant, &usage, out)?
-            || host::block_on(out.send(Ok(ExportPiece::Tenant(exported)))).is_err()
-        {
-            return Ok(None);
+        let base = selection.bases.remove(&(position as u64)).unwrap_or_default();
+        match TenantExport::new(out, selection.slices).run(&view, group, exported, &usage, &base) {
+            Ok(()) => {}
+            Err(Interruption::ReceiverGone) => return Ok(None),
+            Err(Interruption::Failed(error)) => return Err(error),
         }
     }
     Ok(Some(ExportPiece::End))
@@ -203,85 +245,4 @@ fn tenants<'a>(
         Ok(true)
     })?;
     Ok(tenants)
-}
-
-/// Sends the chunks of a tenant. Returns false if the receiver is gone.
-fn export_tenant(
-    view: &View<'_>,
-    group: GroupId,
-    tenant: &str,
-    usage: &UsageRow,
-    out: &PieceSender,
-) -> Result<bool, StateError> {
-    let mut cutter = Chunker::default();
-    let (mut scrolls, mut bytes, mut connected) = (0, 0, true);
-    view.for_each_uncached(keys::tenant_bounds(Kind::Body, group, tenant), |key, row| {
-        let scroll = scroll(view, usage, key, row)?;
-        scrolls += 1;
-        bytes += backup::cost(&scroll);
-        connected = cutter.push(scroll).into_iter().all(|chunk| send(out, chunk));
-        Ok(connected)
-    })?;
-    if !connected {
-        return Ok(false);
-    }
-    if (scrolls, bytes) != (usage.scrolls, usage.storage_bytes) {
-        return Err(StateError::TotalsMismatch { tenant: tenant.to_owned() });
-    }
-    Ok(cutter.finish().is_none_or(|chunk| send(out, chunk)))
-}
-
-impl StateStore {
-    /// Calls `visit` with each scroll that a shard has of a tenant, until it returns false. Unlike
-    /// an export, this also reads a copy that a move has not completed, and omits the scrolls that
-    /// lack rows. Blocks on the disk.
-    ///
-    /// # Errors
-    /// When a row cannot be read.
-    pub fn visit_scrolls(
-        &self,
-        group: GroupId,
-        tenant: &str,
-        mut visit: impl FnMut(BackupScroll) -> bool,
-    ) -> Result<(), StateError> {
-        let view = View::snapshot(self);
-        let usage = usage_row(&view, group, tenant)?;
-        view.for_each_uncached(keys::tenant_bounds(Kind::Body, group, tenant), |key, row| {
-            match scroll(&view, &usage, key, row) {
-                Err(StateError::IncompleteScroll) if !usage.is_written() => Ok(true),
-                scroll => scroll.map(&mut visit),
-            }
-        })
-    }
-}
-
-fn send(out: &PieceSender, chunk: Chunk) -> bool {
-    host::block_on(out.send(Ok(ExportPiece::Chunk(chunk)))).is_ok()
-}
-
-fn scroll(
-    view: &View<'_>,
-    usage: &UsageRow,
-    key: &[u8],
-    row: &[u8],
-) -> Result<BackupScroll, StateError> {
-    let at = keys::read_scroll(key).map_err(|source| StateError::Key { what: "body", source })?;
-    let (header, text) = view.whole_text(key, row)?;
-    let ScrollHeader { revision, created_ms, modified_ms, hash, expires_ms, is_file, .. } = header;
-    let hash = hash.unwrap_or_else(|| xxh3_128(&text));
-    Ok(BackupScroll {
-        phext: at.phext.to_owned(),
-        coordinate: Bytes::copy_from_slice(at.coordinate),
-        revision,
-        created_ms,
-        modified_ms,
-        hash: Bytes::copy_from_slice(&hash.to_be_bytes()),
-        text,
-        expires_ms,
-        media_type: view.media_type(key, is_file)?,
-        shared_path: at.coordinate >= &FIRST_NAMED_KEY[..]
-            && usage.paths_shared_until.is_none_or(|until| revision <= until),
-        literal_name: Coordinate::is_padded_key(at.coordinate)
-            && !usage.is_shared(at.coordinate, revision),
-    })
 }
