@@ -236,8 +236,8 @@ fn held_bytes_max(free: u64, reserve: u64, groups: u64) -> u64 {
 }
 
 /// Runs garbage collection in the log and the state while they have enough garbage, and frees the
-/// space of deleted rows when disk space is scarce. Checks often, because collecting for longer
-/// than necessary rewrites live values for nothing.
+/// space of deleted rows. Checks often, because collecting for longer than necessary rewrites
+/// live values for nothing.
 pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) -> Outcome {
     let (store, log) = (Arc::clone(&replicas.context.store), replicas.context.log.clone());
     let disk = replicas.admission.disk().space();
@@ -248,6 +248,7 @@ pub(crate) async fn collect_garbage(replicas: Arc<Replicas>) -> Outcome {
         let of_log = log.collect_garbage(disk).map_err(|error| error.to_string());
         let regulated = store.adjust_blob_gc(disk).and(store.adjust_compactions(disk));
         let of_state = regulated.and_then(|()| store.reclaim_removed_rows(disk.scarce));
+        let of_state = of_state.and_then(|()| store.reclaim_deleted_rows());
         of_log.and(of_state.map(drop).map_err(|error| error.to_string()))
     });
     // Joining fails only if the process is ending.

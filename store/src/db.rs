@@ -11,6 +11,7 @@ mod compaction_trigger;
 pub(crate) mod component;
 #[cfg(feature = "failpoints")]
 mod corrupt_row;
+mod deleted_rows;
 pub(crate) mod erasure;
 pub(crate) mod large_command_permit;
 pub(crate) mod lookups;

@@ -12,6 +12,7 @@ use rocksdb::{ErrorKind, WriteBatch};
 
 use crate::db::applied::encode_applied;
 use crate::db::changed_keys::BatchKeys;
+use crate::db::deleted_rows::DeletedRows;
 use crate::db::large_command_permit::{LargeCommandLimiter, LargeCommandPermit};
 use crate::db::reclaim::RemovedRanges;
 use crate::db::run_blocking::run_blocking;
@@ -38,6 +39,7 @@ pub(crate) struct ApplyBatch {
     held_bytes: usize,
     closed: bool,
     removed: RemovedRanges,
+    deleted: DeletedRows,
     /// Ranges whose rows were deleted one by one. They need an erasure, but no compaction.
     emptied: Vec<Bounds>,
     tracked: BatchKeys,
@@ -53,6 +55,7 @@ impl Default for ApplyBatch {
             held_bytes: 0,
             closed: false,
             removed: RemovedRanges::default(),
+            deleted: DeletedRows::default(),
             emptied: Vec::new(),
             tracked: BatchKeys::default(),
             permit: None,
@@ -124,6 +127,7 @@ impl ApplyBatch {
 
     pub(crate) fn delete(&mut self, key: impl AsRef<[u8]>) {
         self.tracked.note(key.as_ref());
+        self.deleted.add(key.as_ref());
         self.rows.delete(key);
     }
 
@@ -201,6 +205,7 @@ impl ApplyBatch {
         }
         self.tracked.publish(|| store.write(self.rows))?;
         store.record_removed(self.removed);
+        store.record_deleted(self.deleted);
         Ok(())
     }
 }

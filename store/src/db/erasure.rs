@@ -143,6 +143,7 @@ impl StateStore {
     pub fn finish_erasure(&self, erasure: &Erasure) -> Result<(), StateError> {
         let mut batch = WriteBatch::default();
         erasure.marks.iter().for_each(|mark| batch.delete(mark));
+        self.removed.lock().forget(|(low, _)| erasure.contains(low));
         self.write(batch)
     }
 }

@@ -40,6 +40,16 @@ pub(crate) struct RemovedRanges {
     skip_calls: u32,
 }
 
+impl RemovedRanges {
+    /// Forgets the ranges whose space is free.
+    pub(super) fn forget(&mut self, is_free: impl Fn(&Bounds) -> bool) {
+        self.ranges.retain(|range| !is_free(range));
+        if self.ranges.is_empty() {
+            self.bytes = 0;
+        }
+    }
+}
+
 impl StateStore {
     /// Starts or stops collecting garbage in blob files, depending on its amount and the free disk
     /// space. Compactions do the work. The caller repeats this every few seconds. Blocks on the
@@ -81,9 +91,19 @@ impl StateStore {
         }
     }
 
-    fn has_data(&self, (low, high): &Bounds) -> bool {
-        let sizes = self.db().get_approximate_sizes(&[Range::new(low, high)]);
-        sizes.iter().sum::<u64>() > RESIDUE_BYTES
+    /// Approximate size of the rows of a range in the tables, without the values in blob files.
+    pub(super) fn table_bytes(&self, (low, high): &Bounds) -> u64 {
+        self.db().get_approximate_sizes(&[Range::new(low, high)]).iter().sum()
+    }
+
+    /// Whether a thread is compacting ranges.
+    pub(super) fn is_reclaiming(&self) -> bool {
+        self.compactions.lock().iter().any(|thread| !thread.is_finished())
+    }
+
+    /// Compacts ranges that also have live rows, on a separate thread.
+    pub(super) fn compact_once(self: &Arc<Self>, ranges: Vec<Bounds>) -> Result<(), StateError> {
+        self.compact("reclaim-rows".to_owned(), ranges, ATTEMPTS_MAX)
     }
 
     /// Reclaims the disk space of purged tenants on a separate thread, if that space is at least
@@ -136,7 +156,7 @@ impl StateStore {
         let store = Arc::clone(self);
         let compact = move || {
             store.compact_ranges(ranges.clone());
-            ranges.retain(|range| store.has_data(range));
+            ranges.retain(|range| store.table_bytes(range) > RESIDUE_BYTES);
             store.retry_later(ranges, attempts + 1);
         };
         let spawned = background::spawn(thread_name, compact);

@@ -23,6 +23,7 @@ use crate::db::applied::decode_applied;
 use crate::db::apply_times::ApplyTimes;
 use crate::db::block_sums::{self, BlockSums};
 use crate::db::changed_keys::KeyTrackers;
+use crate::db::deleted_rows::Backlog;
 use crate::db::large_command_permit::LargeCommandLimiter;
 use crate::db::options::StateOptions;
 use crate::db::progress::Progress;
@@ -69,6 +70,7 @@ pub struct StateStore {
     pub(crate) compactions: Mutex<Vec<Thread>>,
     /// Ranges of removed rows that are to be compacted.
     pub(crate) removed: Mutex<RemovedRanges>,
+    pub(super) deleted: Mutex<Backlog>,
 }
 
 impl std::fmt::Debug for StateStore {
@@ -141,6 +143,7 @@ impl StateStore {
             has_small_base_level: AtomicBool::new(false),
             compactions: Mutex::default(),
             removed: Mutex::default(),
+            deleted: Mutex::default(),
         })
     }
 
@@ -284,7 +287,8 @@ impl StateStore {
 
     /// Metrics of the database.
     pub fn metrics(&self) -> Vec<MetricFamily> {
-        let own = vec![self.search_indexes.metric(), self.apply_times.metric()];
+        let own =
+            vec![self.search_indexes.metric(), self.apply_times.metric(), self.deleted_metric()];
         [metrics::families("state", &self.db), own].concat()
     }
 
@@ -292,7 +296,7 @@ impl StateStore {
         self.machines.lock().insert(progress.group(), Arc::downgrade(progress));
     }
 
-    fn open_machines(&self) -> Vec<Arc<Progress>> {
+    pub(super) fn open_machines(&self) -> Vec<Arc<Progress>> {
         self.machines.lock().values().filter_map(Weak::upgrade).collect()
     }
 
