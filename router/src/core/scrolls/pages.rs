@@ -10,7 +10,7 @@ use futures_util::{Stream, stream};
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{ScanScrolls, Scroll, TenantRecord, read_reply, read_request};
-use ranch_proto::value::parts_of;
+use ranch_proto::value::{SCROLL_MAX, parts_of};
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
@@ -118,9 +118,10 @@ impl Pages {
         Ok(())
     }
 
-    /// Whether the shard has returned only a part of the requested data of a scroll.
+    /// Whether the shard has returned only a part of the requested data of a scroll. A file that is
+    /// too large for memory stays without its bytes.
     fn is_partial(&self, scroll: &Scroll) -> bool {
-        scroll.line_cut || (self.scan.texts && scroll.text.is_none())
+        scroll.line_cut || (self.scan.texts && scroll.text.is_none() && scroll.length <= SCROLL_MAX)
     }
 
     /// Reads the rest of the first scroll. The result is empty if the scroll has been deleted. A

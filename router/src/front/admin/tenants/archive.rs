@@ -5,14 +5,17 @@
 //! will/tenant.json            id, quota, limits, profile
 //! will/NAME.phext             the numeric scrolls of a phext
 //! will/named-scrolls.jsonl    {"p":…,"c":…,"text":…} a line; "media_type" and "base64" for a file
+//! will/file-1.named-scrolls.jsonl   the same for one file over 64 MiB
 //! ```
 //!
 //! In a tar, the size of a file precedes its contents, and the tenant may change meanwhile. So each
 //! file is assembled before it is sent: in memory if it is small, otherwise in a temporary file.
 //! Memory is limited to about [`IN_MEMORY`].
 
+mod large_file;
 mod tar;
 
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,7 +23,8 @@ use futures_util::stream;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::delimiters_between;
-use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll, TenantRecord};
+use ranch_proto::schema::{GetScroll, PhextInfo, ScanScrolls, Scroll, TenantRecord};
+use ranch_proto::value::SCROLL_MAX;
 use serde_json::Value;
 
 use super::show;
@@ -35,6 +39,7 @@ use crate::core::scrolls::phexts::PhextPages;
 use crate::core::scrolls::source::Source;
 use crate::core::spool::{Spool, SpoolReader};
 use crate::http::response::{self, Response};
+use large_file::LargeFile;
 
 /// Maximum bytes of a file that is assembled in memory. A larger one goes through a temporary file.
 const IN_MEMORY: usize = 4 << 20;
@@ -59,6 +64,8 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
         phext_pages,
         phexts: phexts.into_iter(),
         named: Spool::new(IN_MEMORY),
+        large_files: Vec::new(),
+        large_files_sent: 0,
         step: Step::About(about.into()),
     };
     let pieces = stream::try_unfold(archive, |mut archive| async move {
@@ -81,6 +88,9 @@ struct Archive {
     phexts: std::vec::IntoIter<PhextInfo>,
     /// Lines of [`NAMED`] so far.
     named: Spool,
+    /// Files of the last phext that get entries of their own, and have not been sent yet.
+    large_files: Vec<GetScroll>,
+    large_files_sent: u64,
     step: Step,
 }
 
@@ -90,6 +100,8 @@ enum Step {
     File,
     /// The rest of a file whose header has been sent.
     Contents(SpoolReader, NextPart),
+    /// The rest of a large file whose header has been sent.
+    LargeFile(Box<LargeFile>),
     End,
     Done,
 }
@@ -113,6 +125,9 @@ impl Archive {
                     return Ok(Some(piece.into()));
                 }
                 Step::File => {
+                    if let Some(head) = self.begin_large_file().await? {
+                        return Ok(Some(head.into()));
+                    }
                     let Some((name, spool, then)) = self.file().await? else {
                         self.step = Step::File;
                         continue;
@@ -135,10 +150,36 @@ impl Archive {
                         return Ok(Some(Bytes::from_static(padding)));
                     }
                 }
+                Step::LargeFile(mut file) => {
+                    let (piece, is_last) = file.next().await?;
+                    if is_last {
+                        self.step = Step::File;
+                        return Ok(Some(
+                            [&piece[..], tar::padding(file.line_bytes())].concat().into(),
+                        ));
+                    }
+                    self.step = Step::LargeFile(file);
+                    return Ok(Some(piece));
+                }
                 Step::End => return Ok(Some(Bytes::from_static(tar::END))),
                 Step::Done => return Ok(None),
             }
         }
+    }
+
+    /// The header of the next large file, if any is left.
+    async fn begin_large_file(&mut self) -> Result<Option<Vec<u8>>, ForwardError> {
+        while let Some(get) = self.large_files.pop() {
+            let source = Source::of_tenant(&self.app, &self.tenant).with_files();
+            if let Some(file) = LargeFile::open(source, get).await? {
+                self.large_files_sent += 1;
+                let name = format!("file-{}.{NAMED}", self.large_files_sent);
+                let head = self.head(&name, file.line_bytes())?;
+                self.step = Step::LargeFile(Box::new(file));
+                return Ok(Some(head));
+            }
+        }
+        Ok(None)
     }
 
     /// The next file; `None` if a phext has no file of its own.
@@ -166,13 +207,17 @@ impl Archive {
             let page = pages.next().await?;
             for scroll in page.scrolls {
                 match pages::coordinate(&scroll)? {
-                    Coordinate::Numeric(coordinate) if as_text => {
+                    _ if scroll.length > SCROLL_MAX => {
+                        let coordinate = Bytes::copy_from_slice(&scroll.coordinate);
+                        self.large_files.push(GetScroll { phext: phext.to_owned(), coordinate });
+                    }
+                    Coordinate::Numeric(coordinate) if as_text && scroll.attributes.is_none() => {
                         writer.put(coordinate, scroll.text.unwrap_or_default())?;
                         while writer.advance(&mut out) {
                             spool.write(std::mem::take(&mut out)).await?;
                         }
                     }
-                    coordinate => self.note(phext, &coordinate, &scroll).await?,
+                    _ => self.note(phext, &scroll).await?,
                 }
             }
             if page.last {
@@ -207,21 +252,12 @@ impl Archive {
     }
 
     /// Adds a line to [`NAMED`], with the fields of a write in `batch`.
-    async fn note(
-        &mut self,
-        phext: &str,
-        coordinate: &Coordinate,
-        scroll: &Scroll,
-    ) -> Result<(), ForwardError> {
-        let (p, c) = (Value::from(phext), Value::from(coordinate.to_string()));
+    async fn note(&mut self, phext: &str, scroll: &Scroll) -> Result<(), ForwardError> {
         let mut line = Output::default();
-        line.extend_from_slice(format!(r#"{{"p":{p},"c":{c},"#).as_bytes());
+        line.extend_from_slice(line_start(phext, scroll)?.as_bytes());
         if scroll.is_file() {
-            let media_type = Value::from(scroll.media_type.as_str());
-            line.extend_from_slice(format!(r#""media_type":{media_type},"base64":"#).as_bytes());
             line.json_base64(scroll.text.clone().unwrap_or_default());
         } else {
-            line.extend_from_slice(br#""text":"#);
             line.json_string(scroll.text.as_ref())?;
         }
         line.extend_from_slice(b"}\n");
@@ -238,4 +274,23 @@ impl Archive {
             ForwardError::InvalidReply
         })
     }
+}
+
+/// The line of a scroll up to the value of its last member, which has the contents.
+fn line_start(phext: &str, scroll: &Scroll) -> Result<String, ForwardError> {
+    let (p, c) = (Value::from(phext), Value::from(pages::coordinate(scroll)?.to_string()));
+    let mut line = format!(r#"{{"p":{p},"c":{c},"#);
+    let attributes = scroll.attributes.unwrap_or_default();
+    // Writing to a `String` cannot fail.
+    if let Some(mtime_ms) = attributes.mtime_ms {
+        let _ = write!(line, r#""mtime_ms":{mtime_ms},"#);
+    }
+    if attributes.executable() {
+        line.push_str(r#""executable":true,"#);
+    }
+    let _ = match scroll.scroll_type().media_type() {
+        Some(given) => write!(line, r#""media_type":{},"base64":"#, Value::from(given)),
+        None => write!(line, r#""text":"#),
+    };
+    Ok(line)
 }
