@@ -14,7 +14,7 @@ use ranch_http_client::api::{PhextClient, admin};
 use ranch_http_client::{Attempts, Call, ClientError, Http};
 use ranch_proto::backup::Digest;
 use ranch_proto::hex;
-use ranch_proto::schema::RestoreTenant;
+use ranch_proto::schema::{ExportBase, RestoreTenant};
 
 use crate::console::Console;
 use crate::source::parse_time;
@@ -54,6 +54,12 @@ impl Api {
         parse_time(&info.now).ok_or_else(malformed)
     }
 
+    /// Whether the ranch accepts [`Api::put_slice`].
+    pub(crate) async fn accepts_slices(&self) -> Result<bool, ClientError> {
+        let call = call(Method::GET, "backup", "reading the version of the ranch");
+        Ok(self.http.ask_json::<BackupInfo>(&call).await?.accepts_slices)
+    }
+
     /// Clears the mark that the recovery at `recovered_ms` has left on a tenant.
     pub(crate) async fn clear_loss(
         &self,
@@ -84,11 +90,16 @@ impl Api {
         }
     }
 
-    /// Opens an export of a shard.
+    /// Opens an export of a shard, with slices if the ranch has them.
     pub(crate) async fn open(&self, shard: u32) -> Result<ShardExport, ClientError> {
         let what = format!("opening an export of shard {shard}");
         let call = call(Method::POST, &format!("backup/copies?shard={shard}"), &what);
-        self.http.ask_json(&Call { changes: false, ..call }).await
+        let call = Call { changes: false, ..call };
+        match if_supported(self.http.ask_json(&call.clone().with("slices", true)).await)? {
+            Some(export) => Ok(export),
+            // Routers of version 0.4.0 reject the parameter.
+            None => self.http.ask_json(&call).await,
+        }
     }
 
     /// Lists the tenants of an export; `None` if the router or node is of version 0.2.0 or earlier.
@@ -127,7 +138,18 @@ impl Api {
         Ok(if_supported(self.once.ask_bytes(&call.with_body(bits)).await)?.is_some())
     }
 
-    /// Reads one piece of an export, and its bytes if it is a chunk.
+    /// Offers an export the chunks of a tenant in an earlier backup. The export may ignore them.
+    pub(crate) async fn offer(
+        &self,
+        export: &ShardExport,
+        base: &ExportBase,
+    ) -> Result<(), ClientError> {
+        let what = format!("offering earlier chunks to shard {}", export.shard);
+        let call = call(Method::POST, &format!("backup/copies/{}/bases", export.name), &what);
+        if_supported(self.once.ask_bytes(&call.with_body(base.encode_to_vec())).await).map(drop)
+    }
+
+    /// Reads one piece of an export, and its bytes if it is a chunk of scrolls.
     pub(crate) async fn piece_with_bytes(
         &self,
         export: &ShardExport,
@@ -135,7 +157,7 @@ impl Api {
     ) -> Result<(ExportPiece, Bytes), ClientError> {
         self.with_retries(async || {
             let piece = self.read_piece(export, number).await?;
-            let is_chunk = matches!(piece, ExportPiece::Chunk { .. });
+            let is_chunk = matches!(piece, ExportPiece::Chunk { is_slice: false, .. });
             let bytes =
                 if is_chunk { self.bytes(export, number, None).await? } else { Bytes::new() };
             Ok((piece, bytes))
@@ -242,6 +264,21 @@ impl Api {
         let call = call(Method::POST, &format!("restore/tenants/{tenant}/scrolls"), &what);
         let call = call.with_some("shared_paths", shared_paths.then_some(true));
         self.http.ask_bytes(&call.with_body(chunk)).await.map(drop)
+    }
+
+    /// Adds bytes to an upload of `size` bytes, which a scroll of a later chunk adopts.
+    pub(crate) async fn put_slice(
+        &self,
+        tenant: &str,
+        upload: &str,
+        size: u64,
+        offset: u64,
+        bytes: Bytes,
+    ) -> Result<(), ClientError> {
+        let what = format!("restoring a large scroll of tenant {tenant}");
+        let call = call(Method::POST, &format!("restore/tenants/{tenant}/slices"), &what);
+        let call = call.with("upload", upload).with("size", size).with("offset", offset);
+        self.http.ask_bytes(&call.with_body(bytes)).await.map(drop)
     }
 
     /// Asks the ranch to verify a restored tenant and to enable it.

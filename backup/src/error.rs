@@ -197,6 +197,11 @@ pub enum BackupError {
     #[error("--in-place needs nodes and routers of this version: upgrade them, see `ranch status`")]
     OldRanch,
     #[error(
+        "tenant {tenant} has a file over 64 MiB, which needs cluster version 6: upgrade the ranch, \
+         then run this command again"
+    )]
+    FileTooLarge { tenant: String },
+    #[error(
         "tenant {tenant} would have {}, but its quota is {quota}: raise it with \
          `ranch tenant quota`; nothing was changed",
         counted(*bytes, "byte")
@@ -267,6 +272,17 @@ impl BackupError {
         )
     }
 
+    /// Whether the storage has refused an object because of its size.
+    pub(crate) fn is_too_large(&self) -> bool {
+        match self {
+            Self::File { source, .. } => source.kind() == io::ErrorKind::FileTooLarge,
+            Self::S3 { status, reason, .. } => {
+                *status == Some(StatusCode::PAYLOAD_TOO_LARGE) || reason.contains("EntityTooLarge")
+            }
+            _ => false,
+        }
+    }
+
     /// Whether a restore has changed nothing, and would fail again with the same arguments.
     pub(crate) const fn is_refusal(&self) -> bool {
         matches!(
@@ -282,7 +298,7 @@ impl BackupError {
     }
 
     /// For `map_err` of an operation on a file.
-    pub fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();
         move |source| Self::File { action, path, source }
     }

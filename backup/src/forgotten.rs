@@ -71,8 +71,8 @@ async fn has_lost_nodes(
     previous: &Manifest,
     next: &Manifest,
 ) -> Result<bool, BackupError> {
-    let before = unless_damaged(BackupRecords::read(repository, &previous.records).await)?;
-    let after = unless_damaged(BackupRecords::read(repository, &next.records).await)?;
+    let before = unless_damaged(BackupRecords::read(repository, previous).await)?;
+    let after = unless_damaged(BackupRecords::read(repository, next).await)?;
     let before = before.map(|records| records.lost_nodes).unwrap_or_default();
     Ok(after.is_none_or(|after| !after.lost_nodes.is_subset(&before)))
 }

@@ -12,7 +12,10 @@ mod rules;
 use chrono::{DateTime, SecondsFormat};
 use ranch_api::admin::{ExportPiece, ExportedTenant, ShardExport};
 use ranch_http_client::ClientError;
-use ranch_http_client::api::{Action, Contents, Op, batches};
+use ranch_http_client::api::{
+    self, Action, Attributes, Contents, Op, Precondition, SMALL_BYTES, TransferError, Transfers,
+    Upload, batches,
+};
 use ranch_proto::backup;
 use ranch_proto::schema::{BackupScroll, TenantRecord};
 use serde::Serialize;
@@ -24,15 +27,18 @@ use crate::manifest::StoredTenant;
 use crate::repository::{Repository, RepositoryOptions, StoredBackup};
 use crate::restore::TenantSelection;
 use crate::restores::Restores;
+use crate::slices;
 use crate::source::{BackupChoice, Source};
 use crate::take::Records;
 use crate::transfer_rate::TransferRate;
 use crate::verify::read_scrolls;
 use plan::{Address, Plan, Planner, WriteKind};
-use rules::Rules;
+use rules::{Rules, attributes_of};
 
 /// Maximum operations in one batch.
 const BATCH_OPS_MAX: usize = 1_000;
+/// Bytes of contents from which the writes that were read so far are sent.
+const PENDING_BYTES_MAX: usize = 4 << 20;
 
 pub struct InPlaceOptions {
     pub repository: RepositoryOptions,
@@ -56,7 +62,7 @@ pub struct InPlaceSummary {
     pub tenant: String,
     pub dry_run: bool,
     pub created: usize,
-    /// Scrolls whose text or expiry was different.
+    /// Scrolls whose contents, attributes or expiry were different.
     pub replaced: usize,
     pub deleted: usize,
     pub unchanged: u64,
@@ -148,9 +154,10 @@ async fn restore(
     if !record.enabled {
         return Err(BackupError::TenantDisabled { tenant: name.clone() });
     }
+    let transfers = Transfers::new(&api.scrolls(name)).await?;
     api.record_in_place(name, Some(&source.backup.digest)).await?;
     let limiter = TransferRate::new(options.rate_mb_s);
-    let mut writer = Writer { api, tenant: name, limiter, summary: &mut summary };
+    let mut writer = Writer { api, tenant: name, transfers, limiter, summary: &mut summary };
     writer.apply(repository, stored, &plan).await.map_err(|error| BackupError::InPlace {
         tenant: name.clone(),
         undo_at,
@@ -235,12 +242,17 @@ async fn compare(
     }
     let bar = api.console.progress(current.storage_bytes, "compare");
     let mut number = 0;
-    while let (ExportPiece::Chunk { .. }, bytes) = api.piece_with_bytes(export, number).await? {
-        bar.inc(bytes.len() as u64);
+    while let (ExportPiece::Chunk { is_slice, .. }, bytes) =
+        api.piece_with_bytes(export, number).await?
+    {
+        number += 1;
+        if is_slice {
+            continue;
+        }
         for scroll in backup::decode(bytes).map_err(|_| BackupError::Transfer)? {
+            bar.inc(backup::cost(&scroll));
             planner.add_current(&scroll).await?;
         }
-        number += 1;
     }
     bar.finish_and_clear();
     Ok((planner.finish().await?, current.revision))
@@ -250,6 +262,7 @@ async fn compare(
 struct Writer<'a> {
     api: &'a Api,
     tenant: &'a str,
+    transfers: Transfers,
     limiter: TransferRate,
     summary: &'a mut InPlaceSummary,
 }
@@ -287,16 +300,88 @@ impl Writer<'_> {
             let writes: Vec<_> = writes.collect();
             for writes in writes.chunk_by(|one, next| one.chunk == next.chunk) {
                 let scrolls = read_scrolls(repository, &stored.chunks[writes[0].chunk]).await?;
-                let ops =
-                    writes.iter().map(|it| op_of(&scrolls[it.position], clock_ms, it.replaces));
-                for ops in batches(ops.collect::<Result<Vec<_>, _>>()?, BATCH_OPS_MAX, size_of_op) {
-                    self.send(&ops).await?;
-                }
+                let scrolls = writes.iter().map(|it| (&scrolls[it.position], it.replaces));
+                self.write(repository, scrolls.collect(), clock_ms).await?;
                 bar.inc(writes.iter().map(|write| write.bytes).sum());
             }
         }
         bar.finish_and_clear();
         Ok(())
+    }
+
+    /// Writes scrolls, each of which replaces the given revision.
+    async fn write(
+        &mut self,
+        repository: &Repository,
+        scrolls: Vec<(&BackupScroll, u64)>,
+        clock_ms: u64,
+    ) -> Result<(), BackupError> {
+        let (mut ops, mut bytes) = (Vec::new(), 0);
+        let last = scrolls.len().saturating_sub(1);
+        for (position, (scroll, replaces)) in scrolls.into_iter().enumerate() {
+            if !scroll.slices.is_empty() && scroll.length() > SMALL_BYTES {
+                let op = self.op_of(scroll, clock_ms, replaces)?;
+                self.upload(repository, scroll, &op).await?;
+            } else {
+                let scroll = slices::inlined(repository, scroll.clone()).await?;
+                bytes += scroll.text.len();
+                ops.push(self.op_of(&scroll, clock_ms, replaces)?);
+            }
+            if bytes >= PENDING_BYTES_MAX || position == last {
+                bytes = 0;
+                for ops in batches(std::mem::take(&mut ops), BATCH_OPS_MAX, size_of_op) {
+                    self.send(&ops).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Executes the write of a large scroll, which lacks the contents.
+    async fn upload(
+        &mut self,
+        repository: &Repository,
+        scroll: &BackupScroll,
+        op: &Op,
+    ) -> Result<(), BackupError> {
+        let failed = || BackupError::file("read a temporary file in", &std::env::temp_dir());
+        let file = slices::in_file(repository, scroll, &self.limiter).await?;
+        let source = api::Source::file(file).map_err(failed())?;
+        let ttl_s = op.ttl_s.map(|seconds| seconds.to_string());
+        let pairs: Vec<_> = ttl_s.iter().map(|seconds| ("ttl_s", seconds.as_str())).collect();
+        let upload = Upload {
+            media_type: scroll.scroll_type().media_type(),
+            attributes: Attributes { mtime_ms: op.mtime_ms, executable: op.executable },
+            only_if: op.if_rev.map(Precondition::of_revision),
+            pairs: &pairs,
+            ..Upload::new(&op.c, &source)
+        };
+        let client = self.transfers.client.in_phext(op.p.as_deref());
+        let transfers = Transfers { client, ..self.transfers.clone() };
+        match transfers.upload(upload, |_| {}).await {
+            Err(TransferError::Client(error)) if error.is_precondition() => {
+                self.summary.count_skipped(op);
+                Ok(())
+            }
+            Err(TransferError::Client(error)) => Err(error.into()),
+            Err(TransferError::Local(error)) => Err(failed()(error)),
+            Ok(_) => Ok(()),
+        }
+    }
+
+    /// The write that restores a scroll. The scroll gets the time to live that it had left when the
+    /// backup was taken, at `clock_ms` on the tenant's clock.
+    fn op_of(&self, scroll: &BackupScroll, clock_ms: u64, if_rev: u64) -> Result<Op, BackupError> {
+        let ttl_s = (scroll.expires_ms > 0)
+            .then(|| scroll.expires_ms.saturating_sub(clock_ms).div_ceil(1_000).max(1));
+        let media_type = scroll.is_file().then(|| scroll.media_type.clone());
+        let write = Action::Write(Contents { bytes: scroll.text.clone(), media_type });
+        let op = Op { ttl_s, ..op_at(write, &Address::of(scroll)?, if_rev) };
+        if !self.transfers.has_parts() {
+            return Ok(op);
+        }
+        let (mtime_ms, executable) = attributes_of(scroll);
+        Ok(Op { mtime_ms, executable: Some(executable), ..op })
     }
 
     async fn send(&mut self, ops: &[Op]) -> Result<(), ClientError> {
@@ -333,14 +418,4 @@ fn op_at(action: Action, at: &Address, if_rev: u64) -> Op {
 fn size_of_op(op: &Op) -> usize {
     let contents = if let Action::Write(contents) = &op.action { contents.bytes.len() } else { 0 };
     op.p.as_ref().map_or(0, String::len) + op.c.len() + contents
-}
-
-/// The write that restores a scroll. The scroll gets the time to live that it had left when the
-/// backup was taken, at `clock_ms` on the tenant's clock.
-fn op_of(scroll: &BackupScroll, clock_ms: u64, if_rev: u64) -> Result<Op, BackupError> {
-    let ttl_s = (scroll.expires_ms > 0)
-        .then(|| scroll.expires_ms.saturating_sub(clock_ms).div_ceil(1_000).max(1));
-    let media_type = scroll.is_file().then(|| scroll.media_type.clone());
-    let write = Action::Write(Contents { bytes: scroll.text.clone(), media_type });
-    Ok(Op { ttl_s, ..op_at(write, &Address::of(scroll)?, if_rev) })
 }

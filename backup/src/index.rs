@@ -1,5 +1,5 @@
-//! The index: a summary of all manifests, so that a run need not read them, and the results of
-//! [`crate::scrub`].
+//! The index: a summary of all manifests, so that a run need not read them, the results of
+//! [`crate::scrub`], and the outlines of chunks.
 //!
 //! It is only a cache. Each use compares it with a listing of the backups, and reads the manifests
 //! that are new or have changed. Without it, all manifests and chunks are read again.
@@ -14,9 +14,11 @@ use futures_util::{StreamExt, stream};
 use prost::Message;
 use ranch_proto::backup::{DIGEST_BYTES, digest};
 use ranch_proto::hex;
+use ranch_proto::schema::ChunkOutline;
 
 use crate::catalog::{self, CatalogEntry, Origin};
 use crate::error::BackupError;
+use crate::manifest::PIECE_BYTES;
 use crate::repository::{Repository, StoredBackup};
 
 const VERSION: u32 = 1;
@@ -66,6 +68,9 @@ pub struct IndexedChunk {
     needed_by: Vec<IdRange>,
     #[prost(message, optional, tag = "3")]
     pub last_check: Option<LastCheck>,
+    /// What an export has said about the chunk, if it has scrolls.
+    #[prost(message, optional, tag = "4")]
+    pub outline: Option<ChunkOutline>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -121,6 +126,10 @@ impl Index {
         let Some(stored) = repository.read_index().await? else { return Ok(Contents::default()) };
         let message = stored.split_at_checked(DIGEST_BYTES);
         let message = message.filter(|(written, message)| digest(message) == **written);
+        if message.is_none() && stored.len() >= PIECE_BYTES {
+            // The pieces belong to different runs, because a run is replacing them or was killed.
+            return Ok(Contents::default());
+        }
         let (_, message) = message.ok_or_else(|| repository.damaged_index())?;
         let contents = Contents::decode(message).ok();
         Ok(contents.filter(|contents| contents.version == VERSION).unwrap_or_default())
@@ -168,7 +177,7 @@ impl Index {
         let (manifest, digest) = (&stored.manifest, hex::encode(&stored.digest));
         let id = self.contents.last_id + 1;
         self.contents.last_id = id;
-        for chunk in manifest.chunks() {
+        for chunk in manifest.chunks().chain(&stored.pieces) {
             let indexed = self.contents.chunks.entry(chunk.digest.clone()).or_default();
             indexed.bytes = chunk.bytes;
             match indexed.needed_by.last_mut() {
@@ -178,6 +187,15 @@ impl Index {
         }
         let origin = Some(Origin::from(manifest));
         self.contents.backups.insert(name, IndexedBackup { id, stamp, sequence, origin, digest });
+    }
+
+    /// Records the outlines of chunks, which are given by digest.
+    pub fn add_outlines(&mut self, outlines: HashMap<String, ChunkOutline>) {
+        for (digest, outline) in outlines {
+            if let Some(chunk) = self.contents.chunks.get_mut(&digest) {
+                chunk.outline = Some(outline);
+            }
+        }
     }
 
     /// Forgets backups, and the chunks that only they need.

@@ -19,6 +19,7 @@ mod retention;
 mod revocations;
 mod run;
 mod scrub;
+mod slices;
 mod source;
 mod storage;
 mod take;

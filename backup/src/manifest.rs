@@ -5,14 +5,22 @@
 //! ranch-backup 1 BLAKE3-IN-HEX
 //! {"begun":…,"cluster_id":…,"records":…,"shards":[…],"tenants":[…]}
 //! ```
+//!
+//! A manifest that exceeds an object is cut into pieces, which are stored as chunks. A list of
+//! these chunks takes its place, with the version `1.1`.
 
+use bytes::Bytes;
 use ranch_api::admin::ExportedTenant;
 use ranch_proto::backup::{DIGEST_BYTES, Digest, digest};
 use ranch_proto::hex;
 use serde::{Deserialize, Serialize};
 
+/// Maximum size of a piece of a manifest, of records or of the index, in bytes.
+pub const PIECE_BYTES: usize = 4 << 20;
 /// Beginning of the first line, with the version of the format.
 const HEAD: &str = "ranch-backup 1 ";
+/// The same for the list of the pieces of a manifest.
+const PIECES_HEAD: &str = "ranch-backup 1.1 ";
 /// Beginning of the first line in every version of the format.
 const LABEL: &str = "ranch-backup ";
 
@@ -28,13 +36,15 @@ pub struct Manifest {
     pub cluster_name: String,
     /// Chunk with the records of all tenants and keys.
     pub records: ChunkRef,
+    /// Further pieces of the records, if they exceed an object. Version 0.4.0 rejects this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_records: Vec<ChunkRef>,
     /// Log index of each shard's export. A shard that was not read keeps its index from the
     /// previous backup.
     pub shards: Vec<StoredShard>,
     /// Tenants in the order of their ids.
     pub tenants: Vec<StoredTenant>,
-    /// Tenants that are in the records, but whose data is missing because their shard was
-    /// unavailable.
+    /// Tenants that are in the records, but whose data could not be read or stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<MissingTenant>,
     /// Sorted ids of the stored tenants whose copies are incomplete, because of a loss or an
@@ -53,7 +63,7 @@ pub struct MissingTenant {
 }
 
 /// A chunk, by its digest.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Hash, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChunkRef {
     /// In hex.
@@ -62,7 +72,7 @@ pub struct ChunkRef {
 }
 
 /// The state in which a shard was exported.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredShard {
     pub shard: u32,
@@ -78,7 +88,7 @@ pub struct StoredShard {
 pub struct StoredTenant {
     #[serde(flatten)]
     pub exported: ExportedTenant,
-    /// Chunks with its scrolls, in the order of their keys.
+    /// Chunks with its scrolls, in the order of their keys. Each follows the slices of its scrolls.
     #[serde(default)]
     pub chunks: Vec<ChunkRef>,
 }
@@ -106,6 +116,12 @@ impl ChunkRef {
     pub fn new(digest: &Digest, bytes: u64) -> Self {
         Self { digest: hex::encode(digest), bytes }
     }
+
+    /// Cuts bytes into chunks of at most [`PIECE_BYTES`].
+    pub fn pieces(bytes: &Bytes) -> impl Iterator<Item = (Self, Bytes)> {
+        let pieces = bytes.chunks(PIECE_BYTES).map(|piece| bytes.slice_ref(piece));
+        pieces.map(|piece| (Self::new(&digest(&piece), piece.len() as u64), piece))
+    }
 }
 
 /// Whether a text is a digest in lower-case hex.
@@ -118,7 +134,12 @@ impl Manifest {
     /// All chunks of the backup, some perhaps more than once.
     pub fn chunks(&self) -> impl Iterator<Item = &ChunkRef> {
         let tenants = self.tenants.iter().flat_map(|tenant| &tenant.chunks);
-        std::iter::once(&self.records).chain(tenants)
+        self.records_pieces().chain(tenants)
+    }
+
+    /// The chunks that together have the records.
+    pub fn records_pieces(&self) -> impl Iterator<Item = &ChunkRef> {
+        std::iter::once(&self.records).chain(&self.more_records)
     }
 
     pub fn tenant(&self, id: &str) -> Option<&StoredTenant> {
@@ -145,34 +166,65 @@ impl Manifest {
 
     /// Encodes the file.
     pub fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
-        let json = serde_json::to_vec(self)?;
-        let head = format!("{HEAD}{}\n", hex::encode(&digest(&json)));
-        Ok([head.as_bytes(), &json, b"\n"].concat())
+        serde_json::to_vec(self).map(|json| with_head(HEAD, &json))
     }
 
     /// Decodes a file. Returns the manifest with its digest, or a description of the damage.
     pub fn decode(stored: &[u8]) -> Result<(Self, Digest), String> {
-        let end = stored.iter().position(|&byte| byte == b'\n').ok_or("it is truncated")?;
-        let head = str::from_utf8(&stored[..end]).map_err(|_| "its first line is not UTF-8")?;
-        let Some(written) = head.strip_prefix(HEAD) else {
-            return Err(match head.strip_prefix(LABEL).and_then(|rest| rest.split(' ').next()) {
-                Some(version) => format!(
-                    "it has format {version}, but this version supports only format 1: use the \
-                     version that wrote it"
-                ),
-                None => "its first line is not that of a manifest".to_owned(),
-            });
-        };
-        let json = stored[end + 1..].strip_suffix(b"\n").ok_or("it is truncated")?;
-        let found = digest(json);
-        if hex::encode(&found) != written {
-            return Err("its contents do not match its digest".to_owned());
-        }
+        let (json, found) = without_head(HEAD, stored)?;
         let manifest: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        if manifest.chunks().any(|chunk| !is_digest(&chunk.digest)) {
-            return Err("it contains an invalid chunk digest".to_owned());
-        }
+        check_digests(manifest.chunks())?;
         Ok((manifest, found))
+    }
+}
+
+/// Encodes the file that takes the place of a manifest in pieces.
+pub fn encode_pieces(pieces: &[ChunkRef]) -> Result<Vec<u8>, serde_json::Error> {
+    serde_json::to_vec(pieces).map(|json| with_head(PIECES_HEAD, &json))
+}
+
+/// The pieces that a file lists; none if the file is the manifest itself.
+pub fn decode_pieces(stored: &[u8]) -> Result<Vec<ChunkRef>, String> {
+    if !stored.starts_with(PIECES_HEAD.as_bytes()) {
+        return Ok(Vec::new());
+    }
+    let (json, _) = without_head(PIECES_HEAD, stored)?;
+    let pieces: Vec<ChunkRef> = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+    check_digests(pieces.iter())?;
+    Ok(pieces)
+}
+
+fn with_head(head: &str, json: &[u8]) -> Vec<u8> {
+    let head = format!("{head}{}\n", hex::encode(&digest(json)));
+    [head.as_bytes(), json, b"\n"].concat()
+}
+
+/// The JSON of a file and its digest, or a description of the damage.
+fn without_head<'a>(expected: &str, stored: &'a [u8]) -> Result<(&'a [u8], Digest), String> {
+    let end = stored.iter().position(|&byte| byte == b'\n').ok_or("it is truncated")?;
+    let head = str::from_utf8(&stored[..end]).map_err(|_| "its first line is not UTF-8")?;
+    let Some(written) = head.strip_prefix(expected) else {
+        return Err(match head.strip_prefix(LABEL).and_then(|rest| rest.split(' ').next()) {
+            Some(version) => format!(
+                "it has format {version}, but this version supports only format 1: use the \
+                 version that wrote it"
+            ),
+            None => "its first line is not that of a manifest".to_owned(),
+        });
+    };
+    let json = stored[end + 1..].strip_suffix(b"\n").ok_or("it is truncated")?;
+    let found = digest(json);
+    if hex::encode(&found) != written {
+        return Err("its contents do not match its digest".to_owned());
+    }
+    Ok((json, found))
+}
+
+fn check_digests<'a>(mut chunks: impl Iterator<Item = &'a ChunkRef>) -> Result<(), String> {
+    if chunks.all(|chunk| is_digest(&chunk.digest)) {
+        Ok(())
+    } else {
+        Err("it contains an invalid chunk digest".to_owned())
     }
 }
 
@@ -188,6 +240,7 @@ mod tests {
             cluster_id: "00".into(),
             cluster_name: "ranch".into(),
             records: chunk.clone(),
+            more_records: Vec::new(),
             shards: vec![StoredShard { shard: 1, node: 2, applied: 3 }],
             tenants: vec![StoredTenant {
                 exported: ExportedTenant {

@@ -8,6 +8,7 @@
 //! backups/NAME/sequence   its position among the backups, see [`crate::catalog`]
 //! restores/NAME/HOLDER    a pin, which keeps the backup for a restore, see [`crate::restores`]
 //! index                   a cache, see [`crate::index`]
+//! index.1, index.2, …     further pieces of a large index
 //! ```
 //!
 //! A manifest is written when all its chunks are durable. An interrupted backup has no manifest;
@@ -19,6 +20,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,7 +32,7 @@ use crate::catalog;
 use crate::console::Console;
 use crate::encryption::{EncryptionKey, OVERHEAD_BYTES};
 use crate::error::BackupError;
-use crate::manifest::{ChunkRef, Manifest, is_digest};
+use crate::manifest::{self, ChunkRef, Manifest, PIECE_BYTES, is_digest};
 use crate::storage::{Access, Cache, FORMAT_FILE, Location, Lock, Object, PART, Storage};
 
 /// Maximum concurrent requests to the storage.
@@ -66,6 +68,8 @@ pub struct Repository {
     storage: Storage,
     key: Option<Arc<EncryptionKey>>,
     lock: Lock,
+    /// Number of objects that the index had when it was last read or written.
+    index_pieces: AtomicUsize,
     pub console: Console,
 }
 
@@ -75,6 +79,8 @@ pub struct StoredBackup {
     pub manifest: Manifest,
     /// Digest of the manifest, which identifies the backup.
     pub digest: Digest,
+    /// The chunks that have the manifest, if it exceeds an object.
+    pub pieces: Vec<ChunkRef>,
 }
 
 /// An object that keeps pruning from removing a backup.
@@ -160,7 +166,13 @@ impl Repository {
 
     fn unlocked(options: &RepositoryOptions) -> Result<Self, BackupError> {
         let storage = Storage::new(options)?;
-        Ok(Self { storage, key: options.key.clone(), lock: Lock::None, console: options.console })
+        Ok(Self {
+            storage,
+            key: options.key.clone(),
+            lock: Lock::None,
+            index_pieces: AtomicUsize::new(0),
+            console: options.console,
+        })
     }
 
     /// Checks that the repository has a known format, and the same key. Returns whether it exists.
@@ -222,9 +234,17 @@ impl Repository {
         }
     }
 
+    /// Reads the index. A piece of exactly [`PIECE_BYTES`] may be followed by another one.
     pub async fn read_index(&self) -> Result<Option<Vec<u8>>, BackupError> {
-        let Some(object) = self.storage.get(INDEX, Cache::Use).await? else { return Ok(None) };
-        self.decrypt(INDEX, object).map(Some).ok_or_else(|| self.damaged_index())
+        let (mut index, mut pieces) = (Vec::new(), 0);
+        while index.len() == pieces * PIECE_BYTES {
+            let key = index_key(pieces);
+            let Some(object) = self.storage.get(&key, Cache::Use).await? else { break };
+            index.extend(self.decrypt(&key, object).ok_or_else(|| self.damaged_index())?);
+            pieces += 1;
+        }
+        self.index_pieces.store(pieces, Relaxed);
+        Ok((pieces > 0).then_some(index))
     }
 
     pub fn damaged_index(&self) -> BackupError {
@@ -232,7 +252,18 @@ impl Repository {
     }
 
     pub async fn write_index(&self, bytes: Bytes) -> Result<(), BackupError> {
-        self.storage.put_unsynced(INDEX, self.encrypt(INDEX, bytes)?).await.map(drop)
+        // The last piece is shorter than the others, and may be empty.
+        let pieces = bytes.len() / PIECE_BYTES + 1;
+        for number in 0..pieces {
+            let (key, start) = (index_key(number), number * PIECE_BYTES);
+            let piece = bytes.slice(start..bytes.len().min(start + PIECE_BYTES));
+            self.storage.put_unsynced(&key, self.encrypt(&key, piece)?).await?;
+        }
+        for number in pieces..self.index_pieces.swap(pieces, Relaxed) {
+            // This process may lack the permission. Nothing reads the piece any more.
+            let _ = self.storage.remove_unsynced(&index_key(number)).await;
+        }
+        Ok(())
     }
 
     /// Excludes readers, so that backups can be removed.
@@ -285,10 +316,17 @@ impl Repository {
             |fault: &str| BackupError::Manifest { name: name.into(), fault: fault.into() };
         let object = self.storage.get(&format!("{BACKUPS}/{name}/{MANIFEST}"), Cache::Use).await?;
         let object = object.ok_or_else(|| damaged("it is missing"))?;
-        let plain =
+        let mut plain =
             self.decrypt_part(name, MANIFEST, object).ok_or_else(|| damaged(NOT_AUTHENTIC))?;
+        let pieces = manifest::decode_pieces(&plain).map_err(|fault| damaged(&fault))?;
+        if !pieces.is_empty() {
+            plain.clear();
+        }
+        for piece in &pieces {
+            plain.extend_from_slice(&self.chunk(piece).await?);
+        }
         let (manifest, digest) = Manifest::decode(&plain).map_err(|fault| damaged(&fault))?;
-        Ok(StoredBackup { name: name.to_owned(), manifest, digest })
+        Ok(StoredBackup { name: name.to_owned(), manifest, digest, pieces })
     }
 
     /// Reads the sequence number of a backup; `None` if it has none.
@@ -307,10 +345,20 @@ impl Repository {
         sequence: u64,
         manifest: &Manifest,
     ) -> Result<(), BackupError> {
-        self.storage.sync().await?;
         let key = format!("{BACKUPS}/{name}/{MANIFEST}");
-        let encoded = manifest.encode().map_err(std::io::Error::from);
-        let encoded = encoded.map_err(BackupError::file("write", &self.storage.path_of(&key)))?;
+        let failed = |error: serde_json::Error| {
+            BackupError::file("write", &self.storage.path_of(&key))(error.into())
+        };
+        let mut encoded = manifest.encode().map_err(failed)?;
+        if encoded.len() > PIECE_BYTES {
+            let (whole, mut pieces) = (Bytes::from(encoded), Vec::new());
+            for (piece, bytes) in ChunkRef::pieces(&whole) {
+                self.store(&piece, bytes).await?;
+                pieces.push(piece);
+            }
+            encoded = manifest::encode_pieces(&pieces).map_err(failed)?;
+        }
+        self.storage.sync().await?;
         self.create(&key, self.encrypt_part(name, MANIFEST, encoded)?).await?;
         // A backup is complete even without its sequence number.
         let sequence = self.encrypt_part(name, SEQUENCE, format!("{sequence}\n").into_bytes())?;
@@ -436,7 +484,7 @@ impl Repository {
         self.read_chunk(chunk, COPY, Cache::Use).await
     }
 
-    /// Reads the tenants' records, from the second copy if the first is damaged.
+    /// Reads a piece of the tenants' records, from the second copy if the first is damaged.
     pub async fn records(&self, chunk: &ChunkRef) -> Result<Bytes, BackupError> {
         match self.chunk(chunk).await {
             Err(error) if error.is_damage() => self.copy(chunk).await.map_err(|_| error),
@@ -494,6 +542,10 @@ impl Repository {
         });
         plain.map(Bytes::from).ok_or_else(|| BackupError::DamagedChunk { path: path() })
     }
+}
+
+fn index_key(piece: usize) -> String {
+    if piece == 0 { INDEX.to_owned() } else { format!("{INDEX}.{piece}") }
 }
 
 fn chunk_key(name: &str) -> String {

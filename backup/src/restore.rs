@@ -5,6 +5,8 @@
 //! A tenant that is restored under another id is a copy: a new tenant, without the keys of the
 //! original.
 
+mod sender;
+
 use std::collections::HashSet;
 
 use bytes::Bytes;
@@ -18,12 +20,13 @@ use ranch_proto::schema::{BackupScroll, RestoreTenant, RestoredFrom, TenantRecor
 use crate::api::Api;
 use crate::error::BackupError;
 use crate::index::Index;
-use crate::manifest::{ChunkRef, StoredTenant};
+use crate::manifest::StoredTenant;
 use crate::repository::{Repository, RepositoryOptions, StoredBackup};
 use crate::restores::{NAMING_BYTES, Restores};
 use crate::source::{BackupChoice, DamagedTenant, Source};
 use crate::transfer_rate::TransferRate;
 use crate::verify::read_scrolls;
+use sender::Sender;
 
 /// Maximum concurrent chunks of one tenant.
 const AT_ONCE: usize = 2;
@@ -130,6 +133,7 @@ async fn restore_from(
         source: &source,
         include_expiring: options.include_expiring,
         now_ms: api.now_ms().await?,
+        accepts_slices: api.accepts_slices().await?,
         limiter: TransferRate::new(options.rate_mb_s),
     };
     let done = match &options.selection {
@@ -149,6 +153,7 @@ struct Restore<'a> {
     include_expiring: bool,
     /// The time of the ranch.
     now_ms: u64,
+    accepts_slices: bool,
     limiter: TransferRate,
 }
 
@@ -168,7 +173,7 @@ impl Restore<'_> {
         if demo && !self.api.purge(DEMO).await? {
             return Err(BackupError::StillThere { tenant: DEMO.to_owned() });
         }
-        let bytes = tenants.iter().flat_map(|tenant| &tenant.chunks).map(|chunk| chunk.bytes);
+        let bytes = tenants.iter().map(|tenant| tenant.exported.storage_bytes);
         let bar = self.api.console.progress(bytes.sum(), "restore");
         let begun: HashSet<_> = there.tenants.iter().map(|it| it.tenant_id.as_str()).collect();
         let beginning = tenants.iter().map(|tenant| {
@@ -203,8 +208,7 @@ impl Restore<'_> {
         let source_id = self.source_ids(tenant, name).into_iter().find(is_usable);
         let source_id =
             source_id.ok_or_else(|| BackupError::TenantExists { tenant: name.to_owned() })?;
-        let bytes = tenant.chunks.iter().map(|chunk| chunk.bytes).sum();
-        let bar = self.api.console.progress(bytes, "restore");
+        let bar = self.api.console.progress(tenant.exported.storage_bytes, "restore");
         let restore =
             TenantRestore { tenant, name, source_id, is_single: true, is_resumed: known.is_some() };
         let (restore, begun) = self.begin(restore).await?;
@@ -264,15 +268,23 @@ impl Restore<'_> {
             && name == tenant.id()
             && !self.include_expiring;
         let clock_ms = self.source.expiry_clock_at(tenant, self.now_ms);
+        let sender = Sender {
+            api: self.api,
+            repository: self.repository,
+            limiter: &self.limiter,
+            bar,
+            tenant: name,
+            shared_paths: self.source.records.shared_paths,
+            accepts_slices: self.accepts_slices,
+        };
         let chunks = stream::iter(&tenant.chunks).map(|chunk| async move {
-            let (bytes, written) = if omits_expired {
-                self.without_expired(chunk, clock_ms, is_resumed).await?
+            let mut scrolls = read_scrolls(self.repository, chunk).await?;
+            let written = if omits_expired {
+                omit_expired(&mut scrolls, clock_ms, is_resumed)
             } else {
-                (self.repository.chunk(chunk).await?, Written::default())
+                Written::default()
             };
-            self.limiter.wait(chunk.bytes).await;
-            self.api.put(name, bytes, self.source.records.shared_paths).await?;
-            bar.inc(chunk.bytes);
+            sender.send(scrolls).await?;
             Ok::<_, BackupError>(written)
         });
         let chunks = chunks.buffer_unordered(self.limiter.concurrency(AT_ONCE));
@@ -302,32 +314,6 @@ impl Restore<'_> {
             api_key: finished.api_key,
             ..none
         })
-    }
-
-    /// A chunk without the scrolls that are due at `clock_ms`. An interrupted run may have written
-    /// them already, so a resumed one writes them with a deadline that has passed.
-    async fn without_expired(
-        &self,
-        chunk: &ChunkRef,
-        clock_ms: u64,
-        is_resumed: bool,
-    ) -> Result<(Bytes, Written), BackupError> {
-        let mut scrolls = read_scrolls(self.repository, chunk).await?;
-        let mut written = Written::default();
-        scrolls.retain_mut(|scroll| {
-            if has_expired(scroll, clock_ms) {
-                written.expired += 1;
-                scroll.expires_ms = 1;
-                if !is_resumed {
-                    written.omitted_scrolls += 1;
-                    written.omitted_bytes += backup::cost(scroll);
-                    return false;
-                }
-            }
-            written.phexts.insert(scroll.phext.clone());
-            true
-        });
-        Ok((backup::encode(scrolls).bytes, written))
     }
 
     /// The id of the data of a single tenant, and the one that version 0.4.0 gives it. The first
@@ -383,6 +369,26 @@ impl Written {
         self.phexts.extend(other.phexts);
         self
     }
+}
+
+/// Removes the scrolls that are due at `clock_ms`. An interrupted run may have written them
+/// already, so a resumed one writes them with a deadline that has passed.
+fn omit_expired(scrolls: &mut Vec<BackupScroll>, clock_ms: u64, is_resumed: bool) -> Written {
+    let mut written = Written::default();
+    scrolls.retain_mut(|scroll| {
+        if has_expired(scroll, clock_ms) {
+            written.expired += 1;
+            scroll.expires_ms = 1;
+            if !is_resumed {
+                written.omitted_scrolls += 1;
+                written.omitted_bytes += backup::cost(scroll);
+                return false;
+            }
+        }
+        written.phexts.insert(scroll.phext.clone());
+        true
+    });
+    written
 }
 
 /// Whether a scroll has a deadline that has passed when its tenant's clock shows `clock_ms`.

@@ -20,9 +20,9 @@ pub async fn apply_later(
     let mut seen = HashSet::new();
     for entry in index.catalog().into_iter().skip_while(|entry| entry.name != name).skip(1) {
         let reading = async {
-            let chunk = repository.read(&entry.name).await?.manifest.records;
-            if seen.insert(chunk.digest.clone()) {
-                let later = BackupRecords::read(repository, &chunk).await?;
+            let manifest = repository.read(&entry.name).await?.manifest;
+            if seen.insert(manifest.records_pieces().cloned().collect::<Vec<_>>()) {
+                let later = BackupRecords::read(repository, &manifest).await?;
                 let keys = later.keys.into_values().flatten();
                 revoked.extend(keys.filter(|key| key.revoked).map(|key| key.hash.to_vec()));
                 withdrawn.extend(later.withdrawn_keys.iter().map(|hash| hash.to_vec()));

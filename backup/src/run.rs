@@ -45,7 +45,7 @@ pub struct BackupSummary {
     pub tenants: usize,
     /// Number of tenants that were not read, because they are unchanged since the previous backup.
     pub unchanged_tenants: usize,
-    /// Tenants that the backup lacks, because their shard was unavailable.
+    /// Tenants that the backup lacks, because they could not be read or stored.
     pub missing_tenants: Vec<String>,
     /// Tenants whose copies are incomplete because of a loss or an unfinished restore in place.
     pub marked_tenants: Vec<String>,
@@ -124,8 +124,13 @@ async fn run(
         Some(entry) => read_again(repository, &mut index, entry).await?,
         None => None,
     };
-    let base = Base { previous: previous.as_ref(), intact: scrub::intact(&index), chunks: &chunks };
-    let taken = take(api, repository, &limiter, info, base).await?;
+    let base = Base {
+        previous: previous.as_ref(),
+        intact: scrub::intact(&index),
+        chunks: &chunks,
+        index: &index.contents,
+    };
+    let mut taken = take(api, repository, &limiter, info, base).await?;
     if let Some(previous) = &previous {
         forgotten::keep_last_copies(repository, &index, previous, &taken.manifest).await?;
     }
@@ -141,6 +146,7 @@ async fn run(
     // Refresh the index to read the new manifest back, and to notice backups that an operator has
     // renamed meanwhile.
     index.refresh(repository).await?;
+    index.add_outlines(std::mem::take(&mut taken.outlines));
     scrubber.add(&mut index, &taken.stamps).await?;
     let mut summary = summarize(name, &taken);
     summary.repaired_chunks = damaged_before.difference(&index.damaged_chunks()).count();

@@ -209,7 +209,9 @@ pub async fn losses(repository: &Repository, index: &Index) -> Result<Vec<Loss>,
         let of_tenants = manifest.tenants.iter().flat_map(|tenant| {
             tenant.chunks.iter().map(|chunk| (chunk, Some(tenant.id().to_owned())))
         });
-        for (chunk, tenant) in of_tenants.chain([(&manifest.records, None)]) {
+        for (chunk, tenant) in
+            of_tenants.chain(manifest.records_pieces().map(|chunk| (chunk, None)))
+        {
             if damaged.contains(&chunk.digest) {
                 let backups =
                     losses.entry((repository.path_of(&chunk.digest), tenant)).or_default();

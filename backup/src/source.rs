@@ -25,7 +25,7 @@ pub struct BackupChoice {
 
 pub struct Source {
     /// The backup, with a manifest that lists exactly the tenants to restore. All of them are
-    /// intact.
+    /// intact, and their lists of chunks omit the slices.
     pub backup: StoredBackup,
     pub records: BackupRecords,
     pub damaged: Vec<DamagedTenant>,
@@ -155,7 +155,7 @@ impl Source {
         marked: Vec<String>,
         older: OlderCopies,
     ) -> Result<(Self, Vec<Fault>), BackupError> {
-        let records = BackupRecords::read(repository, &backup.manifest.records).await?;
+        let records = BackupRecords::read(repository, &backup.manifest).await?;
         // Version 0.3.0 stores the marks of a later cluster only in the records.
         let lossy = backup.manifest.tenants.iter().map(|tenant| &tenant.exported.tenant_id);
         let lossy = lossy.filter(|id| {
@@ -167,9 +167,12 @@ impl Source {
         let mut verifier = Verifier::new(repository, &bar);
         verifier.read_ahead(&backup.manifest.tenants).await?;
         let mut faults = Vec::new();
-        for tenant in std::mem::take(&mut backup.manifest.tenants) {
+        for mut tenant in std::mem::take(&mut backup.manifest.tenants) {
             match verifier.faults_of(&tenant, Some(&records)).await?.into_iter().next() {
-                None => backup.manifest.tenants.push(tenant),
+                None => {
+                    tenant.chunks.retain(|chunk| verifier.has_scrolls(chunk));
+                    backup.manifest.tenants.push(tenant);
+                }
                 Some(fault) => faults.push((tenant.exported.tenant_id, fault)),
             }
         }
@@ -286,7 +289,7 @@ async fn find_intact_copies(
             break;
         }
         let Some(other) = unless_damaged(repository.read(&entry.name).await)? else { continue };
-        let records = BackupRecords::read(repository, &other.manifest.records).await;
+        let records = BackupRecords::read(repository, &other.manifest).await;
         let Some(records) = unless_damaged(records)? else { continue };
         for (id, _) in faults {
             // Compare the times of creation, because another tenant may have had the id in the

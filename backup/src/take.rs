@@ -5,7 +5,10 @@
 //! restored in between are read in a further round. The backup stores the last reading of the
 //! records. A copy is marked if either reading has the mark of a loss: a recovery or a restore may
 //! have happened in between. It is also marked if a restore in place was changing the tenant.
+//!
+//! A tenant that cannot be read or stored is missing from the backup. The others are not affected.
 
+mod offer;
 mod shards;
 mod uploads;
 
@@ -14,11 +17,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ranch_api::admin::BackupInfo;
-use ranch_proto::backup::{self, digest};
-use ranch_proto::schema::{TenantRecord, record::Entity};
+use ranch_proto::backup;
+use ranch_proto::schema::{ChunkOutline, TenantRecord, record::Entity};
 
 use crate::api::Api;
 use crate::error::BackupError;
+use crate::index::Contents;
 use crate::manifest::{ChunkRef, Manifest, MissingTenant, StoredShard, StoredTenant};
 use crate::repository::{ChunkListing, Repository};
 use crate::transfer_rate::TransferRate;
@@ -37,6 +41,7 @@ pub struct Base<'a> {
     /// Digests of chunks that are stored and intact.
     pub intact: HashSet<String>,
     pub chunks: &'a ChunkListing,
+    pub index: &'a Contents,
 }
 
 /// A backup whose chunks are stored, but not its manifest.
@@ -44,6 +49,8 @@ pub struct Taken {
     pub manifest: Manifest,
     /// Stamps of the chunks that this run stored or verified, by digest.
     pub stamps: HashMap<String, u64>,
+    /// Outlines of the chunks that the ranch has read, by digest.
+    pub outlines: HashMap<String, ChunkOutline>,
     pub new_chunks: u64,
     pub new_bytes: u64,
     pub unchanged_tenants: usize,
@@ -103,7 +110,7 @@ impl Records {
     }
 }
 
-/// The tenants that were read so far, by id. Those of unavailable shards are `None`.
+/// The tenants that were read so far, by id. Those that could not be read are `None`.
 #[derive(Default)]
 struct Collected(HashMap<String, (u64, Option<StoredTenant>)>);
 
@@ -132,7 +139,8 @@ impl Collected {
             let earlier = before.tenants.get(&record.id).filter(|old| old.generation == generation);
             let tenant = match earlier {
                 Some(earlier) if after.confirm(earlier) => {
-                    shards.get_mut(&record.shard).map(|shard| {
+                    let shard = shards.get_mut(&record.shard);
+                    shard.filter(|shard| !shard.missing.contains(&record.id)).map(|shard| {
                         // A tenant that never wrote has no rows. Any rows under its id belong to an
                         // earlier tenant with the same id.
                         let exported = shard.tenants.remove(&record.id);
@@ -173,17 +181,53 @@ pub async fn take(
 ) -> Result<Taken, BackupError> {
     let (uploads, uploading) = Uploads::start(repository, base.chunks, base.intact);
     let reading = async {
-        let reader = ShardReader::new(api, limiter, &uploads, base.previous);
+        let reader = ShardReader::new(api, limiter, &uploads, base.previous, base.index);
         let manifest = read_tenants(api, &reader, &uploads, info, base.previous).await?;
-        let unchanged_tenants = reader.finish();
-        Ok::<_, BackupError>((manifest, unchanged_tenants, uploads.finish()))
+        let (unchanged_tenants, outlines) = reader.finish();
+        let (stamps, new_chunks, new_bytes) = (uploads.finish(), 0, 0);
+        let taken = Taken { manifest, stamps, outlines, new_chunks, new_bytes, unchanged_tenants };
+        Ok::<_, BackupError>(taken)
     };
-    let ((manifest, unchanged_tenants, mut stamps), uploaded) =
-        tokio::try_join!(reading, uploading)?;
-    let new_bytes = uploaded.iter().map(|(chunk, _)| chunk.bytes).sum();
-    let new_chunks = uploaded.len() as u64;
-    stamps.extend(uploaded.into_iter().map(|(chunk, stamp)| (chunk.digest, stamp)));
-    Ok(Taken { manifest, stamps, new_chunks, new_bytes, unchanged_tenants })
+    let (mut taken, uploaded) = tokio::try_join!(reading, uploading)?;
+    let mut refused = HashMap::new();
+    for (chunk, stored) in uploaded {
+        match stored {
+            Ok(stamp) => {
+                taken.new_chunks += 1;
+                taken.new_bytes += chunk.bytes;
+                taken.stamps.insert(chunk.digest, stamp);
+            }
+            Err(error) => {
+                refused.insert(chunk.digest, error);
+            }
+        }
+    }
+    omit_refused(&mut taken.manifest, refused, |notice| api.console.notice(notice))?;
+    Ok(taken)
+}
+
+/// Turns the tenants that need a refused chunk into missing ones. `refused` has the errors by
+/// digest. Fails with one of them if nothing could be restored from the backup.
+fn omit_refused(
+    manifest: &mut Manifest,
+    mut refused: HashMap<String, BackupError>,
+    notice: impl Fn(&str),
+) -> Result<(), BackupError> {
+    let mut cause = None;
+    manifest.tenants.retain(|StoredTenant { exported, chunks }| {
+        let found = chunks.iter().find_map(|chunk| refused.get_key_value(&chunk.digest));
+        let Some((digest, error)) = found else { return true };
+        let (tenant_id, generation) = (exported.tenant_id.clone(), exported.generation);
+        notice(&format!("cannot back up tenant {tenant_id}: {error}"));
+        cause = Some(digest.clone());
+        manifest.marked.retain(|id| *id != tenant_id);
+        manifest.missing.push(MissingTenant { tenant_id, generation });
+        false
+    });
+    manifest.missing.sort_by(|one, other| one.tenant_id.cmp(&other.tenant_id));
+    let records = manifest.records_pieces().map(|piece| &piece.digest);
+    let mut fatal = records.chain(cause.iter().filter(|_| manifest.tenants.is_empty()));
+    fatal.find_map(|digest| refused.remove(digest)).map_or(Ok(()), Err)
 }
 
 async fn read_tenants(
@@ -225,14 +269,19 @@ async fn read_tenants(
     }
     let stored = tenants.iter().map(|tenant| (tenant.id().to_owned(), tenant.exported.generation));
     let marked = stored.filter(|tenant| marked.contains(tenant)).map(|(id, _)| id).collect();
-    let chunk = ChunkRef::new(&digest(&records.bytes), records.bytes.len() as u64);
-    uploads.store_records(&chunk, records.bytes).await?;
+    let mut pieces = Vec::new();
+    for (piece, bytes) in ChunkRef::pieces(&records.bytes) {
+        uploads.store_records(&piece, bytes).await?;
+        pieces.push(piece);
+    }
+    let mut pieces = pieces.into_iter();
     Ok(Manifest {
         begun: info.now,
         version: info.version,
         cluster_id: info.cluster_id,
         cluster_name: info.cluster_name,
-        records: chunk,
+        records: pieces.next().ok_or(BackupError::Transfer)?,
+        more_records: pieces.collect(),
         shards: positions.into_values().collect(),
         tenants,
         missing,
@@ -264,7 +313,7 @@ mod tests {
     fn export(shard: u32, tenants: &[StoredTenant]) -> (u32, ShardData) {
         let tenants = tenants.iter().map(|tenant| (tenant.id().to_owned(), tenant.clone()));
         let position = StoredShard { shard, node: 1, applied: 1 };
-        (shard, ShardData { position, tenants: tenants.collect() })
+        (shard, ShardData { position, tenants: tenants.collect(), missing: HashSet::new() })
     }
 
     #[test]
@@ -284,6 +333,17 @@ mod tests {
         let empty = [copied("again", 8, 0), copied("new", 9, 0), copied("quiet", 6, 0)];
         assert_eq!(stored, [&data[..1], &empty].concat());
         assert_eq!(missing, [MissingTenant { tenant_id: "down".into(), generation: 1 }]);
+    }
+
+    #[test]
+    fn a_tenant_that_could_not_be_read_is_missing_and_not_empty() {
+        let records = records(&[record("broken", 1, 1), record("will", 2, 1)]);
+        let (shard, mut data) = export(1, &[copied("will", 2, 7)]);
+        data.missing.insert("broken".into());
+        let mut collected = Collected::default();
+        collected.add(&records, &records, [(shard, data)].into());
+        let broken = MissingTenant { tenant_id: "broken".into(), generation: 1 };
+        assert_eq!(collected.finish(&records), (vec![copied("will", 2, 7)], vec![broken]));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Verifies backups: the digest of every chunk, the encoding of every scroll, and the totals of
-//! every tenant.
+//! Verifies backups: the digest of every chunk, the encoding and the slices of every scroll, and
+//! the totals of every tenant.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -19,7 +19,7 @@ pub struct VerifiedBackup {
     pub name: String,
     pub scrolls: u64,
     pub storage_bytes: u64,
-    /// Tenants that it lacks, because their shard was unavailable. This does not count as damage.
+    /// Tenants that it lacks, because they could not be read or stored. This is no damage.
     pub missing_tenants: Vec<String>,
     /// Tenants whose copies are incomplete because of a loss in the cluster.
     pub marked_tenants: Vec<String>,
@@ -71,6 +71,8 @@ struct ChunkTotals {
     storage_bytes: u64,
     phexts: BTreeSet<String>,
     revision: u64,
+    /// Those that its scrolls need.
+    slices: Vec<ChunkRef>,
 }
 
 /// Verifies backups of one repository.
@@ -98,9 +100,13 @@ pub struct BackupRecords {
 }
 
 impl BackupRecords {
-    pub async fn read(repository: &Repository, chunk: &ChunkRef) -> Result<Self, BackupError> {
-        let records = backup::decode_records(repository.records(chunk).await?);
-        let records = records.map_err(|source| malformed(repository, chunk, source))?;
+    pub async fn read(repository: &Repository, manifest: &Manifest) -> Result<Self, BackupError> {
+        let mut bytes = Vec::new();
+        for piece in manifest.records_pieces() {
+            bytes.extend_from_slice(&repository.records(piece).await?);
+        }
+        let records = backup::decode_records(bytes.into());
+        let records = records.map_err(|source| malformed(repository, &manifest.records, source))?;
         Ok(Self::of(records))
     }
 
@@ -163,9 +169,9 @@ impl<'a> Verifier<'a> {
         manifest: &Manifest,
         faults: &mut Vec<BackupError>,
     ) -> Result<(), BackupError> {
-        let (repository, chunk) = (self.repository, &manifest.records);
-        let records = note_damage(BackupRecords::read(repository, chunk).await, faults)?;
-        if records.is_some() {
+        let repository = self.repository;
+        let records = note_damage(BackupRecords::read(repository, manifest).await, faults)?;
+        for chunk in manifest.records_pieces().filter(|_| records.is_some()) {
             let mut damage = Vec::new();
             note_damage(repository.chunk(chunk).await, &mut damage)?;
             faults.extend(damage.pop().map(|first| BackupError::Records { source: first.into() }));
@@ -202,6 +208,11 @@ impl<'a> Verifier<'a> {
         Ok(())
     }
 
+    /// Whether a chunk that was found intact has scrolls, unlike a slice.
+    pub fn has_scrolls(&self, chunk: &ChunkRef) -> bool {
+        self.intact.get(&chunk.digest).is_some_and(|totals| totals.scrolls > 0)
+    }
+
     /// Finds all damage in one tenant of a backup with these records, if they are readable. Intact
     /// chunks are read only once, damaged ones each time.
     pub async fn faults_of(
@@ -211,6 +222,7 @@ impl<'a> Verifier<'a> {
     ) -> Result<Vec<BackupError>, BackupError> {
         let mut damage = Vec::new();
         let mut found = ChunkTotals::default();
+        let listed: HashSet<_> = tenant.chunks.iter().collect();
         for chunk in &tenant.chunks {
             if !self.intact.contains_key(&chunk.digest) {
                 let totals = note_damage(read_totals(self.repository, chunk).await, &mut damage)?;
@@ -221,6 +233,9 @@ impl<'a> Verifier<'a> {
                 found.storage_bytes += totals.storage_bytes;
                 found.revision = found.revision.max(totals.revision);
                 found.phexts.extend(totals.phexts.iter().cloned());
+                found
+                    .slices
+                    .extend(totals.slices.iter().filter(|it| !listed.contains(it)).cloned());
             }
         }
         let of_tenant = |source| BackupError::OfTenant {
@@ -236,6 +251,10 @@ impl<'a> Verifier<'a> {
         if faults.is_empty() && !agrees {
             let found = format!("has {counts:?} scrolls, bytes and phexts instead of {promised:?}");
             faults.push(fault(tenant, found));
+        }
+        // Pruning keeps only the chunks that manifests list.
+        if let Some(slice) = found.slices.first() {
+            faults.push(fault(tenant, format!("does not list its chunk {}", slice.digest)));
         }
         let known = records.map(|records| records.tenants.get(tenant.id()));
         if known.is_some_and(|known| {
@@ -256,6 +275,7 @@ async fn read_totals(
         totals.scrolls += 1;
         totals.storage_bytes += backup::cost(&scroll);
         totals.revision = totals.revision.max(scroll.revision);
+        totals.slices.extend(scroll.slices.iter().map(ChunkRef::from));
         totals.phexts.insert(scroll.phext);
     }
     Ok(totals)

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::backup::{Chunk, PART_BYTES};
 use ranch_proto::schema::export_reply::Content;
-use ranch_proto::schema::{ExportReply, ExportRequest, ExportedChunk, ExportedTenants, UnchangedChunks};
+use ranch_proto::schema::{
+    ExportReply, ExportRequest, ExportedChunk, ExportedTenants, UnchangedChunks,
+};
 use ranch_proto::{GroupId, ShardError};
 use ranch_store::{ExportPiece, ShardExport, StateError};
 
@@ -94,7 +96,13 @@ impl BackupReader {
         } else if let Some(base) = request.base {
             selected(cursor.export.add_base(base))?
         } else {
-            let piece = cursor.read(request.piece).await?;
+            let piece = cursor.read(request.piece).await.inspect_err(|error| {
+                // The export cannot continue, so its client should open another one at once.
+                if matches!(error, ShardError::Unavailable { .. }) {
+                    tracing::warn!(%group, %error, "an export for a backup has failed");
+                    self.exports.lock().remove(&id);
+                }
+            })?;
             match request.offset {
                 Some(offset) => Content::Bytes(part(piece, offset, request.length)?),
                 None => describe(piece, export.has_slices),
@@ -139,9 +147,15 @@ impl BackupReader {
         Ok(ExportReply { export: id, applied, stored_bytes, slices, content: None })
     }
 
-    fn add(&self, group: GroupId, export: ShardExport, has_slices: bool) -> Result<u64, ShardError> {
+    fn add(
+        &self,
+        group: GroupId,
+        export: ShardExport,
+        has_slices: bool,
+    ) -> Result<u64, ShardError> {
         let cursor = tokio::sync::Mutex::new(Cursor { export, number: 0, piece: None });
-        let export = OpenExport { group, has_slices, last_used: Mutex::new(Instant::now()), cursor };
+        let export =
+            OpenExport { group, has_slices, last_used: Mutex::new(Instant::now()), cursor };
         let mut exports = self.exports.lock();
         if exports.len() >= OPEN_MAX
             && let Some((used, id)) =

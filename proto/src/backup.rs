@@ -19,7 +19,9 @@ pub use slicer::{SLICE_BYTES_MAX, Slicer, decode_slice, needs_slices};
 use crate::coordinate::Coordinate;
 use crate::media_type::{self, ScrollType};
 use crate::phext::PHEXT_NAME_BYTES_MAX;
-use crate::schema::{BackupChunk, BackupRecords, BackupScroll, ChunkOutline, Record, SliceRef, TenantRecord, record};
+use crate::schema::{
+    BackupChunk, BackupRecords, BackupScroll, ChunkOutline, Record, SliceRef, TenantRecord, record,
+};
 use crate::value::{INLINE_MAX, NO_HASH, SCROLL_MAX, scroll_cost};
 
 /// The version of records, and of chunks whose scrolls do not expire.
@@ -182,6 +184,12 @@ fn check(scroll: &BackupScroll) -> Result<(), BackupError> {
 #[must_use]
 pub fn cost(scroll: &BackupScroll) -> u64 {
     scroll_cost(scroll.length())
+}
+
+/// The name of the upload by which a restore brings the slices of a scroll.
+#[must_use]
+pub fn upload_name(scroll: &BackupScroll) -> String {
+    crate::hex::encode(&digest(&scroll_key(&scroll.phext, &scroll.coordinate)))
 }
 
 /// Encodes records as [`BackupRecords`].

@@ -19,6 +19,9 @@ pub struct BackupInfo {
     /// The restores that have begun and not ended; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfinished_restores: Vec<UnfinishedRestore>,
+    /// Whether a restore may upload slices; absent below cluster version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_slices: bool,
 }
 
 /// A restore that runs or was interrupted.
@@ -44,18 +47,35 @@ pub struct ShardExport {
     pub applied: u64,
     /// Approximate size of the tenants' data in bytes.
     pub stored_bytes: u64,
+    /// Whether all large scrolls have slices, and tenants may have a base; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub slices: bool,
 }
 
 /// `GET backup/copies/NAME/NUMBER`: a piece of an export.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ExportPiece {
-    /// A chunk of scrolls. It belongs to the tenant that the next [`ExportPiece::Tenant`] names.
+    /// A chunk. It belongs to the tenant that the next [`ExportPiece::Tenant`] names.
     Chunk {
         /// Its digest in hex.
         digest: String,
         /// Its length.
         bytes: u64,
+        /// Whether it is a slice of a large scroll; absent if it has scrolls.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_slice: bool,
+        /// Its encoded `ChunkOutline` in hex, if it has scrolls and the export has `slices`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        outline: Option<String>,
+    },
+    /// Chunks of the tenant's base that are still current, with their slices.
+    Unchanged {
+        /// Position of the first one in the base.
+        start: u64,
+        /// Position after the last one.
+        end: u64,
     },
     /// Ends a tenant: all chunks since the previous `Tenant` piece belong to this tenant.
     Tenant(ExportedTenant),

@@ -136,10 +136,10 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
         }
         let kind = match current {
             None => WriteKind::Create,
-            Some(current) if stored.text.len() > current.text.len() => WriteKind::Grow,
+            Some(current) if stored.length() > current.length() => WriteKind::Grow,
             Some(_) => WriteKind::Shrink,
         };
-        let (chunk, bytes) = (self.next_chunk - 1, stored.text.len() as u64);
+        let (chunk, bytes) = (self.next_chunk - 1, stored.length());
         let replaces = current.map_or(0, |current| current.revision);
         self.plan.writes.push(Write { chunk, position, bytes, kind, replaces });
         Ok(())

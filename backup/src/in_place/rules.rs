@@ -68,7 +68,16 @@ fn is_equal(stored: &BackupScroll, current: &BackupScroll) -> bool {
         (0, current_ms) => current_ms == 0,
         (stored_ms, current_ms) => current_ms >= stored_ms,
     };
-    stored.text == current.text && stored.media_type == current.media_type && is_expiry_kept
+    stored.has_same_contents(current)
+        && stored.media_type == current.media_type
+        && attributes_of(stored) == attributes_of(current)
+        && is_expiry_kept
+}
+
+/// The time of modification of a scroll, and whether it is executable.
+pub fn attributes_of(scroll: &BackupScroll) -> (Option<i64>, bool) {
+    let attributes = scroll.attributes.unwrap_or_default();
+    (attributes.mtime_ms, attributes.executable())
 }
 
 #[cfg(test)]

@@ -76,6 +76,7 @@ impl Fixture {
             cluster_id: String::new(),
             cluster_name: String::new(),
             records,
+            more_records: Vec::new(),
             shards: Vec::new(),
             tenants: vec![StoredTenant { chunks, ..StoredTenant::default() }],
             missing: Vec::new(),
@@ -129,6 +130,28 @@ async fn chunks_that_only_old_backups_need_are_removed() {
         assert_eq!(it.choose(None).await.unwrap(), second);
         assert_eq!(fs::read_dir(it.root.join(BACKUPS)).unwrap().count(), 1);
     }
+}
+
+#[tokio::test]
+async fn a_large_manifest_and_a_large_index_are_stored_in_pieces() {
+    let it = Fixture::new(true).await;
+    let chunk = it.store("hay").await;
+    let unstored = |number: u32| ChunkRef::new(&digest(&number.to_be_bytes()), 1);
+    let many: Vec<_> = std::iter::once(chunk.clone()).chain((0..70_000).map(unstored)).collect();
+    let name = it.add(2025, &many.iter().collect::<Vec<_>>()).await;
+    let contents = it.index().await.contents;
+    assert!(Index::load(&it.repository).await.unwrap() == contents);
+    assert_eq!(it.prune(1).await, removed(0, 0));
+    let stored = it.repository.read(&name).await.unwrap();
+    assert!(stored.manifest.tenants[0].chunks == many);
+    let pieces = stored.pieces.iter().map(|piece| it.repository.path_of(&piece.digest));
+    let others = [it.file(&name, MANIFEST), it.root.join("index"), it.root.join("index.1")];
+    assert!(pieces.chain(others).all(|path| fs::metadata(path).unwrap().len() < 5 << 20));
+
+    it.add(2026, &[&chunk]).await;
+    assert_eq!(it.prune(1).await, removed(1, 2));
+    it.index().await;
+    assert!(!it.root.join("index.1").exists());
 }
 
 #[tokio::test]

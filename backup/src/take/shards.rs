@@ -2,23 +2,31 @@
 //! piece of each in turn, so that none is idle for long.
 //!
 //! An export lists its tenants with their totals. A tenant with the same totals as in the previous
-//! backup has the same scrolls, so the node is told not to read it.
+//! backup has the same scrolls, so the node is told not to read it. Of a changed tenant, the node
+//! reads only the chunks that have changed.
+//!
+//! If an export is lost, another one continues with the tenants that are left. A tenant at which
+//! exports keep failing is given up.
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
+use prost::Message as _;
 use ranch_api::admin::{ExportPiece, ExportedTenant, ShardExport};
 use ranch_http_client::ClientError;
-use ranch_proto::schema::TenantRecord;
+use ranch_proto::hex;
+use ranch_proto::schema::{ChunkOutline, TenantRecord};
 use tokio::sync::Semaphore;
 
+use super::offer::Offer;
 use super::uploads::Uploads;
 use crate::api::Api;
 use crate::error::BackupError;
+use crate::index::Contents;
 use crate::manifest::{ChunkRef, Manifest, StoredShard, StoredTenant, is_digest};
 use crate::transfer_rate::TransferRate;
 
@@ -30,13 +38,20 @@ const CONCURRENT_SHARDS: usize = 4;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Maximum exports that are opened for one shard.
+/// Maximum consecutive exports that may be lost before they complete a tenant.
 const EXPORTS_MAX: u32 = 8;
+/// After this many of these exports, the tenant is read without a base, which may be the cause.
+const EXPORTS_WITH_BASE_MAX: u32 = 2;
+/// Maximum consecutive tenants that are given up before their whole shard counts as unavailable.
+const GIVEN_UP_MAX: u32 = 8;
 
-/// The tenants of one export.
+/// The tenants of one shard.
+#[derive(Default)]
 pub struct ShardData {
     pub position: StoredShard,
     pub tenants: HashMap<String, StoredTenant>,
+    /// Ids of the tenants that could not be read.
+    pub missing: HashSet<String>,
 }
 
 /// The data of a shard, or why it is unavailable.
@@ -48,26 +63,40 @@ pub struct ShardReader<'a> {
     uploads: &'a Uploads<'a>,
     /// The tenants of the previous backup, by id.
     previous: HashMap<&'a str, &'a StoredTenant>,
+    index: &'a Contents,
     unchanged_tenants: Cell<usize>,
+    /// Of the chunks that the ranch has read, by digest.
+    outlines: RefCell<HashMap<String, ChunkOutline>>,
     bar: ProgressBar,
 }
 
-struct Shard<'a> {
-    id: u32,
-    /// Ids of the tenants to read.
-    wanted: HashSet<&'a str>,
-    exports_opened: u32,
-    export: Result<Export, BackupError>,
+/// Progress of one shard.
+#[derive(Default)]
+struct Shard {
+    /// Ids of the tenants that are still to be read.
+    wanted: HashSet<String>,
+    data: ShardData,
+    /// Exports that were lost since the last tenant was completed or given up.
+    lost_exports: u32,
+    /// Tenants that were given up since the last one was completed.
+    given_up: u32,
+}
+
+impl Shard {
+    fn complete(&mut self, tenant: StoredTenant) {
+        self.wanted.remove(tenant.id());
+        self.data.tenants.insert(tenant.id().to_owned(), tenant);
+    }
 }
 
 /// Progress of one export.
-struct Export {
+struct Export<'a> {
     about: ShardExport,
     step: Step,
+    /// The ids of the selected tenants that are incomplete, in order, with [`Offer::chunks`].
+    selected: VecDeque<(String, Vec<&'a [ChunkRef]>)>,
     /// Chunks of the tenant that is being read.
     chunks: Vec<ChunkRef>,
-    tenants: HashMap<String, StoredTenant>,
-    unchanged_tenants: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,17 +112,19 @@ impl<'a> ShardReader<'a> {
         limiter: &'a TransferRate,
         uploads: &'a Uploads<'a>,
         previous: Option<&'a Manifest>,
+        index: &'a Contents,
     ) -> Self {
         let tenants = previous.into_iter().flat_map(|previous| &previous.tenants);
         let previous = tenants.map(|tenant| (tenant.id(), tenant)).collect();
         let bar = api.console.progress(0, "backup");
-        Self { api, limiter, uploads, previous, unchanged_tenants: Cell::new(0), bar }
+        let (unchanged_tenants, outlines) = (Cell::new(0), RefCell::default());
+        Self { api, limiter, uploads, previous, index, unchanged_tenants, outlines, bar }
     }
 
-    /// Returns the number of tenants that were not read.
-    pub fn finish(self) -> usize {
+    /// Returns the number of tenants that were not read, and the outlines of the chunks that were.
+    pub fn finish(self) -> (usize, HashMap<String, ChunkOutline>) {
         self.bar.finish_and_clear();
-        self.unchanged_tenants.get()
+        (self.unchanged_tenants.get(), self.outlines.into_inner())
     }
 
     /// Reads tenants, which are given by shard. An unavailable shard does not affect the others.
@@ -112,105 +143,134 @@ impl<'a> ShardReader<'a> {
         records: Vec<&TenantRecord>,
         turns: &Semaphore,
     ) -> Result<(u32, ShardResult), BackupError> {
-        let wanted = records.into_iter().map(|record| record.id.as_str()).collect();
-        let mut shard = Shard { id, wanted, exports_opened: 1, export: self.open(id).await? };
-        while shard.export.as_ref().is_ok_and(|export| export.step != Step::Done) {
+        let wanted = records.into_iter().map(|record| record.id.clone()).collect();
+        let mut shard = Shard { wanted, ..Shard::default() };
+        let why = loop {
+            let about = match self.api.open(id).await {
+                Ok(about) => about,
+                Err(error) if error.is_transient() => break error,
+                Err(error) => return Err(error.into()),
+            };
+            shard.data.position =
+                StoredShard { shard: id, node: about.node, applied: about.applied };
+            let mut export =
+                Export { about, step: Step::Select, selected: VecDeque::new(), chunks: Vec::new() };
+            let Some(why) = self.read_export(&mut shard, &mut export, turns).await? else {
+                return Ok((id, Ok(shard.data)));
+            };
+            shard.lost_exports += 1;
+            if shard.lost_exports < EXPORTS_MAX {
+                let notice = format!("lost the export of shard {id} ({why}): starting it again");
+                self.api.console.notice(&notice);
+                continue;
+            }
+            let current = export.selected.pop_front().filter(|_| shard.given_up < GIVEN_UP_MAX);
+            let Some((tenant, _)) = current else { break why };
+            self.api.console.notice(&format!(
+                "cannot back up tenant {tenant}: {why}; see the logs of the nodes of shard {id}"
+            ));
+            shard.wanted.remove(&tenant);
+            shard.data.missing.insert(tenant);
+            (shard.lost_exports, shard.given_up) = (0, shard.given_up + 1);
+        };
+        self.api.console.notice(&format!("cannot read shard {id}: {why}"));
+        if shard.data.tenants.is_empty() {
+            let (seconds, source) = (self.api.wait_max.as_secs(), Box::new(why));
+            return Ok((id, Err(BackupError::ShardUnavailable { shard: id, seconds, source })));
+        }
+        shard.data.missing.extend(shard.wanted);
+        Ok((id, Ok(shard.data)))
+    }
+
+    /// Reads an export to its end. If the export is lost, usually because its node has failed,
+    /// returns why.
+    async fn read_export(
+        &self,
+        shard: &mut Shard,
+        export: &mut Export<'a>,
+        turns: &Semaphore,
+    ) -> Result<Option<ClientError>, BackupError> {
+        while export.step != Step::Done {
             // The semaphore is fair, and is never closed.
             let _turn = turns.acquire().await;
-            self.step(&mut shard).await?;
+            if let Some(why) = self.step(shard, export).await? {
+                return Ok(Some(why));
+            }
         }
-        let data = |Export { about, tenants, unchanged_tenants, .. }| {
-            self.unchanged_tenants.set(self.unchanged_tenants.get() + unchanged_tenants);
-            let ShardExport { shard, node, applied, .. } = about;
-            ShardData { position: StoredShard { shard, node, applied }, tenants }
-        };
-        Ok((id, shard.export.map(data)))
+        self.api.close(&export.about).await;
+        Ok(None)
     }
 
-    /// Opens an export. The inner error means that the shard is unavailable.
-    async fn open(&self, shard: u32) -> Result<Result<Export, BackupError>, BackupError> {
-        match self.api.open(shard).await {
-            Ok(about) => Ok(Ok(Export {
-                about,
-                step: Step::Select,
-                chunks: Vec::new(),
-                tenants: HashMap::new(),
-                unchanged_tenants: 0,
-            })),
-            Err(error) if error.is_transient() => Ok(Err(self.unavailable(shard, error))),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    fn unavailable(&self, shard: u32, source: ClientError) -> BackupError {
-        let seconds = self.api.wait_max.as_secs();
-        self.api.console.notice(&format!("cannot read shard {shard}: {source}"));
-        BackupError::ShardUnavailable { shard, seconds, source: Box::new(source) }
-    }
-
-    /// Takes the next step of a shard. If its export is lost, usually because its node has failed,
-    /// opens another one. Stored chunks need not be fetched again.
-    async fn step(&self, shard: &mut Shard<'_>) -> Result<(), BackupError> {
-        let Ok(export) = &mut shard.export else { return Ok(()) };
-        let started = Instant::now();
-        let why = loop {
+    /// Takes the next step of an export. If the export is lost, returns why.
+    async fn step(
+        &self,
+        shard: &mut Shard,
+        export: &mut Export<'a>,
+    ) -> Result<Option<ClientError>, BackupError> {
+        let (started, mut first_error) = (Instant::now(), None);
+        loop {
             let result = match export.step {
-                Step::Select => self.select(export, &shard.wanted).await,
-                Step::Piece(number) => self.read_piece(export, number).await,
+                Step::Select => self.select(shard, export).await,
+                Step::Piece(number) => self.read_piece(shard, export, number).await,
                 Step::Done => Ok(()),
             };
             match result {
-                Err(BackupError::Client(error)) if error.is_conflict() => break error,
+                Err(BackupError::Client(error)) if error.is_conflict() => {
+                    return Ok(first_error.or(Some(error)));
+                }
                 Err(BackupError::Client(error)) if error.is_transient() => {
                     if started.elapsed() > RETRY_TIMEOUT {
-                        break error;
+                        return Ok(Some(error));
                     }
+                    first_error.get_or_insert(error);
                     tokio::time::sleep(PAUSE).await;
                 }
-                result => return result,
+                result => return result.map(|()| None),
             }
-        };
-        if shard.exports_opened >= EXPORTS_MAX {
-            shard.export = Err(self.unavailable(shard.id, why));
-            return Ok(());
         }
-        let notice = format!("lost the export of shard {} ({why}): starting it again", shard.id);
-        self.api.console.notice(&notice);
-        shard.exports_opened += 1;
-        shard.export = self.open(shard.id).await?;
-        Ok(())
     }
 
     /// Takes unchanged tenants from the previous backup, and limits the export to the others.
-    async fn select(&self, export: &mut Export, wanted: &HashSet<&str>) -> Result<(), BackupError> {
+    async fn select(&self, shard: &mut Shard, export: &mut Export<'a>) -> Result<(), BackupError> {
         let Some(listed) = self.api.exported_tenants(&export.about).await? else {
             self.bar.inc_length(export.about.stored_bytes);
             export.step = Step::Piece(0);
             return Ok(());
         };
-        let (mut selected, mut bytes) = (Vec::new(), 0);
+        let mut positions = Vec::new();
         for (position, tenant) in listed.iter().enumerate() {
-            if !wanted.contains(tenant.tenant_id.as_str()) {
+            if !shard.wanted.contains(&tenant.tenant_id) {
                 continue;
             }
             if let Some(stored) = self.unchanged(tenant) {
-                export.tenants.insert(stored.id().to_owned(), stored);
+                shard.complete(stored);
+                self.unchanged_tenants.set(self.unchanged_tenants.get() + 1);
             } else {
-                selected.push(position);
-                bytes += tenant.storage_bytes;
+                positions.push(position);
             }
         }
-        export.unchanged_tenants = export.tenants.len();
-        if selected.is_empty() {
-            self.api.close(&export.about).await;
+        if positions.is_empty() {
             export.step = Step::Done;
             return Ok(());
         }
         // If the selection fails, the export contains all tenants, which is slower but still
         // correct.
-        self.api.select(&export.about, &selected).await?;
-        self.bar.inc_length(bytes);
-        export.step = Step::Piece(0);
+        let accepts_bases =
+            self.api.select(&export.about, &positions).await? && export.about.slices;
+        let mut selected = VecDeque::new();
+        for &position in &positions {
+            let is_doubtful = selected.is_empty() && shard.lost_exports >= EXPORTS_WITH_BASE_MAX;
+            let id = &listed[position].tenant_id;
+            let previous = self.previous.get(id.as_str()).filter(|_| accepts_bases && !is_doubtful);
+            let is_intact = |chunk: &ChunkRef| self.uploads.is_intact(chunk);
+            let offer = previous.and_then(|it| Offer::new(it, position, self.index, is_intact));
+            if let Some(offer) = &offer {
+                self.api.offer(&export.about, &offer.base).await?;
+            }
+            selected.push_back((id.clone(), offer.map(|offer| offer.chunks).unwrap_or_default()));
+        }
+        self.bar.inc_length(positions.iter().map(|&at| listed[at].storage_bytes).sum());
+        (export.selected, export.step) = (selected, Step::Piece(0));
         Ok(())
     }
 
@@ -223,37 +283,65 @@ impl<'a> ShardReader<'a> {
             .then(|| StoredTenant { exported: tenant.clone(), chunks: previous.chunks.clone() })
     }
 
-    async fn read_piece(&self, export: &mut Export, number: u64) -> Result<(), BackupError> {
+    async fn read_piece(
+        &self,
+        shard: &mut Shard,
+        export: &mut Export<'a>,
+        number: u64,
+    ) -> Result<(), BackupError> {
         match self.api.read_piece(&export.about, number).await? {
-            ExportPiece::Chunk { digest, bytes } => {
+            ExportPiece::Chunk { digest, bytes, outline, .. } => {
                 let chunk = ChunkRef { digest, bytes };
-                if !is_digest(&chunk.digest) {
-                    return Err(BackupError::Transfer);
-                }
-                if self.uploads.has(&chunk).await? {
-                    // The chunk is not fetched, but the ranch has read it, so it counts towards the
-                    // rate limit.
-                    self.limiter.wait(bytes).await;
-                } else {
-                    let fetched = self.fetch(&export.about, number, bytes).await?;
-                    self.uploads.store(&chunk, fetched).await?;
+                self.store(&export.about, number, &chunk).await?;
+                let outline = outline.and_then(|outline| hex::decode(&outline));
+                if let Some(Ok(outline)) = outline.map(|bytes| ChunkOutline::decode(&bytes[..])) {
+                    self.outlines.borrow_mut().insert(chunk.digest.clone(), outline);
                 }
                 self.bar.inc(bytes);
                 export.chunks.push(chunk);
             }
-            ExportPiece::Tenant(tenant) => {
-                let stored =
-                    StoredTenant { exported: tenant, chunks: std::mem::take(&mut export.chunks) };
-                export.tenants.insert(stored.id().to_owned(), stored);
+            ExportPiece::Unchanged { start, end } => {
+                let offered = export.selected.front().map(|(_, offered)| offered);
+                let unchanged = offered.and_then(|it| it.get(start as usize..end as usize));
+                let unchanged = unchanged.ok_or(BackupError::Transfer)?.concat();
+                self.bar.inc(unchanged.iter().map(|chunk| chunk.bytes).sum());
+                export.chunks.extend(unchanged);
+            }
+            ExportPiece::Tenant(exported) => {
+                if export.selected.front().is_some_and(|(id, _)| *id == exported.tenant_id) {
+                    export.selected.pop_front();
+                    (shard.lost_exports, shard.given_up) = (0, 0);
+                }
+                let chunks = std::mem::take(&mut export.chunks);
+                shard.complete(StoredTenant { exported, chunks });
             }
             ExportPiece::End(_) => {
-                self.api.close(&export.about).await;
                 export.step = Step::Done;
                 return Ok(());
             }
         }
         export.step = Step::Piece(number + 1);
         Ok(())
+    }
+
+    /// Stores the chunk that is a piece of an export, unless the repository has it.
+    async fn store(
+        &self,
+        export: &ShardExport,
+        number: u64,
+        chunk: &ChunkRef,
+    ) -> Result<(), BackupError> {
+        if !is_digest(&chunk.digest) {
+            return Err(BackupError::Transfer);
+        }
+        if self.uploads.has(chunk).await? {
+            // The chunk is not fetched, but the ranch has read it, so it counts towards the rate
+            // limit.
+            self.limiter.wait(chunk.bytes).await;
+            return Ok(());
+        }
+        let fetched = self.fetch(export, number, chunk.bytes).await?;
+        self.uploads.store(chunk, fetched).await
     }
 
     /// Fetches a chunk: in parts if there is a rate limit, otherwise in one request.

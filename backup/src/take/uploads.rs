@@ -19,8 +19,8 @@ use crate::repository::{CONCURRENT_OBJECTS, ChunkListing, ListedChunk, Repositor
 const BYTES_MAX: u32 = 16 << 20;
 
 type Upload = (ChunkRef, Bytes, OwnedSemaphorePermit);
-/// The stored chunks with their stamps.
-type Uploaded = Result<Vec<(ChunkRef, u64)>, BackupError>;
+/// Each chunk with its stamp, or with the error by which the storage has refused its size.
+type Uploaded = Result<Vec<(ChunkRef, Result<u64, BackupError>)>, BackupError>;
 
 pub struct Uploads<'a> {
     repository: &'a Repository,
@@ -43,9 +43,12 @@ impl<'a> Uploads<'a> {
         let (queue, mut queued) = mpsc::channel::<Upload>(1);
         let storing = stream::poll_fn(move |context| queued.poll_recv(context)).map(
             move |(chunk, bytes, permit)| async move {
-                let stamp = repository.store(&chunk, bytes).await?;
+                let stored = repository.store(&chunk, bytes).await;
                 drop(permit);
-                Ok::<_, BackupError>((chunk, stamp))
+                match stored {
+                    Err(error) if !error.is_too_large() => Err(error),
+                    stored => Ok((chunk, stored)),
+                }
             },
         );
         let uploads = Self {
@@ -106,7 +109,7 @@ impl<'a> Uploads<'a> {
         self.queue.send((chunk.clone(), bytes, permit)).await.map_err(|_| BackupError::Transfer)
     }
 
-    /// Stores the tenants' records and their second copy.
+    /// Stores a piece of the tenants' records, and its second copy.
     pub async fn store_records(&self, chunk: &ChunkRef, bytes: Bytes) -> Result<(), BackupError> {
         if !self.is_intact(chunk) || !self.listed(chunk).is_some_and(|listed| listed.has_copy) {
             self.repository.store_copy(chunk, bytes.clone()).await?;

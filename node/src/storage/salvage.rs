@@ -66,7 +66,8 @@ pub fn write_import_line<E: From<SalvageError>>(
 ) -> Result<(), E> {
     let about = &scroll.about;
     let damaged = || SalvageError::DamagedScroll { phext: about.phext.clone() };
-    let text = (!about.is_file()).then(|| scroll.whole()).transpose().map_err(SalvageError::from)?;
+    let text =
+        (!about.is_file()).then(|| scroll.whole()).transpose().map_err(SalvageError::from)?;
     let line = ImportLine {
         p: &about.phext,
         c: Coordinate::from_key(&about.coordinate).map_err(|_| damaged())?.to_string(),

@@ -196,7 +196,8 @@ pub async fn respond(
         Endpoint::Key(id, key) => tenants::keys::revoke(call, id, key).await,
         Endpoint::Archive(id) => tenants::archive::archive(call, id).await,
         Endpoint::Backup(endpoint) => {
-            let body = read(call, body).await?;
+            let limit = BodyLimit::plain(endpoint.body_bytes_max().unwrap_or(BODY_MAX));
+            let body = body::read(call, None, body, limit).await?.into_bytes();
             backup::respond(call, endpoint, &body).await
         }
         Endpoint::Restore(endpoint) => restore::respond(call, endpoint, body).await,

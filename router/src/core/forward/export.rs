@@ -17,11 +17,16 @@ use super::{Forward, ForwardError, RequestKind, TenantLocation, body_of, invalid
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl<S: Shards> Forward<S> {
-    /// Opens an export of a shard. Returns the node that serves it, and its reply.
+    /// Opens an export of a shard. Returns the node that serves it, and its reply. `slices` is as
+    /// in [`ExportRequest`].
     ///
     /// # Errors
     /// Any but [`ForwardError::OutcomeUnknown`].
-    pub async fn open_export(&self, shard: GroupId) -> Result<(NodeId, ExportReply), ForwardError> {
+    pub async fn open_export(
+        &self,
+        shard: GroupId,
+        slices: bool,
+    ) -> Result<(NodeId, ExportReply), ForwardError> {
         let kind = Some(read_request::Kind::Usages(ListUsages { limit: 1, ..Default::default() }));
         let read = ReadRequest { kind, ..ReadRequest::default() };
         let at_least = self.read(TenantLocation::of_group(shard), read).await?.applied;
@@ -31,7 +36,7 @@ impl<S: Shards> Forward<S> {
         nodes.sort_by_key(|node| Some(*node) == leader);
         let mut last = ForwardError::Unavailable;
         for node in nodes {
-            let asked = ExportRequest { at_least, ..ExportRequest::default() };
+            let asked = ExportRequest { at_least, slices, ..ExportRequest::default() };
             match self.export(shard, node, asked).await {
                 Ok(reply) => return Ok((node, reply)),
                 Err(ShardError::Overloaded { .. }) => last = ForwardError::Overloaded,

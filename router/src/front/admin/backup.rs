@@ -6,19 +6,23 @@ mod last;
 use bytes::{Bytes, BytesMut};
 use http::header::HeaderValue;
 use http::{Method, StatusCode};
+use prost::Message as _;
 use ranch_api::admin::{
     BackupInfo, BackupResult, ExportPiece, ExportedTenant, ExportedTenants, ShardExport,
     UnfinishedRestore,
 };
-use ranch_proto::backup::{CHUNK_BYTES_MAX, PART_BYTES, encode_records};
+use ranch_proto::backup::{BASE_BYTES_MAX, CHUNK_BYTES_MAX, PART_BYTES, encode_records};
 use ranch_proto::schema::export_reply::Content;
-use ranch_proto::schema::{self, ExportReply, ExportRequest, Record, TenantRecord, record};
+use ranch_proto::schema::{
+    self, ExportBase, ExportReply, ExportRequest, Record, TenantRecord, record,
+};
 use ranch_proto::shares::Owner;
+use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, hex};
 
 use crate::core::call::{Call, Methods};
 use crate::core::describe::{
-    BINARY, Body, HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json,
+    BINARY, Body, FLAG, HttpMethod, NUMBER, Operation, Parameter, Reply, STRING, argument, json,
     operation, query, reply,
 };
 use crate::core::error::ApiError;
@@ -46,6 +50,8 @@ pub enum Endpoint<'a> {
     Close(&'a str),
     /// Lists the tenants of an export, or limits the export to some of them.
     Tenants(&'a str),
+    /// Offers an export the chunks that an earlier backup has of a tenant.
+    Base(&'a str),
     /// A piece of an export.
     Piece(&'a str, &'a str),
     /// The bytes of a piece.
@@ -65,6 +71,7 @@ impl<'a> Endpoint<'a> {
             ["copies"] => Some(Self::Open),
             ["copies", copy] => Some(Self::Close(copy)),
             ["copies", copy, "tenants"] => Some(Self::Tenants(copy)),
+            ["copies", copy, "bases"] => Some(Self::Base(copy)),
             ["copies", copy, piece] => Some(Self::Piece(copy, piece)),
             ["copies", copy, piece, "bytes"] => Some(Self::Bytes(copy, piece)),
             _ => None,
@@ -74,10 +81,15 @@ impl<'a> Endpoint<'a> {
     pub fn methods(self) -> Methods {
         match self {
             Self::About | Self::Records | Self::Piece(..) | Self::Bytes(..) => Methods::READ,
-            Self::Open | Self::Result => Methods::POST,
+            Self::Open | Self::Base(_) | Self::Result => Methods::POST,
             Self::Tenants(_) => Methods::READ_AND_POST,
             Self::Close(_) => Methods::DELETE,
         }
+    }
+
+    /// Maximum size of the body, if it differs from that of other admin endpoints.
+    pub fn body_bytes_max(self) -> Option<u64> {
+        matches!(self, Self::Base(_)).then_some(BASE_BYTES_MAX as u64)
     }
 }
 
@@ -140,6 +152,14 @@ pub async fn respond(
             Ok(response::empty(StatusCode::NO_CONTENT))
         }
         Endpoint::Tenants(copy) => tenants(call, &export_name(copy)?, body).await,
+        Endpoint::Base(copy) => {
+            let reason = "the body is not the base of a tenant".to_owned();
+            let base =
+                ExportBase::decode(body.clone()).map_err(|_| ApiError::Refused { reason })?;
+            let request = ExportRequest { base: Some(base), ..ExportRequest::default() };
+            export_name(copy)?.request(call, request).await?;
+            Ok(response::empty(StatusCode::NO_CONTENT))
+        }
         Endpoint::Piece(copy, piece) => {
             let request = ExportRequest { piece: number(piece)?, ..ExportRequest::default() };
             let reply = export_name(copy)?.request(call, request).await?;
@@ -170,6 +190,7 @@ fn about(call: &Call<'_>) -> Result<Response, ApiError> {
         now: date::rfc3339(date::now_ms()),
         shards: directory.shards.keys().map(|shard| shard.0).collect(),
         unfinished_restores: directory.tenants.values().filter_map(unfinished).collect(),
+        accepts_slices: directory.allows(Feature::Parts),
     };
     Ok(response::json(StatusCode::OK, &info))
 }
@@ -211,10 +232,12 @@ async fn open(call: &Call<'_>) -> Result<Response, ApiError> {
     if !call.app.directory().read().shards.contains_key(&GroupId(shard)) {
         return Err(ApiError::NoShard { shard });
     }
-    let (node, opened) = call.app.forward.open_export(GroupId(shard)).await?;
-    let ExportReply { export: copy, applied, stored_bytes, .. } = opened;
+    // While the cluster can still be rolled back, the previous release must read its backups.
+    let slices = call.query.flag("slices")? && call.app.directory().read().allows(Feature::Parts);
+    let (node, opened) = call.app.forward.open_export(GroupId(shard), slices).await?;
+    let ExportReply { export: copy, applied, stored_bytes, slices, .. } = opened;
     let name = ExportName { shard: GroupId(shard), node, copy }.name();
-    let export = ShardExport { name, shard, node: node.0, applied, stored_bytes };
+    let export = ShardExport { name, shard, node: node.0, applied, stored_bytes, slices };
     Ok(response::json(StatusCode::CREATED, &export))
 }
 
@@ -308,8 +331,14 @@ fn number(text: &str) -> Result<u64, ApiError> {
 /// The description of a piece; `None` if the node sent something else.
 fn describe(content: Content) -> Option<ExportPiece> {
     match content {
-        Content::Chunk(chunk) => {
-            Some(ExportPiece::Chunk { digest: hex::encode(&chunk.digest), bytes: chunk.length })
+        Content::Chunk(chunk) => Some(ExportPiece::Chunk {
+            digest: hex::encode(&chunk.digest),
+            bytes: chunk.length,
+            is_slice: chunk.is_slice,
+            outline: chunk.outline.map(|outline| hex::encode(&outline.encode_to_vec())),
+        }),
+        Content::Unchanged(schema::UnchangedChunks { start, end }) => {
+            Some(ExportPiece::Unchanged { start, end })
         }
         Content::Tenant(tenant) => Some(ExportPiece::Tenant(describe_tenant(tenant))),
         Content::End(_) => Some(ExportPiece::End(true)),
@@ -339,9 +368,11 @@ const OFFSET: Parameter = query("offset", NUMBER, "Number of bytes to skip (defa
 const LENGTH: Parameter =
     query("length", NUMBER, "Maximum bytes; with this or `offset`, at most 1 MiB.");
 const SKIPPED: Parameter = query("offset", NUMBER, "Number of tenants to skip (default: 0).");
-const SELECTION: Body =
+const BINARY_BODY: Body =
     Body { content_type: "application/octet-stream", schema: BINARY, required: true };
 const SHARD: Parameter = query("shard", NUMBER, "The shard's id.");
+const SLICES: Parameter =
+    query("slices", FLAG, "Give slices to all large scrolls, from cluster version 6 on.");
 const OPENED: &[Reply] = &[json::<ShardExport>(201, "The open export.")];
 const CLOSED: &[Reply] = &[reply(204, &[], "Closed.")];
 const REPORTED: &[Reply] = &[reply(204, &[], "Stored.")];
@@ -367,7 +398,7 @@ pub static OPERATIONS: &[Operation] = &[
         HttpMethod::Post,
         "admin/backup/copies",
         "Open a consistent export of a shard",
-        &[SHARD],
+        &[SHARD, SLICES],
         OPENED,
     ),
     operation(HttpMethod::Delete, "admin/backup/copies/{copy}", "Close an export", &[COPY], CLOSED),
@@ -385,11 +416,19 @@ pub static OPERATIONS: &[Operation] = &[
         &[COPY],
         REPORTED,
     )
-    .with_body(SELECTION),
+    .with_body(BINARY_BODY),
+    operation(
+        HttpMethod::Post,
+        "admin/backup/copies/{copy}/bases",
+        "Offer the chunks that an earlier backup has of a tenant, as an `ExportBase`",
+        &[COPY],
+        REPORTED,
+    )
+    .with_body(BINARY_BODY),
     operation(
         HttpMethod::Get,
         "admin/backup/copies/{copy}/{piece}",
-        "Describe a piece: a chunk, the tenant of the chunks before it, or the end",
+        "Describe a piece: a chunk, unchanged chunks, the tenant of these chunks, or the end",
         &[COPY, PIECE],
         &[json::<ExportPiece>(200, "The requested data.")],
     ),

@@ -49,7 +49,7 @@ impl<'a> StoredScroll<'a> {
             modified_ms,
             expires_ms,
             media_type: view.media_type(key, is_file)?,
-            attributes: view.attributes(key, &header)?,
+            attributes: header.attributes.to_wire(),
             shared_path: at.coordinate >= &FIRST_NAMED_KEY[..]
                 && usage.paths_shared_until.is_none_or(|until| revision <= until),
             literal_name: Coordinate::is_padded_key(at.coordinate)

@@ -10,6 +10,7 @@ fn finds_endpoints_by_path() {
         ("copies", Some(Endpoint::Open)),
         ("copies/1-2-a", Some(Endpoint::Close("1-2-a"))),
         ("copies/1-2-a/tenants", Some(Endpoint::Tenants("1-2-a"))),
+        ("copies/1-2-a/bases", Some(Endpoint::Base("1-2-a"))),
         ("copies/1-2-a/7", Some(Endpoint::Piece("1-2-a", "7"))),
         ("copies/1-2-a/7/bytes", Some(Endpoint::Bytes("1-2-a", "7"))),
         ("copies/1-2-a/7/x", None),

@@ -4,6 +4,7 @@
 
 mod in_place;
 mod operations;
+mod slices;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -13,13 +14,14 @@ use ranch_api::admin::{
     BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals, FinishRestoreResponse,
     RestoredChunk,
 };
-use ranch_proto::backup::{self, CHUNK_BYTES_MAX};
+use ranch_proto::backup::{self, CHUNK_BYTES_MAX, SLICE_BYTES_MAX};
 use ranch_proto::schema::{
     BackupScroll, Command, FinishRestore, Op, OpStatus, ReadRequest, RestoreTenant, Restored,
     RestoredTotals, Role, TenantRecord, TenantUsage, Usage, meta_command::Action, op, read_reply,
     read_request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
+use ranch_proto::versions::Feature;
 use ranch_proto::{RequestId, hex};
 
 pub use operations::OPERATIONS;
@@ -60,6 +62,8 @@ pub enum Endpoint<'a> {
     Begin,
     /// Uploads scrolls of a tenant that is being restored.
     Scrolls(&'a str),
+    /// Uploads a slice of a large scroll.
+    Slices(&'a str),
     /// Finishes the restore of a tenant.
     Finish(&'a str),
     /// Records that a restore in place begins or ends.
@@ -72,6 +76,7 @@ impl<'a> Endpoint<'a> {
         match path.split('/').collect::<Vec<_>>()[..] {
             ["tenants"] => Some(Self::Begin),
             ["tenants", id, "scrolls"] if !id.is_empty() => Some(Self::Scrolls(id)),
+            ["tenants", id, "slices"] if !id.is_empty() => Some(Self::Slices(id)),
             ["tenants", id, "finish"] if !id.is_empty() => Some(Self::Finish(id)),
             ["tenants", id, "in-place"] if !id.is_empty() => Some(Self::InPlace(id)),
             _ => None,
@@ -81,7 +86,7 @@ impl<'a> Endpoint<'a> {
     pub fn methods(self) -> Methods {
         match self {
             Self::List => Methods::READ,
-            Self::Begin | Self::Scrolls(_) | Self::Finish(_) => Methods::POST,
+            Self::Begin | Self::Scrolls(_) | Self::Slices(_) | Self::Finish(_) => Methods::POST,
             Self::InPlace(_) => Methods::POST_AND_DELETE,
         }
     }
@@ -104,6 +109,10 @@ pub async fn respond(
         }
         Endpoint::Scrolls(id) => {
             scrolls(call, id, body::read(call, None, body, chunk).await?.into_bytes()).await
+        }
+        Endpoint::Slices(id) => {
+            let limit = BodyLimit::plain(SLICE_BYTES_MAX as u64);
+            slices::add(call, id, body::read(call, None, body, limit).await?.into_bytes()).await
         }
         Endpoint::Finish(id) => {
             finish(call, id, &body::read(call, None, body, other).await?.into_bytes()).await
@@ -162,14 +171,25 @@ async fn restoring(call: &Call<'_>, id: &str) -> Result<TenantRecord, ApiError> 
 
 async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response, ApiError> {
     let tenant = restoring(call, id).await?;
-    let scrolls = backup::decode(chunk).map_err(|error| ApiError::Refused {
+    let mut scrolls = backup::decode(chunk).map_err(|error| ApiError::Refused {
         reason: format!("the body is not a chunk: {error}"),
     })?;
     let count = scrolls.len();
     // Backups of earlier versions record this flag once, not for each scroll.
     let shared_paths = call.query.flag("shared_paths")?;
     let location = TenantLocation::from(&tenant);
-    let sending = stream::iter(commands(id, scrolls, shared_paths)).map(|command| async move {
+    let has_attributes = call.app.directory().read().allows(Feature::Parts);
+    for scroll in &mut scrolls {
+        scroll.shared_path |= shared_paths;
+        scroll.attributes = scroll.attributes.filter(|_| has_attributes);
+    }
+    let (whole, sliced): (Vec<_>, _) = scrolls.into_iter().partition(|it| it.slices.is_empty());
+    let mut commands = commands(id, whole);
+    for scroll in sliced {
+        let ops = vec![slices::adoption(call, &tenant, scroll).await?];
+        commands.push(Command { ops, ..empty_command(id) });
+    }
+    let sending = stream::iter(commands).map(|command| async move {
         let result = call.app.forward.command(location, command).await?;
         match result.results.iter().find(|result| result.status() != OpStatus::OpOk) {
             None => Ok(()),
@@ -183,7 +203,7 @@ async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response, Ap
 }
 
 /// Groups scrolls into commands that fit into log entries.
-fn commands(tenant: &str, scrolls: Vec<BackupScroll>, shared_paths: bool) -> Vec<Command> {
+fn commands(tenant: &str, scrolls: Vec<BackupScroll>) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     let mut bytes = usize::MAX;
     for scroll in scrolls {
@@ -192,30 +212,41 @@ fn commands(tenant: &str, scrolls: Vec<BackupScroll>, shared_paths: bool) -> Vec
         let is_full = commands.last().is_some_and(|last| last.ops.len() == COMMAND_SCROLLS);
         if is_full || bytes.saturating_add(size) > COMMAND_TEXTS {
             bytes = 0;
-            commands.push(Command {
-                request_id: Bytes::copy_from_slice(&RequestId::random().0),
-                tenant: tenant.to_owned(),
-                independent: true,
-                ..Command::default()
-            });
+            commands.push(empty_command(tenant));
         }
         bytes += size;
         // The first scroll always starts a command.
         if let Some(command) = commands.last_mut() {
-            let shared_path = scroll.shared_path || shared_paths;
-            let literal_name = scroll.literal_name;
-            command.ops.push(Op { shared_path, literal_name, ..op_of(scroll) });
+            command.ops.push(op_of(scroll));
         }
     }
     commands
 }
 
+fn empty_command(tenant: &str) -> Command {
+    Command {
+        request_id: Bytes::copy_from_slice(&RequestId::random().0),
+        tenant: tenant.to_owned(),
+        independent: true,
+        ..Command::default()
+    }
+}
+
 fn op_of(scroll: BackupScroll) -> Op {
-    let BackupScroll { phext, coordinate, revision, created_ms, modified_ms, text, .. } = scroll;
-    let restored = Some(Restored { revision, created_ms, modified_ms });
-    let kind = op::Kind::Write.into();
-    let (expires_ms, media_type) = (scroll.expires_ms, scroll.media_type);
-    Op { kind, phext, coordinate, text, restored, expires_ms, media_type, ..Op::default() }
+    let BackupScroll { revision, created_ms, modified_ms, .. } = scroll;
+    Op {
+        kind: op::Kind::Write.into(),
+        phext: scroll.phext,
+        coordinate: scroll.coordinate,
+        text: scroll.text,
+        restored: Some(Restored { revision, created_ms, modified_ms }),
+        expires_ms: scroll.expires_ms,
+        media_type: scroll.media_type,
+        attributes: scroll.attributes,
+        shared_path: scroll.shared_path,
+        literal_name: scroll.literal_name,
+        ..Op::default()
+    }
 }
 
 async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, ApiError> {
@@ -324,6 +355,7 @@ mod tests {
         for (path, expected) in [
             ("tenants", Some(Endpoint::Begin)),
             ("tenants/will/scrolls", Some(Endpoint::Scrolls("will"))),
+            ("tenants/will/slices", Some(Endpoint::Slices("will"))),
             ("tenants/will/finish", Some(Endpoint::Finish("will"))),
             ("tenants/will/in-place", Some(Endpoint::InPlace("will"))),
             ("tenants//finish", None),
@@ -343,9 +375,9 @@ mod tests {
             ..BackupScroll::default()
         };
         let sizes = (1..400).map(|n| scroll(n, n as usize * 10)).chain([scroll(400, 2 << 20)]);
-        let tiny = commands("will", (1..=600).map(|n| scroll(n, 1)).collect(), false);
+        let tiny = commands("will", (1..=600).map(|n| scroll(n, 1)).collect());
         assert!(tiny.iter().map(|command| command.ops.len()).eq([256, 256, 88]));
-        let commands = commands("will", sizes.collect(), false);
+        let commands = commands("will", sizes.collect());
         let revisions = commands.iter().flat_map(|command| &command.ops);
         let revisions = revisions.map(|op| op.restored.unwrap().revision);
         assert!(revisions.eq(1..=400));

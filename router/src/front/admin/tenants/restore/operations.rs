@@ -13,6 +13,11 @@ const ID: Parameter = argument("id", describe::STRING, "The tenant's id.");
 const SHARED: Parameter =
     query("shared_paths", describe::FLAG, "Whether the backup is older than exact paths.");
 const BACKUP: Parameter = query("backup", describe::STRING, "The digest of the backup, in hex.");
+const UPLOAD: Parameter =
+    query("upload", describe::STRING, "BLAKE3 of the scroll's phext, a zero and its coordinate.");
+const SIZE: Parameter = query("size", describe::NUMBER, "Bytes of the whole scroll.");
+const OFFSET: Parameter = query("offset", describe::NUMBER, "Position of the slice in the scroll.");
+const STORED: &[Reply] = &[reply(204, &[], "Stored.")];
 const RECORDED: &[Reply] = &[reply(204, &[], "Recorded.")];
 const BINARY_BODY: Body =
     Body { content_type: "application/octet-stream", schema: BINARY, required: true };
@@ -40,6 +45,14 @@ pub static OPERATIONS: &[Operation] = &[
         "Upload a chunk of a backup",
         &[ID, SHARED],
         &[json::<RestoredChunk>(200, "The current state.")],
+    )
+    .with_body(BINARY_BODY),
+    operation(
+        HttpMethod::Post,
+        "admin/restore/tenants/{id}/slices",
+        "Upload the contents of a slice, before the chunk with its scroll",
+        &[ID, UPLOAD, SIZE, OFFSET],
+        STORED,
     )
     .with_body(BINARY_BODY),
     operation(

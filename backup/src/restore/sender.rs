@@ -1,0 +1,97 @@
+//! Sends the scrolls of a chunk to a tenant that is being restored.
+//!
+//! Most scrolls travel with their contents, in chunks that every release accepts. The slices of a
+//! large one are uploaded first, so that no process needs memory for all of them.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
+use ranch_proto::backup::{self, SLICE_BYTES_MAX};
+use ranch_proto::schema::BackupScroll;
+use ranch_proto::value::SCROLL_MAX;
+
+use crate::api::Api;
+use crate::error::BackupError;
+use crate::repository::Repository;
+use crate::slices;
+use crate::transfer_rate::TransferRate;
+
+/// Maximum bytes of the scrolls in one request, unless it has a single scroll.
+const REQUEST_BYTES_MAX: u64 = SLICE_BYTES_MAX as u64;
+/// Maximum slices of one scroll that are uploaded concurrently.
+const SLICES_AT_ONCE: usize = 2;
+
+#[derive(Clone, Copy)]
+pub struct Sender<'a> {
+    pub api: &'a Api,
+    pub repository: &'a Repository,
+    pub limiter: &'a TransferRate,
+    pub bar: &'a ProgressBar,
+    pub tenant: &'a str,
+    /// As in the records of the backup.
+    pub shared_paths: bool,
+    /// Whether the ranch accepts uploads of slices.
+    pub accepts_slices: bool,
+}
+
+impl Sender<'_> {
+    pub async fn send(&self, scrolls: Vec<BackupScroll>) -> Result<(), BackupError> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for scroll in scrolls {
+            let length = scroll.length();
+            if self.accepts_slices && !scroll.slices.is_empty() && length > REQUEST_BYTES_MAX {
+                self.send_large(&scroll).await?;
+                continue;
+            }
+            if length > SCROLL_MAX {
+                return Err(BackupError::FileTooLarge { tenant: self.tenant.to_owned() });
+            }
+            let size = prost::Message::encoded_len(&scroll) as u64 - scroll.text.len() as u64;
+            if bytes + size + length > REQUEST_BYTES_MAX {
+                self.send_batch(std::mem::take(&mut batch)).await?;
+                bytes = 0;
+            }
+            bytes += size + length;
+            batch.push(slices::inlined(self.repository, scroll).await?);
+        }
+        self.send_batch(batch).await
+    }
+
+    async fn send_batch(&self, scrolls: Vec<BackupScroll>) -> Result<(), BackupError> {
+        if scrolls.is_empty() {
+            return Ok(());
+        }
+        let storage_bytes = scrolls.iter().map(backup::cost).sum();
+        let chunk = backup::encode(scrolls).bytes;
+        self.limiter.wait(chunk.len() as u64).await;
+        self.api.put(self.tenant, chunk, self.shared_paths).await?;
+        self.bar.inc(storage_bytes);
+        Ok(())
+    }
+
+    async fn send_large(&self, scroll: &BackupScroll) -> Result<(), BackupError> {
+        match self.upload(scroll).await {
+            // A request whose response was lost has ended the upload.
+            Err(BackupError::Client(error)) if error.is_conflict() => self.upload(scroll).await,
+            result => result,
+        }
+    }
+
+    async fn upload(&self, scroll: &BackupScroll) -> Result<(), BackupError> {
+        let (name, size) = (&backup::upload_name(scroll), scroll.length());
+        let placed = scroll.slices.iter().scan(0, |end, slice| {
+            *end += slice.length;
+            Some((*end - slice.length, slice))
+        });
+        let sending = stream::iter(placed).map(|(offset, slice)| async move {
+            let bytes = slices::read(self.repository, slice).await?;
+            self.limiter.wait(slice.length).await;
+            self.api.put_slice(self.tenant, name, size, offset, bytes).await?;
+            self.bar.inc(slice.length);
+            Ok::<_, BackupError>(())
+        });
+        let at_once = self.limiter.concurrency(SLICES_AT_ONCE);
+        sending.buffer_unordered(at_once).try_collect::<()>().await?;
+        let chunk = backup::encode(vec![scroll.clone()]).bytes;
+        Ok(self.api.put(self.tenant, chunk, self.shared_paths).await?)
+    }
+}

@@ -1,0 +1,81 @@
+//! Restores large scrolls. Their slices arrive one by one as an upload, which the scroll adopts
+//! when its chunk follows.
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use http::StatusCode;
+use ranch_proto::schema::{
+    AddParts, BackupScroll, ByteRange, Op, OpStatus, Part, TenantRecord, UploadedContents,
+};
+use ranch_proto::value::INLINE_MAX;
+use ranch_proto::versions::Feature;
+use ranch_proto::{backup, host};
+
+use super::{op_of, restoring};
+use crate::core::call::Call;
+use crate::core::cutting::take_group;
+use crate::core::error::ApiError;
+use crate::core::forward::{ForwardError, TenantLocation, UploadId, text_of_upload};
+use crate::core::scrolls::require;
+use crate::http::response::{self, Response};
+
+/// Adds the contents of a slice to an upload.
+pub(super) async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Response, ApiError> {
+    require(call, Feature::Parts, "restoring slices")?;
+    let missing = |field| ApiError::BadParameter { field, expected: "given" };
+    let name = call.query.get("upload").ok_or_else(|| missing("upload"))?;
+    let length = call.query.number("size")?.ok_or_else(|| missing("size"))?;
+    let offset = call.query.number("offset")?.ok_or_else(|| missing("offset"))?;
+    let upload = upload(call, &restoring(call, id).await?, name)?;
+    // Use another thread: cutting and hashing would block this worker.
+    let groups = host::spawn_blocking(move || cut(slice, length, offset)).await;
+    let groups = groups.map_err(|_| ForwardError::Unavailable)?;
+    let adding = groups.into_iter().map(|parts| call.app.forward.add_parts(&upload, parts));
+    let results = try_join_all(adding).await?.into_iter().flat_map(|result| result.results);
+    match results.map(|result| result.status()).find(|status| *status != OpStatus::OpOk) {
+        None => Ok(response::empty(StatusCode::NO_CONTENT)),
+        Some(OpStatus::OpStagingFull) => Err(ForwardError::Overloaded.into()),
+        Some(status) => Err(ApiError::NotNow {
+            reason: format!("a slice of tenant {id} was refused ({status:?})"),
+        }),
+    }
+}
+
+/// The commands for a slice at `offset` in contents of `length` bytes.
+fn cut(mut slice: Bytes, length: u64, offset: u64) -> Vec<AddParts> {
+    let end = offset.saturating_add(slice.len() as u64);
+    let next = || {
+        let offset = end - slice.len() as u64;
+        let parts: Vec<_> = take_group(&mut slice, true).into_iter().map(Part::of).collect();
+        let add = AddParts { length, offset, is_resumable: true, ..AddParts::default() };
+        (!parts.is_empty()).then_some(AddParts { parts, ..add })
+    };
+    std::iter::from_fn(next).collect()
+}
+
+/// The write by which a scroll adopts the upload of its slices.
+pub(super) async fn adoption(
+    call: &Call<'_>,
+    tenant: &TenantRecord,
+    scroll: BackupScroll,
+) -> Result<Op, ApiError> {
+    require(call, Feature::Parts, "restoring slices")?;
+    let upload = upload(call, tenant, &backup::upload_name(&scroll))?;
+    let length = scroll.length();
+    let is_complete = |received: &[ByteRange]| received == [ByteRange { start: 0, end: length }];
+    let state = call.app.forward.read_upload(&upload, None).await?.upload;
+    let state = state.filter(|state| is_complete(&state.received)).ok_or_else(|| {
+        let reason = format!("the slices of a scroll of tenant {} are missing", tenant.id);
+        ApiError::NotNow { reason }
+    })?;
+    let start = Some(ByteRange { start: 0, end: length.min(INLINE_MAX) });
+    let start = call.app.forward.read_upload(&upload, start).await?.bytes;
+    let hash = scroll.hash.clone();
+    let uploaded = UploadedContents { upload: upload.id(), number: state.number, length, hash };
+    let text = text_of_upload(&start, length);
+    Ok(Op { text, uploaded: Some(Box::new(uploaded)), ..op_of(scroll) })
+}
+
+fn upload(call: &Call<'_>, tenant: &TenantRecord, name: &str) -> Result<UploadId, ForwardError> {
+    call.app.forward.upload(TenantLocation::from(tenant), &tenant.id, "", &[], name)
+}
