@@ -24,6 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     config.boxed(".ranch.v1.Command.add_parts").boxed(".ranch.v1.CommandResult.upload");
     config.boxed(".ranch.v1.Op.uploaded");
+    config.boxed(".ranch.v1.Command.cancel").boxed(".ranch.v1.RangeProgress.operation");
     // A join request contains a secret, so `join_token.rs` implements a `Debug` that omits it.
     config.skip_debug([".ranch.v1.JoinRequest"]);
     config.compile_fds(files)?;

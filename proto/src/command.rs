@@ -5,8 +5,8 @@
 //! meaning to a combination of fields, because all code that tests one of them would see it.
 
 use crate::schema::{
-    AddParts, Command, JobStep, MoveStep, Op, RangeOp, StageCommit, StagePart, StoreVectors,
-    TenantCalls, Trial,
+    AddParts, CancelOperation, Command, JobStep, MoveStep, Op, RangeOp, StageCommit, StagePart,
+    StoreVectors, TenantCalls, Trial,
 };
 
 /// What a command does.
@@ -38,6 +38,8 @@ pub enum CommandKind<'a> {
     Trial(&'a Trial),
     /// A step of an operation on many scrolls.
     Range(&'a RangeOp),
+    /// Ends an operation on many scrolls.
+    Cancel(&'a CancelOperation),
     /// Runs a command whose parts have been staged.
     Commit(&'a StageCommit),
     /// Reads and changes single scrolls.
@@ -71,6 +73,7 @@ impl Command {
             Self { add_parts: Some(parts), .. } => CommandKind::AddParts(parts),
             Self { trial: Some(trial), .. } => CommandKind::Trial(trial),
             Self { range: Some(range), .. } => CommandKind::Range(range),
+            Self { cancel: Some(cancel), .. } => CommandKind::Cancel(cancel),
             Self { commit: Some(commit), .. } => CommandKind::Commit(commit),
             Self { ops, .. } => CommandKind::Ops(ops),
         }

@@ -92,7 +92,7 @@ pub enum Kind {
     Upload = 0x33,
     /// A part of an upload. Rest: `tenant 0x00 upload[16] part u32`.
     Staged = 0x34,
-    /// A tenant's large command that has begun and not ended. Rest: `tenant`.
+    /// A tenant's large commands that have begun and not ended. Rest: `tenant`.
     Job = 0x35,
     /// The clock of a shard, which its log entries advance. The key ends after the kind.
     Clock = 0x38,
@@ -101,6 +101,10 @@ pub enum Kind {
     /// The fence that decides which requests of a moved tenant are served. It outlives the tenant.
     /// Rest: `tenant`.
     Fence = 0x3A,
+    /// A running operation on many scrolls. Rest: `tenant 0x00 id[16]`.
+    Operation = 0x3B,
+    /// The revisions of a job. Rest: `tenant 0x00 last u64`; `u64::MAX` while it is open.
+    JobRevisions = 0x3C,
     /// A record of the directory. Rest: `type u8 id`.
     MetaRecord = 0x40,
     /// The directory's epoch. The key ends after the kind.
@@ -161,7 +165,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 30] = [
+    const ALL: [Self; 32] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -188,6 +192,8 @@ impl Kind {
         Self::Clock,
         Self::ChangesState,
         Self::Fence,
+        Self::Operation,
+        Self::JobRevisions,
         Self::MetaRecord,
         Self::MetaEpoch,
         Self::MetaDedup,
@@ -221,6 +227,8 @@ impl Kind {
             | Self::Vector
             | Self::VectorOwner
             | Self::VectorState
+            | Self::Operation
+            | Self::JobRevisions
             | Self::Idempotent
             | Self::Upload
             | Self::Staged => Owner::Tenant,
@@ -300,6 +308,20 @@ pub fn job(group: GroupId, tenant: &str) -> Vec<u8> {
         start(key, group, Kind::Job);
         text(key, tenant);
     })
+}
+
+/// Key of a running operation.
+#[must_use]
+pub fn operation(group: GroupId, tenant: &str, id: &[u8; 16]) -> Vec<u8> {
+    let mut key = idempotent(group, tenant, id);
+    set_kind(&mut key, Kind::Operation);
+    key
+}
+
+/// Key of the revisions of a job, by the last of them.
+#[must_use]
+pub fn job_revisions(group: GroupId, tenant: &str, last: u64) -> Vec<u8> {
+    built(|key| numbered(key, group, Kind::JobRevisions, tenant, last))
 }
 
 /// Key of a phext's totals.

@@ -46,6 +46,7 @@ pub mod scope;
 pub mod scroll_counts;
 pub mod shards;
 pub mod shares;
+pub mod spans;
 pub mod stage;
 pub mod suspensions;
 pub mod tenant_cache;

@@ -3,12 +3,17 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limit::Limit;
+use crate::schema::range_op::Kind;
 use crate::schema::range_progress::State;
-use crate::schema::{RangeCounts, RangeProgress, Splice, TextEdit};
+use crate::schema::{RangeCounts, RangeOp, RangeProgress, Splice, TextEdit};
 use crate::value::INLINE_MAX;
 
 /// Maximum scrolls that an operation changes atomically.
 pub const ATOMIC_SCROLLS_MAX: u32 = 10_000;
+/// Maximum scrolls that each job of a larger operation changes.
+const JOB_SCROLLS_MAX: u32 = 2_000;
+/// Maximum versions in a step of an erasure, which is a single entry.
+const ERASED_MAX: u32 = 256;
 /// Maximum changes that a dry run lists.
 pub const PREVIEW_SCROLLS_MAX: usize = 100;
 /// Maximum size of all notes whose links one move changes, in bytes.
@@ -24,6 +29,18 @@ pub fn atomic_scrolls_max() -> u32 {
 #[must_use]
 pub fn step_copy_bytes(limit: u32) -> u64 {
     (u64::from(limit) * INLINE_MAX).min(4 << 20)
+}
+
+impl RangeOp {
+    /// The `limit` of the command that follows a state; [`State::Unspecified`] for the first one.
+    #[must_use]
+    pub fn limit_after(&self, state: State) -> u32 {
+        atomic_scrolls_max().min(match state {
+            _ if self.kind() == Kind::EraseHistory => ERASED_MAX,
+            State::Deleting | State::Changing => JOB_SCROLLS_MAX,
+            _ => ATOMIC_SCROLLS_MAX,
+        })
+    }
 }
 
 impl RangeCounts {
@@ -77,6 +94,8 @@ impl RangeProgress {
     /// Whether the operation needs a further step.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        matches!(self.state(), State::Checking | State::Copying | State::Deleting | State::Changing)
+        use State::{Changing, Checking, Copying, Deleting};
+        matches!(self.state(), Checking | Copying | Deleting | Changing)
+            && self.refusal() == State::Unspecified
     }
 }

@@ -89,6 +89,16 @@ impl Rename {
         &self.sources
     }
 
+    /// Patterns that together match all targets, also after [`Rename::into_folder`].
+    #[must_use]
+    pub fn target_patterns(&self) -> Vec<Pattern> {
+        let Prefixes::Literal { from, to } = &self.prefixes else { return vec![Pattern::ALL] };
+        let name = to.as_target_of(from).name;
+        let of_kind = |kind| Prefix { name: name.clone(), is_folder: false, kind }.pattern();
+        let paths = of_kind(Kind::Paths).unwrap_or(Pattern::ALL);
+        std::iter::once(paths).chain(of_kind(Kind::Coordinates)).collect()
+    }
+
     /// Whether all targets would be sources, too, if both are in one phext.
     #[must_use]
     pub fn is_into_itself(&self) -> bool {

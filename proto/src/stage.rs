@@ -16,7 +16,10 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::ids::RequestId;
-use crate::schema::{Command, Idempotency, Op, StageCommit, StagePart, TenantGeneration, op};
+use crate::schema::{
+    Command, HeldSpans, Idempotency, Op, StageCommit, StagePart, TenantGeneration, op,
+};
+use crate::spans::Spans;
 use crate::value::{SCROLL_MAX, UPLOADED_PART_BYTES, WHOLE_MAX};
 
 /// Maximum size of a command that is not staged, in bytes. A log entry with two such commands does
@@ -47,6 +50,7 @@ pub struct CommandParts {
     /// The operation and its idempotency key, if the segments contain only the operation's text.
     write: Option<(Op, Option<Idempotency>)>,
     operations: u32,
+    spans: HeldSpans,
 }
 
 impl CommandParts {
@@ -55,6 +59,7 @@ impl CommandParts {
     pub fn new(command: Command) -> Self {
         let (request_id, tenant) = (command.request_id.clone(), command.tenant.clone());
         let (generation, operations) = (command.generation, command.ops.len() as u32);
+        let spans = Spans::of_ops(&command.ops).to_wire();
         let segments = encode(command);
         let mut hasher = Xxh3::new();
         for segment in &segments {
@@ -62,7 +67,17 @@ impl CommandParts {
         }
         let hash = Bytes::copy_from_slice(&hasher.digest128().to_be_bytes());
         let length = segments.iter().map(Bytes::len).sum();
-        Self { request_id, tenant, generation, segments, length, hash, write: None, operations }
+        Self {
+            request_id,
+            tenant,
+            generation,
+            segments,
+            length,
+            hash,
+            write: None,
+            operations,
+            spans,
+        }
     }
 
     /// As [`CommandParts::new`], but stages only the text of a command that writes one large text.
@@ -143,6 +158,7 @@ impl CommandParts {
             hash: self.hash.clone(),
             write: self.write.as_ref().map(|(op, _)| op.clone()),
             operations: self.operations,
+            spans: Some(self.spans.clone()),
         };
         Command {
             request_id: self.request_id.clone(),

@@ -57,6 +57,8 @@ pub enum Feature {
     InPlaceRestores,
     /// Files and long texts are lists of parts, which uploads bring. Versions have attributes.
     Parts,
+    /// A job holds only its spans, and the leader runs an operation on many scrolls to its end.
+    Operations,
 
     // Every served cluster has these. Only apply asks for them, to replay older entries.
     /// A path that resembles a coordinate is stored as it is written. Patterns and prefixes select
@@ -117,7 +119,8 @@ impl Feature {
             | Self::SetAside
             | Self::DropCopies
             | Self::InPlaceRestores
-            | Self::Parts => 6,
+            | Self::Parts
+            | Self::Operations => 6,
             Self::LiteralPaths
             | Self::Grants
             | Self::Files
