@@ -13,9 +13,11 @@ mod entry;
 mod filter;
 mod lookup;
 mod member;
+mod outline;
 mod question;
 mod segment;
 mod selection;
+mod sparse;
 
 use std::io;
 
@@ -23,6 +25,7 @@ pub use builder::SegmentBuilder;
 pub(crate) use entry::PAST_MARKS;
 pub(crate) use filter::Filter;
 use member::Member;
+pub(crate) use outline::filter_of_regex;
 pub use segment::{Segment, Storage};
 pub use selection::{Scope, SelectedText, Selection};
 

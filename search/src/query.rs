@@ -6,7 +6,7 @@ use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Hir, HirKind};
 
 use crate::chars::Case;
-use crate::index::Filter;
+use crate::index::filter_of_regex;
 use crate::parse;
 use crate::term::{Pattern, Term};
 
@@ -145,7 +145,7 @@ impl Query {
             is_unbounded.then(|| thompson::Compiler::new().build_from_hir(&parsed).ok());
         let unbounded = unbounded.map(|nfa| nfa.ok_or(QueryError::RegexTooLarge)).transpose()?;
         let matches_nothing = parsed.properties().minimum_len().is_none_or(|length| length == 0);
-        let filter = Filter::of_regex(&parsed);
+        let filter = filter_of_regex(&parsed);
         Ok(Self {
             terms: vec![Term::Pattern(Pattern {
                 regex,

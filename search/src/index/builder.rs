@@ -5,8 +5,9 @@ use std::ops::Range;
 
 use super::entry::Entry;
 use super::segment::{self, Block, Segment, Storage, TextInfo};
+use super::sparse::label_token;
 use crate::chars::Case;
-use crate::tokens::{self, Token};
+use crate::tokens::{self, Kind, Token};
 use crate::window::{Piece, Windows};
 
 /// The ways in which queries fold texts. The number of words differs between them.
@@ -95,6 +96,16 @@ impl SegmentBuilder {
                 self.texts.push(info);
                 return Ok(());
             }
+        }
+    }
+
+    /// Gives the last added text labels, by which [`super::Index::labelled`] finds it.
+    pub fn label(&mut self, labels: &[u32]) {
+        let Some(number) = self.texts.len().checked_sub(1) else { return };
+        for &label in labels {
+            let (bytes, kind) = (&label_token(label), Kind::Compound);
+            let token = Token { bytes, accents: &[], kind, position: 0, range: 0..0 };
+            self.dictionary.add(&token, false, number as u32);
         }
     }
 

@@ -1,7 +1,5 @@
 //! Which tokens a text must have to match a term.
 
-use regex_syntax::hir::{Class, Hir, HirKind};
-
 use crate::chars::Case;
 use crate::term::{Term, Word};
 use crate::tokens::{CUT_WORD, TOKEN_BYTES_MAX, spaceless_pair};
@@ -11,7 +9,7 @@ use crate::tokens::{CUT_WORD, TOKEN_BYTES_MAX, spaceless_pair};
 const INFIX_BYTES_MIN: usize = 3;
 
 /// A condition that all texts with a match fulfil.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Filter {
     /// Each occurrence of these tokens is a match, and there are no other matches.
     Tokens(Tokens),
@@ -22,7 +20,7 @@ pub(crate) enum Filter {
 }
 
 /// A set of tokens.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Tokens {
     Equal(Vec<u8>),
     StartingWith(Vec<u8>),
@@ -66,58 +64,13 @@ impl Filter {
             equal(bytes)
         }
     }
-
-    /// Requires the runs of ASCII letters and digits that each match of an expression has.
-    pub(crate) fn of_regex(expression: &Hir) -> Self {
-        let parts = match expression.kind() {
-            HirKind::Concat(parts) => parts.as_slice(),
-            _ => std::slice::from_ref(expression),
-        };
-        // The literal text of the expression, with a space for everything else.
-        let mut outline = Vec::new();
-        let mut all = Vec::new();
-        for part in parts {
-            match part.kind() {
-                HirKind::Literal(literal) => outline.extend_from_slice(&literal.0),
-                HirKind::Class(class) => outline.push(only_letter(class).unwrap_or(b' ')),
-                other => {
-                    outline.push(b' ');
-                    all.extend(Self::of_group(other));
-                }
-            }
-        }
-        all.extend(infixes(&outline));
-        Self::All(all)
-    }
-
-    fn of_group(group: &HirKind) -> Option<Self> {
-        match group {
-            HirKind::Capture(capture) => Some(Self::of_regex(&capture.sub)),
-            HirKind::Repetition(inner) if inner.min > 0 => Some(Self::of_regex(&inner.sub)),
-            HirKind::Alternation(all) => Some(Self::Any(all.iter().map(Self::of_regex).collect())),
-            _ => None,
-        }
-    }
 }
 
 /// Folding keeps a run of ASCII letters and digits within one word.
-fn infixes(text: &[u8]) -> impl Iterator<Item = Filter> {
+pub(super) fn infixes(text: &[u8]) -> impl Iterator<Item = Filter> {
     let runs = text.split(|byte| !byte.is_ascii_alphanumeric());
     runs.filter(|run| run.len() >= INFIX_BYTES_MIN).map(|run| {
         let sets = [Tokens::Containing(run.to_ascii_lowercase()), Tokens::Equal(CUT_WORD.to_vec())];
         Filter::Any(sets.map(Filter::Tokens).into())
     })
-}
-
-/// The ASCII letter to which all characters of a class are folded.
-fn only_letter(class: &Class) -> Option<u8> {
-    let Class::Unicode(class) = class else { return None };
-    let mut letters = class.iter().flat_map(|range| range.start()..=range.end()).map(|c| match c {
-        // The Kelvin sign and the long s are cases of ASCII letters.
-        '\u{212a}' => 'k',
-        'ſ' => 's',
-        _ => c.to_ascii_lowercase(),
-    });
-    let first = letters.next().filter(char::is_ascii)?;
-    letters.all(|letter| letter == first).then_some(first as u8)
 }

@@ -77,7 +77,7 @@ pub(super) struct Block {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PostingList {
     start: usize,
-    length: usize,
+    pub(super) length: usize,
     checksum: usize,
 }
 

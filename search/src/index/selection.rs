@@ -158,17 +158,47 @@ impl<'a> Selection<'a> {
         let filters: Vec<_> = terms.map(|term| (term, Filter::of_term(term, query.case))).collect();
         let mut budget = READ_BYTES_MAX;
         for member in &index.members {
-            let mut lookup = Lookup::new(&member.segment, search, &mut budget);
-            let counts = filters.iter().map(|(term, filter)| lookup.count(term, filter));
-            let mut counts = counts.collect::<Result<Vec<_>, _>>()?;
-            let titles = lookup.add_titles(&mut counts);
-            selection.add(member, &counts, &titles, end);
+            if query.is_regex() && search.effort() == Effort::Match {
+                let numbers = member.segment.candidates(&filters[0].1, &mut budget)?;
+                let numbers = numbers.unwrap_or_else(|| (0..member.is_live.len()).collect());
+                selection.add_unranked(member, numbers, end);
+            } else {
+                let mut lookup = Lookup::new(&member.segment, search, &mut budget);
+                let counts = filters.iter().map(|(term, filter)| lookup.count(term, filter));
+                let mut counts = counts.collect::<Result<Vec<_>, _>>()?;
+                let titles = lookup.add_titles(&mut counts);
+                selection.add(member, &counts, &titles, end);
+            }
             let bytes = size_of_val(&*selection.candidates) + size_of_val(&*selection.frequencies);
             if bytes > CANDIDATES_BYTES_MAX {
                 return Ok(None);
             }
         }
         Ok(Some(selection))
+    }
+
+    /// Adds texts that may match a search without statistics. The other texts cost no work, so they
+    /// all count as being in the scope.
+    fn add_unranked(&mut self, member: &'a Member, numbers: Vec<usize>, end: Option<&[u8]>) {
+        let (segment, start) = (&*member.segment, self.search.start());
+        self.statistics.texts += member.totals.texts;
+        for number in numbers.into_iter().filter(|number| member.is_live[*number]) {
+            let text = &segment.texts[number];
+            let key = segment.key(text);
+            let is_within = key >= start && end.is_none_or(|end| key < end);
+            if is_within && self.scope.is_none_or(|scope| scope(key, text.revision)) {
+                let (frequencies_at, details) = (self.frequencies.len(), MatchDetails::default());
+                self.candidates.push(Candidate {
+                    segment,
+                    text,
+                    frequencies_at,
+                    details,
+                    score: 0.0,
+                });
+                self.frequencies.push(UNKNOWN);
+                self.is_page = false;
+            }
+        }
     }
 
     /// Adds the texts of a segment, given the matches of each term and then of each exclusion.
