@@ -20,7 +20,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("ranch-search", &[]),
     ("ranch-markdown", &["ranch-proto"]),
     ("ranch-net", &["ranch-proto"]),
-    ("ranch-store", &["ranch-proto", "ranch-search"]),
+    ("ranch-store", &["ranch-markdown", "ranch-proto", "ranch-search"]),
     ("ranch-raft", &["ranch-proto", "ranch-store"]),
     ("ranch-node", &["ranch-http-client", "ranch-net", "ranch-proto", "ranch-raft", "ranch-store"]),
     ("ranch-api", &["ranch-proto"]),

@@ -1,21 +1,17 @@
-//! Finds the paths of links in a text, with their positions. The parser decides what is a link, so
-//! code, formulas and escaped brackets have none.
+//! Finds the paths of links in a note, with their positions. The parser decides what is a link, so
+//! formulas, escaped brackets and code other than a base have none.
 
 use std::ops::Range;
 
-use pulldown_cmark::{Event, LinkType, Parser, Tag, TagEnd};
+use pulldown_cmark::{CodeBlockKind, Event, LinkType, Parser, Tag, TagEnd};
 use ranch_proto::Coordinate;
 
+use super::base;
 use super::spelling::{Quotes, Spelling, Syntax};
-use crate::syntax::{self, Complexity, MARK_MEMORY_BYTES, OPTIONS};
+use crate::syntax::{self, OPTIONS};
 
-/// Maximum [`Complexity`] of a note whose links are found.
-const MARKS_MAX: u64 = 250_000;
-/// Copies of a text that exist while its links are rewritten.
-const TEXT_COPIES: u64 = 4;
-
-/// Memory for the new paths of a note, and for parsing them, in bytes.
-pub(super) const GROWTH_MEMORY_BYTES: u64 = 12 << 20;
+/// The ends of the fences that begin a base within a note.
+const BASE_FENCES: [&str; 2] = ["```base", "~~~base"];
 
 /// A link to a scroll or a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,27 +23,8 @@ pub struct Link {
     pub(super) spelling: Spelling,
 }
 
-/// Whether a scroll may be Markdown: it has such an extension, or none.
-pub fn is_note(at: &Coordinate) -> bool {
-    let name = at.name();
-    let extension = name.rsplit_once('.').map(|(_, last)| last).filter(|last| {
-        last.starts_with(|first: char| first.is_ascii_alphabetic())
-            && last.bytes().all(|byte| byte.is_ascii_alphanumeric())
-    });
-    let is = |known: &&str| extension.is_none_or(|it| it.eq_ignore_ascii_case(known));
-    ["md", "mdx", "markdown"].iter().any(is)
-}
-
-/// Whether a text may have links. This is much faster than [`find`].
-pub fn has_links(text: &str) -> bool {
-    ["[[", "](", "]:"].iter().any(|mark| text.contains(mark))
-}
-
-/// The memory to find and rewrite the links of a text, in bytes; `None` if it is too complex.
-pub fn memory_bytes(text: &str) -> Option<u64> {
-    let Complexity { bytes, marks, .. } = Complexity::of(text.as_bytes());
-    (marks <= MARKS_MAX)
-        .then_some(bytes * TEXT_COPIES + marks * MARK_MEMORY_BYTES + GROWTH_MEMORY_BYTES)
+pub(super) fn has_links(text: &str) -> bool {
+    ["[[", "](", "]:"].iter().chain(&BASE_FENCES).any(|mark| text.contains(mark))
 }
 
 /// The links of a note and of its properties, in order. URLs and links to its own headings are
@@ -64,7 +41,7 @@ pub fn find(text: &str) -> Vec<Link> {
             for mut link in in_markdown(content) {
                 quotes = quotes.after(content, scanned..link.range.start);
                 scanned = link.range.start;
-                (link.path, link.spelling.quotes) = (quotes.unescape(link.path), quotes);
+                (link.path, link.spelling.quotes) = (quotes.unescape(link.path), vec![quotes]);
                 links.push(link.shifted(line_start + line.len() - content.len()));
             }
         }
@@ -75,6 +52,17 @@ pub fn find(text: &str) -> Vec<Link> {
 }
 
 impl Link {
+    /// A link whose path is at `start` without escapes; `None` if the path is empty.
+    pub(super) fn at(start: usize, path: &str, syntax: Syntax) -> Option<Self> {
+        let (range, spelling) = (start..start + path.len(), Spelling::new(syntax));
+        (!path.is_empty()).then(|| Self { range, path: path.to_owned(), spelling })
+    }
+
+    /// The numeric coordinate that the link names.
+    pub(super) fn coordinate(&self) -> Option<Coordinate> {
+        Coordinate::parse(&self.path).ok().filter(Coordinate::is_numeric)
+    }
+
     fn shifted(self, offset: usize) -> Self {
         Self { range: self.range.start + offset..self.range.end + offset, ..self }
     }
@@ -108,6 +96,12 @@ fn in_markdown(text: &str) -> Vec<Link> {
                     .and_then(|at| destination(text, content_end + at + "](".len(), &target)),
                 _ => None,
             }),
+            Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(info))) if &*info == "base" => {
+                let block = &text[range.clone()];
+                if BASE_FENCES.iter().any(|fence| block.contains(fence)) {
+                    links.extend(base::find(block).into_iter().map(|it| it.shifted(range.start)));
+                }
+            }
             _ => {}
         }
         content_end = range.end;
@@ -127,9 +121,7 @@ fn wiki(text: &str, start: usize, target: &str) -> Option<Link> {
     let path = path.strip_suffix('\\').unwrap_or(path).trim_end();
     let range = start + path.len() - path.trim_start().len()..start + path.len();
     let path = path.trim_start();
-    let spelling = Spelling { syntax: Syntax::Wiki, quotes: Quotes::None };
-    let is_found = !path.is_empty() && text.get(range.clone()) == Some(path);
-    is_found.then(|| Link { range, path: path.to_owned(), spelling })
+    Link::at(range.start, path, Syntax::Wiki).filter(|_| text.get(range) == Some(path))
 }
 
 /// The Markdown link whose destination follows `after`. `target` is what the parser has made of it.
@@ -155,7 +147,7 @@ fn destination(text: &str, after: usize, target: &str) -> Option<Link> {
     let heading = source.match_indices('#').find(|(at, _)| !source[..*at].ends_with('&'));
     let range = start..heading.map_or(end, |(at, _)| start + at);
     let (path, syntax) = Syntax::of_destination(path, is_angled);
-    Some(Link { range, path, spelling: Spelling { syntax, quotes: Quotes::None } })
+    Some(Link { range, path, spelling: Spelling::new(syntax) })
 }
 
 /// The position of the first byte from `start` on that ends something and is not escaped, or the

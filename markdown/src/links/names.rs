@@ -4,19 +4,26 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
+use ranch_proto::Coordinate;
 use unicode_normalization::UnicodeNormalization;
+
+use super::vaults::Vaults;
 
 /// Number of paths with one ending from which the shortest is remembered. Otherwise many links to
 /// `index` in a phext with many `index.md` would take quadratic time.
 const COMMON_ENDING_PATHS: usize = 64;
+
+/// A [`key`] of an ending, and the vault in which it was looked up.
+type Lookup = (Box<[u8]>, Option<Box<str>>);
 
 /// The paths of a phext.
 #[derive(Debug, Default)]
 pub struct Names {
     /// Each path after its [`key`], so that paths with the same ending are neighbours.
     paths: BTreeSet<(Box<[u8]>, Box<str>)>,
-    /// The shortest path for the key of each common ending that was looked up.
-    shortest: Mutex<HashMap<Box<[u8]>, Box<str>>>,
+    pub(super) vaults: Vaults,
+    /// The results of [`Names::shortest`] for common endings.
+    shortest: Mutex<HashMap<Lookup, Option<(String, Rule)>>>,
 }
 
 /// The scroll that a link means.
@@ -33,7 +40,7 @@ pub struct Resolved<'a> {
 pub enum Rule {
     /// From the folder of the note.
     Beside,
-    /// From the root of the phext.
+    /// From the root of the vault or of the phext.
     Root,
     /// As the only path with this ending.
     Unique,
@@ -52,18 +59,27 @@ impl Names {
     /// Returns whether the path is new.
     pub fn insert(&mut self, path: &str) -> bool {
         self.shortest = Mutex::default();
-        self.paths.insert((key(path), path.into()))
+        let is_new = self.paths.insert((key(path), path.into()));
+        if is_new {
+            self.vaults.add(path);
+        }
+        is_new
     }
 
     /// Returns whether the path was known.
     pub fn remove(&mut self, path: &str) -> bool {
         self.shortest = Mutex::default();
-        self.paths.remove(&(key(path), path.into()))
+        let was_known = self.paths.remove(&(key(path), path.into()));
+        if was_known {
+            self.vaults.remove(path);
+        }
+        was_known
     }
 
     /// The scroll that a link means in a note of `folder`, which is empty or ends with a slash.
     pub fn resolve(&self, link: &str, folder: &str) -> Option<Resolved<'_>> {
-        let from_root = normalize(link);
+        let words = normalize(link);
+        let from_root = format!("{}{words}", self.vaults.of(folder).unwrap_or_default());
         let (beside, first_rule) = if link.starts_with('/') {
             (from_root.clone(), Rule::Root)
         } else {
@@ -81,23 +97,28 @@ impl Names {
             return exactly(&beside, first_rule);
         }
         // A name without an extension more likely means a note than a lock or an agent's scroll.
-        let endings = if name_of(&from_root).contains('.') { ["", ".md"] } else { [".md", ""] };
+        let endings = if name_of(&words).contains('.') { ["", ".md"] } else { [".md", ""] };
         let nearest = |ending: &str| {
-            Some(Resolved::new(ending, self.nearest(&format!("/{from_root}{ending}"), folder)?))
+            Some(Resolved::new(ending, self.nearest(&format!("/{words}{ending}"), folder)?))
         };
         exactly(&beside, first_rule)
             .or_else(|| exactly(&from_root, Rule::Root))
             .or_else(|| endings.into_iter().find_map(nearest))
+            .or_else(|| exactly(&words, Rule::Root).filter(|_| words.contains('/')))
     }
 
-    /// Whether only one path ends with these words.
-    pub(super) fn is_unique(&self, words: &str) -> bool {
-        let at_root = usize::from(self.get(words).is_some());
-        at_root + self.ending_with(&key(&format!("/{words}"))).take(2).count() == 1
+    /// Whether only one path in the vault of a folder ends with these words.
+    pub(super) fn is_unique(&self, words: &str, folder: &str) -> bool {
+        let vault = self.vaults.of(folder);
+        let is_at_root = vault.is_none_or(str::is_empty) && self.get(words).is_some();
+        match self.shortest(&key(&format!("/{words}")), vault) {
+            Some((_, rule)) => rule == Rule::Unique && !is_at_root,
+            None => is_at_root,
+        }
     }
 
     /// The path itself, or else one that differs only in case.
-    fn get(&self, path: &str) -> Option<&str> {
+    pub(super) fn get(&self, path: &str) -> Option<&str> {
         let wanted = key(path);
         let own = self.paths.get(&(wanted.clone(), path.into()));
         let first = || self.paths.range((wanted.clone(), Box::default())..).next();
@@ -106,11 +127,10 @@ impl Names {
 
     /// Prefers the folders above the note, from the innermost, and then short paths.
     fn nearest(&self, ending: &str, folder: &str) -> Option<(&str, Rule)> {
-        let (name, ending) = (name_of(ending), key(ending));
-        let mut all = self.ending_with(&ending);
-        let first = all.next()?;
-        if all.next().is_none() {
-            return Some((first, Rule::Unique));
+        let (name, ending, vault) = (name_of(ending), key(ending), self.vaults.of(folder));
+        let (shortest, rule) = self.shortest(&ending, vault)?;
+        if rule == Rule::Unique {
+            return Some((shortest, rule));
         }
         let above = folder.rmatch_indices('/').find_map(|(at, _)| {
             let (folder, wanted) = (&folder[..=at], key(&format!("{}{name}", &folder[..=at])));
@@ -118,20 +138,24 @@ impl Names {
             let is_match = *found == wanted && found.starts_with(&ending);
             (is_match && folder_of(path) == folder).then_some(&**path)
         });
-        Some((above.or_else(|| self.shortest(&ending))?, Rule::Nearest))
+        Some((above.filter(|path| self.vaults.includes(vault, path)).unwrap_or(shortest), rule))
     }
 
-    fn shortest(&self, ending: &[u8]) -> Option<&str> {
+    /// The shortest path of a vault with an ending, and whether it is the only one.
+    fn shortest(&self, ending: &[u8], vault: Option<&str>) -> Option<(&str, Rule)> {
         let mut known = self.shortest.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(path) = known.get(ending) {
-            return self.get(path);
+        let lookup: Lookup = (ending.into(), vault.map(Box::from));
+        if let Some(found) = known.get(&lookup) {
+            return found.as_ref().and_then(|(path, rule)| Some((self.get(path)?, *rule)));
         }
-        let (all, mut count) = (self.ending_with(ending), 0);
-        let path = all.inspect(|_| count += 1).min_by_key(|it| (it.encode_utf16().count(), *it))?;
-        if count >= COMMON_ENDING_PATHS {
-            known.insert(ending.into(), path.into());
+        let all: Vec<_> = self.ending_with(ending).collect();
+        let within = || all.iter().copied().filter(|path| self.vaults.includes(vault, path));
+        let rule = if within().nth(1).is_some() { Rule::Nearest } else { Rule::Unique };
+        let path = within().min_by_key(|it| (it.encode_utf16().count(), *it));
+        if all.len() >= COMMON_ENDING_PATHS {
+            known.insert(lookup, path.map(|path| (path.to_owned(), rule)));
         }
-        Some(path)
+        path.map(|path| (path, rule))
     }
 
     fn ending_with<'a>(&'a self, ending: &[u8]) -> impl Iterator<Item = &'a str> {
@@ -152,6 +176,16 @@ pub(super) fn fold(text: &str) -> String {
     } else {
         text.nfc().collect::<String>().to_lowercase()
     }
+}
+
+/// The folded last word of a path without `.md`, which a link and its scroll have in common.
+pub(super) fn stem(path: &str) -> String {
+    fold(name_of(&normalize(path))).trim_end_matches(".md").to_owned()
+}
+
+/// The entry of a scroll in [`Names`]. No link finds a coordinate by its last arm.
+pub(super) fn listed(at: &Coordinate) -> String {
+    if at.is_numeric() { at.name().replace('/', "#") } else { at.name().into_owned() }
 }
 
 /// A path without empty words, `.` and `..`.

@@ -3,20 +3,25 @@
 //! A link changes only if it must, and keeps its style where it can. The new text is parsed again,
 //! so a name that a link cannot express is an error and never damages a note.
 
-use std::collections::{HashMap, HashSet};
+mod concerns;
+mod vault_paths;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use ranch_proto::Coordinate;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::Splice;
 
-use super::find::{GROWTH_MEMORY_BYTES, Link, find, memory_bytes};
-use super::names::{Names, Resolved, Rule, fold, folder_of, is_relative, name_of, normalize};
+use super::find::Link;
+use super::format::{Format, GROWTH_MEMORY_BYTES};
+use super::names::{Names, Resolved, Rule, fold, folder_of, is_relative, listed, normalize, stem};
 use super::spelling::Syntax;
 
 /// Maximum size of all new paths in one note, in bytes.
 const NEW_PATHS_BYTES_MAX: usize = 512 << 10;
 
-/// The paths of a phext before and after a move.
+/// The paths of a phext before and after a move. It needs only those that have one of its
+/// [keys](Move::keys).
 #[derive(Debug)]
 pub struct Move {
     rename: Rename,
@@ -26,7 +31,9 @@ pub struct Move {
     /// can change their meaning.
     moved_stems: HashSet<String>,
     /// A note at one of these paths is replaced, so its links do not matter.
-    targets: HashSet<String>,
+    targets: BTreeSet<String>,
+    /// One of the sources, which is in the moved folder if there is such a source.
+    source: Option<Coordinate>,
 }
 
 /// The notes whose links a created or deleted scroll may affect.
@@ -35,6 +42,15 @@ pub enum Impact {
     None,
     MovedNotes,
     AllNotes,
+}
+
+/// What a move does to one text.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rewrite<'a> {
+    /// In order.
+    pub changes: Vec<Replacement<'a>>,
+    /// Whether the text may still name an old place after these changes.
+    pub is_incomplete: bool,
 }
 
 /// The new path of one link.
@@ -54,6 +70,14 @@ pub enum RewriteError {
     TooLong { note: String },
 }
 
+/// What a move does to one link.
+enum NewPath {
+    Same,
+    Changed(String),
+    /// No path from the root of the vault leads to the scroll any more.
+    Unreachable,
+}
+
 /// The folders of a note before and after the move.
 #[derive(Clone, Copy)]
 struct Folders<'a> {
@@ -65,7 +89,7 @@ impl Move {
     /// A move within a phext that has no scrolls yet.
     pub fn new(rename: Rename) -> Self {
         let (before, after, moved_stems, targets) = Default::default();
-        Self { rename, before, after, moved_stems, targets }
+        Self { rename, before, after, moved_stems, targets, source: None }
     }
 
     /// The new address of a scroll; `None` if it stays.
@@ -73,78 +97,139 @@ impl Move {
         self.rename.selects(at, false).then(|| self.rename.target(at))?
     }
 
-    /// Records whether a scroll exists. A deletion with [`Impact::AllNotes`] leaves this value
-    /// outdated, because a source may have replaced the deleted scroll.
+    /// Records whether a scroll exists.
     pub fn set(&mut self, at: &Coordinate, exists: bool) -> Impact {
-        let (name, target) = (listed(at), self.target(at));
+        let (name, target, vaults) = (listed(at), self.target(at), self.before.vaults.count());
         let change = if exists { Names::insert } else { Names::remove };
         if !change(&mut self.before, &name) {
             return Impact::None;
         }
         let new_name = listed(target.as_ref().unwrap_or(at));
-        change(&mut self.after, &new_name);
-        if target.is_some() {
+        if target.is_some() && exists {
             self.moved_stems.extend([stem(&name), stem(&new_name)]);
-            self.targets.insert(new_name);
+            self.targets.insert(new_name.clone());
+            if self.source.as_ref().is_none_or(|source| self.rename.names(source)) {
+                self.source = Some(at.clone());
+            }
+        } else if target.is_some() {
+            self.targets.remove(&new_name);
         }
-        if self.moved_stems.contains(&stem(&name)) { Impact::AllNotes } else { Impact::MovedNotes }
+        // A source may replace a scroll, so the name stays as long as one of the two exists.
+        let is_kept = || {
+            let stays = self.before.get(&new_name) == Some(new_name.as_str())
+                && self.moved_path(&new_name).is_none();
+            stays || self.targets.contains(&new_name)
+        };
+        if exists || !is_kept() {
+            change(&mut self.after, &new_name);
+        }
+        if self.moved_stems.contains(&stem(&name)) || self.before.vaults.count() != vaults {
+            Impact::AllNotes
+        } else {
+            Impact::MovedNotes
+        }
     }
 
-    /// The changes that the move requires in the text of a note, in order.
+    /// The changes that the move requires in a note, a canvas or a base.
     pub fn rewrite<'a>(
         &self,
         note: &Coordinate,
         text: &'a str,
-    ) -> Result<Vec<Replacement<'a>>, RewriteError> {
-        if self.targets.contains(&listed(note)) {
-            return Ok(Vec::new());
+    ) -> Result<Rewrite<'a>, RewriteError> {
+        let format = Format::of(note).filter(|_| !self.targets.contains(&listed(note)));
+        let Some(format) = format else { return Ok(Rewrite::default()) };
+        let unchanged = |is_incomplete| Rewrite { changes: Vec::new(), is_incomplete };
+        match self.rewrite_links(note, format, text) {
+            Ok(rewrite) if !self.is_in_other_vault(note) => Ok(rewrite),
+            Ok(rewrite) => Ok(unchanged(!rewrite.changes.is_empty())),
+            Err(error) if format == Format::Note && !self.is_in_other_vault(note) => Err(error),
+            Err(_) => Ok(unchanged(true)),
         }
-        let folder = |at: &Coordinate| {
-            if at.is_numeric() { String::new() } else { folder_of(&at.name()).to_owned() }
-        };
-        let (old, new) = (folder(note), folder(self.target(note).as_ref().unwrap_or(note)));
+    }
+
+    fn rewrite_links<'a>(
+        &self,
+        note: &Coordinate,
+        format: Format,
+        text: &'a str,
+    ) -> Result<Rewrite<'a>, RewriteError> {
+        let (old, new) = self.folders_of(note);
         let folders = Folders { old: &old, new: &new };
-        let (links, mut known) = (find(text), HashMap::new());
-        let (mut changes, mut paths, mut last_changed) = (Vec::new(), Vec::new(), None);
+        let (links, mut known) = (format.find(text), HashMap::new());
+        let (mut rewrite, mut paths, mut last_changed) = (Rewrite::default(), Vec::new(), None);
         let (too_long, mut new_bytes) = (|| RewriteError::TooLong { note: note.to_string() }, 0);
         for link in &links {
-            let is_wiki = link.spelling.syntax == Syntax::Wiki;
-            let new_path = || self.new_path(link, folders);
-            let path = known.entry((&link.path, is_wiki)).or_insert_with(new_path).clone();
-            if let Some(path) = &path {
-                let (start, old) = (link.range.start, &text[link.range.clone()]);
-                let new = link.spelling.write(path);
-                new_bytes += new.len();
-                if new_bytes > NEW_PATHS_BYTES_MAX {
-                    return Err(too_long());
-                }
-                changes.push(Replacement { start, old, new });
-                last_changed = Some(paths.len());
+            let new_path = || match link.spelling.syntax {
+                Syntax::Path | Syntax::Folder => self.new_vault_path(link, folders),
+                _ => self.new_path(link, folders).map_or(NewPath::Same, NewPath::Changed),
+            };
+            let path = known.entry((&link.path, link.spelling.syntax)).or_insert_with(new_path);
+            let NewPath::Changed(path) = path else {
+                rewrite.is_incomplete |= matches!(path, NewPath::Unreachable);
+                paths.push(link.path.clone());
+                continue;
+            };
+            let (start, old) = (link.range.start, &text[link.range.clone()]);
+            let new = link.spelling.write(path);
+            new_bytes += new.len();
+            if new_bytes > NEW_PATHS_BYTES_MAX {
+                return Err(too_long());
             }
-            paths.push(path.unwrap_or_else(|| link.path.clone()));
+            rewrite.changes.push(Replacement { start, old, new });
+            last_changed = Some(paths.len());
+            paths.push(path.clone());
         }
-        let Some(last_changed) = last_changed else { return Ok(changes) };
-        let splices: Vec<_> = changes.iter().map(Replacement::to_splice).collect();
+        if format == Format::Base && self.is_visible_from(note) {
+            let is_settled =
+                |it: &(&Link, &String)| it.0.spelling.syntax == Syntax::Wiki || it.0.path != *it.1;
+            let settled = links.iter().zip(&paths).filter(is_settled).map(|it| &it.0.range);
+            rewrite.is_incomplete |= self.has_old_name(text, settled);
+        }
+        let Some(last_changed) = last_changed else { return Ok(rewrite) };
+        let splices: Vec<_> = rewrite.changes.iter().map(Replacement::to_splice).collect();
         let new_text = Splice::apply_all(&splices, text.as_bytes()).unwrap_or_default();
         // The caller has reserved memory only for a text that is about as complex as the old one.
-        let sizes = memory_bytes(text).zip(memory_bytes(&new_text));
+        let sizes = format.memory_bytes(text).zip(format.memory_bytes(&new_text));
         if sizes.is_none_or(|(old, new)| new > old + GROWTH_MEMORY_BYTES / 2) {
             return Err(too_long());
         }
-        let found = find(&new_text);
+        let found = format.find(&new_text);
         let is_wrong = |at: &usize| found.get(*at).map(|link| &link.path) != paths.get(*at);
         let Some(wrong) = (0..paths.len().max(found.len())).find(is_wrong) else {
-            return Ok(changes);
+            return Ok(rewrite);
         };
         let has_changed = |at: &usize| links[*at].path != paths[*at];
         let cause = (0..=wrong.min(last_changed)).rfind(has_changed).unwrap_or(last_changed);
         Err(RewriteError::Unwritable { note: note.to_string(), name: paths.swap_remove(cause) })
     }
 
+    /// The folders of a scroll before and after the move.
+    fn folders_of(&self, note: &Coordinate) -> (String, String) {
+        let folder = |at: &Coordinate| {
+            if at.is_numeric() { String::new() } else { folder_of(&at.name()).to_owned() }
+        };
+        (folder(note), folder(self.target(note).as_ref().unwrap_or(note)))
+    }
+
+    /// The new name of the scroll at a path; `None` if it stays.
+    fn moved_path(&self, path: &str) -> Option<String> {
+        Some(self.target(&Coordinate::of_path(path).ok()?)?.name().into_owned())
+    }
+
+    /// The new place of a folder; `None` if it stays. Both are empty or end with a slash.
+    fn moved_folder(&self, folder: &str) -> Option<String> {
+        if matches!(folder, "" | "/") {
+            return None;
+        }
+        // A folder moves if any two scrolls in it would.
+        self.moved_path(&format!("{folder}x"))?;
+        Some(folder_of(&self.moved_path(&format!("{folder}y"))?).to_owned())
+    }
+
     /// The path that a link needs after the move; `None` if it can stay.
     fn new_path(&self, link: &Link, folders: Folders<'_>) -> Option<String> {
         let path = &link.path;
-        if let Some(at) = Coordinate::parse(path).ok().filter(Coordinate::is_numeric) {
+        if let Some(at) = link.coordinate() {
             return self.target(&at).map(|target| target.name().into_owned());
         }
         // Other links may name a folder.
@@ -185,9 +270,11 @@ impl Move {
             let shares_top = target.split_once('/').is_some_and(|(top, _)| {
                 folder.strip_prefix(top).is_some_and(|rest| rest.starts_with('/'))
             });
-            let endings = target.rmatch_indices('/').map(|(at, _)| &target[at + 1..]);
+            let root = self.after.vaults.of(folder).unwrap_or_default();
+            let slashes = target.rmatch_indices('/').filter(|(at, _)| at + 1 >= root.len());
+            let endings = slashes.map(|(at, _)| &target[at + 1..]);
             let mut endings = endings.chain((!shares_top).then_some(target));
-            paths.extend(endings.find(|it| self.after.is_unique(it)).map(str::to_owned));
+            paths.extend(endings.find(|it| self.after.is_unique(it, folder)).map(str::to_owned));
         }
         let explicit = relative(folder, target, true);
         let leads_there = |path: &&str| {
@@ -212,12 +299,9 @@ impl Move {
             return None;
         }
         let place = |folder: &str| normalize(&format!("{folder}{path}"));
-        let moved =
-            |path: &str| Some(self.target(&Coordinate::of_path(path).ok()?)?.name().into_owned());
         let (old, is_folder) = (place(folders.old), path.ends_with('/'));
-        // A folder moves like a scroll in it.
-        let inner = moved(format!("{old}/x").trim_start_matches('/'));
-        let target = inner.map(|inner| folder_of(&inner).trim_end_matches('/').to_owned());
+        let target = self.moved_folder(&format!("{old}/"));
+        let target = target.map(|folder| folder.trim_end_matches('/').to_owned());
         // Any other path may be the name of a note that is somewhere else.
         let follows = target.is_some() && link.spelling.syntax != Syntax::Wiki;
         let target = target.unwrap_or(old);
@@ -253,16 +337,6 @@ fn relative(folder: &str, target: &str, has_dot: bool) -> String {
     let ups = "../".repeat(folder[shared..].matches('/').count());
     let dot = if has_dot && ups.is_empty() { "./" } else { "" };
     format!("{dot}{ups}{}", &target[shared..])
-}
-
-/// The folded last word of a path without `.md`, which a link and its scroll have in common.
-fn stem(path: &str) -> String {
-    fold(name_of(&normalize(path))).trim_end_matches(".md").to_owned()
-}
-
-/// The entry of a scroll in [`Names`]. No link finds a coordinate by its last arm.
-fn listed(at: &Coordinate) -> String {
-    if at.is_numeric() { at.name().replace('/', "#") } else { at.name().into_owned() }
 }
 
 impl Replacement<'_> {

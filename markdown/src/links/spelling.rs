@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use percent_encoding::percent_decode_str;
 
-#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Spelling {
     pub(super) syntax: Syntax,
-    pub(super) quotes: Quotes,
+    /// The strings around the link, from the innermost.
+    pub(super) quotes: Vec<Quotes>,
 }
 
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
@@ -17,20 +18,31 @@ pub(super) enum Syntax {
     Wiki,
     /// A Markdown link. `is_angled` means `<…>`, and `is_ascii` that it encodes other letters.
     Url { is_angled: bool, is_ascii: bool },
+    /// The whole path of a scroll, from the root of the vault.
+    Path,
+    /// The same for a folder, without its last slash.
+    Folder,
 }
 
-/// The quotes of the YAML string around a link in the properties.
-#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
+/// The quotes of a string around a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Quotes {
     None,
+    /// Single quotes of YAML, which are doubled within the string.
     Single,
+    /// Single quotes of an expression in a base, with backslashes as escapes.
+    Apostrophes,
     Double,
 }
 
 impl Spelling {
-    pub(super) fn write(self, path: &str) -> String {
+    pub(super) fn new(syntax: Syntax) -> Self {
+        Self { syntax, quotes: Vec::new() }
+    }
+
+    pub(super) fn write(&self, path: &str) -> String {
         let Syntax::Url { is_angled, is_ascii } = self.syntax else {
-            return self.quotes.escape(path);
+            return self.quotes.iter().fold(path.to_owned(), |text, quotes| quotes.escape(text));
         };
         let (mut url, may_have_entity) = (String::new(), path.contains(';'));
         for letter in path.chars() {
@@ -38,7 +50,7 @@ impl Spelling {
                 '%' | '#' | ':' | '<' | '>' | '[' | ']' | '\\' | '|' | '"' | '`' | '$' => true,
                 ' ' | '(' | ')' => !is_angled,
                 '&' => may_have_entity,
-                '\'' => self.quotes == Quotes::Single,
+                '\'' => self.quotes.contains(&Quotes::Single),
                 _ => letter.is_control() || (is_ascii && !letter.is_ascii()),
             };
             if is_encoded {
@@ -90,9 +102,10 @@ impl Quotes {
         self
     }
 
-    fn escape(self, text: &str) -> String {
+    fn escape(self, text: String) -> String {
         match self {
-            Self::None => text.to_owned(),
+            Self::None => text,
+            Self::Apostrophes => text.replace('\\', r"\\").replace('\'', r"\'"),
             Self::Single => text.replace('\'', "''"),
             Self::Double => text.replace('\\', r"\\").replace('"', "\\\""),
         }
@@ -101,6 +114,7 @@ impl Quotes {
     pub(super) fn unescape(self, text: String) -> String {
         match self {
             Self::None => text,
+            Self::Apostrophes => text.replace(r"\'", "'").replace(r"\\", "\\"),
             Self::Single => text.replace("''", "'"),
             Self::Double => text.replace("\\\"", "\"").replace(r"\\", "\\"),
         }
