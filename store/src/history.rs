@@ -4,6 +4,7 @@ pub(crate) mod budget;
 pub(crate) mod change_log;
 pub(crate) mod change_rows;
 pub(crate) mod change_waiters;
+mod changed_scrolls;
 pub(crate) mod clock;
 pub(crate) mod dropped_texts;
 pub(crate) mod earlier_versions;

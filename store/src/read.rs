@@ -2,6 +2,7 @@
 
 mod abandoned;
 pub(crate) mod appended_texts;
+mod cached_blocks;
 pub(crate) mod changes;
 pub(crate) mod expired_history;
 pub(crate) mod expiry;

@@ -21,7 +21,7 @@ use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBa
 
 use crate::db::applied::decode_applied;
 use crate::db::apply_times::ApplyTimes;
-use crate::db::block_sums::{self, BlockSums};
+use crate::db::block_sums::{self, BlockSums, Counts, Sum};
 use crate::db::changed_keys::KeyTrackers;
 use crate::db::deleted_rows::Backlog;
 use crate::db::large_command_permit::LargeCommandLimiter;
@@ -61,7 +61,8 @@ pub struct StateStore {
     /// Limits the memory of apply batches, however many groups have entries to apply.
     pub(crate) large_batches: Arc<tokio::sync::Semaphore>,
     pub(crate) search_indexes: IndexCache,
-    pub(crate) block_sums: TenantCache<Arc<BlockSums>>,
+    pub(crate) block_sums: TenantCache<Arc<BlockSums<Sum>>>,
+    pub(crate) block_counts: TenantCache<Arc<BlockSums<Counts>>>,
     damage: OnceLock<DamageMarker>,
     pub(crate) collector: BlobGc,
     pub(crate) compacts_rarely: AtomicBool,
@@ -137,6 +138,7 @@ impl StateStore {
                 options.search_index_files_max,
             ),
             block_sums: TenantCache::new(block_sums::CACHE_BYTES),
+            block_counts: TenantCache::new(block_sums::CACHE_BYTES),
             damage: OnceLock::new(),
             collector: BlobGc::new(options.blobs()),
             compacts_rarely: AtomicBool::new(false),
@@ -202,6 +204,7 @@ impl StateStore {
         self.search_indexes.remove_group(group);
         // Clear the cached sums, because the rows of the group may have been wrong.
         self.block_sums.clear();
+        self.block_counts.clear();
         self.flush()
     }
 

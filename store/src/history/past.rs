@@ -295,7 +295,7 @@ impl Past<'_> {
     }
 
     /// The ranges of header keys of a selection.
-    fn bounds(&self, selection: Selection<'_>) -> Vec<Bounds> {
+    pub(super) fn bounds(&self, selection: Selection<'_>) -> Vec<Bounds> {
         let tenant = keys::tenant_bounds(Kind::Header, self.group, self.tenant);
         let first = match selection.after {
             [] => Vec::new(),

@@ -131,7 +131,8 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
     let selection =
         Selection { phext: &list.phext, pattern: &pattern, after: &list.after, with_deleted: true };
     let (mut differences, mut bytes, mut examined) = (Vec::new(), 0, Vec::<u8>::new());
-    let has_ended = past.walk(selection, |at| {
+    let period = (list.at.min(list.until), list.at.max(list.until));
+    let has_ended = past.walk_changed(selection, period, |at| {
         if bytes > PAGE_BYTES || (!examined.is_empty() && past.view.meter().is_spent()) {
             return Ok(false);
         }

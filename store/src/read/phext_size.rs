@@ -1,30 +1,22 @@
 //! Measures a phext without reading all of its scrolls.
 //!
 //! The row of the phext has the number and the bytes of all scrolls. What it lacks is summed from
-//! header rows: the delimiters, and the sums of a prefix or a scope. The sums are cached by blocks,
-//! and the journal says which blocks have changed since.
-//!
-//! Cached sums are used only for the current version of the phext. This relies on every change of a
-//! scroll changing the row of its phext.
+//! header rows: the delimiters, and the sums of a prefix or a scope. The sums are
+//! [cached by blocks](super::cached_blocks).
 
-use std::sync::Arc;
-
-use prost::Message as _;
 use ranch_proto::coordinate::{Coordinate, FIRST_NAMED_KEY};
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::schema::measure_phext::Subject;
-use ranch_proto::schema::{MeasurePhext, MeasureProgress, PhextSize, ReadRequest, ScopeRule};
+use ranch_proto::schema::{MeasurePhext, MeasureProgress, PhextSize, ScopeRule};
 use ranch_proto::value::{SCROLL_COST, ScrollHeader};
 
-use crate::db::block_sums::{BLOCK_ROWS, BlockSums, Blocks, END, Sum};
+use crate::db::block_sums::{BLOCK_ROWS, END, Sum, Summary as _};
 use crate::db::store::StateStore;
 use crate::db::totals_rows::PhextRow;
 use crate::error::{ReadError, StateError};
-use crate::history::change_rows::ChangeRow;
 use crate::history::past::Past;
+use crate::read::cached_blocks::CachedBlocks;
 
-/// Maximum changes of the tenant that are read to find the blocks that have changed.
-const CHANGES_MAX: usize = 20_000;
 /// Header rows that take as long to read as a seek to the last scroll of a section.
 const ROWS_PER_SEEK: usize = 8;
 /// Components of a coordinate before the number of the scroll.
@@ -35,12 +27,11 @@ const ORIGIN: [u32; 9] = [1; 9];
 struct Measurement<'a> {
     past: &'a Past<'a>,
     request: &'a MeasurePhext,
-    totals: PhextRow,
     /// The keys of the phext's header rows.
     bounds: Bounds,
     /// The encoded coordinates to measure, from the first to before the second.
     range: (Vec<u8>, Vec<u8>),
-    /// Whether only the delimiters are needed, because `totals` has the other sums.
+    /// Whether only the delimiters are needed, because the row of the phext has the other sums.
     only_delimiters: bool,
 }
 
@@ -62,19 +53,20 @@ pub(crate) fn measure(
     let measurement = Measurement {
         past,
         request,
-        totals,
         bounds: keys::phext_bounds(Kind::Header, past.group, past.tenant, &request.phext),
         range: if is_all { (Vec::new(), END.to_vec()) } else { numeric },
         only_delimiters: subject == Subject::Text && is_whole,
     };
+    let measured = MeasurePhext { progress: None, ..request.clone() };
+    let cached = CachedBlocks::new(past, (&request.phext, totals), &measured, rules)?;
     if subject == Subject::Version {
-        let version = [measurement.identity(rules)?, measurement.version()].concat();
+        let version = [cached.identity, cached.version].concat();
         return Ok(PhextSize { version: version.into(), ..PhextSize::default() });
     }
     if subject == Subject::Numeric && is_whole && measurement.covers_all_scrolls()? {
         return Ok(size(totals.scrolls, text_bytes(totals)));
     }
-    let (sum, after) = measurement.sum(store, measurement.identity(rules)?)?;
+    let (sum, after) = measurement.sum(store, cached)?;
     let Sum { scrolls, text_bytes: bytes, delimiters, numeric, .. } = sum;
     if let Some(after) = after {
         let (after, last) = (after.into(), numeric.map_or(ORIGIN, |(_, last)| last).to_vec());
@@ -109,30 +101,6 @@ fn prefix_range(prefix: &[u32]) -> Option<(Vec<u8>, Vec<u8>)> {
 }
 
 impl Measurement<'_> {
-    /// Distinguishes what is measured from everything else of a tenant with this id, including
-    /// the rows of an earlier generation and of an earlier stay on the shard.
-    fn identity(&self, rules: &[ScopeRule]) -> Result<Vec<u8>, StateError> {
-        let Past { view, group, tenant, usage, .. } = self.past;
-        let request = MeasurePhext { progress: None, ..self.request.clone() };
-        let scope = ReadRequest { scope: rules.to_vec(), ..ReadRequest::default() };
-        let mut identity = request.encode_length_delimited_to_vec();
-        identity.extend(scope.encode_length_delimited_to_vec());
-        identity.extend(group.0.to_be_bytes());
-        identity.extend(usage.generation.to_be_bytes());
-        identity.extend(view.get(&keys::fence(*group, tenant))?.as_deref().unwrap_or_default());
-        Ok(identity)
-    }
-
-    /// Differs after every change of a scroll of the phext.
-    fn version(&self) -> Vec<u8> {
-        let usage = &self.past.usage;
-        let PhextRow { scrolls, storage_bytes, revision, modified_ms } = self.totals;
-        // Only from cluster version 4 on does every change raise the revision of its phext.
-        let tenant_revision = if usage.sizes.is_some() { 0 } else { usage.revision };
-        let numbers = [scrolls, storage_bytes, revision, modified_ms, tenant_revision];
-        numbers.map(u64::to_be_bytes).concat()
-    }
-
     fn key(&self, coordinate: &[u8]) -> Vec<u8> {
         [&self.bounds.0[..], coordinate].concat()
     }
@@ -154,18 +122,13 @@ impl Measurement<'_> {
     fn sum(
         &self,
         store: &StateStore,
-        identity: Vec<u8>,
+        cached: CachedBlocks<'_>,
     ) -> Result<(Sum, Option<Vec<u8>>), StateError> {
         let progress = self.request.progress.clone().unwrap_or_default();
         let MeasureProgress { after, scrolls, text_bytes, delimiters, last } = progress;
         let numeric = Some((ORIGIN, last.try_into().unwrap_or(ORIGIN)));
         let mut total = Sum { rows: 0, scrolls, text_bytes, delimiters, numeric };
-        let (tenant, mut after) = (self.past.tenant, after.to_vec());
-        let cached = store.block_sums.get(tenant, &identity);
-        let mut blocks = match &cached {
-            Some(cached) => self.still_valid(cached)?,
-            None => Blocks::unknown(),
-        };
+        let (mut after, mut blocks) = (after.to_vec(), cached.load(&store.block_sums)?);
         let mut rest = blocks.split_after(&after).into_iter();
         let (mut block, mut is_spent) = (rest.next(), false);
         while !is_spent && let Some(current) = block.take() {
@@ -185,41 +148,8 @@ impl Measurement<'_> {
         }
         let after = block.is_some().then_some(after);
         blocks.0.extend(block.into_iter().chain(rest));
-        if blocks.0.len() > 1 || cached.is_some() {
-            blocks.0.shrink_to_fit();
-            let (revision, bytes) = (self.past.usage.revision, blocks.heap_bytes());
-            let sums = BlockSums { revision, version: self.version(), blocks };
-            store.block_sums.insert(tenant, identity, Arc::new(sums), bytes);
-        }
+        cached.save(&store.block_sums, blocks);
         Ok((total, after))
-    }
-
-    /// The cached blocks, without the sums of those that have changed.
-    fn still_valid(&self, cached: &BlockSums) -> Result<Blocks, StateError> {
-        let mut blocks = cached.blocks.clone();
-        if cached.version == self.version() {
-            return Ok(blocks);
-        }
-        let (totals, revision) = (self.past.usage.change_totals(), self.past.usage.revision);
-        let is_in_journal = (totals.feed_start()..revision).contains(&cached.revision);
-        if !is_in_journal || revision - cached.revision > blocks.rows().min(CHANGES_MAX) as u64 {
-            return Ok(Blocks::unknown());
-        }
-        self.past.changes.for_each(
-            cached.revision,
-            totals.journal_start(),
-            revision,
-            |change, _| {
-                let (phext, coordinate) =
-                    keys::split_scroll_part(ChangeRow::decode(change.change)?.scroll)
-                        .map_err(|source| StateError::Key { what: "scroll", source })?;
-                if phext == self.request.phext {
-                    blocks.invalidate(coordinate);
-                }
-                Ok(true)
-            },
-        )?;
-        Ok(blocks)
     }
 
     /// Sums the scrolls after one coordinate and up to another one. If it stops after

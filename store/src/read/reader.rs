@@ -66,6 +66,8 @@ pub struct ShardReader {
     waiters: Arc<Waiters>,
     /// Pages, counts and searches treat scrolls outside it as absent.
     scope: Scope,
+    /// The rules of `scope`.
+    rules: Vec<ScopeRule>,
 }
 
 impl ShardReader {
@@ -82,12 +84,12 @@ impl ShardReader {
         totals: Arc<ShardTotals>,
         waiters: Arc<Waiters>,
     ) -> Self {
-        Self { store, progress, totals, waiters, scope: Scope::ALL }
+        Self { store, progress, totals, waiters, scope: Scope::ALL, rules: Vec::new() }
     }
 
     /// A reader that is limited to the scope with these rules.
     pub fn within(&self, rules: &[ScopeRule]) -> Result<Self, ReadError> {
-        Ok(Self { scope: Scope::of_request(rules)?, ..self.clone() })
+        Ok(Self { scope: Scope::of_request(rules)?, rules: rules.to_vec(), ..self.clone() })
     }
 
     /// Index of the last entry whose effects are visible; 0 before the first.
@@ -169,7 +171,7 @@ impl ShardReader {
             }
             Some(read_request::Kind::Measure(measure)) => {
                 self.read_past(tenant, Some(&measure.phext), |it| {
-                    let size = phext_size::measure(&self.store, it, measure, &request.scope)?;
+                    let size = phext_size::measure(&self.store, it, measure, &self.rules)?;
                     Ok(read_reply::Kind::Size(size))
                 })?
             }
@@ -366,6 +368,9 @@ impl ShardReader {
         files: bool,
     ) -> Result<ScanReply, ReadError> {
         check_names(tenant, Some(&scan.phext))?;
+        if !scan.link_keys.is_empty() {
+            return search::link_keys::page(&self.store, self.group(), tenant, scan, &self.scope);
+        }
         scan::page(&self.store, self.group(), tenant, scan, &self.scope, files)
     }
 
@@ -492,8 +497,9 @@ impl ShardReader {
     /// # Errors
     /// As [`ShardReader::read`].
     pub fn counts(&self, tenant: &str, request: &CountScrolls) -> Result<CountsReply, ReadError> {
-        check_names(tenant, Some(&request.phext))?;
-        scroll_counts::page(&self.store, self.group(), tenant, request, &self.scope)
+        self.read_past(tenant, Some(&request.phext), |past| {
+            scroll_counts::page(&self.store, past, request, &self.rules)
+        })
     }
 
     /// The totals of a tenant; all 0 if it never wrote.

@@ -13,6 +13,7 @@
 mod candidates;
 mod indexed;
 mod indexer;
+pub(crate) mod link_keys;
 mod meaning;
 mod vector_copy;
 

@@ -179,6 +179,17 @@ impl Indexer<'_> {
         if builder.is_full() {
             self.flush(index, std::mem::replace(builder, SegmentBuilder::new(BUILDER_BYTES)))?;
         }
+        self.add_text(builder, key, row)?;
+        builder.label(&self.texts.link_keys(key, Some(row))?);
+        Ok(())
+    }
+
+    fn add_text(
+        &self,
+        builder: &mut SegmentBuilder,
+        key: &[u8],
+        row: &[u8],
+    ) -> Result<(), IndexingError> {
         match decode_body(row)? {
             BodyRow::Whole(header, _) | BodyRow::InParts(header, _) if header.is_file => {
                 let text = file_name(key);
