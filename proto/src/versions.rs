@@ -53,6 +53,10 @@ pub enum Feature {
     SetAside,
     /// The command that drops abandoned copies has a field of its own.
     DropCopies,
+    /// An append can begin a new line.
+    NewLines,
+    /// A scan can select scrolls by their names and links.
+    LinkKeys,
     /// The directory records the restores in place that have not ended.
     InPlaceRestores,
     /// Files and long texts are lists of parts, which uploads bring. Versions have attributes.
@@ -118,6 +122,8 @@ impl Feature {
             | Self::Similarity
             | Self::SetAside
             | Self::DropCopies
+            | Self::NewLines
+            | Self::LinkKeys
             | Self::InPlaceRestores
             | Self::Parts
             | Self::Operations => 6,

@@ -338,6 +338,29 @@ impl BatchScrolls {
         Ok(Some(text.into()))
     }
 
+    /// The last bytes of a text, at most `bytes`. Requires a `find` with `with_text`.
+    pub(crate) fn end_of_text(
+        &mut self,
+        store: &StateStore,
+        slot: usize,
+        bytes: u64,
+    ) -> Result<Vec<u8>, StateError> {
+        let end = |text: &[u8]| text[text.len().saturating_sub(bytes as usize)..].to_vec();
+        let Slot { key, scroll, .. } = &self.slots[slot];
+        let Some((meta, Text::InRows { stored, added, .. })) = scroll else {
+            return Ok(end(&self.text(store, slot)?.unwrap_or_default()));
+        };
+        let start = meta.length.saturating_sub(bytes);
+        let mut text = meta.text(key).read(&View::latest(store), start.min(*stored)..*stored)?;
+        let (mut first, mut offset) = (added.len(), meta.length);
+        while first > 0 && offset > start {
+            first -= 1;
+            offset -= (added[first].len() as u64).min(offset);
+        }
+        text.extend(added[first..].iter().flat_map(|piece| end(piece)));
+        Ok(end(&text))
+    }
+
     /// The current text, for the history. Requires a `find` with `with_text`. `new` is the text
     /// that replaces it, if there is one.
     pub(crate) fn old_text(

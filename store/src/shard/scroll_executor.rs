@@ -13,6 +13,7 @@ mod compat;
 mod entry_load;
 mod expiry;
 mod long_texts;
+mod new_line;
 mod operations;
 mod ranges;
 mod recording;

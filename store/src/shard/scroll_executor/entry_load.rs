@@ -48,6 +48,8 @@ impl ScrollExecutor {
     ) -> Result<bool, StateError> {
         // A router may learn the cluster version before the leader does.
         let is_early = !self.allows(Feature::Files) && command.ops.iter().any(Op::is_file);
+        let is_early = is_early
+            || (!self.allows(Feature::NewLines) && command.ops.iter().any(|op| op.new_line));
         if is_early || self.clocks.lacks_time(command) {
             return Ok(false);
         }

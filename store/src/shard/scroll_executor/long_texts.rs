@@ -22,7 +22,7 @@ pub(in crate::shard) struct LongText {
     /// Bytes of the scroll that precede the operation's text, and of the whole scroll afterwards.
     offset: u64,
     length: u32,
-    /// These preceding bytes, if they move to new rows.
+    /// The last of these preceding bytes, which are not in the rows yet.
     prefix: Bytes,
 }
 
@@ -39,7 +39,8 @@ impl ScrollExecutor {
     ) -> Result<LongText, StateError> {
         let located = self.locate(tenant, op, true)?;
         let old = self.scrolls.meta(located.visible()).filter(|_| op.kind() == Kind::Append);
-        let offset = old.map_or(0, |old| old.length);
+        let line_break = self.line_break(op, located.visible())?;
+        let offset = old.map_or(0, |old| old.length) + line_break.len() as u64;
         let length = offset as u32 + given;
         let new_rows = TextRows::uploaded(number, length);
         let (rows, prefix) = match old {
@@ -47,6 +48,7 @@ impl ScrollExecutor {
             Some(_) if with_prefix => (new_rows, self.read(located.visible())?.unwrap_or_default()),
             _ => (new_rows, Bytes::new()),
         };
+        let prefix = [&prefix[..], line_break].concat().into();
         Ok(LongText { scroll: self.scrolls.key(located.own), rows, offset, length, prefix })
     }
 }
@@ -56,6 +58,7 @@ impl LongText {
     pub(in crate::shard) fn store_piece(self, offset: u64, bytes: Bytes, batch: &mut ApplyBatch) {
         let Self { scroll, rows, prefix, .. } = self;
         if offset == 0 {
+            let offset = self.offset - prefix.len() as u64;
             NewText { rows, offset, bytes: prefix }.write(&scroll, batch);
         }
         NewText { rows, offset: self.offset + offset, bytes }.write(&scroll, batch);

@@ -34,6 +34,10 @@ impl ScrollExecutor {
         }
         let given =
             self.uploaded_bytes(kind == Kind::Append, length).unwrap_or_else(|| run.text_bytes(at));
+        // An uploaded text has its line break already.
+        let needs_break = op.new_line && given > 0 && self.upload.is_none();
+        let line_break = if needs_break { self.line_break(op, located.visible())? } else { b"" };
+        let given = given + line_break.len() as u64;
         let new_length = match kind {
             Kind::Touch => return self.touch(run, op, located.visible()),
             Kind::Append if given == 0 && op.ttl_ms.is_some() && scroll.is_some() => {
@@ -85,7 +89,11 @@ impl ScrollExecutor {
             run.copied_bytes += length;
         }
         let text = if kind == Kind::Append && run.trial.is_none() && !was_file {
-            self.appending(&located, &op.text, new_length)?
+            let addition = match line_break {
+                [] => op.text.clone(),
+                _ => [line_break, &op.text].concat().into(),
+            };
+            self.appending(&located, &addition, new_length)?
         } else {
             self.upload
                 .take()

@@ -34,12 +34,15 @@ impl ScrollExecutor {
         stamp_ms: u64,
     ) -> Result<Result<u64, Vec<OpResult>>, StateError> {
         let tenant = self.tenants.slot(&command.tenant)?;
-        self.scrolls.omits_texts = true;
+        // The size of an append on a new line depends on the text before it.
+        let omits_texts = !command.ops.iter().any(|op| op.new_line);
+        self.scrolls.omits_texts = omits_texts;
         for ops in command.ops.chunks(PRELOADED_MAX) {
             let with_text = ops.iter().any(|op| !matches!(op.kind(), Kind::Write | Kind::Delete));
             self.preload(&command.tenant, ops.iter(), with_text)?;
         }
-        let mut run = Run { undo: None, trial: Some(&[]), ..Run::new(command, stamp_ms, tenant) };
+        let trial = omits_texts.then_some(&[][..]);
+        let mut run = Run { undo: None, trial, ..Run::new(command, stamp_ms, tenant) };
         let results = self.run_all(&mut run)?;
         let is_refused =
             !command.independent && results.iter().any(|result| result.status() != OpStatus::OpOk);
