@@ -15,6 +15,7 @@ mod in_place;
 mod incremental;
 mod interrupted_restores;
 mod kills;
+mod large_files;
 mod locks;
 mod losses;
 mod many_shards;

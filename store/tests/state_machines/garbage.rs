@@ -166,6 +166,26 @@ fn space_of_a_purged_tenant_is_reclaimed_without_further_writes() {
     }
 }
 
+#[test]
+fn space_of_deleted_scrolls_is_reclaimed_without_further_writes() {
+    let quiet = StateOptions { blob_file_bytes: FILE_BYTES, ..options() };
+    let mut replica = Replica::with(quiet);
+    write_all(&mut replica, 0..TEXTS, 0);
+    let store = Arc::clone(replica.store());
+    assert!(blob_bytes(&store) > 4.0 * FILE_BYTES as f64);
+    for n in 0..TEXTS {
+        replace(&mut replica, delete(&at(n)));
+    }
+    assert!(metric(&store, "ranch_state_deleted_bytes") > 4.0 * FILE_BYTES as f64);
+    let began = Instant::now();
+    while blob_bytes(&store) > FILE_BYTES as f64 {
+        assert!(began.elapsed() < LIMIT, "{} bytes are left", blob_bytes(&store));
+        store.reclaim_deleted_rows().unwrap();
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+    assert!(metric(&store, "ranch_state_deleted_bytes") < FILE_BYTES as f64);
+}
+
 /// Whether a file of the database has the beginning of a text.
 fn is_on_disk(replica: &Replica, text: &str) -> bool {
     let files = std::fs::read_dir(replica.path().join("db")).unwrap();

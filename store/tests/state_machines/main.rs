@@ -12,6 +12,7 @@ mod cluster_versions;
 mod costs;
 mod crash;
 mod expiry;
+mod export_bases;
 mod feed;
 mod files;
 mod garbage;

@@ -27,6 +27,7 @@ fn exported(replica: &Replica) -> (Vec<Chunk>, Vec<ExportedTenant>) {
             match source.next().await.unwrap() {
                 ExportPiece::Chunk(chunk) => chunks.push(chunk),
                 ExportPiece::Tenant(tenant) => tenants.push(tenant),
+                ExportPiece::Slice(_) | ExportPiece::Unchanged(_) => panic!("not requested"),
                 ExportPiece::End => return (chunks, tenants),
             }
         }
@@ -233,6 +234,7 @@ fn an_export_lists_all_tenants_and_reads_only_selected_ones() {
                 match source.next().await.unwrap() {
                     ExportPiece::Chunk(_) => chunks += 1,
                     ExportPiece::Tenant(tenant) => read.push(tenant),
+                    ExportPiece::Slice(_) | ExportPiece::Unchanged(_) => panic!("not requested"),
                     ExportPiece::End => break,
                 }
             }
