@@ -24,7 +24,7 @@ pub use ranch_api::list::Entry;
 pub use ranges::RangeRequest;
 pub use scrolls::{Precondition, Reply, Scroll};
 pub use transfer::{
-    Download, Metadata, Reader, SMALL_BYTES, Source, TransferError, Transfers, Upload,
+    Download, Hasher, Metadata, Reader, SMALL_BYTES, Source, TransferError, Transfers, Upload,
 };
 
 use crate::{Call, ClientError, Http, percent_encode};

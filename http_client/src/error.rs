@@ -87,6 +87,11 @@ impl ClientError {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::NOT_FOUND)
     }
 
+    /// Whether a version does not exist, or the history has dropped it.
+    pub fn is_gone(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if matches!(status.as_u16(), 404 | 410))
+    }
+
     /// Whether the router is of a release without this endpoint.
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Unsupported { .. })

@@ -2,12 +2,16 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::HeaderMap;
 
 use super::scrolls::header;
 use crate::Call;
+
+/// The times of modification that a ranch accepts: the years 1 to 9999.
+const MTIMES_MS: Range<i64> = -62_135_596_800_000..253_402_300_800_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
@@ -39,7 +43,8 @@ impl Attributes {
         let executable = Some(std::os::unix::fs::MetadataExt::mode(file) & 0o100 != 0);
         #[cfg(not(unix))]
         let executable = None;
-        Self { mtime_ms: file.modified().ok().and_then(milliseconds), executable }
+        let mtime_ms = file.modified().ok().and_then(milliseconds);
+        Self { mtime_ms: mtime_ms.filter(|ms| MTIMES_MS.contains(ms)), executable }
     }
 
     /// Gives a file those attributes that are present, after its last write. Only those who may

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::Method;
 use hyper::body::Incoming;
 use ranch_api::history::History;
+use ranch_api::usage::TenantUsage;
 use ranch_proto::Coordinate;
 use serde::de::DeserializeOwned;
 
@@ -35,6 +36,11 @@ impl PhextClient {
         let what = format!("listing the versions of {at}");
         let call = self.call(Method::GET, &resource("history", at), what);
         self.http.ask_json(&call.with("limit", limit).with_some("after", after)).await
+    }
+
+    /// The storage of the tenant, and how far back its history is complete.
+    pub async fn usage(&self) -> Result<TenantUsage, ClientError> {
+        self.http.ask_json(&self.call(Method::GET, "usage", "reading the usage")).await
     }
 
     /// Opens a stream of changes, in one phext or in all if the client has none.

@@ -21,7 +21,7 @@ use ranch_api::identity::TenantIdentity;
 pub use download::Download;
 pub use metadata::Metadata;
 pub use reader::Reader;
-pub use source::Source;
+pub use source::{Hasher, Source};
 pub use upload::Upload;
 
 use super::PhextClient;

@@ -3,8 +3,8 @@
 use http::{HeaderMap, Method, StatusCode};
 
 use super::super::scrolls::{MEDIA_TYPE, header, revision_in};
-use super::super::{Attributes, PhextClient, resource};
-use crate::ClientError;
+use super::super::{Attributes, Entry, PhextClient, resource};
+use crate::{Call, ClientError};
 
 /// A version of a scroll without its bytes.
 #[derive(Clone, Debug, Default)]
@@ -34,11 +34,33 @@ impl Metadata {
     }
 }
 
+impl From<&Entry> for Metadata {
+    fn from(entry: &Entry) -> Self {
+        Self {
+            revision: entry.revision,
+            size: entry.size,
+            hash: entry.hash.clone(),
+            media_type: entry.media_type.clone(),
+            attributes: Attributes::stored(entry.mtime_ms, entry.executable),
+            ttl_s: entry.ttl_s,
+        }
+    }
+}
+
 impl PhextClient {
     /// Describes the current version of a scroll; `None` if there is none.
     pub async fn metadata(&self, at: &str) -> Result<Option<Metadata>, ClientError> {
-        let mut call = self.call(Method::HEAD, &resource("files", at), format!("reading {at}"));
-        call.changes = false;
+        self.metadata_at(at, None).await
+    }
+
+    /// As [`PhextClient::metadata`], now or at `moment`, a revision or a time.
+    pub async fn metadata_at(
+        &self,
+        at: &str,
+        moment: Option<&str>,
+    ) -> Result<Option<Metadata>, ClientError> {
+        let call = self.call(Method::HEAD, &resource("files", at), format!("reading {at}"));
+        let call = Call { changes: false, ..call.with_some("at", moment) };
         match self.http.ask(&call).await {
             // Without a body, the 404 of Ranch looks like that of any other server.
             Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),

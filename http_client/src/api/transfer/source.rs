@@ -42,6 +42,11 @@ impl Source {
         self.size
     }
 
+    /// The contents, unless they are in a file.
+    pub fn in_memory(&self) -> Option<&Bytes> {
+        if let Store::Memory(bytes) = &self.store { Some(bytes) } else { None }
+    }
+
     /// Reads a range, which must lie within the contents.
     pub fn read(&self, range: Range<u64>) -> io::Result<Bytes> {
         match &self.store {
@@ -64,16 +69,26 @@ impl Source {
 
     /// The hash that lists and changes give for these contents.
     pub fn hash(&self) -> io::Result<String> {
-        let mut hasher = Xxh3::new();
+        let mut hasher = Hasher::default();
         for piece in self.pieces() {
             hasher.update(&piece?);
         }
-        Ok(hash_of(&hasher))
+        Ok(hasher.finish())
     }
 }
 
-pub(super) fn hash_of(hasher: &Xxh3) -> String {
-    format!("{:032x}", hasher.digest128())
+/// Computes the hash that lists and changes give: XXH3-128 in hexadecimal.
+#[derive(Default)]
+pub struct Hasher(Box<Xxh3>);
+
+impl Hasher {
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    pub fn finish(&self) -> String {
+        format!("{:032x}", self.0.digest128())
+    }
 }
 
 /// The error for a file that another program changes during a transfer.

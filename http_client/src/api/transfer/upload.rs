@@ -9,13 +9,13 @@ use http::{Method, StatusCode};
 use ranch_api::Contents;
 use ranch_api::uploads::UploadState;
 use ranch_proto::phext::SCROLL_BYTES_MAX;
+use ranch_proto::plural::counted;
 use tokio::time::Instant;
-use xxhash_rust::xxh3::Xxh3;
 
 use super::super::{Attributes, Precondition, Reply, resource};
 use super::parts;
 use super::request_size::RequestSize;
-use super::source::{changed, hash_of};
+use super::source::{Hasher, changed};
 use super::{SMALL_BYTES, Source, TransferError, Transfers};
 use crate::call::JSON;
 use crate::{Attempts, Call, ClientError};
@@ -186,6 +186,11 @@ struct Sender<'a> {
 impl<'a> Sender<'a> {
     /// Cuts the contents, and finds their parts in the base.
     async fn plan(transfers: &'a Transfers, upload: Upload<'a>) -> Result<Self, TransferError> {
+        if let Some(limit) = transfers.file_max_bytes.filter(|limit| upload.source.size() > *limit)
+        {
+            let detail = format!("it exceeds the limit of {} for a file", counted(limit, "byte"));
+            return Err(upload.refusal(StatusCode::PAYLOAD_TOO_LARGE, &detail));
+        }
         let base = transfers.stored_parts(upload.base.unwrap_or(upload.at), None).await?;
         // The commit would fail, after all bytes were sent in vain.
         if let (Some(condition), Some(current), None) = (upload.only_if, &base, upload.base)
@@ -198,7 +203,7 @@ impl<'a> Sender<'a> {
         let digests: HashMap<_, _> = known().map(|(at, digest)| (at.start, *digest)).collect();
         let offsets: HashMap<_, _> =
             known().rev().map(|(at, digest)| (*digest, at.start)).collect();
-        let (mut hasher, mut spans) = (Xxh3::new(), Vec::<Span>::new());
+        let (mut hasher, mut spans) = (Hasher::default(), Vec::<Span>::new());
         parts::cut(upload.source, |offset, part| {
             hasher.update(part);
             let in_base = base.as_ref().and_then(|_| {
@@ -215,7 +220,7 @@ impl<'a> Sender<'a> {
         Ok(Self {
             transfers,
             upload,
-            hash: hash_of(&hasher),
+            hash: hasher.finish(),
             parts: spans,
             base_revision,
             brevity: 1,
@@ -321,7 +326,8 @@ mod tests {
     #[test]
     fn a_request_takes_consecutive_missing_parts_of_one_kind() {
         let in_base = [None, None, None, Some(0), Some(10), Some(0), None, None, None];
-        let part = |(number, in_base)| Span { range: number * 10..number * 10 + 10, in_base };
+        let part =
+            |(number, in_base): (u64, _)| Span { range: number * 10..number * 10 + 10, in_base };
         let parts: Vec<_> = (0..).zip(in_base).map(part).collect();
         let (mut arrived, mut spans) = (UploadState::default(), Vec::new());
         arrived.received.push(ByteRange { start: 70, end: 80 });
