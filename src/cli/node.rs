@@ -26,6 +26,7 @@ use super::{join, key_file, logging, platform, router, server, system_limits, tl
 #[command(after_help = "Examples:
   ranch node --name node1 --config /etc/ranch.toml
   ranch node drain node1")]
+#[command(mut_arg("admin_key", AdminKeyArg::of_server))]
 pub struct NodeArgs {
     #[command(subcommand)]
     action: Option<NodeAction>,

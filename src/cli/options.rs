@@ -174,6 +174,14 @@ pub struct AdminKeyArg {
     pub admin_key: Option<Secret>,
 }
 
+#[cfg(feature = "server")]
+impl AdminKeyArg {
+    /// Corrects the help for a command that starts servers, which ignores contexts.
+    pub fn of_server(key: clap::Arg) -> clap::Arg {
+        key.help("Admin key [default: the one in admin.key of the data directory]")
+    }
+}
+
 impl LocalArgs {
     pub fn is_given(&self) -> bool {
         self.config.is_some() || self.data_dir.is_some()

@@ -46,6 +46,7 @@ const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
   ranch up
   ranch up --nodes 1
   ranch up --data-dir /var/lib/ranch --listen 127.0.0.1:8080 --tenants tenants.json")]
+#[command(mut_arg("admin_key", AdminKeyArg::of_server))]
 pub struct UpArgs {
     /// Number of nodes: 1 for a single process with one copy of the data, or all that are
     /// configured, to which a single node can grow later [default: as last time, else all].
