@@ -25,6 +25,7 @@ mod error;
 mod export;
 mod export_record;
 mod file_name;
+mod fingerprint;
 mod help;
 mod history;
 mod import;
@@ -46,6 +47,7 @@ mod node;
 mod options;
 mod output;
 mod parallel;
+mod payload;
 mod platform;
 mod ranges;
 mod recover;
@@ -72,6 +74,7 @@ mod tls;
 mod up;
 #[cfg(feature = "server")]
 mod upgrade;
+mod usage;
 mod verify_state;
 mod watch;
 mod whoami;
@@ -157,12 +160,14 @@ enum Command {
     Login(login::LoginArgs),
     /// Show which ranch and which key the commands use here.
     Whoami(whoami::WhoamiArgs),
+    /// Show the storage in use, and how far back the history is complete.
+    Usage(usage::UsageArgs),
     /// List, switch and remove the contexts of `ranch login`.
     #[command(subcommand)]
     Context(contexts::command::ContextCommand),
     /// Print the scroll at a path.
     #[command(visible_alias = "cat")]
-    Read(scroll::ReadArgs),
+    Read(scroll::read::ReadArgs),
     /// Create or replace the scroll at a path.
     Write(scroll::WriteArgs),
     /// Change a scroll in your editor.
@@ -338,8 +343,9 @@ impl Command {
             Self::AdminKey(command) => admin_key::run(command).await,
             Self::Login(args) => login::run(args).await,
             Self::Whoami(args) => whoami::run(args).await,
+            Self::Usage(args) => usage::run(args).await,
             Self::Context(command) => contexts::command::run(command).await,
-            Self::Read(args) => scroll::read(args).await,
+            Self::Read(args) => scroll::read::run(args).await,
             Self::Write(args) => scroll::write(args).await,
             Self::Edit(args) => edit::run(args).await,
             Self::Append(args) => scroll::append(args).await,

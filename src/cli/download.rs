@@ -4,14 +4,19 @@
 //! descriptors are written to and never replaced. A symlink stays, and the file that it refers to
 //! is replaced.
 
+mod resumable;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use ranch_proto::atomic_file::{self, AtomicFile};
 
+use super::api::Attributes;
 use super::error::{CliError, CommandError, USAGE};
+use super::payload::{Payload, temporary_file_error};
 use super::{output, platform};
+pub use resumable::{ResumableDownload, remove_unfinished};
 
 /// Maximum symlinks that are followed, as in the kernel.
 const SYMLINKS_MAX: usize = 40;
@@ -80,13 +85,50 @@ impl Destination {
     /// # Errors
     /// When the remaining bytes cannot be written, or the file cannot be replaced.
     pub fn finish(self) -> Result<(), CliError> {
+        self.finish_with(Attributes::default())
+    }
+
+    /// As [`Destination::finish`], and gives a regular file these attributes.
+    pub fn finish_with(self, attributes: Attributes) -> Result<(), CliError> {
         let finished = match self.target {
             Target::Output => return Ok(()),
             Target::Through(mut file) => file.flush(),
-            Target::Replace(new) => new.commit(),
+            Target::Replace(mut new) => new.sync().and_then(|()| {
+                set_attributes(new.file(), attributes);
+                new.rename()
+            }),
         };
         finished.map_err(CliError::file("write", &self.path))
     }
+}
+
+/// Creates or replaces a file. `complete` is a file with the same contents, which is renamed
+/// instead if possible.
+pub fn store(path: &Path, payload: &Payload, complete: Option<&Path>) -> Result<(), CliError> {
+    if complete.is_some_and(|complete| rename(complete, path, payload.attributes).is_ok()) {
+        return Ok(());
+    }
+    let mut file = Destination::open(path)?;
+    for piece in payload.source.pieces() {
+        file.write(&piece.map_err(temporary_file_error)?)?;
+    }
+    file.finish_with(payload.attributes)
+}
+
+fn rename(from: &Path, to: &Path, attributes: Attributes) -> std::io::Result<()> {
+    let file = File::options().write(true).open(from)?;
+    match to.symlink_metadata() {
+        Ok(replaced) if replaced.is_file() => file.set_permissions(replaced.permissions())?,
+        Ok(_) => return Err(ErrorKind::AlreadyExists.into()),
+        Err(_) => {}
+    }
+    set_attributes(&file, attributes);
+    fs::rename(from, to)
+}
+
+/// Ignores a failure, because some file systems have no executable bit, or no such time.
+pub fn set_attributes(file: &File, attributes: Attributes) {
+    let _ = attributes.apply(file);
 }
 
 impl Target {

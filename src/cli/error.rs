@@ -74,6 +74,13 @@ pub enum CliError {
         counted(*bytes, "byte")
     )]
     BinaryOutput { bytes: usize },
+    #[error(
+        "this file of {} is too large to print: save it with --output FILE",
+        counted(*bytes, "byte")
+    )]
+    LargeOutput { bytes: u64 },
+    #[error("the input is not a text, so nothing was stored; --media-type stores it as a file")]
+    NotText,
     #[error("cannot read the text from standard input: {source}")]
     Input { source: io::Error },
     #[cfg(not(feature = "server"))]

@@ -5,6 +5,7 @@
 
 mod file_names;
 mod folder;
+mod local_files;
 mod unnamed;
 
 use std::collections::VecDeque;
@@ -18,22 +19,25 @@ use ranch_proto::phext::{DEFAULT_PHEXT, DELIMITERS, delimiters_between};
 use ranch_proto::plural::{counted, counted_as};
 use ranch_proto::text_file::UTF8_MARK;
 use serde_json::json;
+use tempfile::TempPath;
 use tokio::sync::mpsc;
 
-use super::api::{Action, Contents, Entry, Op, PhextClient};
+use super::api::{Action, Entry, Metadata, Op, PhextClient, Transfers};
 use super::download::Destination;
 use super::error::{CliError, CommandError};
 use super::export_record;
+use super::fingerprint::Fingerprint;
 use super::import::has_chain_byte;
-use super::jsonl::{self, add_line};
 use super::options::{ClientArgs, local_path};
+use super::payload::{IN_MEMORY_BYTES_MAX, Payload};
 use super::scroll::{check_phext, phext_clause};
 use super::text_folder::Scope;
-use super::{file_name, output, time};
+use super::{file_name, jsonl, output, parallel, time};
 use folder::FolderExport;
+use local_files::LocalFiles;
 
 /// Maximum bytes of texts in one request, unless one scroll is larger.
-const READ_BYTES: u64 = 4 << 20;
+const READ_BYTES: u64 = IN_MEMORY_BYTES_MAX;
 /// Maximum scrolls in one request.
 const READ_SCROLLS: usize = 5_000;
 /// Maximum attempts to read a large scroll that changes meanwhile.
@@ -172,7 +176,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
     if is_folder {
         let below = args.at.as_deref().unwrap_or_default();
         let mut export = FolderExport::new(&args.file, &scrolls, below, args.overwrite)?;
-        reader.scope = Some(Scope::new(below, true));
+        reader.folder = Some(LocalFiles::new(args.file.clone(), Scope::new(below, true)));
         reader.read_all(|read| export.scrolls(read)).await?;
         if export.is_empty() && !below.is_empty() && !args.allow_empty {
             return Err(ExportError::NothingBelow {
@@ -253,6 +257,29 @@ fn has_content(file: &Path) -> bool {
     fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() > 0)
 }
 
+/// A scroll that was read.
+struct Exported {
+    at: Coordinate,
+    payload: Payload,
+    place: Place,
+}
+
+/// Where the contents of an exported scroll are.
+enum Place {
+    /// In memory, or in a temporary file without a name.
+    Elsewhere,
+    /// In its file, which is up to date.
+    InFolder(Fingerprint),
+    /// In a hidden file of the folder.
+    Downloaded(TempPath),
+}
+
+impl Exported {
+    fn new(at: Coordinate, payload: Payload) -> Self {
+        Self { at, payload, place: Place::Elsewhere }
+    }
+}
+
 /// An export in progress.
 struct Export {
     main: Destination,
@@ -314,27 +341,28 @@ impl Export {
         })
     }
 
-    fn scrolls(&mut self, scrolls: &[(Coordinate, Contents)]) -> Result<(), CliError> {
-        scrolls.iter().try_for_each(|(at, contents)| self.scroll(at, contents))
+    fn scrolls(&mut self, scrolls: &[Exported]) -> Result<(), CliError> {
+        scrolls.iter().try_for_each(|scroll| self.scroll(&scroll.at, &scroll.payload))
     }
 
     /// Adds a scroll. Scrolls must come in order.
-    fn scroll(&mut self, at: &Coordinate, contents: &Contents) -> Result<(), CliError> {
+    fn scroll(&mut self, at: &Coordinate, payload: &Payload) -> Result<(), CliError> {
         self.count += 1;
-        match at {
-            _ if self.format == Format::Jsonl => {
-                add_line(at, contents, &mut self.out)?;
-                self.flush(BUFFER_BYTES)
-            }
-            Coordinate::Numeric(to)
-                if self.can_reach(*to) && !self.is_misread(*to, &contents.bytes) =>
+        match (at, payload.source.in_memory()) {
+            _ if self.format == Format::Jsonl => jsonl::write_line(at, payload, |it| self.add(it)),
+            (Coordinate::Numeric(to), Some(text))
+                if self.can_reach(*to) && !self.is_misread(*to, text) =>
             {
                 self.advance(*to)?;
-                self.out.extend_from_slice(&contents.bytes);
-                self.flush(BUFFER_BYTES)
+                self.add(text)
             }
-            _ => self.write_to_second_file(at, contents),
+            _ => self.write_to_second_file(at, payload),
         }
+    }
+
+    fn add(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+        self.out.extend_from_slice(bytes);
+        self.flush(BUFFER_BYTES)
     }
 
     fn can_reach(&self, to: [u32; 9]) -> bool {
@@ -361,19 +389,14 @@ impl Export {
         Ok(())
     }
 
-    fn write_to_second_file(
-        &mut self,
-        at: &Coordinate,
-        contents: &Contents,
-    ) -> Result<(), CliError> {
+    fn write_to_second_file(&mut self, at: &Coordinate, payload: &Payload) -> Result<(), CliError> {
         self.other_count += 1;
         let Some(path) = &self.beside else { return Ok(()) };
         if self.others.is_none() {
             self.others = Some(Destination::open(path)?);
         }
-        let mut line = Vec::new();
-        add_line(at, contents, &mut line)?;
-        self.others.as_mut().map_or(Ok(()), |others| others.write(&line))
+        let Some(others) = &mut self.others else { return Ok(()) };
+        jsonl::write_line(at, payload, |bytes| others.write(bytes))
     }
 
     /// Writes the buffer if it has at least `least` bytes.
@@ -423,29 +446,30 @@ struct ScrollReader {
     ended: bool,
     /// Coordinate of the scroll that was read last.
     last: Option<String>,
-    /// The scrolls of a folder, if no others are to be read.
-    scope: Option<Scope>,
+    /// The folder, if only its scrolls are to be read.
+    folder: Option<LocalFiles>,
+    /// Present after the first download into the folder.
+    transfers: Option<Transfers>,
     progress: ProgressBar,
 }
-
-type ScrollTexts = Vec<(Coordinate, Contents)>;
 
 impl ScrollReader {
     fn new(scrolls: &PhextClient) -> Self {
         let (listed, progress) = (VecDeque::new(), ProgressBar::hidden());
-        let (as_of, after, last, scope) = (None, None, None, None);
-        Self { scrolls: scrolls.clone(), as_of, listed, after, ended: false, last, scope, progress }
+        let (as_of, after, last, folder, transfers) = (None, None, None, None, None);
+        let scrolls = scrolls.clone();
+        Self { scrolls, as_of, listed, after, ended: false, last, folder, transfers, progress }
     }
 
     /// Passes all scrolls to `add`, in order. A task reads the next ones meanwhile.
     async fn read_all(
         mut self,
-        mut add: impl FnMut(&[(Coordinate, Contents)]) -> Result<(), CliError>,
+        mut add: impl FnMut(&[Exported]) -> Result<(), CliError>,
     ) -> Result<(), CliError> {
         let (progress, (sender, mut receiver)) = (self.progress.clone(), mpsc::channel(1));
         let reading = tokio::spawn(async move {
             while let Ok(place) = sender.reserve().await
-                && let Some(read) = self.next().await?
+                && let Some(read) = Box::pin(self.next()).await?
             {
                 place.send(read);
             }
@@ -474,62 +498,105 @@ impl ScrollReader {
     }
 
     /// The next scrolls; `None` after the last one.
-    async fn next(&mut self) -> Result<Option<ScrollTexts>, CliError> {
+    async fn next(&mut self) -> Result<Option<Vec<Exported>>, CliError> {
         if self.is_empty().await? {
             return Ok(None);
         }
-        let is_wanted = |entry: &Entry| match (&self.scope, Coordinate::parse(&entry.coordinate)) {
-            (Some(scope), Ok(at)) => scope.file_of(&at).is_some(),
-            _ => true,
+        let (entries, batched) = self.next_entries();
+        let parse = |entry: &Entry| {
+            let at = Coordinate::parse(&entry.coordinate).ok()?;
+            let local = self.folder.as_ref().and_then(|folder| folder.unchanged(&at, entry));
+            Some((at, local))
         };
-        while let Some(other) = self.listed.pop_front_if(|entry| !is_wanted(entry)) {
-            self.last = Some(other.coordinate);
-        }
-        if self.listed.is_empty() {
-            return Ok(Some(Vec::new()));
-        }
-        let mut bytes = 0;
-        let fits = |entry: &&Entry| {
-            bytes += entry.size;
-            bytes <= READ_BYTES && is_wanted(entry)
-        };
-        let count = self.listed.iter().take(READ_SCROLLS).take_while(fits).count();
-        let entries: Vec<Entry> = self.listed.drain(..count.max(1)).collect();
-        let reads = entries[..count].iter().map(|it| Op::new(Action::Read, it.coordinate.clone()));
-        let (reads, as_of) = (reads.collect::<Vec<_>>(), self.as_of.as_deref());
+        let parsed = parallel::map(&entries, parse);
+        let reads: Vec<_> = (entries[..batched].iter().zip(&parsed))
+            .filter(|(_, parsed)| !matches!(parsed, Some((_, Some(_)))))
+            .map(|(entry, _)| Op::new(Action::Read, entry.coordinate.clone()))
+            .collect();
+        let as_of = self.as_of.as_deref();
         let mut results =
             self.scrolls.read_many(&reads, as_of, "reading scrolls").await?.into_iter();
         let mut read = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let at = Coordinate::parse(&entry.coordinate).map_err(|_| self.cut_error(&entry))?;
-            let contents = match results.next() {
-                Some(Ok(scroll)) => Some(scroll.contents),
+        for (entry, parsed) in entries.into_iter().zip(parsed) {
+            let (at, local) = parsed.ok_or_else(|| self.cut_error(&entry))?;
+            let result = if local.is_none() { results.next() } else { None };
+            let scroll = match result {
+                _ if local.is_some() => local,
+                Some(Ok(it)) => Some(Exported::new(at, Payload::new(it.contents, it.attributes))),
                 // Deleted meanwhile.
                 Some(Err(error)) if error.is_not_found() => None,
                 Some(Err(error)) if !error.is_too_large() => return Err(self.cut_error(&entry)),
-                // The scroll is too large for a batch, or has grown since it was listed.
-                _ => self.read_large(&at, &entry).await?,
+                // The scroll has grown since it was listed.
+                Some(Err(_)) => Box::pin(self.read_large(at, &entry)).await?,
+                None => Box::pin(self.download(at, &entry)).await?,
             };
-            read.extend(contents.map(|contents| (at, contents)));
+            read.extend(scroll);
             self.last = Some(entry.coordinate);
         }
         Ok(Some(read))
     }
 
-    /// Reads a scroll again until its size matches the size that the ranch lists.
+    /// Takes the next entries, and says how many of them fit into a batch: all, or none of one.
+    fn next_entries(&mut self) -> (Vec<Entry>, usize) {
+        let folder = self.folder.as_ref();
+        let is_wanted = |entry: &Entry| match (folder, Coordinate::parse(&entry.coordinate)) {
+            (Some(folder), Ok(at)) => folder.scope.file_of(&at).is_some(),
+            _ => true,
+        };
+        while let Some(other) = self.listed.pop_front_if(|entry| !is_wanted(entry)) {
+            self.last = Some(other.coordinate);
+        }
+        let mut bytes = 0;
+        let fits = |entry: &&Entry| {
+            bytes += entry.size;
+            let is_alone = || folder.is_some_and(|folder| folder.is_downloaded_alone(entry));
+            bytes <= READ_BYTES && is_wanted(entry) && !is_alone()
+        };
+        let count = self.listed.iter().take(READ_SCROLLS).take_while(fits).count();
+        let taken = count.max(1).min(self.listed.len());
+        (self.listed.drain(..taken).collect(), count)
+    }
+
+    /// Reads a scroll that is not part of a batch; `None` if it was deleted.
+    async fn download(
+        &mut self,
+        at: Coordinate,
+        entry: &Entry,
+    ) -> Result<Option<Exported>, CliError> {
+        if let Some(folder) = self.folder.as_ref().filter(|it| it.is_downloaded_alone(entry)) {
+            let transfers = match &mut self.transfers {
+                Some(transfers) => transfers,
+                none @ None => none.insert(Transfers::new(&self.scrolls).await?),
+            };
+            match folder.download(transfers, &at, entry).await {
+                Err(CliError::Client(error)) if error.is_gone() => {}
+                downloaded => return downloaded.map(Some),
+            }
+        }
+        self.read_large(at, entry).await
+    }
+
+    /// Reads a scroll again until it has the size that the ranch states or lists.
     async fn read_large(
         &self,
-        at: &Coordinate,
+        at: Coordinate,
         entry: &Entry,
-    ) -> Result<Option<Contents>, CliError> {
+    ) -> Result<Option<Exported>, CliError> {
         let mut size = entry.size;
         for _ in 0..ATTEMPTS {
-            let contents = match self.scrolls.read_contents(at, self.as_of.as_deref()).await {
+            let opened = self.scrolls.open(&entry.coordinate, self.as_of.as_deref()).await;
+            let (metadata, reader) = match opened {
                 Err(error) if error.is_not_found() && self.as_of.is_none() => return Ok(None),
-                contents => contents?,
+                opened => opened?,
             };
-            if contents.bytes.len() as u64 == size {
-                return Ok(Some(contents));
+            let has_size = metadata.is_some();
+            match Payload::receive(metadata.unwrap_or_else(|| Metadata::from(entry)), reader).await
+            {
+                Ok(payload) if has_size || payload.size() == size => {
+                    return Ok(Some(Exported::new(at, payload)));
+                }
+                Err(CliError::Client(error)) if error.is_gone() => {}
+                received => drop(received?),
             }
             let now =
                 self.scrolls.entries(self.last.as_deref(), self.as_of.as_deref()).await?.results;

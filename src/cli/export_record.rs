@@ -8,12 +8,13 @@ use std::{fs, io};
 use ranch_api::identity::TenantIdentity;
 use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::DEFAULT_PHEXT;
-use ranch_proto::{Coordinate, atomic_file, backup, hex, text_file};
+use ranch_proto::{Coordinate, atomic_file, backup, hex};
 use ranch_sync::names::normalized;
 use ranch_sync::plan::Step;
 
-use super::api::{self, PhextClient};
+use super::api::{self, Metadata, PhextClient};
 use super::error::CliError;
+use super::fingerprint::Fingerprint;
 use super::http::ClientError;
 use super::text_folder::Scope;
 
@@ -21,6 +22,11 @@ pub const RECORD_FILE: &str = ".ranch-export";
 /// The entry that says which scrolls were exported. No file has this name. Releases up to 0.3.0 did
 /// not write it.
 const SOURCE: &str = "/source";
+/// Begins the entry with the media type of a file, if an import would choose another one.
+const MEDIA_TYPE: &str = "/media-type/";
+/// Begins the digest of a large file, which is derived from the hash that the ranch lists. Releases
+/// up to 0.4.0 derived all digests from the contents.
+const OF_HASH: &str = "xxh3:";
 
 /// The contents of [`RECORD_FILE`]: the digest of each file by its name. The name has [`PATH_MARK`]
 /// if the address of the scroll has it.
@@ -39,7 +45,7 @@ pub struct Record {
 #[derive(Clone, Copy, PartialEq)]
 enum Version<'a> {
     Exported,
-    Other(&'a [u8]),
+    Other(&'a Fingerprint),
 }
 
 impl Record {
@@ -102,7 +108,9 @@ impl Record {
 
     /// Forgets the files for whose names `keeps` returns false, and the source.
     pub fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
-        self.digests.retain(|key, _| key != SOURCE && keeps(without_mark(key)));
+        self.digests.retain(|key, _| {
+            key != SOURCE && keeps(key.strip_prefix(MEDIA_TYPE).unwrap_or(without_mark(key)))
+        });
     }
 
     /// What [`source`] returned for the last export.
@@ -114,23 +122,58 @@ impl Record {
         self.digests.insert(SOURCE.to_owned(), source);
     }
 
-    /// The digest includes the scroll's address, so that an export of another phext does not
-    /// replace the file.
-    pub fn digest(&self, at: &Coordinate, contents: &[u8]) -> String {
-        let (phext, contents) = (&self.phext, hex::encode(&backup::digest(contents)));
-        hex::encode(&backup::digest(format!("{phext}\n{at}\n{contents}").as_bytes()))
+    /// The media type that the writer of a file's scroll has chosen.
+    pub fn media_type(&self, file: &str) -> Option<&String> {
+        self.digests.get(&format!("{MEDIA_TYPE}{file}"))
+    }
+
+    pub fn set_media_type(&mut self, file: &str, chosen: Option<String>) {
+        let key = format!("{MEDIA_TYPE}{file}");
+        match chosen {
+            Some(chosen) => self.digests.insert(key, chosen),
+            None => self.digests.remove(&key),
+        };
+    }
+
+    /// What the record keeps of contents.
+    pub fn digest(&self, at: &Coordinate, contents: &Fingerprint) -> String {
+        match contents {
+            Fingerprint::Small(bytes) => self.seal(at, &hex::encode(&backup::digest(bytes))),
+            Fingerprint::Large { hash, .. } => format!("{OF_HASH}{}", self.seal(at, hash)),
+        }
+    }
+
+    /// Includes the scroll's address, so that an export of another phext does not replace the file.
+    fn seal(&self, at: &Coordinate, contents: &str) -> String {
+        hex::encode(&backup::digest(format!("{}\n{at}\n{contents}", self.phext).as_bytes()))
+    }
+
+    /// The fingerprint of a stored version, with all that a comparison with the record needs.
+    pub async fn fingerprint(
+        &self,
+        client: &PhextClient,
+        at: &Coordinate,
+        version: &Metadata,
+    ) -> Result<Fingerprint, ClientError> {
+        let suffices = self.get(at).is_none_or(|recorded| recorded.starts_with(OF_HASH));
+        let hash = version.hash.clone().filter(|_| suffices);
+        Fingerprint::of_stored(client, &at.to_string(), &Metadata { hash, ..version.clone() }).await
     }
 
     /// Whether a file or scroll has the contents that were exported.
-    pub fn is_unchanged(&self, at: &Coordinate, contents: &[u8]) -> bool {
-        self.get(at).is_some_and(|recorded| {
-            recorded == self.digest(at, contents)
-                || (self.source().is_none() && recorded == self.digest(at, &decoded(contents)))
-        })
+    pub fn is_unchanged(&self, at: &Coordinate, contents: &Fingerprint) -> bool {
+        let Some(recorded) = self.get(at) else { return false };
+        if recorded.starts_with(OF_HASH) {
+            return recorded == self.digest(at, contents);
+        }
+        let matches = |contents: &Fingerprint| {
+            contents.digest().is_some_and(|it| recorded == self.seal(at, &hex::encode(&it)))
+        };
+        matches(contents) || (self.source().is_none() && matches(&contents.decoded()))
     }
 
     /// Compares a scroll and its file, if it has one, with what was exported.
-    pub fn step(&self, at: &Coordinate, file: Option<&[u8]>, scroll: &[u8]) -> Step {
+    pub fn step(&self, at: &Coordinate, file: Option<&Fingerprint>, scroll: &Fingerprint) -> Step {
         let exported = self.get(at).map(|_| Version::Exported);
         let version = |contents| {
             if self.is_unchanged(at, contents) {
@@ -150,12 +193,6 @@ fn without_mark(key: &str) -> &str {
 fn spellings<'a>(names: impl Iterator<Item = &'a str>) -> HashMap<String, String> {
     let unusual = names.map(|name| (normalized(name), name)).filter(|(usual, name)| usual != name);
     unusual.map(|(usual, name)| (usual.into_owned(), name.to_owned())).collect()
-}
-
-/// A text in UTF-8 without its byte order mark, which is what releases up to 0.3.0 recorded. Other
-/// bytes stay as they are.
-pub fn decoded(bytes: &[u8]) -> Vec<u8> {
-    text_file::decode_marked(bytes).map_or_else(|_| bytes.to_vec(), |text| text.as_bytes().to_vec())
 }
 
 /// Identifies the scrolls below a path; `None` if the ranch is too old to identify the tenant.

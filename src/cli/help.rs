@@ -8,7 +8,7 @@ const EVERYDAY: &str = "Commands for notes and files";
 const GROUPS: [(&str, &str); 4] = [
     ("Commands for logging in", "login whoami context"),
     ("Commands for agents and scripts", "mcp watch lock touch completions"),
-    ("Commands for tenants and backups", "tenant admin-key backup verify restore"),
+    ("Commands for tenants and backups", "usage tenant admin-key backup verify restore"),
     (
         "Commands for operators",
         "up node router upgrade status cluster certs verify-state doctor recover debug bench",

@@ -11,7 +11,7 @@ use super::options::ClientArgs;
 use super::ranges::{self, ReportArgs};
 use super::scroll::{phext_clause, phext_client, print_response};
 use super::tenant::cell;
-use super::{output, time};
+use super::{output, time, usage};
 
 /// Maximum versions of one request.
 const PAGE: u64 = 1_000;
@@ -81,7 +81,7 @@ pub struct RevertArgs {
 
 /// Prints the versions of a scroll, newest first.
 pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
-    let client = phext_client(args.client)?;
+    let mut client = phext_client(args.client)?;
     if args.erase {
         return ranges::erase_history(&client, &args.at).await;
     }
@@ -108,10 +108,16 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
         }
         columns.extend(version.get("media_type").map(|name| cell(Some(name))));
         columns.extend(version.get("c").map(|c| format!("as {}", cell(Some(c)))));
+        columns.extend(version.get("dropped").map(|_| "no longer kept".to_owned()));
         output::line(&columns.join("\t"))?;
     }
     if found.results.is_empty() {
         output::notice(&format!("{} has no versions{}", args.at, phext_clause("in", &client)));
+    }
+    // The list is right without this notice, and older ranches cannot give it.
+    client.http = client.http.without_retries();
+    if let Some(usage) = client.usage().await.ok().filter(|it| it.history_complete_from > 0) {
+        output::notice(&format!("the history is complete {}", usage::completeness(&usage)));
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ mod exported;
 mod find;
 mod folder;
 mod installation;
+mod listed;
 mod migrate;
 mod reconcile;
 mod report;
@@ -21,15 +22,16 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
-use ranch_proto::Coordinate;
 use ranch_proto::phext::PhextReadError;
 use ranch_proto::plural::{counted, counted_as};
+use ranch_proto::{Coordinate, media_type};
 use serde_json::json;
 
-use super::api::Contents;
+use super::api::TransferError;
 use super::error::{CliError, CommandError};
 use super::http::{Call, ClientError, Http};
 use super::options::{AdminArgs, AdminKeyArg, ClientArgs, LocalArgs};
+use super::payload::Payload;
 use super::{output, secrets, windows_paths};
 pub use chain::has_chain_byte;
 use find::Selection;
@@ -195,7 +197,7 @@ pub enum ImportError {
         "stopped at {at} of {name}, at least {} stored: {source}",
         counted_as(*stored, "scroll is", "scrolls are")
     )]
-    Stopped { name: String, at: Coordinate, stored: u64, source: Box<ClientError> },
+    Stopped { name: String, at: Coordinate, stored: u64, source: Box<TransferError> },
     #[error(
         "the ranch does not list {} of {name}, such as {first}: import again, unless somebody has \
          deleted scrolls meanwhile",
@@ -319,10 +321,12 @@ struct Totals {
 
 impl Totals {
     /// The totals of one scroll.
-    fn of(contents: &Contents) -> Self {
+    fn of(payload: &Payload) -> Self {
         let is_lossy = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
-        let with_lost_text = contents.text().is_some_and(is_lossy).into();
-        Self { scrolls: 1, bytes: contents.bytes.len() as u64, with_lost_text, checksum: None }
+        let text = payload.source.in_memory().filter(|_| payload.media_type.is_none());
+        let text = text.filter(|text| media_type::is_text(text));
+        let with_lost_text = text.is_some_and(|it| str::from_utf8(it).is_ok_and(is_lossy)).into();
+        Self { scrolls: 1, bytes: payload.size(), with_lost_text, checksum: None }
     }
 
     /// The sum has no checksum.

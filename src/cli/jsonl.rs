@@ -1,14 +1,20 @@
 //! Scrolls as lines of JSON. Exports and archives use them for scrolls that phext text cannot hold:
 //! files, texts at named coordinates, and those that would need gigabytes of delimiters.
 
+mod long_line;
+
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use ranch_proto::Coordinate;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
-use super::api::Contents;
 use super::error::CliError;
+use super::payload::{Payload, temporary_file_error};
+pub use long_line::read as read_line;
 
 /// File with the scrolls of all phexts in an archive.
 pub const ARCHIVE_FILE: &str = "named-scrolls.jsonl";
@@ -16,6 +22,8 @@ pub const ARCHIVE_FILE: &str = "named-scrolls.jsonl";
 pub const EXPORT_SUFFIX: &str = ".named-scrolls.jsonl";
 /// Suffix of files with phext text.
 pub const PHEXT_SUFFIX: &str = ".phext";
+/// Bytes of a large file that are encoded at once. A multiple of three needs no padding.
+const ENCODED_BYTES: u64 = 3 << 18;
 
 /// One scroll, as it is read.
 #[derive(Debug, Deserialize)]
@@ -29,20 +37,49 @@ pub struct Line {
     /// The bytes of a file, instead of a text.
     pub base64: Option<String>,
     pub media_type: Option<String>,
+    pub mtime_ms: Option<i64>,
+    #[serde(default)]
+    pub executable: bool,
 }
 
-/// Appends the line of a scroll, without its phext.
-pub fn add_line(at: &Coordinate, contents: &Contents, out: &mut Vec<u8>) -> Result<(), CliError> {
-    #[derive(Serialize)]
-    struct Written<'a> {
-        c: String,
-        #[serde(flatten)]
-        contents: &'a Contents,
+/// One scroll, as it is written.
+#[derive(Serialize)]
+struct Written<T> {
+    c: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mtime_ms: Option<i64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    executable: bool,
+    #[serde(flatten)]
+    contents: T,
+}
+
+/// Passes the line of a scroll, without its phext, to `write`. A large file takes several calls.
+pub fn write_line(
+    at: &Coordinate,
+    payload: &Payload,
+    mut write: impl FnMut(&[u8]) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    if payload.source.in_memory().is_some() {
+        let mut line = encode(at, payload, payload.contents().map_err(temporary_file_error)?)?;
+        line.push(b'\n');
+        return write(&line);
     }
-    serde_json::to_writer(&mut *out, &Written { c: at.to_string(), contents })
-        .map_err(|error| CliError::Output { source: error.into() })?;
-    out.push(b'\n');
-    Ok(())
+    let mut start = encode(at, payload, json!({"media_type": payload.media_type}))?;
+    start.pop();
+    start.extend_from_slice(br#","base64":""#);
+    write(&start)?;
+    for offset in (0..payload.size()).step_by(ENCODED_BYTES as usize) {
+        let piece = payload.source.read(offset..payload.size().min(offset + ENCODED_BYTES));
+        write(BASE64_STANDARD.encode(piece.map_err(temporary_file_error)?).as_bytes())?;
+    }
+    write(b"\"}\n")
+}
+
+fn encode(at: &Coordinate, of: &Payload, contents: impl Serialize) -> Result<Vec<u8>, CliError> {
+    let (mtime_ms, executable) = (of.attributes.mtime_ms, of.attributes.executable == Some(true));
+    let line = serde_json::to_vec(&Written { c: at.to_string(), mtime_ms, executable, contents });
+    line.map_err(|error| CliError::Output { source: error.into() })
 }
 
 /// Whether the name of a file says that it has phext text.

@@ -90,6 +90,17 @@ pub fn is_input_a_file() -> bool {
     winapi_util::file::typ(winapi_util::HandleRef::stdin()).is_ok_and(|kind| kind.is_disk())
 }
 
+/// Standard input as a file, with its position.
+#[cfg(unix)]
+pub fn input_file() -> io::Result<File> {
+    std::os::fd::AsFd::as_fd(&io::stdin()).try_clone_to_owned().map(File::from)
+}
+
+#[cfg(windows)]
+pub fn input_file() -> io::Result<File> {
+    std::os::windows::io::AsHandle::as_handle(&io::stdin()).try_clone_to_owned().map(File::from)
+}
+
 /// Moves the cursor of the terminal on standard error to the beginning of its line, and clears the
 /// line.
 pub fn clear_line() {

@@ -1,44 +1,27 @@
 //! `ranch read`, `write`, `append`, `delete` and `list`.
 
-use serde_json::json;
+mod input;
+pub mod read;
+
 use std::io::{self, IsTerminal as _};
 
-use bytes::Bytes;
 use clap::Args;
 use ranch_api::history::VersionOp;
 use ranch_proto::{Coordinate, Pattern, media_type};
-use tokio::io::AsyncReadExt;
+use serde_json::json;
 
-use super::api::{Contents, PAGE, Page, PhextClient, Precondition, Reply, Scroll};
+use super::api::{
+    Contents, PAGE, Page, PhextClient, Precondition, Reply, SMALL_BYTES, Transfers, Upload,
+};
 use super::error::CliError;
 use super::history::revert_command;
 use super::listing;
-use super::options::{ClientArgs, LocalArgs};
+use super::options::ClientArgs;
 use super::ranges::{self, ReportArgs};
-use super::secrets::{self, SecretError};
-use super::{output, platform, text_folder, time, windows_paths};
+use super::{output, payload, text_folder, time, windows_paths};
 
 /// Maximum time to live that a ranch accepts, in seconds.
 pub const TTL_S_MAX: u64 = 315_360_000;
-
-/// Arguments of `ranch read`.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  ranch read notes/todo --phext journal
-  ranch read pictures/horse.png > horse.png
-  ranch read notes/todo --at '2026-01-02 15:30'      in the time zone of this machine
-  ranch read notes/todo --at 2026-01-02T03:04:05Z")]
-pub struct ReadArgs {
-    /// Path or coordinate of the scroll.
-    #[arg(value_name = "PATH", value_parser = Coordinate::parse)]
-    at: Coordinate,
-    /// Print the text of this revision, time or age, such as `10m` [default: the current text].
-    #[arg(long = "at", visible_alias = "as-of", value_name = "REVISION|TIME|AGE")]
-    #[arg(value_parser = time::past_moment())]
-    moment: Option<String>,
-    #[command(flatten)]
-    client: ClientArgs,
-}
 
 /// Arguments of `ranch write`.
 #[derive(Debug, Args)]
@@ -168,39 +151,6 @@ pub struct ListArgs {
     client: ClientArgs,
 }
 
-/// Prints one scroll.
-pub async fn read(args: ReadArgs) -> Result<(), CliError> {
-    let client = phext_client(args.client)?;
-    if output::is_json() {
-        return read_json(&client, args.at, args.moment.as_deref()).await;
-    }
-    if let Some(moment) = args.moment {
-        return output::scroll(&client.read_version(&args.at, &moment).await?);
-    }
-    let Some(text) = client.read(&args.at).await? else {
-        return Err(no_scroll(&client, args.at));
-    };
-    output::scroll(&text)
-}
-
-async fn read_json(
-    client: &PhextClient,
-    at: Coordinate,
-    moment: Option<&str>,
-) -> Result<(), CliError> {
-    let Scroll { contents, revision, ttl_s, .. } = match client.read_scroll(&at, moment).await {
-        Err(error) if error.is_not_found() && moment.is_none() => {
-            return Err(no_scroll(client, at));
-        }
-        scroll => scroll?,
-    };
-    let mut scroll = json!(contents);
-    scroll["coordinate"] = at.to_string().into();
-    scroll["revision"] = revision.into();
-    scroll["ttl_s"] = ttl_s.into();
-    output::json(&scroll)
-}
-
 fn no_scroll(client: &PhextClient, at: Coordinate) -> CliError {
     CliError::NoScroll { at, place: phext_clause("in", client) }
 }
@@ -214,10 +164,25 @@ pub fn phext_clause(preposition: &str, client: &PhextClient) -> String {
 /// Replaces one scroll.
 pub async fn write(args: WriteArgs) -> Result<(), CliError> {
     let asks_to_delete = args.text.as_deref() == Some("") && args.media_type.is_none();
-    let text = read_text(args.text, &args.at, &args.client, args.allow_secrets).await?;
+    let source = input::read(args.text, &args.at, &args.client, args.allow_secrets).await?;
     let absent = args.if_absent.then_some(Precondition::Absent);
     let only_if = absent.or(args.if_revision.map(Precondition::Revision));
     let (client, at) = (phext_client(args.client)?, args.at);
+    let ttl_s = args.ttl.map(|seconds| seconds.to_string());
+    let ttl = ttl_s.as_deref().map(|seconds| ("ttl_s", seconds));
+    let expiry = ttl.or(args.keep_ttl.then_some(("keep_ttl", "true")));
+    let is_named_like_file = at.path().is_some_and(|path| text_folder::is_named_like_file(&path));
+    let may_be_file = args.media_type.is_some() || (is_named_like_file && !asks_to_delete);
+    if source.size() > SMALL_BYTES {
+        if !may_be_file && !payload::is_text(&source).map_err(input::error)? {
+            return Err(CliError::NotText);
+        }
+        let (address, media_type) = (at.to_string(), args.media_type.as_deref());
+        let pairs = expiry.as_slice();
+        let upload = Upload { media_type, only_if, pairs, ..Upload::new(&address, &source) };
+        return print_response(&at, &Box::pin(write_large(&client, upload)).await?);
+    }
+    let text = source.read(0..source.size()).map_err(input::error)?;
     if text.is_empty() && !asks_to_delete && args.media_type.is_none() {
         // Empty input may mean that the command that should provide it has failed, so it must not
         // delete the scroll.
@@ -226,12 +191,8 @@ pub async fn write(args: WriteArgs) -> Result<(), CliError> {
             response => print_response(&at, &response?),
         };
     }
-    let deletes = asks_to_delete && client.read(&at).await?.is_some();
-    let ttl_s = args.ttl.map(|seconds| seconds.to_string());
-    let ttl = ttl_s.as_deref().map(|seconds| ("ttl_s", seconds));
-    let expiry = ttl.or(args.keep_ttl.then_some(("keep_ttl", "true")));
-    let is_named_like_file = at.path().is_some_and(|path| text_folder::is_named_like_file(&path));
-    let response = if args.media_type.is_some() || (is_named_like_file && !asks_to_delete) {
+    let deletes = asks_to_delete && exists(&client, &at).await?;
+    let response = if may_be_file {
         let contents = Contents { bytes: text, media_type: args.media_type };
         client.write_contents(&at, &contents, only_if, expiry.as_slice()).await?
     } else {
@@ -247,13 +208,30 @@ pub async fn write(args: WriteArgs) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Whether there is a scroll. A large one is not downloaded.
+async fn exists(client: &PhextClient, at: &Coordinate) -> Result<bool, CliError> {
+    match client.open(&at.to_string(), None).await {
+        Err(error) if error.is_not_found() => Ok(false),
+        opened => Ok(opened.map(|_| true)?),
+    }
+}
+
+async fn write_large(client: &PhextClient, upload: Upload<'_>) -> Result<Reply, CliError> {
+    let transfers = Transfers::new(client).await?;
+    let bar = output::progress_bytes(upload.source.size(), "writing");
+    let reply = transfers.upload(upload, |bytes| bar.set_position(bytes)).await;
+    bar.finish_and_clear();
+    reply.map_err(payload::transfer_error(input::error))
+}
+
 fn parse_media_type(given: &str) -> Result<String, &'static str> {
     media_type::parse(given).ok_or("expected a media type like image/png")
 }
 
 /// Appends to one scroll.
 pub async fn append(args: AppendArgs) -> Result<(), CliError> {
-    let text = read_text(args.text, &args.at, &args.client, args.allow_secrets).await?;
+    let source = input::read(args.text, &args.at, &args.client, args.allow_secrets).await?;
+    let text = source.read(0..source.size()).map_err(input::error)?;
     print_response(&args.at, &phext_client(args.client)?.append(&args.at, text, args.ttl).await?)
 }
 
@@ -297,18 +275,22 @@ async fn is_folder(client: &PhextClient, path: &str) -> Result<bool, CliError> {
 
 /// Says that a scroll was deleted, and how to undo it.
 async fn report_deletion(client: &PhextClient, at: &Coordinate) {
-    // The deletion has succeeded, whether or not the history can be read.
-    let versions = client.history(at, 2, None).await.unwrap_or_default().results;
-    let undo = match &versions[..] {
-        [last, before] if last.op == VersionOp::Delete => {
-            format!(
-                "to undo this, run: {}",
-                revert_command(client, &at.to_string(), before.revision)
-            )
-        }
-        _ => "`ranch history` lists the versions that can be restored".to_owned(),
+    let undo = match undo_of_deletion(client, &at.to_string()).await {
+        Some(command) => format!("to undo this, run: {command}"),
+        None => "`ranch history` lists the versions that can be restored".to_owned(),
     };
     output::notice(&format!("deleted {at}; {undo}"));
+}
+
+/// The command that brings back a scroll that was just deleted, if the history has kept it.
+pub async fn undo_of_deletion(client: &PhextClient, at: &str) -> Option<String> {
+    // The deletion has succeeded, whether or not the history can be read.
+    match &client.history(&at, 2, None).await.ok()?.results[..] {
+        [last, before] if last.op == VersionOp::Delete && !before.dropped => {
+            Some(revert_command(client, at, before.revision))
+        }
+        _ => None,
+    }
 }
 
 /// Prints coordinates, page by page.
@@ -395,30 +377,4 @@ pub fn print_response(at: &Coordinate, reply: &Reply) -> Result<(), CliError> {
         &json!({"coordinate": at.to_string(), "revision": reply.revision, "bytes": bytes}),
         text,
     )
-}
-
-/// The argument, or else standard input. The user has chosen an argument, but may not know what is
-/// in a file or in the output of a program, so only the input is searched for secrets.
-async fn read_text(
-    argument: Option<String>,
-    at: &Coordinate,
-    client: &ClientArgs,
-    allows_secrets: bool,
-) -> Result<Bytes, CliError> {
-    if let Some(text) = argument.filter(|text| text != "-") {
-        return Ok(text.into());
-    }
-    let mut text = Vec::new();
-    let read = tokio::io::stdin().read_to_end(&mut text).await;
-    read.map_err(|source| CliError::Input { source })?;
-    if !allows_secrets {
-        let secrets = secrets::known(&[client.key.as_ref()], &LocalArgs::default());
-        let is_file = platform::is_input_a_file();
-        let found =
-            if is_file { secrets.in_file(&at.name(), &text) } else { secrets.in_text(&text) };
-        if let Some(finding) = found {
-            return Err(SecretError { name: "standard input".to_owned(), finding }.into());
-        }
-    }
-    Ok(text.into())
 }

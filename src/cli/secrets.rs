@@ -1,10 +1,11 @@
 //! The keys that a command knows, so that it can keep them out of what it uploads.
 
-use std::env;
+use std::{env, io};
 
 use ranch_api::secrets::{Finding, Secrets};
 use ranch_proto::api_key::Secret;
 
+use super::api::Source;
 use super::contexts::{Context, Contexts};
 use super::error::CommandError;
 use super::key_file;
@@ -22,6 +23,15 @@ pub struct SecretError {
 }
 
 impl CommandError for SecretError {}
+
+/// Searches a file with this name, or else a text.
+pub fn find(secrets: &Secrets, name: Option<&str>, source: &Source) -> io::Result<Option<Finding>> {
+    match (source.in_memory(), name) {
+        (Some(bytes), Some(name)) => Ok(secrets.in_file(name, bytes)),
+        (Some(text), None) => Ok(secrets.in_text(text)),
+        (None, _) => secrets.in_pieces(name, source.pieces()),
+    }
+}
 
 /// Knows the given keys, and those in the environment, the contexts and this machine's data
 /// directory.

@@ -75,6 +75,8 @@ macro_rules! tool_call {
 pub const SCROLLS: &[Row] = &[
     row("login --json", &["\"tenant_id\": \"{t}\""]),
     row("whoami --json", &["\"tenant_id\": \"{t}\""]),
+    row("usage", &["in 2 scrolls", "from the beginning"]),
+    row("read large.md --output saved.md", &["file saved.md = LARGE"]).tenant(Tenant::Large),
     row("read large.md", &["stdout = LARGE"]).tenant(Tenant::Large),
     row("write new.md", &["scroll new.md = LARGE @4"]).input("LARGE"),
     row("write new.md straw --if-absent", &["scroll new.md = straw @4"]),

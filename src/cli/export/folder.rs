@@ -6,27 +6,28 @@
 //! digests of the exported texts, because the history may be too short.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path};
 
 use ranch_api::history::VersionOp;
 use ranch_proto::plural::counted;
-use ranch_proto::{Coordinate, atomic_file};
+use ranch_proto::{Coordinate, atomic_file, media_type};
 use ranch_sync::names::folders_of;
 use ranch_sync::plan::Step;
 use serde_json::json;
 
-use super::super::api::{Contents, PhextClient};
-use super::super::download::Destination;
+use super::super::api::{Attributes, Metadata, PhextClient, Source};
 use super::super::error::CliError;
-use super::super::export_record::{Record, decoded};
+use super::super::export_record::Record;
+use super::super::fingerprint::Fingerprint;
+use super::super::payload::{self, Payload, temporary_file_error};
 use super::super::scroll::phext_clause;
 use super::super::text_folder::{self, FolderEntry, Scope, is_hidden};
-use super::super::{jsonl, output, platform};
-use super::ExportError;
+use super::super::{download, jsonl, output, platform};
 use super::file_names::FileNames;
 use super::unnamed::UnnamedFile;
+use super::{ExportError, Exported, Place};
 
 /// Maximum versions of a scroll that are listed, and maximum versions that are read, to recognize a
 /// file.
@@ -65,7 +66,7 @@ struct KeptFile {
 /// What is at the path of a file.
 enum Local {
     NoFile,
-    Text(Vec<u8>),
+    File(Fingerprint),
     Unreadable,
 }
 
@@ -109,19 +110,20 @@ impl<'a> FolderExport<'a> {
     ///
     /// # Errors
     /// When the disk is full, or a file may not be written.
-    pub fn scrolls(&mut self, scrolls: &[(Coordinate, Contents)]) -> Result<(), CliError> {
+    pub(super) fn scrolls(&mut self, scrolls: &[Exported]) -> Result<(), CliError> {
         for group in scrolls.chunks(UnnamedFile::count_max()) {
-            let targets = group.iter().filter_map(|(at, contents)| {
-                let name = self.record.file_of(at)?;
-                let path = self.is_free(&name).then(|| self.folder.join(&name));
-                Some((at, name, path, &contents.bytes[..]))
+            let targets = group.iter().filter_map(|scroll| {
+                let name = self.record.file_of(&scroll.at)?;
+                let may_be_new = matches!(scroll.place, Place::Elsewhere) && self.is_free(&name);
+                let path = may_be_new.then(|| self.folder.join(&name));
+                Some((scroll, name, path))
             });
             let targets: Vec<_> = targets.collect();
             let files =
-                targets.iter().filter_map(|(.., path, text)| Some((path.as_deref()?, *text)));
+                targets.iter().filter_map(|(it, _, path)| Some((path.as_deref()?, &it.payload)));
             let mut unnamed = UnnamedFile::write_all(&files.collect::<Vec<_>>()).into_iter();
-            for (at, name, path, text) in targets {
-                self.scroll(at, name, text, path.and_then(|_| unnamed.next()?))?;
+            for (scroll, name, path) in targets {
+                self.scroll(scroll, name, path.and_then(|_| unnamed.next()?))?;
             }
         }
         Ok(())
@@ -135,23 +137,28 @@ impl<'a> FolderExport<'a> {
     /// Writes the file of a scroll. `unnamed` has its text, and is used if there is no file yet.
     fn scroll(
         &mut self,
-        at: &Coordinate,
+        scroll: &Exported,
         name: String,
-        text: &[u8],
         unnamed: Option<UnnamedFile>,
     ) -> Result<(), CliError> {
+        let (at, path) = (&scroll.at, self.folder.join(&name));
         if !self.is_free(&name) || !self.names.claim(&name) {
             self.left_out.push(at.clone());
             return Ok(());
         }
-        let (path, digest) = (self.folder.join(&name), self.record.digest(at, text));
+        let (text, local) = match &scroll.place {
+            Place::InFolder(same) => (same.clone(), Some(Local::File(same.clone()))),
+            _ => (Fingerprint::of(&scroll.payload.source).map_err(temporary_file_error)?, None),
+        };
+        let digest = self.record.digest(at, &text);
         if unnamed.is_some_and(|file| file.link(&path)) {
-            self.add(at, name, digest, text);
+            self.add(scroll, name, digest);
             return Ok(());
         }
-        let step = match read(&path) {
-            Local::Text(local) if local == text => {
-                self.add(at, name, digest, text);
+        let step = match local.unwrap_or_else(|| read(&path)) {
+            Local::File(local) if local == text => {
+                update_attributes(&path, scroll.payload.attributes);
+                self.add(scroll, name, digest);
                 return Ok(());
             }
             Local::NoFile => {
@@ -165,26 +172,27 @@ impl<'a> FolderExport<'a> {
             Local::Unreadable => Step::Merge,
             // Releases up to 0.3.0 decoded the files of folders, and doubled byte order marks.
             // Such a file must equal its record, or an import would take it for an edit.
-            Local::Text(local) => match self.record.step(at, Some(&decoded(&local)), text) {
+            Local::File(local) => match self.record.step(at, Some(&local.decoded()), &text) {
                 Step::Nothing | Step::Download => Step::Download,
-                _ => self.record.step(at, Some(&local), text),
+                _ => self.record.step(at, Some(&local), &text),
             },
         };
         if matches!(step, Step::Upload | Step::Merge) && !self.overwrite {
             let may_be_outdated = step == Step::Merge;
             self.kept.insert(name, KeptFile { at: at.clone(), may_be_outdated, digest });
-        } else if write(&path, text)? {
-            self.add(at, name, digest, text);
+        } else if write(&path, scroll)? {
+            self.add(scroll, name, digest);
         } else {
             self.left_out.push(at.clone());
         }
         Ok(())
     }
 
-    /// Records that a file has the text of its scroll.
-    fn add(&mut self, at: &Coordinate, name: String, digest: String, text: &[u8]) {
-        self.bytes += text.len() as u64;
+    /// Records that a file has the contents of its scroll.
+    fn add(&mut self, Exported { at, payload, .. }: &Exported, name: String, digest: String) {
+        self.bytes += payload.size();
         self.record.set(at, Some(digest));
+        self.record.set_media_type(&name, chosen_type(&name, payload));
         self.files.insert(name, at.clone());
     }
 
@@ -193,7 +201,7 @@ impl<'a> FolderExport<'a> {
     fn make_room(&mut self, file: &str) -> Result<(), CliError> {
         for name in folders_of(file) {
             let path = self.folder.join(name);
-            let (Ok(at), Local::Text(local)) = (self.record.scope.coordinate(name), read(&path))
+            let (Ok(at), Local::File(local)) = (self.record.scope.coordinate(name), read(&path))
             else {
                 continue;
             };
@@ -201,7 +209,7 @@ impl<'a> FolderExport<'a> {
                 fs::remove_file(&path).map_err(CliError::file("remove", &path))?;
                 self.record.set(&at, None);
                 if let Some(at) = self.files.remove(name) {
-                    self.bytes -= local.len() as u64;
+                    self.bytes -= local.size();
                     self.left_out.push(at);
                 }
             }
@@ -223,13 +231,13 @@ impl<'a> FolderExport<'a> {
         let outdated: Vec<_> =
             outdated.map(|(name, file)| (name.clone(), file.at.clone())).collect();
         for (name, at) in outdated {
-            if let Local::Text(local) = read(&self.folder.join(&name))
+            if let Local::File(local) = read(&self.folder.join(&name))
                 && is_in_history(self.scrolls, &at, &local).await
-                && let Some(text) = self.scrolls.read(&at).await?
+                && let Some(current) = Box::pin(read_current(self.scrolls, &at)).await?
             {
                 self.kept.remove(&name);
                 self.record.set(&at, Some(self.record.digest(&at, &local)));
-                self.scroll(&at, name, &text, None)?;
+                self.scroll(&Exported::new(at, current), name, None)?;
             }
         }
         Ok(())
@@ -243,6 +251,7 @@ impl<'a> FolderExport<'a> {
     /// out.
     pub fn finish(mut self, source: Option<String>) -> Result<(), CliError> {
         fs::create_dir_all(self.folder).map_err(CliError::file("create", self.folder))?;
+        download::remove_unfinished(self.folder);
         let present = list(self.folder)?.into_iter().filter(|entry| entry.is_file);
         let present: BTreeSet<_> = present.filter_map(|entry| entry.name).collect();
         self.record.retain(|name| present.contains(name) || self.files.contains_key(name));
@@ -311,18 +320,49 @@ fn list(folder: &Path) -> Result<Vec<FolderEntry>, CliError> {
     text_folder::list(folder).map_err(CliError::file("read", folder))
 }
 
+/// The media type of a file, unless an import of the file would get the same one.
+fn chosen_type(name: &str, payload: &Payload) -> Option<String> {
+    let usual = || media_type::of_path(name).unwrap_or(media_type::UNKNOWN);
+    let is_text = || payload::is_text(&payload.source).unwrap_or(false);
+    payload.media_type.clone().filter(|stored| stored != usual() || is_text())
+}
+
+/// Gives a file that has the right contents the attributes of its scroll.
+fn update_attributes(path: &Path, wanted: Attributes) {
+    let differs = |found: Attributes| {
+        wanted.mtime_ms.is_some_and(|it| found.mtime_ms != Some(it))
+            || wanted.executable.zip(found.executable).is_some_and(|(one, other)| one != other)
+    };
+    if fs::metadata(path).is_ok_and(|found| differs(Attributes::of_file(&found)))
+        && let Ok(file) = File::options().read(true).write(cfg!(windows)).open(path)
+    {
+        download::set_attributes(&file, wanted);
+    }
+}
+
+async fn read_current(scrolls: &PhextClient, at: &Coordinate) -> Result<Option<Payload>, CliError> {
+    match scrolls.open(&at.to_string(), None).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        opened => {
+            let (metadata, reader) = opened?;
+            Payload::receive(metadata.unwrap_or_default(), reader).await.map(Some)
+        }
+    }
+}
+
 /// Whether the history is known to have this text as a version of a scroll.
-async fn is_in_history(scrolls: &PhextClient, at: &Coordinate, text: &[u8]) -> bool {
+async fn is_in_history(scrolls: &PhextClient, at: &Coordinate, text: &Fingerprint) -> bool {
     let Ok(page) = scrolls.history(at, LISTED_VERSIONS_MAX, None).await else { return false };
-    let decoded = decoded(text);
-    let texts = [text, &decoded];
-    let has_length = |bytes: u64| texts.iter().any(|text| text.len() as u64 == bytes);
+    let texts = [text.clone(), text.decoded()];
+    let has_length = |bytes: u64| texts.iter().any(|text| text.size() == bytes);
     // A deletion has no bytes, like an empty file.
     let versions = page.results.iter().filter(|version| version.op != VersionOp::Delete);
     let candidates = versions.filter(|version| has_length(version.bytes));
     for version in candidates.take(READ_VERSIONS_MAX) {
-        let found = scrolls.read_version(at, &version.revision.to_string()).await;
-        if found.is_ok_and(|found| texts.contains(&&found[..])) {
+        let (revision, size) = (version.revision, version.bytes);
+        let version = Metadata { revision, size, ..Metadata::default() };
+        let found = Fingerprint::of_stored(scrolls, &at.to_string(), &version).await;
+        if found.is_ok_and(|found| texts.contains(&found)) {
             return true;
         }
     }
@@ -331,7 +371,10 @@ async fn is_in_history(scrolls: &PhextClient, at: &Coordinate, text: &[u8]) -> b
 
 fn read(path: &Path) -> Local {
     match fs::metadata(path) {
-        Ok(found) if found.is_file() => fs::read(path).map_or(Local::Unreadable, Local::Text),
+        Ok(found) if found.is_file() => {
+            let source = File::open(path).and_then(Source::file);
+            source.and_then(|it| Fingerprint::of(&it)).map_or(Local::Unreadable, Local::File)
+        }
         Ok(found) if !found.is_dir() => Local::Unreadable,
         // If something is in the way, the write fails and names the cause.
         _ => Local::NoFile,
@@ -340,14 +383,11 @@ fn read(path: &Path) -> Local {
 
 /// Writes a file. Returns false if there cannot be such a file, for example because another scroll
 /// needs a folder of its name.
-fn write(path: &Path, text: &[u8]) -> Result<bool, CliError> {
+fn write(path: &Path, scroll: &Exported) -> Result<bool, CliError> {
     let parent = atomic_file::parent(path);
+    let complete = if let Place::Downloaded(file) = &scroll.place { Some(&**file) } else { None };
     let written = fs::create_dir_all(parent).map_err(CliError::file("create", parent));
-    let written = written.and_then(|()| {
-        let mut file = Destination::open(path)?;
-        file.write(text)?;
-        file.finish()
-    });
+    let written = written.and_then(|()| download::store(path, &scroll.payload, complete));
     match written {
         Ok(()) => Ok(true),
         Err(CliError::File { source, .. }) if is_about_name(&source) => Ok(false),
@@ -375,8 +415,9 @@ mod tests {
         let http = test_server::start(Vec::new()).await;
         let scrolls = PhextClient { http, phext: Some(phext.to_owned()), tenant: None };
         let mut export = FolderExport::new(folder, &scrolls, "notes/", false).unwrap();
-        let scroll =
-            |(at, text): &(&str, &str)| (at.parse().unwrap(), Contents::new((*text).to_owned()));
+        let scroll = |(at, text): &(&str, &str)| {
+            Exported::new(at.parse().unwrap(), Payload::of_bytes((*text).to_owned()))
+        };
         export.scrolls(&texts.iter().map(scroll).collect::<Vec<_>>()).unwrap();
         export.finish(None).map_err(|error| error.to_string())
     }

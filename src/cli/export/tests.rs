@@ -76,14 +76,14 @@ fn writes_the_same_phext_text_as_phext_writer() {
     let mut export = Export::new(&file, None).unwrap();
     for (at, text) in scrolls {
         writer.write(at, text.as_bytes(), &mut expected).unwrap();
-        export.scroll(&Coordinate::Numeric(at), &Contents::new(text)).unwrap();
+        export.scroll(&Coordinate::Numeric(at), &Payload::of_bytes(text)).unwrap();
     }
     // There are four billion delimiters before it.
     let too_far = Coordinate::Numeric([2, 1, 1, 1, 5, 1, 1, 1, u32::MAX]);
-    export.scroll(&too_far, &Contents::new("too far")).unwrap();
+    export.scroll(&too_far, &Payload::of_bytes("too far")).unwrap();
     // An import would mistake these bytes for the end of a chain.
     export
-        .scroll(&Coordinate::Numeric([3, 1, 1, 1, 1, 1, 1, 1, 1]), &Contents::new("\u{3}"))
+        .scroll(&Coordinate::Numeric([3, 1, 1, 1, 1, 1, 1, 1, 1]), &Payload::of_bytes("\u{3}"))
         .unwrap();
     let done = export.finish().unwrap();
     assert_eq!((done.count, done.bytes), (5, expected.len() as u64));

@@ -7,6 +7,8 @@
 use std::fs::File;
 use std::path::Path;
 
+use super::super::payload::Payload;
+
 /// Number of files from which a flush of the whole file system is worth its cost.
 #[cfg(target_os = "linux")]
 const FILES_MIN: usize = 16;
@@ -23,7 +25,7 @@ impl UnnamedFile {
     }
 
     /// Writes a file for each path that does not exist yet, and creates its folder.
-    pub fn write_all(files: &[(&Path, &[u8])]) -> Vec<Option<Self>> {
+    pub fn write_all(files: &[(&Path, &Payload)]) -> Vec<Option<Self>> {
         use std::collections::BTreeMap;
 
         use super::super::parallel;
@@ -32,7 +34,7 @@ impl UnnamedFile {
         if files.len() < FILES_MIN {
             return none();
         }
-        let written = parallel::map(files, |(path, bytes)| Self::write(path, bytes).ok());
+        let written = parallel::map(files, |(path, payload)| Self::write(path, payload).ok());
         // A flush reports the errors since its file was opened, so it uses the earliest file.
         let devices: BTreeMap<_, _> =
             written.iter().flatten().rev().map(|(device, file)| (device, &file.0)).collect();
@@ -43,7 +45,7 @@ impl UnnamedFile {
     }
 
     /// Returns the file with its device.
-    fn write(path: &Path, bytes: &[u8]) -> std::io::Result<(u64, Self)> {
+    fn write(path: &Path, payload: &Payload) -> std::io::Result<(u64, Self)> {
         use std::io::{ErrorKind, Write as _};
         use std::os::unix::fs::MetadataExt as _;
 
@@ -63,7 +65,10 @@ impl UnnamedFile {
             }
             opened => opened?,
         });
-        file.write_all(bytes)?;
+        for piece in payload.source.pieces() {
+            file.write_all(&piece?)?;
+        }
+        super::super::download::set_attributes(&file, payload.attributes);
         Ok((file.metadata()?.dev(), Self(file)))
     }
 
@@ -84,7 +89,7 @@ impl UnnamedFile {
         usize::MAX
     }
 
-    pub fn write_all(files: &[(&Path, &[u8])]) -> Vec<Option<Self>> {
+    pub fn write_all(files: &[(&Path, &Payload)]) -> Vec<Option<Self>> {
         files.iter().map(|_| None).collect()
     }
 

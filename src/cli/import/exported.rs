@@ -13,6 +13,7 @@ use ranch_sync::{Disk, State, names};
 use super::super::api::{Entry, PhextClient};
 use super::super::error::CliError;
 use super::super::export_record::{self, Record};
+use super::super::fingerprint::Fingerprint;
 use super::super::http::ClientError;
 use super::super::output;
 use super::super::text_folder::Scope;
@@ -72,8 +73,10 @@ async fn describes(
         );
     }
     // Releases up to 0.3.0 did not record the tenant, but a digest includes the address.
-    let is_unchanged =
-        |file: &FolderFile| file.contents().is_ok_and(|it| record.is_unchanged(&file.at, &it));
+    let is_unchanged = |file: &FolderFile| {
+        let contents = file.payload().ok().and_then(|it| Fingerprint::of(&it.source).ok());
+        contents.is_some_and(|it| record.is_unchanged(&file.at, &it))
+    };
     Ok(files.iter().any(is_unchanged) && !scrolls.entries(None, None).await?.results.is_empty())
 }
 
@@ -89,8 +92,11 @@ pub async fn deleted(
         record.get(&at).map(|_| (at, entry))
     });
     let checks = stream::iter(exported).map(|(at, entry)| async move {
-        let scroll = scrolls.read(&at).await?;
-        let is_changed = scroll.is_some_and(|it| record.step(&at, None, &it) != Step::DeleteRemote);
+        let is_changed = match record.fingerprint(scrolls, &at, &(&entry).into()).await {
+            // The history has dropped the listed version, so there is a newer one or none.
+            Err(error) if error.is_gone() => true,
+            scroll => record.step(&at, None, &scroll?) != Step::DeleteRemote,
+        };
         if is_changed {
             output::notice(&format!("kept: {at} has changed since the export"));
         }

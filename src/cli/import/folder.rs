@@ -4,7 +4,7 @@
 //! take longer than sending them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -12,14 +12,14 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use ranch_api::secrets::Secrets;
 use ranch_proto::Coordinate;
-use ranch_proto::phext::SCROLL_BYTES_MAX;
 use ranch_sync::names::{normalized, prefixes_of};
 
-use super::super::api::Contents;
+use super::super::api::{self, Attributes};
 use super::super::error::CliError;
 use super::super::export_record::Record;
-use super::super::parallel;
+use super::super::payload::{IN_MEMORY_BYTES_MAX, Payload};
 use super::super::text_folder::{self, FolderEntry, Scope};
+use super::super::{parallel, secrets};
 use super::Totals;
 use super::find::FoundFiles;
 use super::source::{Input, Source, SourceFormat};
@@ -42,13 +42,18 @@ pub struct FolderFile {
     pub at: Coordinate,
     path: PathBuf,
     /// The contents, if they are in memory.
-    kept: Option<Bytes>,
+    kept: Option<(Bytes, Attributes)>,
+    /// The media type that an export has recorded.
+    media_type: Option<String>,
 }
 
 impl FolderFile {
-    pub fn contents(&self) -> Result<Bytes, CliError> {
-        let read = || fs::read(&self.path).map_err(CliError::file("read", &self.path));
-        self.kept.clone().map_or_else(|| read().map(Bytes::from), Ok)
+    pub fn payload(&self) -> Result<Payload, CliError> {
+        let (source, attributes) = match self.kept.clone() {
+            Some((bytes, attributes)) => (bytes.into(), attributes),
+            None => read(&self.path).map_err(CliError::file("read", &self.path))?,
+        };
+        Ok(Payload { source, media_type: self.media_type.clone(), attributes })
     }
 }
 
@@ -84,9 +89,10 @@ pub fn find(
     secrets: Option<&Secrets>,
 ) -> FoundFiles {
     let (mut found, mut files) = (FoundFiles::default(), BTreeMap::new());
-    let mut coverage = Coverage::new(Record::read(folder, phext, scope).scope);
+    let record = Record::read(folder, phext, scope);
+    let mut coverage = Coverage::new(record.scope.clone());
     let room = AtomicUsize::new(KEPT_BYTES_MAX);
-    let checked = parallel::map(entries, |entry| check(entry, &coverage.scope, secrets, &room));
+    let checked = parallel::map(entries, |entry| check(entry, &record, secrets, &room));
     for (entry, checked) in entries.iter().zip(checked) {
         let shown = entry.path.display();
         if checked.is_err() {
@@ -128,7 +134,7 @@ enum Skip {
 /// Reads a file. `room` has the bytes that may still stay in memory.
 fn check(
     entry: &FolderEntry,
-    scope: &Scope,
+    record: &Record,
     secrets: Option<&Secrets>,
     room: &AtomicUsize,
 ) -> Result<(FolderFile, Totals), Skip> {
@@ -145,32 +151,42 @@ fn check(
     if !entry.is_file {
         return other("not a regular file");
     }
-    let bytes = read(&entry.path).map_err(|error| Skip::Problem(error.to_string()))?;
-    if let Some(finding) = secrets.and_then(|secrets| secrets.in_file(name, &bytes)) {
+    let problem = |error: io::Error| Skip::Problem(error.to_string());
+    let (source, attributes) = read(&entry.path).map_err(problem)?;
+    if let Some(known) = secrets
+        && let Some(finding) = secrets::find(known, Some(name), &source).map_err(problem)?
+    {
         return other(&format!("it contains {finding}"));
     }
-    let at = scope.coordinate(name).map_err(Skip::Problem)?;
-    let (length, contents) = (bytes.len(), Contents::new(bytes));
-    let is_kept = length <= KEPT_FILE_BYTES_MAX
-        && room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(length)).is_ok();
-    let (totals, path) = (Totals::of(&contents), entry.path.clone());
-    Ok((FolderFile { at, path, kept: is_kept.then_some(contents.bytes) }, totals))
+    let at = record.scope.coordinate(name).map_err(Skip::Problem)?;
+    let is_kept = |bytes: &&Bytes| {
+        bytes.len() <= KEPT_FILE_BYTES_MAX
+            && room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(bytes.len())).is_ok()
+    };
+    let kept = source.in_memory().filter(is_kept).map(|bytes| (bytes.clone(), attributes));
+    let payload = Payload { source, media_type: record.media_type(name).cloned(), attributes };
+    let (totals, path) = (Totals::of(&payload), entry.path.clone());
+    Ok((FolderFile { at, path, kept, media_type: payload.media_type }, totals))
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+/// Reads a small file into memory, and opens a large one.
+fn read(path: &Path) -> io::Result<(api::Source, Attributes)> {
     let file = File::open(path)?;
-    let length = file.metadata()?.len();
-    if length > SCROLL_BYTES_MAX as u64 {
-        return Err(io::Error::other("it is larger than 64 MiB"));
+    let metadata = file.metadata()?;
+    let attributes = Attributes::of_file(&metadata);
+    if metadata.len() > IN_MEMORY_BYTES_MAX {
+        return Ok((api::Source::file(file)?, attributes));
     }
-    let mut bytes = Vec::with_capacity(length as usize);
+    let mut bytes = Vec::with_capacity(metadata.len() as usize);
     // Without the adapter, the file would be asked for its size and position again.
     file.take(u64::MAX).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    Ok((Bytes::from(bytes).into(), attributes))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -192,7 +208,7 @@ mod tests {
         let found = find(dir.path(), &entries, None, Scope::new("notes", false), None);
         let scrolls = found.sources[0].scrolls().unwrap().map(Result::unwrap);
         let mut scrolls: Vec<_> =
-            scrolls.map(|scroll| (scroll.at.to_string(), scroll.contents.bytes.to_vec())).collect();
+            scrolls.map(|scroll| (scroll.at.to_string(), scroll.bytes().to_vec())).collect();
         scrolls.sort();
         let expected = files.map(|(file, bytes)| (format!("notes/{file}"), bytes.to_vec()));
         assert_eq!(scrolls, expected[..4]);

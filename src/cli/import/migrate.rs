@@ -18,13 +18,15 @@ use ranch_proto::api_key::CHOSEN_KEY_MIN;
 use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
 use ranch_proto::plural::{counted, counted_as};
 
-use super::super::api::{self, Entry, NewTenant, PhextClient};
+use super::super::api::{self, Entry, NewTenant, PhextClient, Transfers};
 use super::super::error::CliError;
 use super::super::export_record::Record;
-use super::super::history::revert_command;
+use super::super::fingerprint::Fingerprint;
 use super::super::http::{Call, ClientError, Http};
 use super::super::output;
+use super::super::scroll::undo_of_deletion;
 use super::installation::{Installation, TenantData};
+use super::listed::Listed;
 use super::reconcile::{self, Differences, FileContents};
 use super::report::{NewKey, Report};
 use super::source::{Source, SourceFormat};
@@ -44,6 +46,8 @@ pub struct Migration<'a> {
     report: &'a mut Report,
     /// Present if `--update` or `--replace` imports a folder into the scrolls that it came from.
     exported: Option<Record>,
+    /// As in [`Transfers`].
+    file_max_bytes: Option<u64>,
 }
 
 /// Shows the totals of all files.
@@ -70,7 +74,7 @@ impl<'a> Migration<'a> {
         policy: Policy,
         report: &'a mut Report,
     ) -> Self {
-        Self { http, in_flight, policy, report, exported: None }
+        Self { http, in_flight, policy, report, exported: None, file_max_bytes: None }
     }
 
     /// Stores everything that can be imported, and adds the rest to the problems of the report.
@@ -119,8 +123,11 @@ impl<'a> Migration<'a> {
             _ => {}
         }
         let mut phexts = described_phexts(tenant);
+        if !tenant.files.is_empty() {
+            self.file_max_bytes = Transfers::new(&self.scrolls(tenant, None)).await?.file_max_bytes;
+        }
         for (source, extent) in &tenant.files {
-            self.file(tenant, source, extent, &mut phexts, bar).await?;
+            Box::pin(self.file(tenant, source, extent, &mut phexts, bar)).await?;
         }
         if !phexts.is_empty() {
             bar.set_prefix("checking");
@@ -214,25 +221,25 @@ impl<'a> Migration<'a> {
         }
         let (mut in_step, mut unchanged) = (Vec::new(), 0_u64);
         let (mut refused, mut kept, counts) = (Vec::new(), Vec::new(), &mut *self.report);
-        let done = |scroll: super::source::Scroll, outcome| {
+        let done = |scroll: super::source::Scroll, found: &Fingerprint, outcome| {
             let is_refused = matches!(outcome, Outcome::Refused(_));
             // Listing the whole phext is too expensive a check for a single scroll that the ranch
             // has acknowledged.
             let is_stored = !is_one && !is_refused && !policy.dry_run;
             let is_stored = is_stored && !matches!(outcome, Outcome::Unchanged);
             if matches!(outcome, Outcome::Stored | Outcome::Replaced | Outcome::Same) {
-                let (at, bytes) = (&scroll.at, &scroll.contents.bytes);
-                let outdated = record.as_ref().filter(|it| !it.is_unchanged(at, bytes));
-                in_step.extend(outdated.map(|it| (at.clone(), it.digest(at, bytes))));
+                let at = &scroll.at;
+                let outdated = record.as_ref().filter(|it| !it.is_unchanged(at, found));
+                in_step.extend(outdated.map(|it| (at.clone(), it.digest(at, found))));
             }
             match outcome {
                 Outcome::Stored => {
                     counts.new += 1;
-                    counts.bytes += scroll.contents.bytes.len() as u64;
+                    counts.bytes += scroll.payload.size();
                 }
                 Outcome::Replaced => {
                     counts.changed += 1;
-                    counts.bytes += scroll.contents.bytes.len() as u64;
+                    counts.bytes += scroll.payload.size();
                 }
                 Outcome::Same => {}
                 Outcome::Unchanged => unchanged += 1,
@@ -250,7 +257,9 @@ impl<'a> Migration<'a> {
         };
         let (replace, dry_run) = (policy.overwrites(), policy.dry_run);
         let exported = record.as_ref().filter(|_| is_limited);
-        let upload = Upload { scrolls: &scrolls, source, bar, replace, dry_run, exported };
+        let transfers = &Transfers { client: scrolls, file_max_bytes: self.file_max_bytes };
+        let listed = &Listed::of(transfers, source, extent.scrolls).await?;
+        let upload = Upload { transfers, listed, source, bar, replace, dry_run, exported };
         upload.run(self.in_flight, done).await?;
         if !refused.is_empty() {
             let scrolls = counted_as(refused.len(), "scroll was", "scrolls were");
@@ -365,7 +374,7 @@ impl<'a> Migration<'a> {
         let verb = if self.policy.dry_run { "would delete" } else { "deleted" };
         let mut report = |Entry { coordinate, revision, .. }: &Entry| {
             output::notice(&format!("{verb}: {coordinate} (revision {revision})"));
-            first.get_or_insert_with(|| revert_command(scrolls, coordinate, *revision));
+            first.get_or_insert_with(|| coordinate.clone());
             count += 1;
             if let (Some(record), Ok(at)) = (&mut self.exported, Coordinate::parse(coordinate)) {
                 record.set(&at, None);
@@ -383,7 +392,9 @@ impl<'a> Migration<'a> {
             "{verb} {} of {holder} that {file} lacks",
             counted(count, "scroll")
         ));
-        if let Some(command) = first.filter(|_| !self.policy.dry_run) {
+        if let Some(first) = first.filter(|_| !self.policy.dry_run)
+            && let Some(command) = undo_of_deletion(scrolls, &first).await
+        {
             output::notice(&format!(
                 "while the history has them, restore each like this: {command}"
             ));

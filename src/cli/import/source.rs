@@ -1,7 +1,7 @@
 //! Reads scrolls from phext text, lines of JSON or other files.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,10 +13,11 @@ use ranch_proto::phext::{
 };
 use ranch_proto::text_file::{self, UTF8_MARK, Utf16};
 
-use super::super::api::Contents;
+use super::super::api::{self, Attributes, Contents};
 use super::super::error::CliError;
-use super::super::jsonl::Line;
-use super::super::secrets::SecretError;
+use super::super::jsonl::{self, Line};
+use super::super::payload::{self, IN_MEMORY_BYTES_MAX, Payload};
+use super::super::secrets::{self, SecretError};
 use super::super::{platform, text_folder};
 use super::folder::{FolderFile, TextFolder};
 use super::{ImportError, Totals};
@@ -25,12 +26,19 @@ use super::{ImportError, Totals};
 pub const PIECE: usize = 256 << 10;
 
 /// One scroll to import.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Scroll {
     /// The phext to store it in.
     pub phext: Arc<str>,
     pub at: Coordinate,
-    pub contents: Contents,
+    pub payload: Payload,
+}
+
+#[cfg(test)]
+impl Scroll {
+    pub fn bytes(&self) -> &[u8] {
+        self.payload.source.in_memory().unwrap()
+    }
 }
 
 /// A file of scrolls, and the phext to store them in.
@@ -155,6 +163,13 @@ impl FileRange {
         Ok(Self { file: Arc::new(file), start: 0, end, at: 0 })
     }
 
+    /// The same bytes for a transfer. The range must reach to the end of its file.
+    fn source(&self) -> io::Result<api::Source> {
+        let mut file = self.file.try_clone()?;
+        file.seek(SeekFrom::Start(self.start))?;
+        api::Source::file(file)
+    }
+
     /// Its length in bytes.
     pub fn len(&self) -> u64 {
         self.end - self.start
@@ -213,12 +228,14 @@ impl Source {
         let (mut writer, mut text_so_far) = (PhextWriter::new(), Vec::new());
         let mut checksum = Checksum::new();
         for scroll in self.scrolls()? {
-            let Scroll { at, contents, .. } = scroll?;
-            extent = extent.plus(Totals::of(&contents));
-            if let (SourceFormat::Phext, Coordinate::Numeric(at)) = (&self.form, at) {
+            let Scroll { at, payload, .. } = scroll?;
+            extent = extent.plus(Totals::of(&payload));
+            if let (SourceFormat::Phext, Coordinate::Numeric(at), Some(text)) =
+                (&self.form, at, payload.source.in_memory())
+            {
                 text_so_far.clear();
                 // The scrolls are in order, so this cannot fail.
-                let _ = writer.write(at, &contents.bytes, &mut text_so_far);
+                let _ = writer.write(at, text, &mut text_so_far);
                 checksum.update(&text_so_far);
             }
         }
@@ -252,9 +269,7 @@ impl Source {
                 buffer: vec![0; PIECE],
                 unread: 0..0,
             }),
-            SourceFormat::Lines => {
-                TextIter::Lines(BufReader::with_capacity(PIECE, input()?).split(b'\n').enumerate())
-            }
+            SourceFormat::Lines => TextIter::Lines(BufReader::with_capacity(PIECE, input()?), 0),
             SourceFormat::Text(at) => TextIter::One(Some((at.clone(), input()?))),
             SourceFormat::Folder(folder) => TextIter::Folder(folder.files.iter()),
         };
@@ -264,15 +279,18 @@ impl Source {
 
     /// Fails if a scroll contains a secret.
     fn checked(&self, scroll: Scroll) -> Result<Scroll, CliError> {
-        let Some(secrets) = &self.secrets else { return Ok(scroll) };
-        let (at, bytes) = (&scroll.at, &scroll.contents.bytes);
-        let found = match self.form {
-            SourceFormat::Text(_) => secrets.in_file(&self.name, bytes),
+        let Some(known) = &self.secrets else { return Ok(scroll) };
+        let at = &scroll.at;
+        let file = match self.form {
+            SourceFormat::Text(_) => Some(self.name.as_str().into()),
             // A large file is read again, and may have changed since the folder was checked.
-            SourceFormat::Folder(_) => secrets.in_file(&at.name(), bytes),
-            SourceFormat::Phext | SourceFormat::Lines => secrets.in_text(bytes),
+            SourceFormat::Folder(_) => Some(at.name()),
+            SourceFormat::Phext | SourceFormat::Lines => None,
         };
-        let Some(finding) = found else { return Ok(scroll) };
+        let found = secrets::find(known, file.as_deref(), &scroll.payload.source);
+        let Some(finding) = found.map_err(|error| self.read_error(error))? else {
+            return Ok(scroll);
+        };
         let name = match self.form {
             SourceFormat::Text(_) => self.name.clone(),
             _ => format!("{}, at {at},", self.name),
@@ -299,7 +317,8 @@ pub struct ScrollIter<'a> {
 
 enum TextIter<'a> {
     Phext(PhextTexts),
-    Lines(std::iter::Enumerate<io::Split<BufReader<FileRange>>>),
+    /// With the number of the last line.
+    Lines(BufReader<FileRange>, usize),
     One(Option<(Coordinate, FileRange)>),
     Folder(std::slice::Iter<'a, FolderFile>),
 }
@@ -313,36 +332,36 @@ impl ScrollIter<'_> {
                 let scroll = |(at, text)| Scroll {
                     phext,
                     at: Coordinate::Numeric(at),
-                    contents: Contents::new(text),
+                    payload: Payload::of_bytes(text),
                 };
                 Ok(next.map(scroll))
             }
-            TextIter::Lines(lines) => {
-                for (index, line) in lines {
-                    let line = line.map_err(|error| self.source.read_error(error))?;
+            TextIter::Lines(lines, number) => {
+                let read_error = |error| self.source.read_error(error);
+                while let Some((line, file)) = jsonl::read_line(lines).map_err(read_error)? {
+                    *number += 1;
                     if line.trim_ascii().is_empty() {
                         continue;
                     }
                     let line: Line = serde_json::from_slice(&line).map_err(|error| {
                         let error = error.to_string().replace(" line 1 column", " column");
-                        self.source.not_lines(format!("line {}: {error}", index + 1))
+                        self.source.not_lines(format!("line {number}: {error}"))
                     })?;
                     // An empty text means that there is no scroll.
                     if line.text.as_deref() != Some("") || line.base64.is_some() {
-                        return scroll_of(line, phext, self.source).map(Some);
+                        return scroll_of(line, file, phext, self.source).map(Some);
                     }
                 }
                 Ok(None)
             }
             TextIter::One(one) => {
                 let Some((at, input)) = one.take() else { return Ok(None) };
-                let contents = contents_of(input, &at, self.source)?;
-                Ok(contents.map(|contents| Scroll { phext, at, contents }))
+                let payload = payload_of(input, &at, self.source)?;
+                Ok(payload.map(|payload| Scroll { phext, at, payload }))
             }
             TextIter::Folder(files) => {
                 let Some(file) = files.next() else { return Ok(None) };
-                let contents = Contents::new(file.contents()?);
-                Ok(Some(Scroll { phext, at: file.at.clone(), contents }))
+                Ok(Some(Scroll { phext, at: file.at.clone(), payload: file.payload()? }))
             }
         }
     }
@@ -361,33 +380,57 @@ impl Iterator for ScrollIter<'_> {
     }
 }
 
-fn scroll_of(line: Line, phext: Arc<str>, source: &Source) -> Result<Scroll, CliError> {
+/// `file` has the bytes of a long line.
+fn scroll_of(
+    line: Line,
+    file: Option<api::Source>,
+    phext: Arc<str>,
+    source: &Source,
+) -> Result<Scroll, CliError> {
     let at = Coordinate::parse(&line.c).map_err(|error| source.not_lines(error.to_string()))?;
     let phext = line.p.map_or(phext, Arc::from);
     let contents = Contents::from_json(line.text, line.base64.as_deref(), line.media_type);
     let reason = || format!("{at} needs either `text`, or valid `base64` with a `media_type`");
     let contents = contents.ok_or_else(|| source.not_lines(reason()))?;
-    Ok(Scroll { phext, at, contents })
+    let mut payload = Payload::new(contents, Attributes::stored(line.mtime_ms, line.executable));
+    if let Some(file) = file {
+        payload.source = file;
+    }
+    Ok(Scroll { phext, at, payload })
 }
 
 /// Reads a file that is one scroll; `None` for an empty text. A text is decoded. Other contents
 /// become a file if its name or the path `at` suggests that.
-fn contents_of(
+fn payload_of(
     mut input: FileRange,
     at: &Coordinate,
     source: &Source,
-) -> Result<Option<Contents>, CliError> {
+) -> Result<Option<Payload>, CliError> {
     let not_text = |reason| ImportError::NotText { name: source.name.clone(), reason };
-    let too_large = || not_text("it is larger than 64 MiB").into();
-    // A text in UTF-16 may shrink to half its size.
-    if input.len() > 2 * SCROLL_BYTES_MAX as u64 + 2 {
-        return Err(too_large());
-    }
-    let mut bytes = Vec::new();
-    input.read_to_end(&mut bytes).map_err(|error| source.read_error(error))?;
+    let read_error = |error| source.read_error(error);
+    let metadata = source.path().and_then(|path| fs::metadata(path).ok());
+    let attributes = metadata.as_ref().map(Attributes::of_file).unwrap_or_default();
     let may_be_file = at.path().is_some_and(|path| {
         text_folder::is_named_like_file(&source.name) || text_folder::is_named_like_file(&path)
     });
+    // A text in UTF-16 may shrink to half its size.
+    let may_be_decoded = input.len() <= 2 * SCROLL_BYTES_MAX as u64 + 2;
+    if input.len() > IN_MEMORY_BYTES_MAX {
+        let large = input.source().map_err(read_error)?;
+        let start = large.read(0..UTF8_MARK.len() as u64).map_err(read_error)?;
+        let is_marked = start == UTF8_MARK || Utf16::marked(&start).is_some();
+        if !(is_marked && may_be_decoded)
+            && (may_be_file || payload::is_text(&large).map_err(read_error)?)
+        {
+            return Ok(Some(Payload { source: large, media_type: None, attributes }));
+        }
+    }
+    if !may_be_decoded {
+        let reason = "it is not a text; `ranch write --media-type` stores it as a file";
+        return Err(not_text(reason).into());
+    }
+    let mut bytes = Vec::new();
+    input.read_to_end(&mut bytes).map_err(read_error)?;
     let contents = match text_file::decode_marked(&bytes) {
         Ok(text) if text.is_empty() => return Ok(None),
         Ok(text) if find_delimiter(text.as_bytes()).is_none() => Contents::new(text.into_owned()),
@@ -402,7 +445,7 @@ fn contents_of(
             return Err(not_text(reason).into());
         }
     };
-    if contents.bytes.len() > SCROLL_BYTES_MAX { Err(too_large()) } else { Ok(Some(contents)) }
+    Ok(Some(Payload::new(contents, attributes)))
 }
 
 struct PhextTexts {
@@ -460,10 +503,7 @@ mod tests {
         ];
         assert_eq!(scrolls.len(), expected.len());
         for (scroll, (at, text)) in scrolls.iter().zip(expected) {
-            assert_eq!(
-                (&scroll.at, scroll.contents.text().unwrap()),
-                (&Coordinate::Numeric(at), text)
-            );
+            assert_eq!((&scroll.at, scroll.bytes()), (&Coordinate::Numeric(at), text.as_bytes()));
             assert_eq!(&*scroll.phext, DEFAULT_PHEXT);
         }
         let bytes = 8 + long.len() as u64;
@@ -478,7 +518,8 @@ mod tests {
                      {\"c\":\"1.1.1/1.1.1/1.1.2\",\"text\":\"two\"}\n{\"c\":\"a/b\",\"text\":\"\"}";
         let source = source(SourceFormat::Lines, lines.as_bytes());
         let scrolls: Vec<_> = source.scrolls().unwrap().map(Result::unwrap).collect();
-        let read = scrolls.iter().map(|scroll| (&*scroll.phext, scroll.contents.text().unwrap()));
+        let read =
+            scrolls.iter().map(|scroll| (&*scroll.phext, str::from_utf8(scroll.bytes()).unwrap()));
         assert_eq!(read.collect::<Vec<_>>(), [("p", "-\0\n"), (DEFAULT_PHEXT, "two")]);
     }
 
@@ -495,7 +536,10 @@ mod tests {
             for input in [Input::at(&path).unwrap(), Input::copy_of(&text[..]).unwrap()] {
                 let input = input.decoded().unwrap();
                 let source = Source::new("p".to_owned(), None, SourceFormat::Phext, input);
-                let texts = source.scrolls().unwrap().map(|scroll| scroll.unwrap().contents.bytes);
+                let texts = source
+                    .scrolls()
+                    .unwrap()
+                    .map(|scroll| scroll.unwrap().payload.contents().unwrap().bytes);
                 assert_eq!(texts.collect::<Vec<_>>(), ["ä", "🐎"]);
             }
         }

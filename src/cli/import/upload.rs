@@ -1,20 +1,28 @@
 //! Sends scrolls to the ranch: many in one request, and several requests concurrently.
 //!
-//! A scroll is first written on the condition that it does not exist. If it exists, the texts are
+//! A scroll that the ranch has listed with the same hash is not sent. One that was not listed is
+//! first written on the condition that it does not exist. If a scroll exists, the contents are
 //! compared, and it is replaced only if that was requested.
+
+use std::io;
 
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
-use ranch_api::batch::BATCH_BYTES;
-use ranch_proto::{Coordinate, text_file};
+use ranch_proto::Coordinate;
 use ranch_sync::plan::Step;
 use tokio::sync::Semaphore;
 
-use super::super::api::{self, Action, Contents, Op, PhextClient, batches};
+use super::super::api::{
+    self, Action, Attributes, Metadata, Op, Precondition, SMALL_BYTES, TransferError, Transfers,
+    batches,
+};
 use super::super::error::CliError;
 use super::super::export_record::Record;
+use super::super::fingerprint::Fingerprint;
 use super::super::http::ClientError;
+use super::super::payload::Payload;
 use super::ImportError;
+use super::listed::Listed;
 use super::source::{Scroll, Source};
 
 /// Maximum scrolls in one request.
@@ -41,7 +49,8 @@ pub enum Outcome {
 /// Upload of one source.
 pub struct Upload<'a> {
     /// Must have retries.
-    pub scrolls: &'a PhextClient,
+    pub transfers: &'a Transfers,
+    pub listed: &'a Listed,
     pub source: &'a Source,
     pub bar: &'a ProgressBar,
     /// Whether existing texts are replaced.
@@ -55,6 +64,7 @@ pub struct Upload<'a> {
 /// A scroll on its way to the ranch.
 struct Item {
     scroll: Scroll,
+    contents: Fingerprint,
     outcome: Outcome,
     /// The condition of its next write.
     if_rev: Option<u64>,
@@ -64,14 +74,24 @@ struct Item {
 enum Found {
     Missing,
     Unreadable,
-    Present(api::Scroll),
+    Present(Metadata, Fingerprint),
+}
+
+impl Found {
+    fn of(api::Scroll { contents, revision, ttl_s, attributes }: api::Scroll) -> Self {
+        let (size, media_type) = (contents.bytes.len() as u64, contents.media_type);
+        let version = Metadata { revision, size, hash: None, media_type, attributes, ttl_s };
+        // Reading from memory cannot fail.
+        let contents = Fingerprint::of(&contents.bytes.into());
+        contents.map_or(Self::Unreadable, |contents| Self::Present(version, contents))
+    }
 }
 
 /// A request failed for a reason that does not concern a single scroll.
 struct RequestFailure {
     /// The first scroll that was affected.
     at: Coordinate,
-    source: Box<ClientError>,
+    source: Box<TransferError>,
 }
 
 impl Item {
@@ -80,8 +100,13 @@ impl Item {
         Op { p: Some(self.scroll.phext.as_ref().to_owned()), ..op }
     }
 
-    fn failure(&self, error: ClientError) -> RequestFailure {
-        RequestFailure { at: self.scroll.at.clone(), source: error.into() }
+    fn failure(&self, error: impl Into<TransferError>) -> RequestFailure {
+        RequestFailure { at: self.scroll.at.clone(), source: Box::new(error.into()) }
+    }
+
+    /// Whether it needs requests of its own. Such an item is alone in its batch.
+    fn is_large(&self) -> bool {
+        self.contents.size() > SMALL_BYTES
     }
 }
 
@@ -91,11 +116,11 @@ impl Upload<'_> {
     pub async fn run(
         &self,
         in_flight: usize,
-        mut done: impl FnMut(Scroll, Outcome),
+        mut done: impl FnMut(Scroll, &Fingerprint, Outcome),
     ) -> Result<(), CliError> {
         let permits = Semaphore::new(UNITS_MAX as usize);
         let size =
-            |scroll: &Result<Scroll, _>| scroll.as_ref().map_or(0, |it| it.contents.bytes.len());
+            |scroll: &Result<Scroll, _>| scroll.as_ref().map_or(0, |it| it.payload.size() as usize);
         let sends = stream::iter(batches(self.source.scrolls()?, BATCH_SCROLLS, size));
         let sends = sends.then(|batch| async {
             // Large batches wait here, to limit the memory that they use.
@@ -106,7 +131,7 @@ impl Upload<'_> {
         });
         let sends = sends.map(|batch| async {
             let (batch, held) = batch?;
-            Ok::<_, CliError>((self.send(batch).await, held))
+            Ok::<_, CliError>((Box::pin(self.send(batch)).await, held))
         });
         let mut results = std::pin::pin!(sends.buffered(in_flight));
         let mut stored = 0;
@@ -119,49 +144,79 @@ impl Upload<'_> {
                 source,
             })?;
             self.bar.inc(items.len() as u64);
-            for Item { scroll, outcome, .. } in items {
+            for Item { scroll, contents, outcome, .. } in items {
                 let is_stored = matches!(outcome, Outcome::Stored | Outcome::Replaced);
                 stored += u64::from(is_stored && !self.dry_run);
-                done(scroll, outcome);
+                done(scroll, &contents, outcome);
             }
         }
         Ok(())
     }
 
     async fn send(&self, batch: Vec<Scroll>) -> Result<Vec<Item>, RequestFailure> {
-        let item = |scroll: Scroll| {
-            let is_unchanged =
-                self.exported.is_some_and(|it| it.is_unchanged(&scroll.at, &scroll.contents.bytes));
-            let outcome = if is_unchanged { Outcome::Unchanged } else { Outcome::Stored };
-            Item { scroll, outcome, if_rev: Some(0) }
-        };
-        let mut items: Vec<_> = batch.into_iter().map(item).collect();
-        let mut open: Vec<_> =
-            items.iter_mut().filter(|it| matches!(it.outcome, Outcome::Stored)).collect();
-        if !self.dry_run {
-            self.write(&mut open).await?;
-            open.retain(|it| matches!(it.outcome, Outcome::Kept));
-        }
+        let mut items = batch.into_iter().map(|it| self.item(it)).collect::<Result<Vec<_>, _>>()?;
+        let (mut open, mut new): (Vec<_>, Vec<_>) = items
+            .iter_mut()
+            .filter(|it| matches!(it.outcome, Outcome::Stored | Outcome::Kept))
+            .partition(|it| self.dry_run || matches!(it.outcome, Outcome::Kept));
+        self.write(&mut new).await?;
+        open.extend(new.into_iter().filter(|it| matches!(it.outcome, Outcome::Kept)));
         let found = self.read(&open).await?;
         for (item, found) in open.iter_mut().zip(found) {
-            let revision = if let Found::Present(it) = &found { it.revision } else { 0 };
+            let revision = if let Found::Present(it, _) = &found { it.revision } else { 0 };
             item.if_rev = self.exported.map(|_| revision);
-            item.outcome = self.judge(&item.scroll, &found);
+            item.outcome = self.judge(item, &found);
         }
         open.retain(|it| !self.dry_run && matches!(it.outcome, Outcome::Replaced));
         self.write(&mut open).await?;
         Ok(items)
     }
 
+    /// Gives a scroll the outcome that is to be expected without a request.
+    fn item(&self, mut scroll: Scroll) -> Result<Item, RequestFailure> {
+        let failure = |error: io::Error| RequestFailure {
+            at: scroll.at.clone(),
+            source: Box::new(error.into()),
+        };
+        let contents = Fingerprint::of(&scroll.payload.source).map_err(failure)?;
+        if !self.transfers.has_parts() {
+            scroll.payload.attributes = Attributes::default();
+        }
+        let is_same = |listed: &Metadata| {
+            listed.hash.as_ref().is_some_and(|hash| *hash == contents.hash())
+                && self.has_same_metadata(&scroll.payload, listed)
+        };
+        let outcome = match self.listed.at(&scroll) {
+            _ if self.exported.is_some_and(|it| it.is_unchanged(&scroll.at, &contents)) => {
+                Outcome::Unchanged
+            }
+            Some(listed) if is_same(listed) => Outcome::Same,
+            Some(_) => Outcome::Kept,
+            None => Outcome::Stored,
+        };
+        Ok(Item { scroll, contents, outcome, if_rev: Some(0) })
+    }
+
     /// Writes scrolls, and changes the outcomes of those that were not stored.
     async fn write(&self, items: &mut [&mut Item]) -> Result<(), RequestFailure> {
-        let ops = items
-            .iter()
-            .map(|it| Op { if_rev: it.if_rev, ..it.op(Action::Write(it.scroll.contents.clone())) });
-        let results = self.scrolls.change_many(&ops.collect::<Vec<_>>(), "storing scrolls").await;
+        let results = match &*items {
+            [only] if only.is_large() => vec![Box::pin(self.write_large(only)).await?],
+            items => {
+                let op = |it: &&mut Item| {
+                    let contents =
+                        it.scroll.payload.contents().map_err(|error| it.failure(error))?;
+                    let Attributes { mtime_ms, executable } = it.scroll.payload.attributes;
+                    let write = it.op(Action::Write(contents));
+                    Ok(Op { if_rev: it.if_rev, mtime_ms, executable, ..write })
+                };
+                let ops = items.iter().map(op).collect::<Result<Vec<_>, RequestFailure>>()?;
+                let results = self.transfers.client.change_many(&ops, "storing scrolls").await;
+                results.into_iter().map(|result| result.map(drop)).collect()
+            }
+        };
         for (item, result) in items.iter_mut().zip(results) {
             match result {
-                Ok(_) => {}
+                Ok(()) => {}
                 Err(error) if error.is_precondition() => item.outcome = Outcome::Kept,
                 Err(error) if error.is_about_content() => item.outcome = Outcome::Refused(error),
                 Err(error) => return Err(item.failure(error)),
@@ -170,22 +225,44 @@ impl Upload<'_> {
         Ok(())
     }
 
+    async fn write_large(&self, item: &Item) -> Result<Result<(), ClientError>, RequestFailure> {
+        let Scroll { phext, at, payload } = &item.scroll;
+        let client = self.transfers.client.in_phext(Some(phext));
+        let transfers = Transfers { client, file_max_bytes: self.transfers.file_max_bytes };
+        let at = at.to_string();
+        let upload = api::Upload {
+            media_type: payload.media_type.as_deref(),
+            attributes: payload.attributes,
+            only_if: item.if_rev.map(Precondition::of_revision),
+            // The file may have been renamed since the last import.
+            base: self.listed.with_hash(&item.scroll, &item.contents.hash()),
+            ..api::Upload::new(&at, &payload.source)
+        };
+        match transfers.upload(upload, |_| ()).await {
+            Ok(_) => Ok(Ok(())),
+            Err(TransferError::Client(error)) => Ok(Err(error)),
+            Err(error) => Err(item.failure(error)),
+        }
+    }
+
     async fn read(&self, items: &[&mut Item]) -> Result<Vec<Found>, RequestFailure> {
         if let [only] = items
-            && only.scroll.contents.bytes.len() > BATCH_BYTES
+            && only.is_large()
         {
-            return Ok(vec![self.read_large(only).await?]);
+            return Ok(vec![Box::pin(self.read_large(only)).await.map_err(|it| only.failure(it))?]);
         }
         let reads: Vec<_> = items.iter().map(|it| it.op(Action::Read)).collect();
-        let results = self.scrolls.read_many(&reads, None, "comparing scrolls").await;
+        let results = self.transfers.client.read_many(&reads, None, "comparing scrolls").await;
         let results = results.map_err(|error| items[0].failure(error))?;
         let mut found = Vec::with_capacity(items.len());
         for (item, result) in items.iter().zip(results) {
             found.push(match result {
-                Ok(scroll) => Found::Present(scroll),
+                Ok(scroll) => Found::of(scroll),
                 Err(error) if error.is_not_found() => Found::Missing,
                 // The text in the ranch may be larger than that of the file.
-                Err(error) if error.is_too_large() => self.read_large(item).await?,
+                Err(error) if error.is_too_large() => {
+                    Box::pin(self.read_large(item)).await.map_err(|error| item.failure(error))?
+                }
                 Err(error) if error.is_about_content() => Found::Unreadable,
                 Err(error) => return Err(item.failure(error)),
             });
@@ -193,25 +270,42 @@ impl Upload<'_> {
         Ok(found)
     }
 
-    async fn read_large(&self, item: &Item) -> Result<Found, RequestFailure> {
-        let client = self.scrolls.in_phext(Some(&item.scroll.phext));
-        let found = client.read_current(&item.scroll.at).await;
-        Ok(found.map_err(|error| item.failure(error))?.map_or(Found::Missing, Found::Present))
+    async fn read_large(&self, item: &Item) -> Result<Found, ClientError> {
+        let (client, at) =
+            (self.transfers.client.in_phext(Some(&item.scroll.phext)), &item.scroll.at);
+        if !self.transfers.has_parts() {
+            return Ok(client.read_current(at).await?.map_or(Found::Missing, Found::of));
+        }
+        let address = at.to_string();
+        let Some(version) = client.metadata(&address).await? else { return Ok(Found::Missing) };
+        let contents = match self.exported {
+            _ if version.hash == Some(item.contents.hash()) => item.contents.clone(),
+            Some(record) => record.fingerprint(&client, at, &version).await?,
+            // Without a record, it matters only that the contents differ.
+            None => match version.hash.clone() {
+                Some(hash) if item.is_large() => {
+                    Fingerprint::Large { size: version.size, hash, digest: None }
+                }
+                _ => Fingerprint::of_stored(&client, &address, &version).await?,
+            },
+        };
+        Ok(Found::Present(version, contents))
     }
 
     /// Decides about a scroll that could not be created, or in a dry run about any scroll.
-    fn judge(&self, Scroll { at, contents, .. }: &Scroll, found: &Found) -> Outcome {
-        // An upload that replaces texts also removes their expiry.
-        let is_same = |it: &api::Scroll| {
-            self.matches(contents, &it.contents) && !(self.replace && it.ttl_s.is_some())
-        };
+    fn judge(&self, item: &Item, found: &Found) -> Outcome {
         match (found, self.exported) {
             (Found::Missing, _) if self.dry_run => Outcome::Stored,
-            (Found::Present(it), _) if is_same(it) => Outcome::Same,
+            (Found::Present(version, contents), _)
+                if self.has_same_contents(&item.contents, contents)
+                    && self.has_same_metadata(&item.scroll.payload, version) =>
+            {
+                Outcome::Same
+            }
             _ if !self.replace => Outcome::Kept,
-            (Found::Present(it), Some(record))
+            (Found::Present(_, contents), Some(record))
                 if matches!(
-                    record.step(at, Some(&contents.bytes), &it.contents.bytes),
+                    record.step(&item.scroll.at, Some(&item.contents), contents),
                     Step::Download | Step::Merge
                 ) =>
             {
@@ -223,15 +317,19 @@ impl Upload<'_> {
         }
     }
 
-    /// Whether the ranch has what the upload would store.
-    fn matches(&self, wanted: &Contents, found: &Contents) -> bool {
+    fn has_same_contents(&self, wanted: &Fingerprint, found: &Fingerprint) -> bool {
         // Releases up to 0.3.0 decoded the files of folders. That is no difference to report.
-        let was_decoded = || {
-            let decoded = text_file::decode_marked(&wanted.bytes);
-            self.source.is_folder() && decoded.is_ok_and(|text| text.as_bytes() == found.bytes)
-        };
-        (wanted.bytes == found.bytes || (!self.replace && was_decoded()))
-            && (wanted.media_type.is_none() || wanted.media_type == found.media_type)
+        wanted == found || (!self.replace && self.source.is_folder() && wanted.decoded() == *found)
+    }
+
+    /// Another time of modification alone is no difference, because copying a file changes it.
+    fn has_same_metadata(&self, wanted: &Payload, found: &Metadata) -> bool {
+        let is_executable = found.attributes.executable == Some(true);
+        // An upload that replaces texts also removes their expiry, and sets the executable bit.
+        let would_change = found.ttl_s.is_some()
+            || wanted.attributes.executable.is_some_and(|wanted| wanted != is_executable);
+        (wanted.media_type.is_none() || wanted.media_type == found.media_type)
+            && !(self.replace && would_change)
     }
 }
 
@@ -259,13 +357,14 @@ mod tests {
         let input = Input::copy_of("one\u{17}two".as_bytes()).unwrap();
         let source = Source::new("p.phext".to_owned(), None, SourceFormat::Phext, input);
         let http = test_server::start(answers).await.with_patience(ranch_http_client::PATIENCE);
-        let scrolls = PhextClient { http, phext: None, tenant: None };
+        let client = api::PhextClient { http, phext: None, tenant: None };
         let (bar, mut outcomes) = (ProgressBar::hidden(), Vec::new());
-        let done = |scroll: Scroll, outcome| {
+        let done = |scroll: Scroll, _: &Fingerprint, outcome| {
             outcomes.push((scroll.at.to_string(), format!("{outcome:?}")));
         };
-        let (scrolls, source, bar) = (&scrolls, &source, &bar);
-        Upload { scrolls, source, bar, replace, dry_run: false, exported: None }
+        let transfers = &Transfers { client, file_max_bytes: None };
+        let (listed, source, bar) = (&Listed::default(), &source, &bar);
+        Upload { transfers, listed, source, bar, replace, dry_run: false, exported: None }
             .run(1, done)
             .await?;
         Ok(outcomes)
