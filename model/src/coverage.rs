@@ -6,7 +6,7 @@ use std::fmt;
 use crate::generate::setup::{Feature, Features};
 use crate::http::Request;
 use crate::op::{
-    Access, Action, Api, FolderChange, Lifetime, Moment, OWNER, Op, Place, Transfer, Verb,
+    Access, Action, Api, Content, FolderChange, Lifetime, Moment, OWNER, Op, Place, Transfer, Verb,
 };
 use crate::spec::{Change, Tenant};
 
@@ -117,6 +117,7 @@ fn of_request(op: &Op) -> impl Iterator<Item = Feature> {
         }
         Action::Restore { .. } => (Some(Feature::Restores), None),
         Action::History(_) => (Some(Feature::History), None),
+        Action::Upload(..) | Action::Parts { .. } | Action::Usage => (Some(Feature::Uploads), None),
         Action::Erase(_) => (Some(Feature::Erasure), None),
         Action::Export { .. } => (Some(Feature::Exports), None),
         Action::List { pattern, .. } => (None, Some(pattern)),
@@ -178,6 +179,10 @@ fn of_state(tenant: &Tenant) -> impl Iterator<Item = Feature> {
         (Feature::Erasure, tenant.has_erased_versions()),
         (Feature::Expiry, scrolls.iter().any(|scroll| scroll.deadline.is_some())),
         (Feature::Files, scrolls.iter().any(|scroll| scroll.media_type().is_some())),
+        (
+            Feature::Attributes,
+            scrolls.iter().flat_map(|it| &it.content).any(Content::has_attributes),
+        ),
         (Feature::Appends, scrolls.iter().any(|scroll| scroll.is_append)),
         (Feature::LongTexts, scrolls.iter().any(|scroll| scroll.size() > 4 << 10)),
         (Feature::Coordinates, scrolls.iter().any(|scroll| !scroll.place.address.is_path())),

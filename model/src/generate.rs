@@ -3,6 +3,7 @@
 
 mod names;
 pub mod setup;
+mod uploads;
 
 use fastrand::Rng;
 
@@ -17,7 +18,7 @@ use names::{AWKWARD_WORDS, PLAIN_WORDS};
 use setup::Feature::{
     self, Appends, AwkwardNames, Batches, Conditions, Erasure, Expiry, Exports, Faults, Files,
     FolderDeletions, History, IdempotencyKeys, Links, Mcp, Pages, Quota, Restores, Retention,
-    Scopes, Search, Sq, Times, Transfers, Waits, Watches,
+    Scopes, Search, Sq, Times, Transfers, Uploads, Waits, Watches,
 };
 use setup::{Environment, Features, Setup};
 
@@ -34,6 +35,9 @@ const KINDS: &[Kind] = &[
     (None, 6, |draw| draw.read()),
     (None, 4, |draw| draw.list()),
     (Some(Batches), 8, |draw| draw.batch()),
+    (Some(Uploads), 2, |draw| draw.upload()),
+    (Some(Uploads), 2, |draw| draw.parts()),
+    (Some(Uploads), 1, |_| Action::Usage),
     (Some(Transfers), 10, |draw| draw.transfer()),
     (Some(FolderDeletions), 3, |draw| draw.delete_folder()),
     (Some(Restores), 7, |draw| draw.restore_folder()),
@@ -75,6 +79,8 @@ struct Draw<'a> {
     places_wanted: usize,
     has_huge_texts: bool,
     wait_max_ms: u64,
+    /// The next operations, the last one first.
+    planned: &'a mut Vec<Op>,
     tenant: &'a Tenant,
     key: usize,
 }
@@ -112,6 +118,7 @@ impl Generator {
             places_wanted,
             has_huge_texts,
             wait_max_ms,
+            planned: &mut self.planned,
             tenant,
             key: OWNER,
         }
@@ -215,12 +222,16 @@ impl Draw<'_> {
             _ => false,
         };
         let limit = (has_pages && self.uses(Pages, 60)).then(|| self.rng.u64(1..=3));
-        let fault = (action.is_write() && self.uses(Faults, 6)).then(|| {
-            let command = pick(self.rng, &[0, 0, 0, 1, 2, 3, 5]);
-            if self.chance(20) { Fault::LoseReply(command) } else { Fault::Restart(command) }
-        });
+        let fault = if action.is_write() { self.fault() } else { None };
         let is_respelled = self.uses(AwkwardNames, 15);
         Op { action, key: self.key, idempotency_key: None, api, limit, is_respelled, fault }
+    }
+
+    fn fault(&mut self) -> Option<Fault> {
+        self.uses(Faults, 6).then(|| {
+            let command = pick(self.rng, &[0, 0, 0, 1, 2, 3, 5]);
+            if self.chance(20) { Fault::LoseReply(command) } else { Fault::Restart(command) }
+        })
     }
 
     fn api(&mut self, action: &Action) -> Api {
@@ -339,6 +350,11 @@ impl Draw<'_> {
         Action::Read { cached: self.condition(&place, 1).pop(), place, at, range }
     }
 
+    fn parts(&mut self) -> Action {
+        let place = self.place();
+        Action::Parts { at: self.uses(History, 50).then(|| self.moment_of(&place)), place }
+    }
+
     fn restore(&mut self) -> Action {
         let place = self.place();
         let (at, condition) = (self.moment_of(&place), self.condition(&place, 2));
@@ -413,6 +429,7 @@ impl Draw<'_> {
             0 => return Action::Phexts { at: self.earlier() },
             1 => Listing::Groups(pick(self.rng, &[3, 6, 9])),
             2 | 3 if self.features.has(History) => Listing::Deleted,
+            4 => Listing::Hashes,
             _ => Listing::Scrolls,
         };
         Action::List { phext, pattern, at: self.earlier(), listing }

@@ -170,7 +170,9 @@ fn spelled(op: &Op, address: &Address) -> String {
 /// Whether an API has a request for an action.
 pub fn is_served(api: Api, action: &Action) -> bool {
     match (api, action) {
-        (_, Action::Change(Access { verb: Verb::Write(content, _), .. })) if content.is_file() => {
+        (_, Action::Change(Access { verb: Verb::Write(content, _), .. }))
+            if content.is_file() || content.has_attributes() =>
+        {
             matches!(api, Api::Rest | Api::Files)
         }
         (Api::Rest, _)

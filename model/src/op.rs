@@ -1,7 +1,7 @@
 //! The operations of a tenant and of its administrator, independent of how they are sent.
 
 use std::fmt;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use crate::spec::names::Address;
@@ -80,6 +80,13 @@ pub enum Action {
         change: FolderChange,
         is_dry_run: bool,
     },
+    Upload(UploadName, UploadStep),
+    Parts {
+        place: Place,
+        at: Option<Moment>,
+    },
+    /// The usage as the tenant sees it.
+    Usage,
     History(Place),
     Erase(Place),
     List {
@@ -156,6 +163,51 @@ pub struct Content {
     pub bytes: Arc<[u8]>,
     /// `None` for a text.
     pub media_type: Option<&'static str>,
+    pub attributes: Attributes,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Attributes {
+    pub mtime_ms: Option<i64>,
+    /// In a write, `None` keeps the flag. A version has `Some(true)` or `None`.
+    pub executable: Option<bool>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UploadName {
+    pub place: Place,
+    pub name: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UploadStep {
+    /// Begins the upload if necessary. `size` is that of the whole contents.
+    Add {
+        size: u64,
+        offset: u64,
+        added: Added,
+    },
+    Show,
+    Abandon,
+    Commit(Commit),
+}
+
+/// Bytes for an upload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Added {
+    Body(Content),
+    Copy { source: Place, at: Revision, range: Range<u64> },
+}
+
+/// The write that adopts an upload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Commit {
+    pub media_type: Option<&'static str>,
+    pub attributes: Attributes,
+    /// The XXH3-128 that the bytes must have.
+    pub hash: Option<u128>,
+    pub lifetime: Lifetime,
+    pub condition: Vec<Revision>,
 }
 
 /// The parameters `ttl_s` and `keep_ttl`.
@@ -195,6 +247,8 @@ pub struct Transfer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
     Scrolls,
+    /// The scrolls, each with its hash.
+    Hashes,
     Deleted,
     /// Counts, with numeric coordinates grouped by this many components.
     Groups(u8),
@@ -269,6 +323,7 @@ impl Action {
     pub fn is_write(&self) -> bool {
         match self {
             Self::Batch { accesses, .. } => accesses.iter().any(|it| it.verb != Verb::Read),
+            Self::Upload(_, step) => *step != UploadStep::Show,
             Self::Change(_)
             | Self::Edit { .. }
             | Self::Restore { .. }
@@ -280,13 +335,18 @@ impl Action {
 
     /// Whether an idempotency key makes the action take effect at most once.
     pub fn takes_idempotency_key(&self) -> bool {
-        self.is_write() && !matches!(self, Self::Folder { is_dry_run: true, .. })
+        match self {
+            Self::Folder { is_dry_run, .. } => !is_dry_run,
+            Self::Upload(_, step) => matches!(step, UploadStep::Commit(_)),
+            _ => self.is_write(),
+        }
     }
 
     pub fn moments_mut(&mut self) -> Vec<&mut Moment> {
         match self {
             Self::Batch { at, .. }
             | Self::Read { at, .. }
+            | Self::Parts { at, .. }
             | Self::List { at, .. }
             | Self::Export { at, .. }
             | Self::Phexts { at } => at.iter_mut().collect(),
@@ -305,7 +365,10 @@ impl Action {
             *revision = new(*revision);
         }
         let revisions: Vec<&mut Revision> = match self {
-            Self::Change(Access { condition, .. }) | Self::Restore { condition, .. } => {
+            Self::Upload(_, UploadStep::Add { added: Added::Copy { at, .. }, .. }) => vec![at],
+            Self::Change(Access { condition, .. })
+            | Self::Restore { condition, .. }
+            | Self::Upload(_, UploadStep::Commit(Commit { condition, .. })) => {
                 condition.iter_mut().collect()
             }
             Self::Batch { accesses, .. } => {
@@ -327,9 +390,30 @@ impl Selection {
     }
 }
 
+impl Added {
+    pub fn size(&self) -> u64 {
+        match self {
+            Self::Body(content) => content.size(),
+            Self::Copy { range, .. } => range.end - range.start,
+        }
+    }
+}
+
 impl Content {
     pub fn text(text: &str) -> Self {
-        Self { bytes: text.as_bytes().into(), media_type: None }
+        Self { bytes: text.as_bytes().into(), media_type: None, attributes: Attributes::default() }
+    }
+
+    /// What a write of this content stores over `old`. Only the flag `executable` can survive.
+    #[must_use]
+    pub fn replacing(mut self, old: Option<&Self>) -> Self {
+        let executable = self.attributes.executable.or(old.and_then(|it| it.attributes.executable));
+        self.attributes.executable = executable.filter(|is_set| *is_set);
+        self
+    }
+
+    pub fn has_attributes(&self) -> bool {
+        self.attributes != Attributes::default()
     }
 
     pub fn size(&self) -> u64 {

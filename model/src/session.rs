@@ -237,7 +237,15 @@ impl<D: Driver> Session<D> {
         self.coverage.count(&op, &self.tenant, status_of(&response));
         let success = judge(&expected, &response).map_err(Problem::Wrong)?.cloned();
         if op.action.is_write() {
-            return self.confirm(&op, time, success, expected).await;
+            self.confirm(&op, time, success, expected).await?;
+            let undo_at = response["undo_at"].as_u64().filter(|_| response["undoable"] == true);
+            if let Some(revision) = undo_at {
+                self.tenant.promise_history_from(revision);
+            }
+            return Ok(());
+        }
+        if let Some(revision) = response["history_complete_from"].as_u64() {
+            self.tenant.promise_history_from(revision);
         }
         if let (Some(success), Action::Admin(admin)) = (success, &op.action) {
             self.tenant.apply(&op, time, success, expected.effect);
@@ -269,8 +277,8 @@ impl<D: Driver> Session<D> {
         Expected { mut effect, .. }: Expected,
     ) -> Result<(), Problem> {
         let from = self.tenant.revision();
-        if self.has_repeated && success.is_none() {
-            // A key does not remember a refusal, so a delayed copy must find the same state.
+        if self.has_repeated && (success.is_none() || !op.action.takes_idempotency_key()) {
+            // No key remembers this request, so a delayed copy must find the same state.
             self.driver.pause(self.driver.environment().margin_ms).await;
         }
         let events = self.fetch(&changes_after(from), false).await?;

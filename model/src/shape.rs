@@ -16,6 +16,8 @@ pub enum Shape {
     Is(Value),
     /// A string with these bytes, in which U+FFFD stands for those that are not UTF-8.
     Text(Content),
+    /// An array of sizes and BLAKE3 digests, which describe consecutive pieces of these bytes.
+    Parts(Content),
     /// A number, with both bounds included.
     Between(u64, u64),
     OneOf(Vec<Shape>),
@@ -73,6 +75,15 @@ impl Shape {
         }
     }
 
+    /// Adds the members of another object to those of this one.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Fields(fields), Self::Fields(more)) => Self::Fields([fields, more].concat()),
+            (shape, _) => shape,
+        }
+    }
+
     pub fn null() -> Self {
         Self::Is(Value::Null)
     }
@@ -85,6 +96,7 @@ impl Shape {
             Self::Text(Content { bytes, .. }) => value.as_str().is_some_and(|text| {
                 text.as_bytes() == &**bytes || text == String::from_utf8_lossy(bytes)
             }),
+            Self::Parts(content) => are_parts_of(&content.bytes, value),
             Self::Between(low, high) => value.as_u64().is_some_and(|it| *low <= it && it <= *high),
             Self::OneOf(shapes) => shapes.iter().any(|shape| shape.fits(value)),
             Self::Fields(fields) => fields.iter().all(|(name, shape)| shape.fits(&value[name])),
@@ -111,6 +123,20 @@ impl Shape {
         };
         detail.unwrap_or_else(|| format!("expected {self}, got {}", abridged(value)))
     }
+}
+
+fn are_parts_of(mut bytes: &[u8], value: &Value) -> bool {
+    let Some(parts) = value.as_array() else { return false };
+    for part in parts {
+        let size = part["size"].as_u64().filter(|size| *size > 0);
+        let Some(own) = size.and_then(|size| bytes.split_off(..size as usize)) else {
+            return false;
+        };
+        if part["digest"] != blake3::hash(own).to_hex()[..32] {
+            return false;
+        }
+    }
+    bytes.is_empty()
 }
 
 fn check_set(shapes: &[(Certainty, Shape)], order: Order, value: &Value) -> Result<(), String> {
@@ -154,6 +180,7 @@ impl fmt::Display for Shape {
             Self::Any => f.write_str("anything"),
             Self::Is(value) => value.fmt(f),
             Self::Text(text) => write!(f, "{text:?}"),
+            Self::Parts(content) => write!(f, "the parts of {content:?}"),
             Self::Between(low, high) => write!(f, "{low} to {high}"),
             Self::OneOf(shapes) => f.write_str(&joined(shapes, " or ")),
             Self::List(shapes) => write!(f, "[{}]", joined(shapes, ", ")),
@@ -176,7 +203,7 @@ macro_rules! from_values {
         }
     )*};
 }
-from_values!(bool, u16, u64, usize, &str, String);
+from_values!(bool, u16, i64, u64, usize, &str, String);
 
 impl From<&Content> for Shape {
     fn from(text: &Content) -> Self {

@@ -24,18 +24,22 @@ pub mod names;
 pub mod retention;
 mod scrolls;
 mod search;
+mod uploads;
 mod watch;
 
 use std::collections::BTreeMap;
 
+use xxhash_rust::xxh3::xxh3_128;
+
 use crate::generate::setup::{Limits, Setup};
 use crate::op::{Action, Admin, Content, Moment, OWNER, Op, Place, Revision, Selection};
-use crate::shape::{Shape, fields};
+use crate::shape::{Certainty, Shape, fields};
 use expiry::{Deadline, Span};
 use idempotency::Remembered;
 use keys::Key;
 use names::Pattern;
 use retention::Retention;
+use uploads::{Upload, UploadId};
 
 /// A version of a scroll, or its deletion.
 #[derive(Clone, Debug)]
@@ -45,6 +49,8 @@ pub struct Change {
     /// `None` for a deletion.
     pub content: Option<Content>,
     pub is_append: bool,
+    /// Whether the product must know the hash of the content while the version is current.
+    pub has_hash: bool,
     pub cause: Option<&'static str>,
     /// The version from which the content was moved or copied.
     pub origin: Option<Revision>,
@@ -68,6 +74,7 @@ pub struct Tenant {
     keys: BTreeMap<usize, Key>,
     /// By idempotency key, and by the number of the key if that has a scope.
     remembered: BTreeMap<(String, usize), Remembered>,
+    uploads: BTreeMap<UploadId, Upload>,
     retention: Retention,
     quota: Option<u64>,
     /// Bytes that count towards the quota.
@@ -102,6 +109,8 @@ pub struct Effect {
     touches: BTreeMap<Revision, Option<Deadline>>,
     /// The versions that it erases.
     erased: Vec<Revision>,
+    /// The new state of an upload; `None` ends it.
+    upload: Option<(UploadId, Option<Upload>)>,
     /// Whether the operation has an effect at all. It then uses up its idempotency key.
     is_accepted: bool,
 }
@@ -135,6 +144,7 @@ impl Tenant {
             places: BTreeMap::new(),
             keys: BTreeMap::from([(OWNER, Key::owner())]),
             remembered: BTreeMap::new(),
+            uploads: BTreeMap::new(),
             retention: Retention::default(),
             quota: None,
             used: 0,
@@ -177,6 +187,10 @@ impl Tenant {
             self.changes[revision as usize - 1].deadline = deadline;
         }
         self.erase(effect.erased);
+        if let Some((id, upload)) = effect.upload {
+            self.uploads.remove(&id);
+            self.uploads.extend(upload.map(|upload| (id, upload)));
+        }
         match &op.action {
             Action::Admin(Admin::AddKey { number, grant }) => self.add_key(*number, grant),
             Action::Admin(Admin::RevokeKey(number)) => self.revoke_key(*number),
@@ -268,6 +282,7 @@ impl Change {
             place,
             content,
             is_append: false,
+            has_hash: false,
             cause,
             origin,
             reverts_to,
@@ -283,6 +298,18 @@ impl Change {
 
     pub fn media_type(&self) -> Option<&'static str> {
         self.content.as_ref()?.media_type
+    }
+
+    /// The members in which responses report the attributes.
+    fn attributes(&self) -> Shape {
+        let attributes = self.content.as_ref().map(|it| it.attributes).unwrap_or_default();
+        fields! { "mtime_ms": attributes.mtime_ms, "executable": attributes.executable }
+    }
+
+    /// The hash of the content. The product may omit it unless it `is_required`.
+    fn hash(&self, is_required: bool) -> Shape {
+        let hash = self.content.as_ref().map(|it| format!("{:032x}", xxh3_128(&it.bytes)));
+        Shape::from(hash).when(Certainty::yes_or(is_required, Certainty::Maybe), Shape::null())
     }
 
     /// Bytes that a scroll counts towards the quota.
@@ -309,6 +336,9 @@ impl<'a> Call<'a> {
                 self.restore(place, *at, *lifetime, condition)
             }
             Action::Folder { change, is_dry_run } => self.change_folder(change, *is_dry_run),
+            Action::Upload(name, step) => self.upload(name, step),
+            Action::Parts { place, at } => self.parts(place, *at),
+            Action::Usage => self.usage(),
             Action::History(place) => self.history(place),
             Action::Erase(place) => self.erase(place),
             Action::List { phext, pattern, at, listing } => {
@@ -352,6 +382,11 @@ impl<'a> Call<'a> {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether lists and changes must report the hash of a version.
+    fn knows_hash(&self, version: &Change) -> bool {
+        version.has_hash && !self.tenant.has_old_rules && self.tenant.successor(version).is_none()
     }
 
     /// The places of a selection that have or had a scroll. For a key, nothing exists outside its

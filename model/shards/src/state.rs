@@ -148,7 +148,8 @@ impl State {
                 break result;
             }
         };
-        let is_new = command.trial.is_none() && command.stage.is_none() && !result.repeated_request;
+        let is_part = command.stage.is_some() || command.add_parts.is_some();
+        let is_new = command.trial.is_none() && !is_part && !result.repeated_request;
         self.applied += u64::from(is_new);
         result
     }

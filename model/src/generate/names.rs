@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use super::setup::Feature;
 use super::{Draw, pick};
-use crate::op::{Content, Phext, Place, Selection};
+use crate::op::{Attributes, Content, Phext, Place, Selection};
 use crate::spec::links::link_to;
 use crate::spec::names::{self, Address};
 
@@ -158,7 +158,7 @@ impl Draw<'_> {
 
     /// A text, or a file that is empty, could be a text, or could not.
     pub(super) fn content(&mut self) -> Content {
-        let text = self.text();
+        let text = Content { attributes: self.attributes(), ..self.text() };
         if !self.uses(Feature::Files, 35) {
             return text;
         }
@@ -170,6 +170,15 @@ impl Draw<'_> {
         Content {
             bytes: bytes.into(),
             media_type: Some(pick(self.rng, &["image/png", "text/markdown"])),
+            ..text
+        }
+    }
+
+    pub(super) fn attributes(&mut self) -> Attributes {
+        let mtime_ms = pick(self.rng, &[0, -86_400_000, 1_700_000_000_123]);
+        Attributes {
+            mtime_ms: self.uses(Feature::Attributes, 25).then_some(mtime_ms),
+            executable: self.uses(Feature::Attributes, 25).then(|| self.chance(65)),
         }
     }
 

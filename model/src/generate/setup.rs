@@ -49,6 +49,10 @@ features! {
     /// Texts of more than 4 KiB, and in some seeds of more than 1 MiB.
     LongTexts,
     Files,
+    /// Uploads in several requests, lists of parts, and the usage.
+    Uploads,
+    /// Times of modification, and the flag `executable`.
+    Attributes,
     /// Links in texts, moves that update them, and restores with `until`.
     Links,
     Sq,
@@ -99,7 +103,7 @@ impl fmt::Debug for Features {
 }
 
 /// Lowered limits of the product; `None` is the built-in value. The specification depends on the
-/// first four, so a driver that chooses limits itself must state these in its [`Setup`].
+/// first five, so a driver that chooses limits itself must state these in its [`Setup`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// The budget of the history.
@@ -109,6 +113,8 @@ pub struct Limits {
     /// Scrolls that a move, copy, deletion or restore changes in one step.
     pub atomic_scrolls: Option<u64>,
     pub scroll_bytes: Option<u64>,
+    /// The least size of a part. The specification also holds for larger parts.
+    pub part_bytes: Option<u64>,
     /// Of the pages that a router reads from a shard.
     pub page_changes: Option<u64>,
     pub page_bytes: Option<u64>,
@@ -128,6 +134,7 @@ impl Limits {
             deletions: lower(4, &[8, 16, 64]),
             atomic_scrolls: lower(2, &[1, 2, 3, 5]),
             scroll_bytes: lower(8, &[100, 5_000, 20_000]),
+            part_bytes: lower(2, &[256, 1_024]),
             page_changes: lower(2, &[1, 2, 5]),
             page_bytes: lower(2, &[1, 200, 5_000]),
             read_slice: lower(2, &[1_000, 6_000, 15_000]),
@@ -136,12 +143,13 @@ impl Limits {
         }
     }
 
-    pub fn each_mut(&mut self) -> [&mut Option<u64>; 9] {
+    pub fn each_mut(&mut self) -> [&mut Option<u64>; 10] {
         [
             &mut self.history_bytes,
             &mut self.deletions,
             &mut self.atomic_scrolls,
             &mut self.scroll_bytes,
+            &mut self.part_bytes,
             &mut self.page_changes,
             &mut self.page_bytes,
             &mut self.read_slice,

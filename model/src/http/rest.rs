@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::{Context, Request, Response, spelled};
 use crate::op::{
-    Access, Action, Admin, Api, Content, FETCHED, FolderChange, Format, Lifetime, Listing, Op,
-    Place, Query, Revision, Rule, Selection, Verb,
+    Access, Action, Added, Admin, Api, Attributes, Content, FETCHED, FolderChange, Format,
+    Lifetime, Listing, Op, Place, Query, Revision, Rule, Selection, UploadName, UploadStep, Verb,
 };
 use crate::shape::UNREPORTED;
 
@@ -41,6 +41,11 @@ pub(super) fn request(context: &Context<'_>, op: &Op) -> Option<Request> {
         Action::Folder { change, is_dry_run } => {
             change_folder(context, change).with_flag("dry_run", *is_dry_run)
         }
+        Action::Upload(name, step) => upload(op, name, step),
+        Action::Parts { place, at } => {
+            by_path(op, "GET", "parts/{}", place).with_some("at", moment(at))
+        }
+        Action::Usage => Request::new("GET", "usage", &[]),
         Action::History(place) => by_path(op, "GET", "history/{}", place),
         Action::Erase(place) => by_path(op, "DELETE", "history/{}", place),
         Action::List { phext, pattern, at, listing } => {
@@ -50,6 +55,7 @@ pub(super) fn request(context: &Context<'_>, op: &Op) -> Option<Request> {
                 .with("p", phext)
                 .with_some("at", moment(at))
                 .with_some("group", group)
+                .with_flag("hashes", *listing == Listing::Hashes)
                 .with_flag("deleted", *listing == Listing::Deleted)
                 .with_header("accept", JSON)
         }
@@ -112,10 +118,12 @@ fn change(op: &Op, Access { place, verb, condition }: &Access) -> Request {
         Verb::Write(content, lifetime) if content.is_file() || op.api == Api::Files => {
             let request =
                 by_path(op, "PUT", "files/{}", place).with_some("media_type", content.media_type);
-            Request { body: content.bytes.to_vec(), ..with_lifetime(request, *lifetime) }
+            let request = with_attributes(with_lifetime(request, *lifetime), content.attributes);
+            Request { body: content.bytes.to_vec(), ..request }
         }
         Verb::Write(text, lifetime) => {
-            Request { body: text.bytes.to_vec(), ..with_lifetime(write(), *lifetime) }
+            let request = with_attributes(with_lifetime(write(), *lifetime), text.attributes);
+            Request { body: text.bytes.to_vec(), ..request }
         }
         Verb::Append(text, lifetime) => {
             let request = with_lifetime(by_query(op, "POST", "insert", place), *lifetime);
@@ -128,6 +136,38 @@ fn change(op: &Op, Access { place, verb, condition }: &Access) -> Request {
         Verb::Read => by_path(op, "GET", "read/{}", place),
     };
     with_condition(request, condition)
+}
+
+fn upload(op: &Op, UploadName { place, name }: &UploadName, step: &UploadStep) -> Request {
+    let request = |method, route| by_path(op, method, route, place).with("upload", name);
+    match step {
+        UploadStep::Add { size, offset, added } => {
+            let request = request("PUT", "uploads/{}").with("size", size).with("offset", offset);
+            match added {
+                Added::Body(content) => Request { body: content.bytes.to_vec(), ..request },
+                Added::Copy { source, at, range } => request
+                    .with("from", spelled(op, &source.address))
+                    .with("from_p", source.phext)
+                    .with("from_revision", at)
+                    .with("from_offset", range.start)
+                    .with("length", added.size()),
+            }
+        }
+        UploadStep::Show => request("GET", "uploads/{}"),
+        UploadStep::Abandon => request("DELETE", "uploads/{}"),
+        UploadStep::Commit(commit) => {
+            let request = request("PUT", "files/{}")
+                .with_some("media_type", commit.media_type)
+                .with_some("hash", commit.hash.map(|hash| format!("{hash:032x}")));
+            let request =
+                with_attributes(with_lifetime(request, commit.lifetime), commit.attributes);
+            with_condition(request, &commit.condition)
+        }
+    }
+}
+
+fn with_attributes(request: Request, Attributes { mtime_ms, executable }: Attributes) -> Request {
+    request.with_some("mtime_ms", mtime_ms).with_some("executable", executable)
 }
 
 fn with_lifetime(request: Request, lifetime: Lifetime) -> Request {
@@ -163,6 +203,8 @@ fn batch_op(op: &Op, Access { place, verb, condition }: &Access) -> Value {
         "text": text.map(Content::as_text),
         "base64": file.map(|file| STANDARD.encode(&file.bytes)),
         "media_type": file.and_then(|file| file.media_type),
+        "mtime_ms": content.and_then(|it| it.attributes.mtime_ms),
+        "executable": content.and_then(|it| it.attributes.executable),
         "if_rev": condition.first(),
         "ttl_s": if let Lifetime::Seconds(ttl_s) = lifetime { Some(ttl_s) } else { None },
         "keep_ttl": (lifetime == Lifetime::Keep).then_some(true),
@@ -247,14 +289,19 @@ pub(super) fn page(action: &Action, response: &Response) -> Result<Value, String
     let ttl_s = number("x-ranch-ttl");
     Ok(match action {
         Action::Read { .. } => {
+            let value = |name| response.header(name).and_then(|it| it.parse::<Value>().ok());
             json!({
+                "hash": response.header("x-ranch-hash"),
+                "mtime_ms": value("x-ranch-mtime-ms"),
+                "executable": value("x-ranch-executable"),
                 "text": response.text(),
                 "revision": number("etag"),
                 "media_type": response.header("x-ranch-media-type"),
                 "ttl_s": ttl_s,
             })
         }
-        Action::Change(_) | Action::Restore { .. } => {
+        Action::Upload(_, UploadStep::Abandon) => json!({}),
+        Action::Change(_) | Action::Restore { .. } | Action::Upload(_, UploadStep::Commit(_)) => {
             json!({"revision": number("x-ranch-revision"), "ttl_s": ttl_s})
         }
         Action::Export { format, .. } => match format {

@@ -43,6 +43,7 @@ impl<'a> Call<'a> {
                 (source.map(|it| it.revision), version.and_then(|it| it.deadline));
             let reverts_to = version.filter(|_| source.is_none()).map(|it| self.reverting_to(it));
             self.push(Change {
+                has_hash: source.is_some_and(|it| it.has_hash),
                 cause,
                 origin,
                 reverts_to,
@@ -121,7 +122,8 @@ impl<'a> Call<'a> {
         Ok(Plan { items: places.into_iter().map(|it| (it.clone(), None)).collect(), skipped: 0 })
     }
 
-    /// Writes the scrolls whose contents or deadlines differ, and deletes those that did not exist.
+    /// Writes the scrolls whose contents, attributes or deadlines differ, and deletes those that
+    /// did not exist.
     fn plan_restore(
         &mut self,
         selection: &Selection,
@@ -144,7 +146,9 @@ impl<'a> Call<'a> {
                 self.refuse_if(last.cause != Some("restore"), 409);
             }
             let deadline = then.and_then(|version| version.deadline);
+            let attributes = |it: Option<&Change>| Some(it?.content.as_ref()?.attributes);
             let is_same = match self.differ(then, now) {
+                _ if attributes(then) != attributes(now) => false,
                 Certainty::No => self.are_equal([deadline, now.and_then(|it| it.deadline)])?,
                 Certainty::Maybe => return Err(Stop::Unspecified("a lost text may be the same")),
                 Certainty::Yes => false,

@@ -32,9 +32,12 @@ impl<'a> Call<'a> {
                 "revision": origin.revision,
             }
         });
-        fields! {
+        let is_dropped = change.content.is_some() && self.tenant.is_intact(change) < Certainty::Yes;
+        let fields = fields! {
             "revision": change.revision,
             "op": op,
+            "hash": change.hash(false),
+            "dropped": if is_dropped { Shape::Any } else { Shape::null() },
             "bytes": change.size(),
             "media_type": change.media_type(),
             "modified": change.modified.as_str(),
@@ -44,7 +47,8 @@ impl<'a> Call<'a> {
             "coordinate": elsewhere.map(|place| &place.address),
             "c": elsewhere.map(|place| &place.address),
             "origin": origin,
-        }
+        };
+        fields.and(change.attributes())
     }
 
     /// A key does not learn of addresses outside its scope.
@@ -121,7 +125,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Writes an earlier text as a new version, without its deadline.
+    /// Writes an earlier text as a new version, with its attributes and without its deadline.
     pub(super) fn restore(
         &mut self,
         place: &Place,
@@ -134,7 +138,10 @@ impl<'a> Call<'a> {
         let version = self.find_version(place, at, true)?;
         let reverts_to = version.filter(|it| it.place == *place).map(|it| self.reverting_to(it));
         let content = version.and_then(|it| it.content.clone());
-        let Some(content) = content else { return self.stop_if(true, 404).map(|()| Shape::Any) };
+        let Some(mut content) = content else {
+            return self.stop_if(true, 404).map(|()| Shape::Any);
+        };
+        content.attributes.executable.get_or_insert(false);
         let (place, verb) = (place.clone(), Verb::Write(content, lifetime));
         let answer = self.change_one(&Access { place, verb, condition: condition.to_vec() });
         if let Some(change) = self.effect.changes.last_mut() {

@@ -21,6 +21,8 @@ impl Tenant {
     /// Records that an operation was refused. Its idempotency key stays unused, unless the
     /// operation has several steps, whose progress the key holds.
     pub fn note_refusal(&mut self, op: &Op, time: Span) {
+        self.drop_corrupt_upload(op);
+        self.retention.promised_from = None;
         if matches!(op.action, Action::Folder { .. }) && self.limits.atomic_scrolls.is_some() {
             self.remember(op, time, None);
         }

@@ -82,7 +82,8 @@ impl Call<'_> {
                     tenant.limits.scroll_bytes.is_some_and(|max| text.len() as u64 > max);
                 self.refuse_if(is_large && text.len() > old.len(), 409);
                 let place = target(&note.place).unwrap_or(&note.place);
-                let edit = self.new_change(place, Some(Content::text(&text)));
+                let content = Content::text(&text).replacing(note.content.as_ref());
+                let edit = self.new_change(place, Some(content));
                 self.push(Change { deadline: note.deadline, ..edit });
                 notes += 1;
             }

@@ -2,6 +2,7 @@
 //! happened" in `docs/how-to/folders.md`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -29,20 +30,23 @@ impl<'a> Call<'a> {
             return self.list_deleted(of, at);
         }
         let scrolls = self.scrolls_at(of, at)?;
-        if listing != Listing::Scrolls {
+        if matches!(listing, Listing::Groups(_)) {
             let bytes: u64 = scrolls.iter().map(|scroll| scroll.size()).sum();
             return Ok(fields! { "scrolls": scrolls.len(), "bytes": bytes });
         }
         let results = scrolls.into_iter().map(|scroll| {
-            fields! {
+            let is_computed = listing == Listing::Hashes && !self.tenant.has_old_rules;
+            let fields = fields! {
                 "revision": scroll.revision,
+                "hash": scroll.hash(at.is_none() && (is_computed || self.knows_hash(scroll))),
                 "coordinate": &scroll.place.address,
                 "bytes": scroll.size(),
                 "size": scroll.size(),
                 "media_type": scroll.media_type(),
                 "modified": scroll.modified.as_str(),
                 "ttl_s": self.ttl_s(scroll.deadline.filter(|_| at.is_none())),
-            }
+            };
+            fields.and(scroll.attributes())
         });
         Ok(fields! { "results": Shape::set(results) })
     }
@@ -152,12 +156,16 @@ impl<'a> Call<'a> {
         Ok(fields! { "results": results, "at": at, "until": until })
     }
 
-    /// Whether two states of a place differ. A lost content may count as different.
+    /// Whether two states of a place differ, apart from their attributes. A lost content may count
+    /// as different.
     pub(super) fn differ(&self, one: Option<&Change>, other: Option<&Change>) -> Certainty {
         let is_intact = |version: &Change| self.tenant.is_intact(version) == Certainty::Yes;
+        let bytes = |version: &Change| version.content.as_ref().map(|it| Arc::clone(&it.bytes));
         match (one, other) {
             (None, None) => Certainty::No,
-            (Some(one), Some(other)) if one.content == other.content => {
+            (Some(one), Some(other))
+                if one.media_type() == other.media_type() && bytes(one) == bytes(other) =>
+            {
                 let is_known =
                     one.revision == other.revision || (is_intact(one) && is_intact(other));
                 if is_known { Certainty::No } else { Certainty::Maybe }

@@ -2,14 +2,15 @@
 //!
 //! The history drops versions in the order in which they were replaced. It keeps those that were
 //! replaced after [`Retention::kept_after`], and has none that were replaced up to
-//! [`Retention::dropped_until`]. In between, the product may choose.
+//! [`Retention::dropped_until`]. In between, the product may choose. While the history exceeds its
+//! budget, it may also drop the contents of any large version, but never those of a small one.
 
 use std::collections::BTreeSet;
 
 use super::expiry::Span;
 use super::{Change, Tenant, name_cost};
 use crate::op::Revision;
-use crate::shape::Certainty;
+use crate::shape::{Certainty, Shape};
 
 const DEFAULT_S: u64 = 7 * 24 * 3_600;
 /// Time after the end of the retention within which a version is deleted.
@@ -20,6 +21,12 @@ const BUDGET_MIN: u64 = 64 << 20;
 const OVERWRITE_COST: u64 = 64;
 /// Size up to which a text can displace other versions even if it exceeds the budget.
 const SHORT_BYTES_MAX: u64 = 4 << 10;
+/// The least size of a part, in bytes. A version of more than twice this size is large.
+const PART_BYTES_MIN: u64 = 32 << 10;
+/// Bytes that each part counts in addition to its size.
+const PART_COST: u64 = 64;
+/// The number of shorter parts that generated uploads and appends leave in a version, at most.
+const SHORT_PARTS_MAX: u64 = 32;
 
 #[derive(Clone, Debug, Default)]
 pub struct Retention {
@@ -27,12 +34,17 @@ pub struct Retention {
     pub seconds: Option<u64>,
     pub kept_after: Revision,
     pub dropped_until: Revision,
+    /// The revision from which the product has called its history complete. This holds until the
+    /// next write, or until the retention of a later version ends.
+    pub promised_from: Option<Revision>,
     /// For each change: when it was made, and at most how many bytes it adds to the history.
     charges: Vec<(Span, u64)>,
     /// The sum of the charges after `kept_after`.
     charged: u64,
     /// Versions whose contents may have been too large to keep.
     too_large: BTreeSet<Revision>,
+    /// Large versions that are not among these yet.
+    large: Vec<Revision>,
     erased: BTreeSet<Revision>,
 }
 
@@ -41,6 +53,12 @@ impl Retention {
     fn release(&mut self) {
         self.charged -= self.charges[self.kept_after as usize].1;
         self.kept_after += 1;
+    }
+
+    /// Whether the retention of what the change after `revision` has replaced may end by this time.
+    fn expires_by(&self, revision: Revision, until_ms: u64) -> bool {
+        let made = self.charges.get(revision as usize);
+        made.is_some_and(|(made, _)| made.start_ms + self.period_ms() <= until_ms)
     }
 
     fn period_ms(&self) -> u64 {
@@ -56,11 +74,24 @@ impl Tenant {
     /// Allows the history to drop the versions whose retention ends by this time.
     pub fn age_history(&mut self, until_ms: u64) {
         let retention = &mut self.retention;
-        while let Some((made, _)) = retention.charges.get(retention.kept_after as usize)
-            && made.start_ms + retention.period_ms() <= until_ms
-        {
+        while retention.expires_by(retention.kept_after, until_ms) {
             retention.release();
         }
+        retention.promised_from =
+            retention.promised_from.filter(|from| !retention.expires_by(*from, until_ms));
+    }
+
+    /// Holds the product to its word that a restore to this revision finds all versions.
+    pub fn promise_history_from(&mut self, revision: Revision) {
+        self.retention.promised_from = Some(revision);
+    }
+
+    /// The revisions from which the product may call its history complete.
+    pub(super) fn complete_from(&self) -> Shape {
+        let Retention { kept_after, dropped_until, too_large, .. } = &self.retention;
+        let ends = too_large.iter().filter_map(|version| self.successor(self.change(*version)));
+        let latest = ends.map(|end| end.revision).fold(*kept_after, u64::max);
+        Shape::Between(*dropped_until, latest)
     }
 
     /// Requires that an idle tenant has lost its expired versions.
@@ -85,6 +116,7 @@ impl Tenant {
     /// Charges the versions that the last changes have replaced. `usages` has the tenant's usage
     /// after each of them. A full history frees a sixteenth of its budget.
     pub(super) fn retain_versions(&mut self, usages: &[u64], time: Span) {
+        self.retention.promised_from = None;
         let budgets: Vec<u64> = usages.iter().map(|used| self.budget(*used)).collect();
         let (Some(&least), Some(&most)) = (budgets.iter().min(), budgets.iter().max()) else {
             return;
@@ -92,47 +124,84 @@ impl Tenant {
         let first = self.revision() + 1 - budgets.len() as u64;
         for (revision, budget) in (first..).zip(budgets) {
             let (charge, too_large) = self.charge(self.change(revision), least, most);
+            let old = self.replaced_by(self.change(revision)).filter(|old| self.is_large(old));
+            let large = old.map(|old| self.lost_with(old, least)).unwrap_or_default();
             let retention = &mut self.retention;
-            retention.too_large.extend(too_large);
+            retention.large.extend(large);
+            if !too_large.is_empty() {
+                retention.too_large.extend(retention.large.drain(..).chain(too_large));
+            }
             retention.charges.push((time, charge));
             retention.charged += charge;
             while retention.charged > budget - budget / 16 {
+                retention.too_large.extend(retention.large.drain(..));
                 retention.release();
             }
         }
     }
 
-    /// The charge of a change while the budget is between `least` and `most`, and the versions that
-    /// may be lost with it.
-    ///
-    /// A text that exceeds the budget by itself is dropped at once, and other versions stay. The
-    /// versions that it begins with stay if they fit into a sixteenth of the budget.
-    fn charge(&self, change: &Change, least: u64, most: u64) -> (u64, Vec<Revision>) {
-        let Some(old) = self.replaced_by(change) else { return (0, Vec::new()) };
-        let overhead =
-            name_cost(&old.place) + if change.content.is_some() { OVERWRITE_COST } else { 0 };
-        let cost = overhead + old.size();
-        if cost <= least - least / 16 {
-            return (cost, Vec::new());
+    fn part_bytes(&self) -> u64 {
+        self.limits.part_bytes.unwrap_or(PART_BYTES_MIN)
+    }
+
+    fn is_large(&self, version: &Change) -> bool {
+        version.size() > SHORT_BYTES_MAX.max(2 * self.part_bytes())
+    }
+
+    /// Whether another version may have the same stored bytes, which then count only once.
+    fn may_be_shared(&self, version: &Change) -> bool {
+        fn start(version: &Change) -> Option<&[u8]> {
+            version.content.as_ref()?.bytes.get(..SHORT_BYTES_MAX as usize)
         }
+        self.changes.iter().any(|it| it.revision != version.revision && start(it) == start(version))
+    }
+
+    /// The earlier versions that a version begins with, newest first.
+    fn beginnings(&self, old: &Change) -> Vec<&Change> {
         let is_beginning = |version: &&Change| {
             let contents = old.content.as_ref().zip(version.content.as_ref());
             contents.is_some_and(|(whole, part)| whole.bytes.starts_with(&part.bytes))
         };
         let earlier = self.changes_of(&old.place).rev().filter(|it| it.revision < old.revision);
-        let beginnings: Vec<&Change> = earlier.take_while(is_beginning).collect();
-        let lost = beginnings.iter().filter(|version| version.size() > least / 16);
-        let lost = lost.map(|version| version.revision).chain([old.revision]).collect();
+        earlier.take_while(is_beginning).collect()
+    }
+
+    /// A version, and the versions that it begins with unless they fit into a sixteenth of the
+    /// budget.
+    fn lost_with(&self, old: &Change, budget: u64) -> Vec<Revision> {
+        let lost = self.beginnings(old).into_iter().filter(|version| version.size() > budget / 16);
+        lost.map(|version| version.revision).chain([old.revision]).collect()
+    }
+
+    /// The charge of a change while the budget is between `least` and `most`, and the versions that
+    /// may be lost with it.
+    ///
+    /// A text that exceeds the budget by itself is dropped at once, and small versions stay. If its
+    /// bytes are shared, it may exceed the budget later, and then goes first only if it is large.
+    fn charge(&self, change: &Change, least: u64, most: u64) -> (u64, Vec<Revision>) {
+        let Some(old) = self.replaced_by(change) else { return (0, Vec::new()) };
+        let overhead =
+            name_cost(&old.place) + if change.content.is_some() { OVERWRITE_COST } else { 0 };
+        let parts = old.size() / self.part_bytes() + SHORT_PARTS_MAX;
+        let of_parts = if old.size() > SHORT_BYTES_MAX { parts * PART_COST } else { 0 };
+        let cost = overhead + old.size() + of_parts;
+        if cost <= least - least / 16 {
+            return (cost, Vec::new());
+        }
         // A restore in several steps raises the budget for a while.
         let has_restored = || self.changes.iter().any(|it| it.cause == Some("restore"));
         let may_be_raised = self.limits.atomic_scrolls.is_some()
             || (self.limits.step_work.is_some() && has_restored());
         // Scrolls that expire together make room for each other.
         let most = if change.cause == Some("expiry") { self.budget(0) } else { most };
-        let is_dropped =
-            cost > most && old.size() > SHORT_BYTES_MAX && !change.is_append && !may_be_raised;
-        let kept = beginnings.iter().map(|version| version.size()).find(|size| *size <= most);
-        (if is_dropped { overhead + kept.unwrap_or(0) } else { cost }, lost)
+        let is_dropped = cost - of_parts > most
+            && old.size() > SHORT_BYTES_MAX
+            && (self.is_large(old) || !self.may_be_shared(old))
+            && !change.is_append
+            && !may_be_raised;
+        let kept = self.beginnings(old).into_iter().map(Change::size).find(|size| *size <= most);
+        let kept = kept.map_or(0, |size| size + of_parts);
+        (if is_dropped { overhead + kept } else { cost }, self.lost_with(old, least))
     }
 
     pub(super) fn erase(&mut self, versions: Vec<Revision>) {
@@ -152,7 +221,12 @@ impl Tenant {
         if revision < self.retention.dropped_until {
             return Certainty::No;
         }
-        Certainty::yes_or(revision >= self.retention.kept_after, Certainty::Maybe)
+        let is_kept = revision >= self.retention.kept_after || self.is_promised(revision);
+        Certainty::yes_or(is_kept, Certainty::Maybe)
+    }
+
+    fn is_promised(&self, revision: Revision) -> bool {
+        self.retention.promised_from.is_some_and(|from| revision >= from)
     }
 
     /// Whether the history lists a change. A deletion goes with the version that it has deleted.
@@ -177,6 +251,8 @@ impl Tenant {
         if self.is_erased(version) {
             return Certainty::No;
         }
-        Certainty::yes_or(!self.retention.too_large.contains(&version.revision), Certainty::Maybe)
+        let is_intact = !self.retention.too_large.contains(&version.revision)
+            || self.successor(version).is_some_and(|next| self.is_promised(next.revision - 1));
+        Certainty::yes_or(is_intact, Certainty::Maybe)
     }
 }

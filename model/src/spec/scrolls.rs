@@ -50,17 +50,23 @@ impl Call<'_> {
             status = 206;
             content.bytes = content.bytes[*range.start() as usize..end as usize].into();
         }
-        Ok(fields! {
+        let fields = fields! {
             "status": status,
             "text": content.as_ref(),
             "revision": version.revision,
             "media_type": version.media_type(),
             "ttl_s": self.ttl_s(version.deadline.filter(|_| at.is_none())),
-        })
+        };
+        if api != Api::Files {
+            return Ok(fields);
+        }
+        let hash = version.hash(at.is_none() && self.knows_hash(version));
+        Ok(fields.and(version.attributes()).and(fields! { "hash": hash }))
     }
 
     pub(super) fn change_one(&mut self, access: &Access) -> Answer {
         let access = &self.tenant.with_profile(self.op.api, access);
+        self.check_attributes(access)?;
         self.access(access, true).map_err(|statuses| {
             for status in statuses {
                 self.refuse_if(true, status);
@@ -85,6 +91,7 @@ impl Call<'_> {
         let mut results = Vec::new();
         let (mut read_bytes, mut written_bytes) = (0, 0);
         for access in all {
+            self.check_attributes(access)?;
             match &access.verb {
                 Verb::Read => read_bytes += self.scroll(&access.place).map_or(0, |it| it.size()),
                 Verb::Write(text, _) | Verb::Append(text, _) => written_bytes += text.size(),
@@ -122,6 +129,14 @@ impl Call<'_> {
         Ok(Ok(found(version, Shape::null())))
     }
 
+    fn check_attributes(&self, access: &Access) -> Result<(), Stop> {
+        let is_restore = matches!(self.op.action, Action::Restore { .. });
+        match &access.verb {
+            Verb::Write(it, _) if it.has_attributes() && !is_restore => self.require_new_rules(),
+            _ => Ok(()),
+        }
+    }
+
     fn reads_files(&self) -> bool {
         matches!(self.op.action, Action::Batch { reads_files: true, .. })
     }
@@ -135,11 +150,14 @@ impl Call<'_> {
         let change = match (verb, old) {
             (Verb::Write(content, lifetime), _) | (Verb::Append(content, lifetime), None) => {
                 let deadline = self.deadline(*lifetime, deadline, None);
-                Some(Change { deadline, ..self.new_change(place, Some(content.clone())) })
+                let content = Some(content.clone().replacing(old));
+                let has_hash = matches!(verb, Verb::Write(..)) && !self.tenant.has_old_rules;
+                Some(Change { has_hash, deadline, ..self.new_change(place, content) })
             }
             (Verb::Append(addition, lifetime), Some(old)) => {
                 let bytes = [&old.bytes[..], &addition.bytes].concat().into();
-                let (content, is_append) = (Content { bytes, media_type: None }, !old.is_file());
+                let content = Content { bytes, ..addition.clone() }.replacing(Some(old));
+                let is_append = !old.is_file();
                 let deadline = self.deadline(*lifetime, deadline, deadline);
                 Some(Change { is_append, deadline, ..self.new_change(place, Some(content)) })
             }
@@ -227,13 +245,14 @@ impl Tenant {
 
 /// A read in a batch.
 fn found(version: &Change, ttl_s: Shape) -> Shape {
-    fields! {
+    let fields = fields! {
         "status": 200_u16,
         "revision": version.revision,
         "text": version.content.as_ref(),
         "media_type": version.media_type(),
         "ttl_s": ttl_s,
-    }
+    };
+    fields.and(version.attributes())
 }
 
 /// A read or touch without a scroll. It does not make a batch fail.

@@ -47,8 +47,9 @@ impl Call<'_> {
             .content
             .as_ref()
             .filter(|it| texts && !it.is_file() && it.size() <= TEXT_BYTES_MAX);
-        fields! {
+        let fields = fields! {
             "revision": change.revision,
+            "hash": change.hash(self.knows_hash(change)),
             "op": if change.content.is_some() { "write" } else { "delete" },
             "p": change.place.phext,
             "coordinate": &change.place.address,
@@ -57,6 +58,7 @@ impl Call<'_> {
             "cause": change.cause,
             "key_id": self.tenant.key_id(change),
             "text": Shape::from(text).when(self.tenant.has_content(change), Shape::null()),
-        }
+        };
+        fields.and(change.attributes())
     }
 }

@@ -50,7 +50,8 @@ impl StoreDriver {
         shards.add_key(ADMIN_KEY, "", Role::Admin);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
-        let (served, options) = (Arc::clone(&shards), Options { scroll_max_bytes, ..defaults });
+        let options = Options { scroll_max_bytes, file_max_bytes: scroll_max_bytes, ..defaults };
+        let served = Arc::clone(&shards);
         let router = tokio::spawn(async move {
             ranch_router::serve(listener, served, options, std::future::pending()).await.unwrap();
         });
@@ -68,6 +69,7 @@ fn lower(limits: Limits) {
         (Limit::HistoryBytes, limits.history_bytes),
         (Limit::Deletions, limits.deletions),
         (Limit::StepScrolls, limits.atomic_scrolls),
+        (Limit::PartBytes, limits.part_bytes),
         (Limit::PageChanges, limits.page_changes),
         (Limit::PageBytes, limits.page_bytes),
         (Limit::ReadSlice, limits.read_slice),

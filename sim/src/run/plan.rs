@@ -162,7 +162,8 @@ impl Plan {
     pub fn model_environment(&self) -> Environment {
         let mut features = Features::all().without(&pairs::UNUSED);
         if self.has(Fault::ClockJump) {
-            features = features.without(&[Feature::Times]);
+            // Uploads expire by the time of day.
+            features = features.without(&[Feature::Times, Feature::Uploads]);
         }
         Environment {
             admin_key: ADMIN_KEY.to_owned(),
@@ -181,6 +182,8 @@ impl Plan {
         let mut setup = Setup::random(rng.u64(..), &self.model_environment());
         // The other clients write longer texts.
         setup.limits.scroll_bytes = None;
+        // The plan chooses the size of parts, and the model only needs a lower bound.
+        setup.limits.part_bytes = Some(128);
         // They also expect every operation on a small folder to be atomic.
         self.load.folder_clients = 0;
         for (limit, value) in [
