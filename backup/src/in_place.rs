@@ -78,6 +78,8 @@ pub struct InPlaceSummary {
     pub cleared_loss: bool,
     /// The tenant's revision before the restore.
     pub undo_at: u64,
+    /// Whether the history still has all versions of that revision, as far as the ranch tells.
+    pub can_undo: bool,
 }
 
 pub async fn restore_in_place(
@@ -147,6 +149,7 @@ async fn restore(
         conflicts: std::mem::take(&mut plan.conflicts),
         cleared_loss: false,
         undo_at,
+        can_undo: record.history_s != Some(0),
     };
     if options.dry_run {
         return Ok(summary);
@@ -164,6 +167,9 @@ async fn restore(
         source: Box::new(error),
     })?;
     api.record_in_place(name, None).await?;
+    if let Ok(usage) = api.scrolls(name).usage().await {
+        summary.can_undo &= usage.history_complete_from <= undo_at;
+    }
     // The mark protects the backup from pruning, so it stays while only the backup has some texts.
     let is_complete =
         id == name && !source.backup.manifest.is_marked(id) && summary.conflicts.is_empty();

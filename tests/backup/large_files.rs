@@ -8,8 +8,10 @@ use ranch_chaos::Ranch;
 use ranch_chaos::ranch::ADMIN_KEY;
 use serde_json::{Value, json};
 
-use crate::support::{BINARY, cli, refusal, small_ranch, stdout};
-use crate::{LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, tenant_data};
+use crate::support::{BINARY, as_admin, cli, refusal, small_ranch, stdout, text};
+use crate::{
+    LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, run, tenant_data,
+};
 
 const ATTRIBUTES: &str = "mtime_ms=-7&executable=true";
 
@@ -71,7 +73,10 @@ async fn moved_and_copied_files_are_not_stored_again() {
     stdout(&cli(&ranch, &key, ["delete", "-r", "b/"]).await);
     put(&ranch, &key, "write/note.md", b"hay".to_vec()).await;
     put(&ranch, &key, "write/z.md?executable=true", b"oats".to_vec()).await;
-    let summary = out(&ranch, &[&restore[..], &["--in-place"]].concat()).await;
+    admin(&ranch, Method::PATCH, "tenants/will", json!({"history_s": 0})).await;
+    let restored = run(&ranch, &[&restore[..], &["--in-place"]].concat()).await;
+    assert!(text(&restored.stderr).contains("this cannot be undone"), "{restored:?}");
+    let summary = stdout(&restored);
     assert!(summary.contains("21 created, 2 replaced, 0 deleted"), "{summary}");
     assert_eq!(described(&ranch, "will").await, expected);
 }
@@ -91,7 +96,7 @@ async fn a_file_over_64_mib_survives_a_restore_and_an_archive() {
     assert_eq!(described(&ranch, "copy").await, expected);
     out(&ranch, &["tenant", "archive", "will", path(&archive)]).await;
     let other = empty(1, 1).await;
-    out(&other, &["import", path(&archive)]).await;
+    stdout(&as_admin(&other, ["import", path(&archive)]).await);
     assert_eq!(described(&other, "will").await, expected);
 }
 

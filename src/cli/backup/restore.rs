@@ -181,7 +181,9 @@ fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
     if done.cleared_loss {
         output::notice(&format!("tenant {tenant} no longer has the mark of a loss"));
     }
-    if changes > 0 && !done.dry_run {
+    if !done.can_undo && changes > 0 {
+        output::notice("this cannot be undone, because the history has dropped earlier versions");
+    } else if changes > 0 && !done.dry_run {
         output::notice(&format!(
             "to undo this, run with a key of the tenant: ranch revert -r --all --at {undo_at}"
         ));
