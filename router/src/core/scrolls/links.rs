@@ -1,29 +1,30 @@
 //! Plans the edits that keep links intact during a move. See docs/decisions/048.
 //!
-//! The planner reads all names and notes of the phext once, and then follows its changes until the
-//! shard accepts the edits. It keeps the names and the edits in memory, but no texts.
+//! The planner asks the shard for the scrolls that the move concerns, by their link keys. It reads
+//! the notes among them, and then follows the changes of the phext until the shard accepts the
+//! edits. It keeps names and edits in memory, but no texts.
 
 mod late_links;
+mod plan;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message as _;
-use ranch_api::ranges::{LinkChange, LinkReport};
-use ranch_markdown::links::{self, Impact, Move, Replacement, RewriteError};
+use ranch_api::ranges::LinkReport;
+use ranch_markdown::links::{Impact, Move, keys};
 use ranch_proto::Coordinate;
-use ranch_proto::range::{EDITED_BYTES_MAX, PREVIEW_SCROLLS_MAX};
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     ChangeKind, GetScroll, LinkEdits, ListChanges, RangeProgress, ScanScrolls, Scroll, TextEdit,
     read_reply, read_request,
 };
-use ranch_proto::shares::Share;
+use ranch_proto::versions::Feature;
 use tokio::time::Instant;
 
+use self::plan::{Entry, NOTE_BYTES_MAX, Plan};
 use crate::core::auth::Caller;
 use crate::core::budget::PAGE_MEMORY_BYTES;
 use crate::core::call::Call;
@@ -31,31 +32,29 @@ use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
 use crate::core::scrolls::source::Source;
 
-/// Maximum time to plan a move. Clients wait 30 s for a response.
+/// Time after which a move with links reports its progress. Clients wait 30 s for a response.
 pub const PLANNING_TIMEOUT: Duration = Duration::from_secs(25);
+/// Maximum time for all plans of a move. Only a node without a search index needs long. It builds
+/// one meanwhile, so the retry of a client that has given up is quick.
+const PLANNING_TIME_MAX: Duration = Duration::from_mins(5);
 /// Plans that apply only if the tenant has not changed at all. The later ones depend only on the
 /// edited notes, so that a busy tenant can move notes, too; see [`late_links`].
 const STRICT_PLANS: u32 = 3;
-/// Maximum plans for one request.
+/// Plans that have the edits of all notes. The later ones leave the notes that keep changing to
+/// [`late_links`].
+const COMPLETE_PLANS: u32 = 6;
+/// Maximum plans for one request. The last one leaves all notes to [`late_links`].
 const PLANS_MAX: u32 = 12;
-/// Maximum memory for the names of a phext, in bytes.
-const NAMES_BYTES_MAX: u64 = 96 << 20;
-/// Memory for one scroll: a fixed part in bytes, and the number of copies of its name.
-const NAME_MEMORY: (u64, u64) = (256, 5);
-/// Maximum size of all notes of a phext, in bytes.
-const NOTES_BYTES_MAX: u64 = 256 << 20;
-/// Maximum size of a note that is examined, in bytes.
-const NOTE_BYTES_MAX: u64 = 8 << 20;
-/// Maximum encoded size of the edits, in bytes. With the largest scope, they fit one log entry.
-const EDITS_BYTES_MAX: usize = 384 << 10;
 /// Maximum notes in one read, and their size in bytes. A larger note is read on its own.
 const PAGE_NOTES: usize = 512;
 const PAGE_BYTES: u64 = 512 << 10;
-
-/// The sizes of notes by their encoded coordinates.
-type Notes = BTreeMap<Bytes, u64>;
+/// Maximum notes that a warning names.
+const NAMED_MAX: usize = 100;
 
 pub struct LinkPlanner {
+    /// Reads the tenant as it is now.
+    present: Source,
+    /// Reads the state for which the edits are made.
     source: Source,
     phext: String,
     rename: Rename,
@@ -65,31 +64,26 @@ pub struct LinkPlanner {
     deadline: Instant,
     plans: u32,
     state: Option<Plan>,
-}
-
-/// The edits for one state of the phext.
-struct Plan {
-    /// The plan covers all changes up to this revision of the tenant.
-    revision: u64,
-    into_folder: bool,
-    names: Move,
-    /// The notes that move.
-    moved: Notes,
-    edits: BTreeMap<Bytes, (TextEdit, Vec<LinkChange>)>,
-    /// Encoded size of the edits, size of their notes, and number of their [`LinkChange`]s.
-    totals: [usize; 3],
-    /// The notes that are too large or complex, or are no valid texts.
-    skipped: BTreeSet<Bytes>,
-    names_bytes: u64,
-    memory: Share,
+    /// The notes whose edits the shard does not get.
+    postponed: BTreeSet<Bytes>,
 }
 
 impl LinkPlanner {
     pub fn new(source: Source, phext: String, rename: Rename, scroll_max_bytes: u64) -> Self {
-        let (time_left, deadline) = (PLANNING_TIMEOUT, Instant::now());
         // A note may become a file while it is read.
         let source = source.with_files();
-        Self { source, phext, rename, scroll_max_bytes, time_left, deadline, plans: 0, state: None }
+        Self {
+            present: source.clone(),
+            source,
+            phext,
+            rename,
+            scroll_max_bytes,
+            time_left: PLANNING_TIME_MAX,
+            deadline: Instant::now(),
+            plans: 0,
+            state: None,
+            postponed: BTreeSet::new(),
+        }
     }
 
     /// New edits, after the shard has refused the last ones as outdated, or has copied long texts.
@@ -97,7 +91,7 @@ impl LinkPlanner {
         self.plans += u32::from(progress.state() == State::Outdated);
         self.deadline = Instant::now() + self.time_left;
         if self.plans > PLANS_MAX {
-            return Err(refused("the notes with these links change too often; try again later"));
+            return Err(refused("the target of the move changes too often; try again later"));
         }
         let _pages = self.source.budget().pages(self.source.owner(), PAGE_MEMORY_BYTES).await?;
         let mut known = self.state.take().filter(|plan| plan.into_folder == progress.into_folder);
@@ -105,7 +99,7 @@ impl LinkPlanner {
         let plan = loop {
             let plan = match known.take() {
                 Some(plan) => plan,
-                None => self.read_phext(revision, progress.into_folder).await?,
+                None => self.first_plan(revision, progress.into_folder).await?,
             };
             match self.follow_changes(plan).await? {
                 Ok(plan) => break self.state.insert(plan),
@@ -120,8 +114,15 @@ impl LinkPlanner {
                 "the new links would make {note} larger than the {limit} bytes a scroll may have"
             )));
         }
+        let contended = take(&mut plan.contended);
+        if self.plans == PLANS_MAX {
+            self.postponed.extend(plan.edits.keys().cloned());
+        } else if self.plans > COMPLETE_PLANS {
+            self.postponed.extend(contended);
+        }
+        let edits = plan.edits.iter().filter(|(key, _)| !self.postponed.contains(*key));
         Ok(LinkEdits {
-            edits: plan.edits.values().map(|(edit, _)| edit.clone()).collect(),
+            edits: edits.map(|(_, (edit, _))| edit.clone()).collect(),
             revision: (self.plans <= STRICT_PLANS).then_some(plan.revision),
             into_folder: plan.into_folder,
             skipped: plan.skipped.len() as u64,
@@ -136,60 +137,81 @@ impl LinkPlanner {
         progress: &mut RangeProgress,
         dry_run: bool,
     ) -> LinkReport {
+        let mut unfinished = self.state.as_ref().map(Plan::unfinished).unwrap_or_default();
         let has_moved = !dry_run && progress.state() == State::Done;
-        let warning =
+        let late =
             if has_moved { self.update_late_links(call, caller, progress).await } else { None };
+        unfinished.extend(self.state.iter().flat_map(Plan::unfinished));
+        let unfinished = naming("could not update all links", &unfinished);
+        let warning = unfinished.into_iter().chain(late).reduce(|first, next| first + "; " + &next);
         let counts = progress.done.unwrap_or_default();
         let edits = self.state.filter(|_| dry_run).map(|plan| plan.edits).unwrap_or_default();
         let changes = edits.into_values().flat_map(|(_, changes)| changes).collect();
         LinkReport { updated: counts.links, notes: counts.edited, changes, warning }
     }
 
-    /// Reads all names and notes. Some may be newer than `revision`.
-    async fn read_phext(&self, revision: u64, into_folder: bool) -> Result<Plan, ApiError> {
+    /// Reads the names and notes that the move concerns. Some may be newer than `revision`.
+    async fn first_plan(&self, revision: u64, into_folder: bool) -> Result<Plan, ApiError> {
         let rename = self.rename.clone();
-        let mut plan = Plan {
-            revision,
-            into_folder,
-            names: Move::new(if into_folder { rename.into_folder() } else { rename }),
-            moved: Notes::new(),
-            edits: BTreeMap::new(),
-            totals: [0; 3],
-            skipped: BTreeSet::new(),
-            names_bytes: 0,
-            memory: self.source.budget().texts.empty(self.source.owner()),
-        };
-        let scan = ScanScrolls { phext: self.phext.clone(), ..ScanScrolls::default() };
-        let (mut pages, mut notes) = (self.source.pages(scan, None), Notes::new());
-        loop {
-            let page = pages.next().await?;
-            let entries = page.scrolls.iter().map(|scroll| {
-                (
-                    scroll.coordinate.clone(),
-                    Some(if scroll.is_file() {
-                        size_of_file(&scroll.coordinate, scroll.length)
-                    } else {
-                        scroll.length
-                    }),
-                )
-            });
-            (plan, _) = self.record(plan, entries.collect(), &mut notes).await?;
-            if page.last {
-                break;
-            }
+        let names = Move::new(if into_folder { rename.into_folder() } else { rename });
+        let memory = self.source.budget().texts.empty(self.source.owner());
+        let mut plan = Plan::new(revision, into_folder, names, memory);
+        let mut scan = ScanScrolls { phext: self.phext.clone(), ..ScanScrolls::default() };
+        // Older nodes know no link keys, so all scrolls of the phext must be read.
+        if self.source.allows(Feature::LinkKeys) {
+            plan.known_keys = Some(BTreeSet::new());
+            scan.pattern = self.rename.pattern().to_wire();
         }
-        if notes.values().filter(|it| **it <= NOTE_BYTES_MAX).sum::<u64>() > NOTES_BYTES_MAX {
-            return Err(refused("the phext has more than 256 MiB of notes"));
-        }
-        self.read_notes(plan, notes).await
+        plan = self.scan(plan, &self.source, scan, true).await?;
+        self.read_notes(self.find_concerned(plan).await?).await
     }
 
-    /// Brings a plan up to the present, or to the revision at which the source reads. If the phext
-    /// must be read again, returns the tenant's revision.
-    async fn follow_changes(&self, mut plan: Plan) -> Result<Result<Plan, u64>, ApiError> {
-        let (mut notes, mut impact, mut as_of) =
-            (Notes::new(), Impact::None, self.source.at().unwrap_or(0));
+    /// Finds the namesakes of the sources and targets, and the notes that may link to them.
+    async fn find_concerned(&self, plan: Plan) -> Result<Plan, ApiError> {
+        let claim = |plan: &mut Plan| {
+            let keys = plan.names.keys();
+            Ok(plan.claim(keys))
+        };
+        let (plan, claimed) = self.compute(plan, 0, claim).await?;
+        let (of_names, of_notes) = claimed.into_iter().partition(|key| keys::is_of_name(*key));
+        self.find(self.find(plan, of_names, false).await?, of_notes, true).await
+    }
+
+    /// Records the scrolls with some link keys. `reads` is as in [`Plan::record`].
+    async fn find(&self, plan: Plan, link_keys: Vec<u32>, reads: bool) -> Result<Plan, ApiError> {
+        if link_keys.is_empty() {
+            return Ok(plan);
+        }
+        let scan = ScanScrolls { phext: self.phext.clone(), link_keys, ..ScanScrolls::default() };
+        // Only current scrolls have link keys.
+        self.scan(plan, &self.present, scan, reads).await
+    }
+
+    async fn scan(
+        &self,
+        mut plan: Plan,
+        source: &Source,
+        scan: ScanScrolls,
+        reads: bool,
+    ) -> Result<Plan, ApiError> {
+        let (mut pages, newest) = (source.pages(scan, None), self.source.at().unwrap_or(u64::MAX));
         loop {
+            let page = pages.next().await?;
+            let entries = page.scrolls.into_iter().filter(|it| it.revision <= newest).map(|it| {
+                Entry { length: Some(it.length), is_file: it.is_file(), coordinate: it.coordinate }
+            });
+            (plan, _) = self.record(plan, entries.collect(), reads).await?;
+            if page.last {
+                return Ok(plan);
+            }
+        }
+    }
+
+    /// Brings a plan up to the present, or to the revision at which the source reads. If the
+    /// changes are not known, returns the tenant's revision.
+    async fn follow_changes(&self, mut plan: Plan) -> Result<Result<Plan, u64>, ApiError> {
+        let (mut impact, mut as_of) = (Impact::None, self.source.at().unwrap_or(0));
+        while as_of == 0 || plan.revision < as_of {
             let (phext, after) = (self.phext.clone(), plan.revision);
             let list = ListChanges { after, phext, as_of, ..ListChanges::default() };
             let (Some(read_reply::Kind::Changes(page)), _) =
@@ -197,79 +219,58 @@ impl LinkPlanner {
             else {
                 return Err(ApiError::InvalidReply);
             };
-            let entries = page.changes.iter().map(|change| {
-                let is_file = change.media_type().is_some();
-                let exists = change.kind() != ChangeKind::ChangeDelete;
-                (
-                    change.coordinate.clone(),
-                    exists.then_some(if is_file {
-                        size_of_file(&change.coordinate, change.length)
-                    } else {
-                        change.length
-                    }),
-                )
-            });
-            let found;
-            (plan, found) = self.record(plan, entries.collect(), &mut notes).await?;
-            (impact, as_of, plan.revision) = (impact.max(found), page.as_of, page.complete_to);
-            let is_elsewhere = self.source.at().is_some_and(|at| at != page.as_of);
-            if page.too_old || is_elsewhere || impact == Impact::AllNotes {
+            if page.too_old || self.source.at().is_some_and(|at| at != page.as_of) {
                 return Ok(Err(page.revision));
             }
-            if page.complete_to >= page.as_of {
-                break;
-            }
+            let entries = page.changes.into_iter().map(|change| Entry {
+                length: (change.kind() != ChangeKind::ChangeDelete).then_some(change.length),
+                is_file: change.media_type().is_some(),
+                coordinate: change.coordinate,
+            });
+            let found;
+            (plan, found) = self.record(plan, entries.collect(), true).await?;
+            (impact, as_of, plan.revision) = (impact.max(found), page.as_of, page.complete_to);
         }
-        if impact == Impact::MovedNotes {
-            let moved = plan.moved.clone();
-            plan = self.read_notes(plan, moved).await?;
+        if impact != Impact::None {
+            // The changed notes come last, because they are the most likely to change again.
+            let changed = take(&mut plan.unread);
+            let reconsider = move |plan: &mut Plan| {
+                plan.reconsider(impact);
+                Ok(())
+            };
+            (plan, ()) = self.compute(plan, 0, reconsider).await?;
+            plan = self.find_concerned(plan).await?;
+            plan.unread.retain(|key, _| !changed.contains_key(key));
+            plan = self.read_notes(plan).await?;
+            plan.unread = changed;
         }
-        // The notes that have changed come last, because they are the most likely to change again.
-        self.read_notes(plan, notes).await.map(Ok)
+        self.read_notes(plan).await.map(Ok)
     }
 
-    /// Records the sizes of texts, a [`size_of_file`], or `None` for deleted scrolls. Adds the
-    /// notes among them to `notes`.
+    /// Calls [`Plan::record`], and returns the greatest impact.
     async fn record(
         &self,
         mut plan: Plan,
-        entries: Vec<(Bytes, Option<u64>)>,
-        notes: &mut Notes,
+        entries: Vec<Entry>,
+        reads: bool,
     ) -> Result<(Plan, Impact), ApiError> {
-        let key_bytes: usize = entries.iter().map(|(key, _)| key.len()).sum();
-        plan.names_bytes += entries.len() as u64 * NAME_MEMORY.0 + key_bytes as u64 * NAME_MEMORY.1;
-        if plan.names_bytes > NAMES_BYTES_MAX {
-            return Err(refused("the phext has too many scrolls"));
-        }
-        let mut found = take(notes);
+        plan.reserve(&entries)?;
         let work = move |plan: &mut Plan| {
-            let mut impact = Impact::None;
-            for (key, length) in entries {
-                let (at, key) = (decode(&key)?, Bytes::copy_from_slice(&key));
-                impact = impact.max(plan.names.set(&at, length.is_some()));
-                plan.forget(&key);
-                found.remove(&key);
-                if let Some(length) = length.filter(|length| *length > 0 && links::is_note(&at)) {
-                    if plan.names.target(&at).is_some() {
-                        plan.moved.insert(key.clone(), length);
-                    }
-                    found.insert(key, length);
-                }
-            }
-            Ok((found, impact))
+            let impacts = entries.iter().map(|entry| plan.record(entry, reads));
+            Ok(impacts.collect::<Result<Vec<_>, _>>()?.into_iter().max().unwrap_or(Impact::None))
         };
-        let impact;
-        (plan, (*notes, impact)) = self.compute(plan, 0, work).await?;
-        Ok((plan, impact))
+        self.compute(plan, 0, work).await
     }
 
-    async fn read_notes(&self, mut plan: Plan, mut notes: Notes) -> Result<Plan, ApiError> {
-        while !notes.is_empty() {
+    /// Reads the unread notes, and adds their edits.
+    async fn read_notes(&self, mut plan: Plan) -> Result<Plan, ApiError> {
+        while !plan.unread.is_empty() {
             let (mut page, mut bytes) = (Vec::new(), 0);
-            while let Some(note) = notes.first_entry().filter(|note| {
+            while let Some(note) = plan.unread.first_entry().filter(|note| {
                 page.is_empty() || (page.len() < PAGE_NOTES && bytes + note.get() <= PAGE_BYTES)
             }) {
                 let (coordinate, length) = note.remove_entry();
+                plan.forget(&coordinate);
                 if length > NOTE_BYTES_MAX {
                     plan.skipped.insert(coordinate);
                 } else {
@@ -277,11 +278,14 @@ impl LinkPlanner {
                     page.push(GetScroll { phext: self.phext.clone(), coordinate });
                 }
             }
-            let scrolls = self.read_texts(&self.source, &page).await?;
-            let (measured, (scrolls, parser_bytes)) =
-                self.compute(plan, 0, |plan| Ok(plan.measure(scrolls))).await?;
-            let work = move |plan: &mut Plan| scrolls.iter().try_for_each(|note| plan.add(note));
-            (plan, ()) = self.compute(measured, parser_bytes, work).await?;
+            let notes = self.read_texts(&self.source, &page).await?;
+            let (measured, (notes, parser_bytes)) =
+                self.compute(plan, 0, |plan| Ok(plan.measure(notes))).await?;
+            let claim = move |plan: &mut Plan| Ok((plan.claim_names(&notes)?, notes));
+            let (claimed, (link_keys, notes)) = self.compute(measured, parser_bytes, claim).await?;
+            let add = move |plan: &mut Plan| notes.iter().try_for_each(|note| plan.add(note));
+            let with_names = self.find(claimed, link_keys, false).await?;
+            (plan, ()) = self.compute(with_names, parser_bytes, add).await?;
         }
         Ok(plan)
     }
@@ -330,90 +334,17 @@ impl LinkPlanner {
     }
 }
 
-impl Plan {
-    /// Decoded, and with their copies in a command, edits are several times as large.
-    fn memory_bytes(&self) -> u64 {
-        self.names_bytes + 16 * self.totals[0] as u64
-    }
-
-    fn forget(&mut self, key: &Bytes) {
-        self.skipped.remove(key);
-        if let Some(old) = self.edits.remove(key) {
-            self.totals = std::array::from_fn(|at| self.totals[at] - sizes(&old)[at]);
-        }
-    }
-
-    /// The notes that must be parsed, and the memory for the most complex one.
-    fn measure(&mut self, mut notes: Vec<Scroll>) -> (Vec<Scroll>, u64) {
-        let mut most = 0;
-        notes.retain(|note| {
-            self.forget(&note.coordinate);
-            let text = text_of(note);
-            if note.text.is_some() && !links::has_links(text) {
-                return false;
-            }
-            let bytes = note.text.as_ref().and_then(|_| links::memory_bytes(text));
-            most = most.max(bytes.unwrap_or(0));
-            self.skipped.extend(bytes.is_none().then(|| note.coordinate.clone()));
-            bytes.is_some()
-        });
-        (notes, most)
-    }
-
-    /// Adds the edit of a note, if it needs one.
-    fn add(&mut self, note: &Scroll) -> Result<(), ApiError> {
-        let (at, text) = (decode(&note.coordinate)?, text_of(note));
-        let changes = self.names.rewrite(&at, text).map_err(|error| match error {
-            RewriteError::TooLong { .. } => too_large(),
-            RewriteError::Unwritable { .. } => refused(&error.to_string()),
-        })?;
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let splices = changes.iter().map(Replacement::to_splice).collect();
-        let edit = TextEdit::new(note.coordinate.clone(), text.as_bytes(), splices);
-        let shown = changes.into_iter().take(PREVIEW_SCROLLS_MAX - self.totals[2]);
-        let shown = shown.map(|it| LinkChange {
-            coordinate: at.to_string(),
-            c: at.to_string(),
-            old: it.old.into(),
-            new: it.new,
-        });
-        let entry = (edit, shown.collect());
-        self.totals = std::array::from_fn(|at| self.totals[at] + sizes(&entry)[at]);
-        self.edits.insert(note.coordinate.clone(), entry);
-        if self.totals[0] > EDITS_BYTES_MAX || self.totals[1] as u64 > EDITED_BYTES_MAX {
-            return Err(too_large());
-        }
-        Ok(())
-    }
-}
-
-/// The size that stands for a file. A note that is no valid text is skipped like one that is too
-/// large, and any other file is ignored like an empty note.
-fn size_of_file(key: &[u8], length: u64) -> u64 {
-    let has_extension = |at: Coordinate| {
-        let name = at.name().to_ascii_lowercase();
-        name.rsplit_once('.').is_some_and(|(_, last)| ["md", "mdx", "markdown"].contains(&last))
-    };
-    if length > 0 && decode(key).is_ok_and(has_extension) { NOTE_BYTES_MAX + 1 } else { 0 }
+/// A sentence that ends with the names of some notes; `None` if there are none.
+fn naming(beginning: &str, notes: &BTreeSet<String>) -> Option<String> {
+    let named: Vec<_> = notes.iter().take(NAMED_MAX).map(String::as_str).collect();
+    let more = if notes.len() > NAMED_MAX { " and further notes" } else { "" };
+    (!notes.is_empty()).then(|| format!("{beginning} in {}{more}", named.join(", ")))
 }
 
 fn grows_beyond(edit: &TextEdit, limit: u64) -> bool {
     let removed: u64 = edit.splices.iter().map(|splice| u64::from(splice.length)).sum();
     let added: u64 = edit.splices.iter().map(|splice| splice.text.len() as u64).sum();
     added > removed && u64::from(edit.length) + added - removed > limit
-}
-
-/// What an edit adds to [`Plan::totals`].
-fn sizes((edit, shown): &(TextEdit, Vec<LinkChange>)) -> [usize; 3] {
-    [edit.encoded_len(), edit.length as usize, shown.len()]
-}
-
-/// Empty for a file, whose links are never changed.
-fn text_of(note: &Scroll) -> &str {
-    let text = note.text.as_ref().filter(|_| !note.is_file());
-    text.and_then(|text| str::from_utf8(text).ok()).unwrap_or_default()
 }
 
 fn decode(key: &[u8]) -> Result<Coordinate, ForwardError> {

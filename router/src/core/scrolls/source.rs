@@ -12,6 +12,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::shares::Owner;
 use ranch_proto::value::{PART_BYTES, SCROLL_MAX};
+use ranch_proto::versions::Feature;
 
 use crate::core::app::App;
 use crate::core::auth::Caller;
@@ -79,6 +80,10 @@ impl Source {
 
     pub fn at(&self) -> Option<u64> {
         self.at
+    }
+
+    pub fn allows(&self, feature: Feature) -> bool {
+        self.app.directory().read().allows(feature)
     }
 
     pub fn budget(&self) -> &Budget {

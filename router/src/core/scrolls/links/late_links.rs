@@ -1,13 +1,17 @@
 //! Updates the links that were written between the last plan of a move and the move itself.
 //!
 //! On a busy tenant, the shard accepts edits although other notes have changed. So the router plans
-//! once more, for the revision just before the move, and writes the notes whose edits differ.
+//! once more, for the revision just before the move, and writes the notes whose edits differ. This
+//! includes the notes that changed too often to be a part of the move.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ranch_proto::schema::{GetScroll, Op, RangeProgress, Splice, TextEdit, op};
 use tokio::time::Instant;
 
-use super::{LinkPlanner, Plan, decode};
+use super::plan::Plan;
+use super::{LinkPlanner, decode, naming};
 use crate::core::auth::Caller;
 use crate::core::budget::PAGE_MEMORY_BYTES;
 use crate::core::call::Call;
@@ -15,10 +19,8 @@ use crate::core::error::ApiError;
 use crate::core::scrolls;
 use crate::core::scrolls::source::Source;
 
-/// Maximum attempts to write a note to which others keep appending.
+/// Maximum attempts to write a note to which others keep appending, or which they keep replacing.
 const ATTEMPTS: u32 = 8;
-/// Maximum notes that the warning names.
-const NAMED_MAX: usize = 10;
 
 impl LinkPlanner {
     /// Adds the late links to the counts of a finished move. Returns a warning if some are not
@@ -29,42 +31,70 @@ impl LinkPlanner {
         caller: &Caller,
         progress: &mut RangeProgress,
     ) -> Option<String> {
-        let applied = self.state.take_if(|plan| plan.revision < progress.undo_at)?;
-        let mut old_edits = applied.edits.clone();
-        let present = self.source.clone();
-        self.source = present.clone().pinned(progress.undo_at);
-        let Ok(plan) = self.plan_again(applied, progress.undo_at).await else {
-            return Some("could not check the links that were written during the move".to_owned());
-        };
-        let (counts, mut missed) = (progress.done.get_or_insert_default(), Vec::new());
-        for (key, (edit, _)) in &plan.edits {
-            let old = old_edits.remove(key).map(|(old, _)| old.splices).unwrap_or_default();
-            let Some(at) = decode(key).ok().filter(|_| old != edit.splices) else { continue };
-            let at = plan.names.target(&at).unwrap_or(at);
-            let note = LateNote { present: &present, coordinate: at.to_key().into(), old: &old };
-            if self.correct(call, caller, &note, edit).await.is_ok() {
-                counts.edited += u64::from(old.is_empty());
-                counts.links += edit.splices.len().saturating_sub(old.len()) as u64;
-            } else {
-                missed.push(at.to_string());
+        let is_late =
+            |plan: &mut Plan| plan.revision < progress.undo_at || !self.postponed.is_empty();
+        let applied = self.state.take_if(is_late)?;
+        match self.correct_all(call, caller, applied, progress).await {
+            Ok(missed) => {
+                naming("could not update the links that were written during the move", &missed)
+            }
+            Err(_) => {
+                Some("could not check the links that were written during the move".to_owned())
             }
         }
-        let more = if missed.len() > NAMED_MAX { " and further notes" } else { "" };
-        missed.truncate(NAMED_MAX);
-        (!missed.is_empty()).then(|| {
-            let notes = missed.join(", ");
-            format!("could not update the links that were written during the move in {notes}{more}")
-        })
     }
 
-    async fn plan_again(&mut self, applied: Plan, revision: u64) -> Result<Plan, ApiError> {
+    /// Returns the addresses of the notes that it could not correct.
+    async fn correct_all(
+        &mut self,
+        call: &Call<'_>,
+        caller: &Caller,
+        applied: Plan,
+        progress: &mut RangeProgress,
+    ) -> Result<BTreeSet<String>, ApiError> {
+        let sent = applied.edits.iter().filter(|(key, _)| !self.postponed.contains(*key));
+        let sent: BTreeMap<_, _> =
+            sent.map(|(key, (edit, _))| (key.clone(), edit.splices.clone())).collect();
         self.deadline = Instant::now() + self.time_left;
+        self.source = self.present.clone().pinned(progress.undo_at);
         let _pages = self.source.budget().pages(self.source.owner(), PAGE_MEMORY_BYTES).await?;
         let into_folder = applied.into_folder;
-        match self.follow_changes(applied).await? {
-            Ok(plan) => Ok(plan),
-            Err(_) => self.read_phext(revision, into_folder).await,
+        let mut plan = match self.follow_changes(applied).await? {
+            Ok(plan) => plan,
+            Err(_) => self.first_plan(progress.undo_at, into_folder).await?,
+        };
+        let (counts, mut missed) = (progress.done.get_or_insert_default(), BTreeSet::new());
+        let mut waiting: Vec<_> = plan.edits.keys().cloned().collect();
+        for attempt in 1..=ATTEMPTS {
+            for key in &waiting {
+                let Some((edit, _)) = plan.edits.get(key) else { continue };
+                let old = sent.get(key).map_or(&[][..], Vec::as_slice);
+                if old == edit.splices {
+                    continue;
+                }
+                let at = decode(key)?;
+                let target = plan.names.target(&at);
+                let is_untouched = old.is_empty() && target.is_none();
+                let at = target.unwrap_or(at);
+                let note = LateNote { coordinate: at.to_key().into(), old };
+                match self.correct(call, caller, &note, edit).await {
+                    Ok(()) => {
+                        counts.edited += u64::from(old.is_empty());
+                        counts.links += edit.splices.len().saturating_sub(old.len()) as u64;
+                    }
+                    // Its writer has not seen the move in it, so the new text has old links, too.
+                    Err(ApiError::Changed { .. }) if is_untouched && attempt < ATTEMPTS => {
+                        plan.unread.insert(key.clone(), edit.length.into());
+                    }
+                    Err(_) => _ = missed.insert(at.to_string()),
+                }
+            }
+            waiting = plan.unread.keys().cloned().collect();
+            self.source = self.present.clone();
+            plan = self.read_notes(plan).await?;
         }
+        self.state = Some(plan);
+        Ok(missed)
     }
 
     /// Gives a note the text that `edit` would have given it. Text that was appended since stays.
@@ -81,12 +111,12 @@ impl LinkPlanner {
         }
         let _copies =
             self.source.budget().text(self.source.owner(), 3 * u64::from(edit.length)).await?;
-        let (_, before) =
-            self.read_text(&self.source, &edit.coordinate).await?.ok_or_else(changed)?;
+        let before = self.read_text(&self.source, &edit.coordinate).await?;
+        let (_, before) = before.filter(|(_, text)| edit.is_for(text)).ok_or_else(changed)?;
         let edited = |splices| Splice::apply_all(splices, &before).ok_or_else(changed);
         let (moved, wanted) = (edited(note.old)?, edited(&edit.splices)?);
         for _ in 0..ATTEMPTS {
-            let now = self.read_text(note.present, &note.coordinate).await?;
+            let now = self.read_text(&self.present, &note.coordinate).await?;
             let (revision, text) = now.ok_or_else(changed)?;
             let appended = text.strip_prefix(moved.as_bytes()).ok_or_else(changed)?;
             let write = Op {
@@ -120,8 +150,6 @@ impl LinkPlanner {
 
 /// A note whose links the move has not updated completely.
 struct LateNote<'a> {
-    /// Reads the tenant as it is now.
-    present: &'a Source,
     /// Its encoded coordinate after the move.
     coordinate: Bytes,
     /// The changes that the move has made.
