@@ -6,6 +6,7 @@
 //! `Overloaded`, and its router sends it again later. See decision 030.
 
 mod fair_queue;
+mod neighbours;
 mod turns;
 pub(crate) mod work;
 
@@ -18,12 +19,17 @@ use ranch_proto::shares::{Owner, Share, Shares};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::fair_queue::{FairQueue, Flow};
+use self::neighbours::Neighbours;
 pub(crate) use self::turns::{TURN_TIMEOUT, Turn, Turns};
 use ranch_store::StateStore;
 
 /// Maximum work of bulk writes in progress, for each processor. It includes the time for
 /// replication.
 const WRITES_PER_PROCESSOR: Duration = Duration::from_millis(128);
+/// Heavy work that a tenant may have in progress while others send small requests, for each
+/// processor and unit of its weight. With the pauses between turns, this is about a quarter of the
+/// processors.
+const PACED_WORK_PER_PROCESSOR: Duration = Duration::from_millis(1);
 /// Pages that are read at a time for each processor.
 const PAGES_PER_PROCESSOR: u32 = 4;
 /// Memory of a decoded command and its entry, for each byte of its encoding.
@@ -42,6 +48,8 @@ pub struct Admission {
     pub(crate) reads: Arc<Turns>,
     pub(crate) searches: Arc<Turns>,
     search_helpers: Arc<Semaphore>,
+    pub(crate) neighbours: Neighbours,
+    paced_work: Duration,
     /// Memory of the commands that wait or are in flight.
     commands: Shares,
     store: Arc<StateStore>,
@@ -57,9 +65,18 @@ impl Admission {
             reads: Turns::new("reads", work::PAGE * PAGES_PER_PROCESSOR * memory.processors),
             searches: Turns::new("searches", work::SEARCH * SEARCHES),
             search_helpers: Arc::new(Semaphore::new(helpers as usize)),
+            neighbours: Neighbours::default(),
+            paced_work: PACED_WORK_PER_PROCESSOR * memory.processors,
             commands: Shares::new(memory.commands_bytes, 0, SHARE_OF_FREE),
             store,
         }
+    }
+
+    /// The work that a tenant's heavy flow may have in progress; `None` if it has no quiet
+    /// neighbour. Otherwise it would saturate the processors, and each step of a small request
+    /// would wait for one.
+    pub(crate) fn pace(&self, flow: Flow) -> Option<Duration> {
+        self.neighbours.has_other_than(flow.id).then(|| self.paced_work * flow.weight)
     }
 
     /// Reserves memory for a command of a tenant that has this size in an entry.

@@ -20,7 +20,7 @@ const SHARE_OF_FREE: u64 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Flow {
     pub(crate) id: u64,
-    weight: u32,
+    pub(super) weight: u32,
 }
 
 impl Flow {

@@ -3,6 +3,8 @@
 //! A flow that has work in progress may start more only while half of the capacity is free. The
 //! other half is for the first request of each flow, so a quiet tenant rarely waits at all. Half
 //! of the capacity is enough to keep the machine busy.
+//!
+//! A flow can be *paced*. It then has little work in progress, and pauses between its turns.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -23,6 +25,10 @@ const QUEUED_MAX: Duration = Duration::from_secs(1);
 /// A request occupies at most `1 / REQUESTS_MIN` of the capacity and of the queue, however large it
 /// is.
 const REQUESTS_MIN: u32 = 8;
+/// A paced flow pauses for as long as its last turn took, within these limits. Timers are too
+/// coarse for shorter pauses.
+const PAUSE_MIN: Duration = Duration::from_micros(500);
+const PAUSE_MAX: Duration = Duration::from_millis(4);
 
 /// Hands out turns.
 #[derive(Debug)]
@@ -38,8 +44,17 @@ struct State {
     waiting: FairQueue<Waiter>,
     waiters: u64,
     in_progress: Duration,
-    /// Number of turns that each flow holds, for the flows that hold any.
-    turns: HashMap<u64, u32>,
+    /// The flows that hold any turns.
+    turns: HashMap<u64, Held>,
+}
+
+/// The turns of one flow.
+#[derive(Debug, Default)]
+struct Held {
+    turns: u32,
+    work: Duration,
+    /// The work from which the flow gets no further turn, if it is paced.
+    pace: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -47,7 +62,9 @@ struct Waiter {
     number: u64,
     flow: Flow,
     work: Duration,
-    wake: oneshot::Sender<()>,
+    pace: Option<Duration>,
+    /// Receives the time that the turn before its own took.
+    wake: oneshot::Sender<Duration>,
 }
 
 /// Allows work until it is dropped.
@@ -57,8 +74,8 @@ pub(crate) struct Turn {
     number: u64,
     flow: Flow,
     work: Duration,
-    /// Time that the work took beyond its estimate.
-    excess: Duration,
+    /// The time that the work really took, or else its estimate.
+    took: Duration,
 }
 
 impl Turns {
@@ -73,7 +90,8 @@ impl Turns {
         Arc::new(Self { name, capacity, state: Mutex::new(state) })
     }
 
-    /// Waits for a turn. A caller that is cancelled leaves the queue.
+    /// Waits for a turn. With a `pace`, the flow gets no further turn while it has this much work
+    /// in progress. A caller that is cancelled leaves the queue.
     ///
     /// # Errors
     /// [`ShardError::Overloaded`] at once if the flow has used up its share of the queue, and
@@ -82,36 +100,48 @@ impl Turns {
         self: &Arc<Self>,
         flow: Flow,
         work: Duration,
+        pace: Option<Duration>,
     ) -> Result<Turn, ShardError> {
         let (wake, mut woken) = oneshot::channel();
-        let number = self.enqueue(flow, work, wake).ok_or_else(|| self.overloaded())?;
-        let turn = Turn { turns: Arc::clone(self), number, flow, work, excess: Duration::ZERO };
-        if woken.try_recv().is_ok() || tokio::time::timeout(TURN_TIMEOUT, woken).await.is_ok() {
+        let waiter = Waiter { number: 0, flow, work, pace, wake };
+        let number = self.enqueue(waiter).ok_or_else(|| self.overloaded())?;
+        let turn = Turn { turns: Arc::clone(self), number, flow, work, took: work };
+        if woken.try_recv().is_ok() {
             return Ok(turn);
         }
-        Err(self.overloaded())
+        let woken = tokio::time::timeout(TURN_TIMEOUT, woken).await;
+        let previous = woken.map_err(|_| self.overloaded())?.unwrap_or_default();
+        // Only a flow whose requests wait for each other leaves no gaps by itself.
+        if pace.is_some() && previous >= PAUSE_MIN {
+            tokio::time::sleep(previous.min(PAUSE_MAX)).await;
+        }
+        Ok(turn)
     }
 
-    /// Adds a waiter and returns its number.
-    fn enqueue(&self, flow: Flow, work: Duration, wake: oneshot::Sender<()>) -> Option<u64> {
+    /// Adds a waiter, and returns the number that it gets.
+    fn enqueue(&self, waiter: Waiter) -> Option<u64> {
+        let Waiter { flow, work, .. } = waiter;
         let mut state = self.state.lock();
         state.waiters += 1;
         let (number, size) = (state.waiters, work.min(QUEUED_MAX / REQUESTS_MIN).as_micros());
-        state.waiting.push(flow, work, size as u64, Waiter { number, flow, work, wake }).ok()?;
-        self.start_waiters(&mut state);
+        state.waiting.push(flow, work, size as u64, Waiter { number, ..waiter }).ok()?;
+        self.start_waiters(&mut state, Duration::ZERO);
         Some(number)
     }
 
-    fn start_waiters(&self, state: &mut State) {
+    fn start_waiters(&self, state: &mut State, previous: Duration) {
         while state.in_progress < self.capacity && !state.waiting.is_empty() {
             let has_spare = state.in_progress < self.capacity / 2;
             let turns = &state.turns;
-            let next = state.waiting.pop_of(|flow| has_spare || !turns.contains_key(&flow));
+            let has_room = |held: &Held| has_spare && held.pace.is_none_or(|max| held.work < max);
+            let next = state.waiting.pop_of(|flow| turns.get(&flow).is_none_or(has_room));
             let Some(waiter) = next else { return };
             state.in_progress += self.occupied_by(waiter.work);
-            *state.turns.entry(waiter.flow.id).or_default() += 1;
+            let held = state.turns.entry(waiter.flow.id).or_default();
+            *held =
+                Held { turns: held.turns + 1, work: held.work + waiter.work, pace: waiter.pace };
             // If the caller is being cancelled, dropping its `Turn` ends this turn.
-            let _ = waiter.wake.send(());
+            let _ = waiter.wake.send(previous);
         }
     }
 
@@ -127,7 +157,7 @@ impl Turns {
 impl Turn {
     /// Ends the turn, and charges its flow for the time that the work really took.
     pub(crate) fn end(mut self, took: Duration) {
-        self.excess = took.saturating_sub(self.work);
+        self.took = took;
     }
 }
 
@@ -138,16 +168,18 @@ impl Drop for Turn {
             return;
         }
         state.in_progress -= self.turns.occupied_by(self.work);
-        if let Entry::Occupied(mut turns) = state.turns.entry(self.flow.id) {
-            *turns.get_mut() -= 1;
-            if *turns.get() == 0 {
-                turns.remove();
+        if let Entry::Occupied(mut held) = state.turns.entry(self.flow.id) {
+            held.get_mut().turns -= 1;
+            held.get_mut().work -= self.work;
+            if held.get().turns == 0 {
+                held.remove();
             }
         }
-        if !self.excess.is_zero() {
-            state.waiting.charge(self.flow, self.excess);
+        let excess = self.took.saturating_sub(self.work);
+        if !excess.is_zero() {
+            state.waiting.charge(self.flow, excess);
         }
-        self.turns.start_waiters(&mut state);
+        self.turns.start_waiters(&mut state, self.took);
     }
 }
 
@@ -159,8 +191,22 @@ mod tests {
 
     const WORK: Duration = Duration::from_millis(10);
 
+    #[tokio::test(start_paused = true)]
+    async fn a_paced_flow_has_little_work_in_progress_and_pauses() {
+        let (turns, flow) = (Turns::new("tests", WORK * 100), Flow::new("loud", 1));
+        let take = || Box::pin(turns.take(flow, WORK, Some(2 * WORK)));
+        let (first, _second) = (take().now_or_never().unwrap(), take().now_or_never().unwrap());
+        let mut third = take();
+        assert!((&mut third).now_or_never().is_none());
+        assert!(turns.take(Flow::new("other", 1), WORK, None).now_or_never().is_some());
+        let ended = tokio::time::Instant::now();
+        drop(first);
+        third.await.unwrap();
+        assert!((PAUSE_MAX..WORK).contains(&ended.elapsed()));
+    }
+
     fn take_all(turns: &Arc<Turns>, tenant: &str) -> Vec<Turn> {
-        let take = || turns.take(Flow::new(tenant, 1), WORK).now_or_never();
+        let take = || turns.take(Flow::new(tenant, 1), WORK, None).now_or_never();
         std::iter::from_fn(take).map(Result::unwrap).collect()
     }
 
@@ -178,7 +224,8 @@ mod tests {
     async fn about_a_second_of_work_waits_and_the_rest_is_rejected_at_once() {
         let (turns, loud) = (Turns::new("tests", WORK * 8), Flow::new("loud", 1));
         let mut running = take_all(&turns, "loud");
-        let mut waiting: Vec<_> = (0..200).map(|_| Box::pin(turns.take(loud, WORK))).collect();
+        let mut waiting: Vec<_> =
+            (0..200).map(|_| Box::pin(turns.take(loud, WORK, None))).collect();
         waiting.retain_mut(|waiter| match waiter.now_or_never() {
             Some(result) => !matches!(result, Err(ShardError::Overloaded { .. })),
             None => true,
@@ -197,7 +244,7 @@ mod tests {
     async fn a_caller_that_is_cancelled_after_its_wake_up_returns_the_turn() {
         let turns = Turns::new("tests", WORK * 8);
         let running = take_all(&turns, "a");
-        let mut waiting = Box::pin(turns.take(Flow::new("a", 1), WORK));
+        let mut waiting = Box::pin(turns.take(Flow::new("a", 1), WORK, None));
         assert!((&mut waiting).now_or_never().is_none());
         drop((running, waiting));
         assert_eq!(take_all(&turns, "a").len(), 4);

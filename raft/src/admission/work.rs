@@ -80,8 +80,10 @@ pub(crate) fn of_command(command: &Command) -> Duration {
         CommandKind::Ops(ops) => {
             // An expired scroll is rarely in the cache, and the history keeps its text.
             let is_read = |kind| matches!(kind, op::Kind::Read | op::Kind::Expire);
-            let reads = ops.iter().filter(|op| is_read(op.kind())).count();
-            of_write(ops.len(), bytes() + reads as u64 * READ_BYTES)
+            let reads = ops.iter().filter(|op| is_read(op.kind()) || op.new_line).count();
+            // An append reads two rows, and adds one to the history and one to its text.
+            let appends = ops.iter().filter(|op| op.kind() == op::Kind::Append).count();
+            of_write(ops.len() + appends, bytes() + reads as u64 * READ_BYTES)
         }
         _ => of_write(1, bytes()),
     }

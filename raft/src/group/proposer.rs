@@ -162,13 +162,17 @@ impl<C: EntryCodec> Proposer<C> {
             deadline.map_or(DEFAULT_TIMEOUT, |deadline| deadline.saturating_duration_since(now));
         let propose_before = now + left.saturating_sub(DEADLINE_MARGIN.min(left / 4));
         let (flow, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
+        if Class::of(work) == Class::Small && !C::tenant(&command).is_empty() {
+            self.admission.neighbours.record(flow.id, now);
+        }
+        let pace = if work > work::LIGHT_MAX { self.admission.pace(flow) } else { None };
         // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.
         let flow = if work > work::LIGHT_MAX { flow } else { flow.sibling() };
         let queued = QueuedCommand { command, flow, work, arrived: now, propose_before };
         let _memory = self.admission.reserve_memory(flow, size)?;
         // Only a leader waits for a turn. Any other replica replies `NotLeader` immediately.
         let _turn = if queued.is_tenants_bulk() && self.core.is_leader() {
-            Some(Box::pin(self.admission.writes.take(flow, work)).await?)
+            Some(Box::pin(self.admission.writes.take(flow, work, pace)).await?)
         } else {
             None
         };

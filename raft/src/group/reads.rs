@@ -74,6 +74,7 @@ impl Reads {
         let reply = if is_large.load(Relaxed) {
             Box::pin(self.read_page(flow, request.clone())).await?
         } else {
+            self.0.admission.neighbours.record(flow.id, Instant::now());
             self.0.load.record(&request.tenant, work::LOOKUP, Duration::ZERO);
             self.0.reader.read(request).map_err(|error| self.read_error(&error))?
         };
@@ -96,7 +97,20 @@ impl Reads {
     async fn read_page(&self, flow: Flow, request: ReadRequest) -> Result<ReadReply, ShardError> {
         let is_bulk = request.kind.as_ref().is_some_and(work::is_bulk_read);
         let flow = if is_bulk { flow } else { flow.sibling() };
-        self.in_turn(flow, request.tenant.clone(), move |reader| reader.read(&request)).await
+        let pace = if is_bulk { self.0.admission.pace(flow) } else { None };
+        let uses_index = matches!(&request.kind, Some(Kind::Scan(it)) if !it.link_keys.is_empty());
+        let (tenant, indexed) =
+            (request.tenant.clone(), uses_index.then(|| request.tenant.clone()));
+        let reply =
+            self.in_paced_turn(flow, pace, tenant, move |reader| reader.read(&request)).await;
+        if let Some(tenant) = indexed {
+            let reader = self.0.reader.clone();
+            // Without a thread, the next page needs no index either.
+            let _ = background::spawn("search".to_owned(), move || {
+                reader.maintain_search_index(&tenant);
+            });
+        }
+        reply
     }
 
     /// Runs a read of about the size of a page on a blocking thread.
@@ -106,7 +120,17 @@ impl Reads {
         tenant: String,
         read: impl FnOnce(&ShardReader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ShardError> {
-        let admitted = admit(&self.0.admission.reads, flow, work::PAGE).await?;
+        self.in_paced_turn(flow, None, tenant, read).await
+    }
+
+    async fn in_paced_turn<T: Send + 'static>(
+        &self,
+        flow: Flow,
+        pace: Option<Duration>,
+        tenant: String,
+        read: impl FnOnce(&ShardReader) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ShardError> {
+        let admitted = admit(&self.0.admission.reads, flow, work::PAGE, pace).await?;
         let reads = self.clone();
         let reading = host::spawn_blocking(move || reads.run(admitted, &tenant, read));
         reading.await.map_err(|error| ShardError::unavailable(error.to_string()))?
@@ -120,7 +144,7 @@ impl Reads {
         scope: Vec<ScopeRule>,
         request: SearchScrolls,
     ) -> Result<ReadReply, ShardError> {
-        let admitted = admit(&self.0.admission.searches, flow, work::SEARCH).await?;
+        let admitted = admit(&self.0.admission.searches, flow, work::SEARCH, None).await?;
         let time = match request.time_ms {
             0 => SEARCH_TIME,
             ms => SEARCH_TIME_MAX.min(Duration::from_millis(ms.into())),
@@ -172,8 +196,13 @@ impl Reads {
     }
 }
 
-async fn admit(turns: &Arc<Turns>, flow: Flow, work: Duration) -> Result<Admitted, ShardError> {
+async fn admit(
+    turns: &Arc<Turns>,
+    flow: Flow,
+    work: Duration,
+    pace: Option<Duration>,
+) -> Result<Admitted, ShardError> {
     let arrived = Instant::now();
-    let turn = turns.take(flow, work).await?;
+    let turn = turns.take(flow, work, pace).await?;
     Ok(Admitted { turn, waited: arrived.elapsed() })
 }

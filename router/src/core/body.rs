@@ -25,6 +25,9 @@ const ASSUMED_BYTES: u64 = 1 << 20;
 /// that it has sent.
 const GROWTH_FACTOR: u64 = 4;
 
+/// Maximum size of a buffer that grows on a thread which serves connections, in bytes.
+const COPIED_INLINE_BYTES_MAX: usize = 1 << 20;
+
 /// The size that an endpoint allows for its body, and the memory that it needs.
 #[derive(Clone, Copy)]
 pub struct BodyLimit {
@@ -114,7 +117,16 @@ pub async fn read(
             first = data;
             continue;
         }
-        all.reserve_exact(capacity as usize - all.len());
+        if all.capacity() < capacity as usize {
+            let (length, more) = (all.len(), capacity as usize - all.len());
+            let grow = move || {
+                all.reserve_exact(more);
+                all
+            };
+            // Growing can copy the whole buffer.
+            let copied = if length > COPIED_INLINE_BYTES_MAX { length } else { 0 };
+            all = app.budget.compute(share.owner(), copied, grow).await?;
+        }
         all.extend_from_slice(&std::mem::take(&mut first));
         all.extend_from_slice(&data);
     }
@@ -159,6 +171,10 @@ async fn next_data(body: &mut Incoming, wait_max: Duration) -> Result<Option<Byt
         let frame = tokio::time::timeout(wait_max, body.frame());
         let Some(frame) = frame.await.map_err(|_| ApiError::SlowBody)? else { return Ok(None) };
         if let Ok(data) = frame.map_err(|_| ApiError::BrokenBody)?.into_data() {
+            if data.len() as u64 > SMALL_BYTES {
+                // A worker that always finds more of a body would rarely poll other connections.
+                tokio::task::yield_now().await;
+            }
             return Ok(Some(data));
         }
     }
