@@ -263,6 +263,9 @@ impl Draw<'_> {
             (Verb::Write(_, lifetime), 0 | 1) => *lifetime = self.lifetime(),
             (Verb::Write(content, _), 2) => *content = self.content(),
             (Verb::Append(text, _), 2) => *text = self.text(),
+            (Verb::AppendLine(text, lifetime), 0..=2) => {
+                access.verb = Verb::Append(text.clone(), *lifetime);
+            }
             _ => access.condition = self.condition(&access.place, 1),
         }
     }
@@ -325,9 +328,11 @@ impl Draw<'_> {
         let place = self.place();
         let verb = match self.rng.u8(..10) {
             0 => Verb::Delete,
-            1..=3 if self.features.has(Appends) => {
+            kind @ 1..=3 if self.features.has(Appends) => {
                 let lifetime = self.lifetime();
-                Verb::Append(
+                let is_line = kind == 3 && !self.tenant.has_old_rules;
+                let append = if is_line { Verb::AppendLine } else { Verb::Append };
+                append(
                     self.text(),
                     if lifetime == Lifetime::Keep { Lifetime::Default } else { lifetime },
                 )

@@ -152,6 +152,8 @@ pub enum Verb {
     Read,
     Write(Content, Lifetime),
     Append(Content, Lifetime),
+    /// An append that begins a new line.
+    AppendLine(Content, Lifetime),
     Delete,
     /// Sets the time to live, in seconds.
     Touch(u64),

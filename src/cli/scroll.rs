@@ -62,8 +62,9 @@ pub struct WriteArgs {
 
 /// Arguments of `ranch append`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:
-  date | ranch append log/2026")]
+#[command(after_help = "Examples:
+  date | ranch append log/2026
+  ranch append todo.md --new-line '- Buy hay'")]
 pub struct AppendArgs {
     /// Path or coordinate of the scroll.
     #[arg(value_name = "PATH", value_parser = windows_paths::parse_new_scroll)]
@@ -71,6 +72,9 @@ pub struct AppendArgs {
     /// Text to append, or `-` for standard input [default: -]. A text that looks like an option
     /// must follow `--`.
     text: Option<String>,
+    /// Add a line break first, unless the scroll is empty or ends with one.
+    #[arg(long)]
+    new_line: bool,
     /// Delete the scroll after these seconds, or a period such as `10m`; 0 for never [default: keep
     /// its expiry].
     #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
@@ -232,7 +236,8 @@ fn parse_media_type(given: &str) -> Result<String, &'static str> {
 pub async fn append(args: AppendArgs) -> Result<(), CliError> {
     let source = input::read(args.text, &args.at, &args.client, args.allow_secrets).await?;
     let text = source.read(0..source.size()).map_err(input::error)?;
-    print_response(&args.at, &phext_client(args.client)?.append(&args.at, text, args.ttl).await?)
+    let client = phext_client(args.client)?;
+    print_response(&args.at, &client.append(&args.at, text, args.new_line, args.ttl).await?)
 }
 
 /// Sets the expiry of one scroll.

@@ -164,15 +164,17 @@ impl PhextClient {
         call.with_header("content-type", TEXT).with_body(text)
     }
 
-    /// Appends to the scroll at `at`.
+    /// Appends to the scroll at `at`. With `new_line`, the text begins on a line of its own.
     pub async fn append(
         &self,
         at: &Coordinate,
         text: Bytes,
+        new_line: bool,
         ttl_s: Option<u64>,
     ) -> Result<Reply, ClientError> {
         let call = self.call(Method::POST, "insert", format!("appending to {at}"));
         let call = call.with("c", at).with_some("ttl_s", ttl_s);
+        let call = call.with_some("new_line", new_line.then_some(true));
         self.change(&call.with_header("content-type", TEXT).with_body(text)).await
     }
 

@@ -12,7 +12,9 @@ pub(super) fn serves(action: &Action) -> bool {
     match action {
         Action::Change(Access { verb, condition, .. }) => {
             let has_tool = match verb {
-                Verb::Write(_, lifetime) | Verb::Append(_, lifetime) => *lifetime != Lifetime::Keep,
+                Verb::Write(_, lifetime)
+                | Verb::Append(_, lifetime)
+                | Verb::AppendLine(_, lifetime) => *lifetime != Lifetime::Keep,
                 verb => *verb == Verb::Delete,
             };
             has_tool && condition.len() <= 1
@@ -49,14 +51,18 @@ pub(super) fn request(context: &Context<'_>, op: &Op, after: &Value) -> Option<R
         Action::Change(Access { place, verb, condition }) => {
             let (name, text, lifetime) = match verb {
                 Verb::Write(text, lifetime) => ("write_scroll", text.as_text(), *lifetime),
-                Verb::Append(text, lifetime) => ("append_scroll", text.as_text(), *lifetime),
+                Verb::Append(text, lifetime) | Verb::AppendLine(text, lifetime) => {
+                    ("append_scroll", text.as_text(), *lifetime)
+                }
                 _ => ("write_scroll", "", Lifetime::Default),
             };
             let ttl_s = if let Lifetime::Seconds(ttl_s) = lifetime { Some(ttl_s) } else { None };
-            (
-                name,
-                at(place, json!({"text": text, "ttl_s": ttl_s, "if_revision": condition.first()})),
-            )
+            let new_line = matches!(verb, Verb::AppendLine(..)).then_some(true);
+            let arguments = json!({
+                "text": text, "new_line": new_line, "ttl_s": ttl_s,
+                "if_revision": condition.first(),
+            });
+            (name, at(place, arguments))
         }
         Action::Edit { place, old, new } => {
             ("edit_scroll", at(place, json!({"old_text": old, "new_text": new})))

@@ -125,8 +125,9 @@ fn change(op: &Op, Access { place, verb, condition }: &Access) -> Request {
             let request = with_attributes(with_lifetime(write(), *lifetime), text.attributes);
             Request { body: text.bytes.to_vec(), ..request }
         }
-        Verb::Append(text, lifetime) => {
+        Verb::Append(text, lifetime) | Verb::AppendLine(text, lifetime) => {
             let request = with_lifetime(by_query(op, "POST", "insert", place), *lifetime);
+            let request = request.with_some("new_line", new_line(verb));
             Request { body: text.bytes.to_vec(), ..request }
         }
         Verb::Delete if op.is_respelled => write(),
@@ -170,6 +171,10 @@ fn with_attributes(request: Request, Attributes { mtime_ms, executable }: Attrib
     request.with_some("mtime_ms", mtime_ms).with_some("executable", executable)
 }
 
+fn new_line(verb: &Verb) -> Option<bool> {
+    matches!(verb, Verb::AppendLine(..)).then_some(true)
+}
+
 fn with_lifetime(request: Request, lifetime: Lifetime) -> Request {
     match lifetime {
         Lifetime::Default => request,
@@ -191,7 +196,9 @@ fn batch_op(op: &Op, Access { place, verb, condition }: &Access) -> Value {
     let (name, content, lifetime) = match verb {
         Verb::Read => ("read", None, Lifetime::Default),
         Verb::Write(text, lifetime) => ("write", Some(text), *lifetime),
-        Verb::Append(text, lifetime) => ("append", Some(text), *lifetime),
+        Verb::Append(text, lifetime) | Verb::AppendLine(text, lifetime) => {
+            ("append", Some(text), *lifetime)
+        }
         Verb::Delete => ("delete", None, Lifetime::Default),
         Verb::Touch(ttl_s) => ("touch", None, Lifetime::Seconds(*ttl_s)),
     };
@@ -205,6 +212,7 @@ fn batch_op(op: &Op, Access { place, verb, condition }: &Access) -> Value {
         "media_type": file.and_then(|file| file.media_type),
         "mtime_ms": content.and_then(|it| it.attributes.mtime_ms),
         "executable": content.and_then(|it| it.attributes.executable),
+        "new_line": new_line(verb),
         "if_rev": condition.first(),
         "ttl_s": if let Lifetime::Seconds(ttl_s) = lifetime { Some(ttl_s) } else { None },
         "keep_ttl": (lifetime == Lifetime::Keep).then_some(true),

@@ -94,7 +94,9 @@ impl Call<'_> {
             self.check_attributes(access)?;
             match &access.verb {
                 Verb::Read => read_bytes += self.scroll(&access.place).map_or(0, |it| it.size()),
-                Verb::Write(text, _) | Verb::Append(text, _) => written_bytes += text.size(),
+                Verb::Write(text, _) | Verb::Append(text, _) | Verb::AppendLine(text, _) => {
+                    written_bytes += text.size();
+                }
                 Verb::Delete | Verb::Touch(_) => {}
             }
             let outcome = match at {
@@ -142,6 +144,7 @@ impl Call<'_> {
     }
 
     fn access(&mut self, access: &Access, checks_quota: bool) -> Outcome {
+        let access = &self.with_line_break(access);
         let Access { place, verb, .. } = access;
         let before = self.scroll(place);
         let (revision, deadline) =
@@ -188,6 +191,22 @@ impl Call<'_> {
         })
     }
 
+    /// An append on a new line is an append whose text may begin with a line break. The last line
+    /// break in the scroll's last 4 KiB decides which.
+    fn with_line_break(&self, access: &Access) -> Access {
+        let Verb::AppendLine(addition, lifetime) = &access.verb else { return access.clone() };
+        let old = self.scroll(&access.place).and_then(|it| it.content).filter(|it| !it.is_file());
+        let old = old.as_ref().map_or(&[][..], |it| &it.bytes[..]);
+        let end = &old[old.len().saturating_sub(4 << 10)..];
+        let line_break = match end.iter().rposition(|byte| *byte == b'\n') {
+            _ if old.is_empty() || old.ends_with(b"\n") => "",
+            Some(at) if end[..at].ends_with(b"\r") => "\r\n",
+            _ => "\n",
+        };
+        let text = Content::text(&format!("{line_break}{}", addition.as_text()));
+        Access { verb: Verb::Append(text, *lifetime), ..access.clone() }
+    }
+
     /// Whether an access is refused whatever the tenant holds.
     pub(super) fn is_invalid(&self, access: &Access) -> bool {
         let unconditional = Access { condition: Vec::new(), ..access.clone() };
@@ -207,7 +226,10 @@ impl Call<'_> {
         let is_allowed =
             if *verb == Verb::Read { self.key.may_read(place) } else { self.key.may_write(place) };
         let is_too_large = |size| self.tenant.limits.scroll_bytes.is_some_and(|max| size > max);
-        let given = if let Verb::Write(it, _) | Verb::Append(it, _) = verb { it.size() } else { 0 };
+        let given = match verb {
+            Verb::Write(it, _) | Verb::Append(it, _) | Verb::AppendLine(it, _) => it.size(),
+            _ => 0,
+        };
         let change = change.filter(|_| is_allowed);
         let exceeds_quota = |it: &Change| self.exceeds_quota(self.used, self.usage_after(it));
         // Only an empty note turns from a file into a text by an append.

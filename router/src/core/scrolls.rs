@@ -104,6 +104,11 @@ pub fn require(call: &Call<'_>, feature: Feature, what: &str) -> Result<(), ApiE
     Err(ApiError::NotNow { reason })
 }
 
+/// Rejects an append on a new line until all nodes support it.
+pub fn require_new_lines(call: &Call<'_>) -> Result<(), ApiError> {
+    require(call, Feature::NewLines, "an append on a new line")
+}
+
 /// Whether any replica may serve a read.
 pub fn is_stale(query: &Query<'_>) -> Result<bool, ApiError> {
     match query.get("consistency") {
@@ -229,6 +234,8 @@ pub struct Change<'a> {
     pub reference: Option<&'a str>,
     /// The revision of a restored version, if it was at the same address; otherwise 0.
     pub reverts_to: u64,
+    /// Whether an append begins a new line.
+    pub new_line: bool,
 }
 
 impl Change<'_> {
@@ -241,6 +248,7 @@ impl Change<'_> {
             uploaded: None,
             reference: None,
             reverts_to: 0,
+            new_line: false,
         }
     }
 }
@@ -254,12 +262,13 @@ pub async fn change(
     change: Change<'_>,
     sentence: impl FnOnce(u64) -> String,
 ) -> Result<Response, ApiError> {
-    let Change { kind, text, scroll_type, attributes, uploaded, reference, reverts_to } = change;
+    let Change { kind, text, scroll_type, attributes, uploaded, reference, reverts_to, new_line } =
+        change;
     let is_empty = kind == Kind::Write && text.is_empty() && scroll_type == ScrollType::Text;
     let kind = if is_empty { Kind::Delete } else { kind };
     let (op, revisions) = requested_op(call, kind, address.phext, &address.coordinate)?;
     let (media_type, attributes) = (scroll_type.to_wire(), attributes.filter(|_| !is_empty));
-    let op = Op { text, media_type, attributes, uploaded, reverts_to, ..op };
+    let op = Op { text, media_type, attributes, uploaded, reverts_to, new_line, ..op };
     let idempotency = idempotency_of(call, caller, &op, reference, &revisions).await?;
     let result = apply(call, caller, op, revisions, idempotency).await?;
     if kind == Kind::Touch && result.revision == 0 {
@@ -452,6 +461,7 @@ pub fn content_of(op: &Op) -> Bytes {
         None => content,
         Some(attributes) => hash([&content[..], b"attributes", &attributes.encode_to_vec()]),
     };
+    let content = if op.new_line { hash([&content[..], b"new line"]) } else { content };
     // Operations without a time to live keep the hash that earlier versions compute.
     match op.ttl_ms {
         Some(ttl_ms) => hash([&content[..], &ttl_ms.to_be_bytes()]),

@@ -126,14 +126,17 @@ async fn select(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> 
 
 async fn insert(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Response, ApiError> {
     let address = ScrollAddress::of_query(call.query)?;
+    let new_line = call.query.flag("new_line")?;
+    if new_line {
+        scrolls::require_new_lines(call)?;
+    }
     let text = scrolls::text(call, caller, body).await?;
-    let kind = match caller.profile {
-        Profile::Sq => Kind::Append,
-        Profile::Memory => Kind::Write,
-    };
+    // A client that adds a line never means to replace the text.
+    let kind = if caller.profile == Profile::Sq || new_line { Kind::Append } else { Kind::Write };
     let length = text.len();
     let sentence = |_| format!("Inserted {length} bytes");
-    scrolls::change(call, caller, address, Change::new(kind, text), sentence).await
+    let change = Change { new_line, ..Change::new(kind, text) };
+    scrolls::change(call, caller, address, change, sentence).await
 }
 
 /// `select?at=`: what a `select` would have returned then.
@@ -149,6 +152,13 @@ async fn select_earlier(
 }
 
 const WRITE: &[Parameter] = &[P, C, S, TTL_S, KEEP_TTL, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
+const NEW_LINE: Parameter = query(
+    "new_line",
+    describe::FLAG,
+    "Add a line break first, unless the scroll is empty or ends with one.",
+);
+const APPEND: &[Parameter] =
+    &[P, C, S, NEW_LINE, TTL_S, KEEP_TTL, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const REMOVE: &[Parameter] = &[P, C, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const INSERTED: &[Reply] = &[text("`Inserted N bytes`.")];
 const UPDATED: &[Reply] = &[text("`Updated N bytes`.")];
@@ -176,8 +186,8 @@ pub static OPERATIONS: &[Operation] = &[
         &[P, C, past::AS_OF, STALE],
         &[text("The text.")],
     ),
-    operation(HttpMethod::Get, "insert", "Append to a scroll", WRITE, INSERTED),
-    operation(HttpMethod::Post, "insert", "Append to a scroll", WRITE, INSERTED).with_body(SCROLL),
+    operation(HttpMethod::Get, "insert", "Append to a scroll", APPEND, INSERTED),
+    operation(HttpMethod::Post, "insert", "Append to a scroll", APPEND, INSERTED).with_body(SCROLL),
     operation(HttpMethod::Get, "update", "Replace a scroll", WRITE, UPDATED),
     operation(HttpMethod::Post, "update", "Replace a scroll", WRITE, UPDATED).with_body(SCROLL),
     operation(HttpMethod::Get, "delete", "Delete a scroll", REMOVE, REMOVED),

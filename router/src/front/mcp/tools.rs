@@ -132,13 +132,14 @@ static DEFINITIONS: &[Definition] = &[
     },
     Definition {
         name: "append_scroll",
-        about: "Add a text to the end of a scroll, or create it. Begin with a line feed to start a \
-                new line. Never loses what others write, so it suits logs and shared lists.",
+        about: "Add a text to the end of a scroll, or create it. Set new_line to start a new \
+                line. Never loses what others write, so it suits logs and shared lists.",
         effect: Effect::Adds,
         arguments: r#"{
             "phext": {"type": "string", "description": "Default: index."},
             "coordinate": {"type": "string", "description": "notes/todo or 1.1.1/1.1.1/1.1.1"},
             "text": {"type": "string"},
+            "new_line": {"type": "boolean"},
             "if_revision": {"type": "integer", "minimum": 0},
             "ttl_s": {"type": "integer"}
         }"#,

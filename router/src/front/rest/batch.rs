@@ -68,6 +68,7 @@ pub async fn respond(
         text_max: call.app.options.scroll_max_bytes,
         file_max: call.app.options.file_max_bytes,
         allows_attributes: attributes::require(call),
+        allows_new_lines: scrolls::require_new_lines(call),
         may_write: caller.may_write,
         permissions: call.app.forward.permissions(caller.shard)?,
         has_key: scrolls::has_idempotency_key(call),
@@ -105,6 +106,7 @@ struct Checker {
     file_max: u64,
     /// Whether the cluster version allows attributes.
     allows_attributes: Result<(), ApiError>,
+    allows_new_lines: Result<(), ApiError>,
     may_write: bool,
     /// The key's scope, checked here so that only the forbidden operations fail. `Forward` would
     /// refuse the whole batch.
@@ -175,6 +177,13 @@ impl Checker {
             }
             self.allows_attributes.clone()?;
         }
+        if given.new_line {
+            if given.kind != Kind::Append {
+                let expected = "omitted, except for append";
+                return Err(ApiError::BadParameter { field: "new_line", expected });
+            }
+            self.allows_new_lines.clone()?;
+        }
         // Writing an empty text deletes the scroll.
         let removes = given.kind == Kind::Write && text.is_empty() && media_type.is_none();
         Ok(Op {
@@ -185,6 +194,7 @@ impl Checker {
             if_revision: given.if_rev,
             ttl_ms,
             keeps_expiry: given.keep_ttl,
+            new_line: given.new_line,
             media_type: media_type.unwrap_or_default(),
             attributes: attributes.filter(|_| !removes),
             reads_files: reads_files && given.kind == Kind::Read,

@@ -27,13 +27,25 @@ const DELETED_FOR_GOOD: &str =
     "The empty text has deleted the scroll. The history has not kept it, so this cannot be undone.";
 const NOTHING_DELETED: &str = "Nothing was deleted: there is no scroll at this coordinate.";
 
-/// Arguments of `write_scroll` and `append_scroll`.
+/// Arguments of `write_scroll`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Write {
     phext: Option<String>,
     coordinate: String,
     text: String,
+    if_revision: Option<u64>,
+    ttl_s: Option<u64>,
+}
+
+/// Arguments of `append_scroll`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Append {
+    phext: Option<String>,
+    coordinate: String,
+    text: String,
+    new_line: Option<bool>,
     if_revision: Option<u64>,
     ttl_s: Option<u64>,
 }
@@ -81,15 +93,19 @@ pub async fn write_scroll(
 pub async fn append_scroll(
     call: &Call<'_>,
     caller: &Caller,
-    Write { phext, coordinate, text, if_revision, ttl_s }: Write,
+    Append { phext, coordinate, text, new_line, if_revision, ttl_s }: Append,
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
+    let new_line = new_line.unwrap_or(false);
+    if new_line {
+        scrolls::require_new_lines(call)?;
+    }
     if text.is_empty() {
         return Err(ToolError::Arguments { detail: "`text` is empty".to_owned() });
     }
     let lifetime = Lifetime::new(ttl_s)?;
     let text = without_secret(call, caller, text).await?;
-    let op = op(call, &address, Kind::Append, text, if_revision, lifetime)?;
+    let op = Op { new_line, ..op(call, &address, Kind::Append, text, if_revision, lifetime)? };
     let outcome = apply(call, caller, op, None).await;
     respond(call, caller, &address, Kind::Append, outcome).await
 }

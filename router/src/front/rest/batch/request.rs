@@ -53,6 +53,9 @@ pub struct RequestedOp {
     /// Keep the expiry of the scroll that is replaced.
     #[schema(required = false, default = false)]
     pub keep_ttl: bool,
+    /// For an append: add a line break first, unless the scroll is empty or ends with one.
+    #[schema(required = false, default = false)]
+    pub new_line: bool,
     /// For a write: the time of modification, in milliseconds since the Unix epoch.
     #[schema(nullable = false)]
     pub mtime_ms: Option<i64>,
@@ -178,7 +181,7 @@ impl<'de> Visitor<'de> for OneOp {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RequestedOp, A::Error> {
         let (mut kind, mut keep_ttl, mut base64, mut media_type) = (None, None, None, None);
         let (mut p, mut c, mut text, mut if_rev, mut ttl_s) = (None, None, None, None, None);
-        let (mut mtime_ms, mut executable) = (None, None);
+        let (mut mtime_ms, mut executable, mut new_line) = (None, None, None);
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
                 "op" if kind.is_none() => {
@@ -194,13 +197,14 @@ impl<'de> Visitor<'de> for OneOp {
                 "media_type" if media_type.is_none() => {
                     media_type = Some(field(&mut map, "media_type")?);
                 }
+                "new_line" if new_line.is_none() => new_line = Some(field(&mut map, "new_line")?),
                 "mtime_ms" if mtime_ms.is_none() => mtime_ms = Some(field(&mut map, "mtime_ms")?),
                 "executable" if executable.is_none() => {
                     executable = Some(field(&mut map, "executable")?);
                 }
                 _ => {
                     let known = "op, p, c, text, if_rev, ttl_s, keep_ttl, base64, media_type, \
-                                 mtime_ms and executable";
+                                 mtime_ms, executable and new_line";
                     return Err(unexpected(&name, known));
                 }
             }
@@ -221,6 +225,7 @@ impl<'de> Visitor<'de> for OneOp {
             if_rev,
             ttl_s,
             keep_ttl,
+            new_line: new_line.flatten().unwrap_or(false),
             mtime_ms,
             executable,
         })
@@ -283,6 +288,7 @@ mod tests {
             media_type: None,
             ttl_s: None,
             keep_ttl: false,
+            new_line: false,
             mtime_ms: None,
             executable: None,
         };
@@ -296,6 +302,7 @@ mod tests {
             media_type: None,
             ttl_s: None,
             keep_ttl: false,
+            new_line: false,
             mtime_ms: None,
             executable: None,
         };
