@@ -7,6 +7,7 @@
 mod support;
 
 mod admin;
+mod attributes;
 mod batch;
 mod connections;
 mod console;
@@ -45,5 +46,6 @@ mod tenants;
 mod tenants_file;
 mod unsupported_requests;
 mod unwritable_file;
+mod uploads;
 mod watch;
 mod whole;

@@ -158,6 +158,7 @@ async fn scrolls_are_written_appended_edited_and_read() {
     let toc = answer_of(&client, "phext_toc", json!({"phext": "plans", "pattern": "notes/"})).await;
     let line = json!({
         "coordinate": "notes/todo", "revision": 3, "bytes": 14, "first_line": "- straw",
+        "hash": crate::uploads::hash_of(b"- straw\n- oats"),
     });
     assert_eq!(toc, json!({"results": [line], "next": null}));
     let phexts = answer_of(&client, "list_phexts", json!({})).await;

@@ -124,7 +124,7 @@ async fn lists_as_json_name_the_next_page() {
     assert_eq!(page["next"], "1.5.2/3.7.3/1.1.1");
     let first = serde_json::json!({
         "coordinate": "1.1.1/1.1.1/1.1.1", "bytes": 3, "size": 3, "revision": 1,
-        "modified": "2026-03-01T12:00:00.001Z",
+        "modified": "2026-03-01T12:00:00.001Z", "hash": crate::uploads::hash_of(b"one"),
     });
     assert_eq!(page["results"][0], first);
     let rest = client.get("/api/v2/list?p=x&limit=4&after=1.5.2/3.7.3/1.1.1").await.json();

@@ -106,6 +106,7 @@ async fn changes_follow_the_requested_revision_in_order() {
     let written = json!({
         "revision": 6, "op": "write", "p": "y", "coordinate": "notes/d", "bytes": 3,
         "modified": "2026-03-01T12:00:00.006Z", "text": "two", "key_id": "k-01",
+        "hash": crate::uploads::hash_of(b"two"),
     });
     assert_eq!(new.next().await.unwrap(), ("change".to_owned(), written));
     write(&router.client(ANN), "a/b", "x").await;

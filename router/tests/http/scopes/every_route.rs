@@ -76,6 +76,38 @@ const REQUESTS: &[(&str, u16, &str)] = &[
     ("GET files/agents/bob/plan", 403, "scope"),
     ("GET files/agents/bob/gone?at=7", 403, "scope"),
     ("PUT files/agents/bob/plan?media_type=a/b x", 403, "scope"),
+    ("GET parts/agents/anna/a", 200, "digest"),
+    ("GET parts/agents/bob/plan", 403, "scope"),
+    ("GET parts/agents/bob/gone?at=7", 403, "scope"),
+    ("GET parts/agents/anna/gift?at=22", 404, ""),
+    ("GET usage", 200, r#""storage":null"#),
+    // Uploads.
+    ("PUT uploads/agents/anna/u?upload=u&size=12 hush hay hay", 200, r#""end":12"#),
+    ("PUT uploads/agents/bob/plan?upload=u&size=1", 403, "scope"),
+    ("PUT uploads/shared/rules?upload=u&size=1", 403, "scope"),
+    (
+        "PUT uploads/monday?p=diary&upload=v&size=3&from_p=index&\
+         from=shared/rules&from_revision=9&length=3",
+        200,
+        "3",
+    ),
+    (
+        "PUT uploads/agents/anna/u?upload=w&size=1&from=zebra/last&from_revision=25&length=1",
+        403,
+        "",
+    ),
+    (
+        "PUT uploads/agents/anna/u?upload=w&size=1&from=agents/anna/gift&\
+         from_revision=21&length=1",
+        404,
+        "",
+    ),
+    ("GET uploads/agents/anna/u?upload=u", 200, r#""end":12"#),
+    ("GET uploads/agents/bob/plan?upload=u", 403, "scope"),
+    ("PUT files/agents/bob/plan?upload=u", 403, "scope"),
+    ("DELETE uploads/agents/bob/plan?upload=u", 403, "scope"),
+    ("DELETE uploads/agents/anna/u?upload=u", 200, "Abandoned"),
+    // Histories and batches.
     ("GET history/agents/anna/gift", 200, "move"),
     ("GET history/agents/bob/plan", 403, "scope"),
     ("GET fetch?c=agents/anna/a", 200, "hay one"),
