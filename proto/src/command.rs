@@ -22,7 +22,7 @@ pub enum CommandKind<'a> {
     JobStep(&'a JobStep),
     /// Adds change rows for scrolls from before cluster version 3.
     PrepareChanges,
-    /// Drops a tenant's abandoned uploads, and these copies of texts.
+    /// Drops a tenant's abandoned uploads and these copies of texts, and frees unused parts.
     DropCopies(&'a [u64]),
     /// Drops a tenant's expired versions. Without a tenant, it only advances the shard's clock.
     ExpireHistory,

@@ -11,6 +11,7 @@
 //! the contents of a buffer, which a batch can then reuse.
 
 mod bounds;
+mod contents;
 mod expiry;
 mod log;
 mod read;
@@ -21,6 +22,7 @@ pub use bounds::{
     Bounds, changes_after, deletions_from, erasure, erasure_bounds, idempotent_expiry_bounds,
     kind_bounds, phext_bounds, shard_bounds, tenant_bounds, tenant_rows, version_bounds,
 };
+pub use contents::{ContentsKeys, hash_in_name, hashed_part_name, part_name};
 pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};
 pub use log::{
     LogKey, LogTag, log_bounds, log_committed, log_entry, log_entry_bounds, log_purged, log_vote,
@@ -88,7 +90,7 @@ pub enum Kind {
     Idempotent = 0x31,
     /// The expiry of an idempotency key. Rest: `stamp_ms u64 tenant 0x00 key[16]`.
     IdempotentExpiry = 0x32,
-    /// An upload in progress. Rest: `tenant 0x00 upload[16]`.
+    /// A staged command whose parts are still arriving. Rest: `tenant 0x00 upload[16]`.
     Upload = 0x33,
     /// A part of an upload. Rest: `tenant 0x00 upload[16] part u32`.
     Staged = 0x34,
@@ -113,6 +115,19 @@ pub enum Kind {
     MetaDedup = 0x42,
     /// A tenant's call counters. Rest: `tenant`.
     Calls = 0x50,
+    /// The bytes of a part. Rest: `tenant 0x00 hash[32]`.
+    Part = 0x60,
+    /// How many lists name a part. Rest: `tenant 0x00 name`; see [`part_name`].
+    PartCount = 0x61,
+    /// How many scrolls and versions have some contents. Rest: `tenant 0x00 number u64`.
+    Contents = 0x62,
+    /// A part in the list of some contents. Rest: `tenant 0x00 number u64 end u64`.
+    ListedPart = 0x63,
+    /// A version that the history drops before small ones. Rest: `tenant 0x00 rank u8 revision
+    /// u64`.
+    LargeVersion = 0x64,
+    /// Contents whose parts are still arriving. Rest: `tenant 0x00 upload[16]`.
+    PartUpload = 0x65,
 }
 
 /// Why bytes are not a key of the expected kind.
@@ -165,7 +180,7 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 32] = [
+    const ALL: [Self; 38] = [
         Self::Applied,
         Self::Usage,
         Self::Phext,
@@ -198,6 +213,12 @@ impl Kind {
         Self::MetaEpoch,
         Self::MetaDedup,
         Self::Calls,
+        Self::Part,
+        Self::PartCount,
+        Self::Contents,
+        Self::ListedPart,
+        Self::LargeVersion,
+        Self::PartUpload,
     ];
 
     /// The kind with this byte; `None` if it is unknown.
@@ -231,7 +252,13 @@ impl Kind {
             | Self::JobRevisions
             | Self::Idempotent
             | Self::Upload
-            | Self::Staged => Owner::Tenant,
+            | Self::Staged
+            | Self::Part
+            | Self::PartCount
+            | Self::Contents
+            | Self::ListedPart
+            | Self::LargeVersion
+            | Self::PartUpload => Owner::Tenant,
             Self::Applied
             | Self::Dedup
             | Self::IdempotentExpiry

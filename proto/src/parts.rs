@@ -37,6 +37,12 @@ const GEAR: [u32; 256] = {
 /// The name of a part within its tenant.
 pub type PartHash = [u8; 32];
 
+/// [`PART_BYTES_MIN`], unless it is lowered.
+#[must_use]
+pub fn part_bytes_min() -> usize {
+    Limit::PartBytes.of(PART_BYTES_MIN)
+}
+
 #[must_use]
 pub fn hash(bytes: &[u8]) -> PartHash {
     blake3::hash(bytes).into()
@@ -47,7 +53,7 @@ pub fn hash(bytes: &[u8]) -> PartHash {
 #[must_use]
 pub fn first_length(bytes: &[u8]) -> Option<usize> {
     // The simulation lowers all sizes, so that short texts have several parts.
-    let divisor = PART_BYTES_MIN / Limit::PartBytes.of(PART_BYTES_MIN);
+    let divisor = PART_BYTES_MIN / part_bytes_min();
     let (min, max) = (PART_BYTES_MIN / divisor, PART_BYTES_MAX / divisor);
     let threshold = THRESHOLD.saturating_mul(divisor as u32);
     let mut hash = 0_u32;

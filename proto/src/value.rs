@@ -8,11 +8,15 @@
 //! body row   = header text
 //! manifest   = header, but its first byte is 0x02
 //!            | header, but its first byte is 0x03, then since u64
-//!            | header, but its first byte is 0x05, then since u64 written u32
+//!            | header, but its first byte is 0x05, then rows
+//! rows       = since u64 written u32
+//!            | the same with 1 << 61 added to since, then contents u64
 //! ```
 //!
 //! If the scroll expires, 0x80 is added to the first byte, and `expires_ms u64` follows the hash.
-//! If it is a file, 0x40 is added, and its header row has the media type as its first line.
+//! If it is a file, 0x40 is added, and its header row has the media type as its first line. If it
+//! has a time of modification, 0x20 is added, and `mtime_ms i64` follows the hash and the deadline.
+//! If it is executable, 0x10 is added.
 //!
 //! A text of more than [`INLINE_MAX`] bytes has rows of its own, see [`TextRows`]. The body row is
 //! then a manifest without a text. Before cluster version 4, this limit was [`WHOLE_MAX`], and the
@@ -25,6 +29,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::coordinate::Coordinate;
 use crate::media_type::ScrollType;
 use crate::phext::SCROLL_BYTES_MAX;
+use crate::schema::Attributes;
 
 /// Maximum bytes of the first line in a header row.
 pub const FIRST_LINE_MAX: usize = 256;
@@ -64,6 +69,9 @@ const VERSION_WITH_CHUNKS: u8 = 5;
 const EXPIRES: u8 = 0x80;
 /// Flag in the version of the rows of a file.
 const FILE: u8 = 0x40;
+/// Flags in the version of the rows of a scroll with attributes.
+const HAS_MTIME: u8 = 0x20;
+const EXECUTABLE: u8 = 0x10;
 /// The text continues after the first line in the header row.
 const MORE: u8 = 1;
 /// The first line is the whole text.
@@ -87,29 +95,62 @@ pub struct ScrollHeader {
     pub expires_ms: u64,
     /// Whether the scroll has a media type; see [`crate::media_type`].
     pub is_file: bool,
+    pub attributes: FileAttributes,
 }
 
-/// Where a text with rows of its own is stored: the written bytes are in parts, followed by the
-/// appended bytes in chunks. Stored bytes never change, so the same rows also hold each earlier
-/// version that is a prefix of the text.
+/// The [`Attributes`] of a version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileAttributes {
+    pub mtime_ms: Option<i64>,
+    pub is_executable: bool,
+}
+
+impl FileAttributes {
+    /// The attributes after a write or an append that has stated `given`.
+    #[must_use]
+    pub fn updated(self, given: Option<Attributes>) -> Self {
+        let Attributes { mtime_ms, executable } = given.unwrap_or_default();
+        Self { mtime_ms, is_executable: executable.unwrap_or(self.is_executable) }
+    }
+
+    /// The message for replies and for the history; `None` if there are no attributes.
+    #[must_use]
+    pub fn to_wire(self) -> Option<Attributes> {
+        let executable = self.is_executable.then_some(true);
+        (self != Self::default()).then_some(Attributes { mtime_ms: self.mtime_ms, executable })
+    }
+}
+
+/// Where a long text is stored: the written bytes are in parts, followed by the appended bytes in
+/// chunks. Stored bytes never change, so the same rows also hold each earlier version that is a
+/// prefix of the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextRows {
-    /// The revision at which the text was first stored in these rows; 0 for texts from before
-    /// cluster version
-    /// 3. It distinguishes the texts of a scroll. An uploaded text has a number with the highest
-    ///    bit set instead, because its rows were written before it had a revision.
+    /// The revision at which the text was first stored in these rows, which distinguishes the texts
+    /// of a scroll; 0 for texts from before cluster version 3. A staged text has a number with the
+    /// highest bit set instead, because its rows were written before it had a revision.
     pub since: u64,
     /// Number of bytes that are stored in parts.
     pub written: u32,
+    /// The number of the contents that list these parts; 0 if they are the scroll's own rows.
+    pub contents: u64,
 }
 
 impl TextRows {
     const UPLOADED: u64 = 1 << 63;
+    /// Flag in the encoded `since` of a text with contents.
+    const HAS_CONTENTS: u64 = 1 << 61;
+
+    /// The rows of a text whose written bytes belong to its scroll.
+    #[must_use]
+    pub fn own(since: u64, written: u32) -> Self {
+        Self { since, written, contents: 0 }
+    }
 
     /// The rows of an uploaded text. `number` must be unique in the shard.
     #[must_use]
     pub fn uploaded(number: u64, length: u32) -> Self {
-        Self { since: Self::UPLOADED | number, written: length }
+        Self::own(Self::UPLOADED | number, length)
     }
 
     /// Whether the parts are those of an upload.
@@ -121,16 +162,23 @@ impl TextRows {
     /// Whether cluster version 3 stores a text of this length in the same way.
     #[must_use]
     pub fn is_legacy(self, length: u32) -> bool {
-        self.written == length && u64::from(length) > WHOLE_MAX
+        self.contents == 0 && self.written == length && u64::from(length) > WHOLE_MAX
     }
 
-    /// The encoded form: `since u64 written u32`.
+    /// How many of the first `length` bytes are not in contents.
     #[must_use]
-    pub fn to_bytes(self) -> [u8; 12] {
-        let mut bytes = [0; 12];
-        bytes[..8].copy_from_slice(&self.since.to_be_bytes());
-        bytes[8..].copy_from_slice(&self.written.to_be_bytes());
-        bytes
+    pub fn own_bytes(self, length: u32) -> u32 {
+        if self.contents == 0 { length } else { length.saturating_sub(self.written) }
+    }
+
+    /// Appends the encoded form to `out`.
+    pub fn encode(self, out: &mut Vec<u8>) {
+        let flag = if self.contents > 0 { Self::HAS_CONTENTS } else { 0 };
+        out.extend_from_slice(&(self.since | flag).to_be_bytes());
+        out.extend_from_slice(&self.written.to_be_bytes());
+        if self.contents > 0 {
+            out.extend_from_slice(&self.contents.to_be_bytes());
+        }
     }
 
     /// Decodes the beginning of `bytes`, and returns the rest. `None` if there are too few.
@@ -139,7 +187,9 @@ impl TextRows {
         let (since, rest) = bytes.split_first_chunk()?;
         let (written, rest) = rest.split_first_chunk()?;
         let (since, written) = (u64::from_be_bytes(*since), u32::from_be_bytes(*written));
-        Some((Self { since, written }, rest))
+        let (contents, rest) = optional_field(rest, since & Self::HAS_CONTENTS != 0)?;
+        let contents = contents.map_or(0, u64::from_be_bytes);
+        Some((Self { since: since & !Self::HAS_CONTENTS, written, contents }, rest))
     }
 }
 
@@ -213,7 +263,6 @@ pub fn name_cost(phext: &str, coordinate: &[u8]) -> u64 {
 /// The number of parts in which a text of `length` bytes is read; 0 if it is read whole.
 #[must_use]
 pub fn parts_of(length: u64) -> u32 {
-    // At most 64, because of SCROLL_MAX.
     if length <= WHOLE_MAX { 0 } else { length.div_ceil(PART_BYTES as u64) as u32 }
 }
 
@@ -230,6 +279,7 @@ impl ScrollHeader {
             hash: Some(xxh3_128(text)),
             expires_ms: 0,
             is_file: false,
+            attributes: FileAttributes::default(),
         }
     }
 
@@ -245,8 +295,14 @@ impl ScrollHeader {
     }
 
     fn encode_as(&self, version: u8, out: &mut Vec<u8>) {
-        let version = if self.is_file { version | FILE } else { version };
-        out.push(if self.expires_ms > 0 { version | EXPIRES } else { version });
+        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+        out.push(
+            version
+                | flag(self.expires_ms > 0, EXPIRES)
+                | flag(self.is_file, FILE)
+                | flag(self.attributes.mtime_ms.is_some(), HAS_MTIME)
+                | flag(self.attributes.is_executable, EXECUTABLE),
+        );
         out.extend_from_slice(&self.revision.to_be_bytes());
         out.extend_from_slice(&self.created_ms.to_be_bytes());
         out.extend_from_slice(&self.modified_ms.to_be_bytes());
@@ -254,6 +310,9 @@ impl ScrollHeader {
         out.extend_from_slice(&self.hash.unwrap_or(NO_HASH).to_be_bytes());
         if self.expires_ms > 0 {
             out.extend_from_slice(&self.expires_ms.to_be_bytes());
+        }
+        if let Some(mtime_ms) = self.attributes.mtime_ms {
+            out.extend_from_slice(&mtime_ms.to_be_bytes());
         }
     }
 
@@ -276,20 +335,20 @@ impl ScrollHeader {
     fn fields(row: &[u8]) -> Result<(Self, &[u8]), ValueError> {
         let truncated = ValueError::Truncated { found: row.len() };
         let (fixed, rest) = row.split_first_chunk::<HEADER_BYTES>().ok_or(truncated)?;
-        let (expires_ms, rest) = if fixed[0] & EXPIRES == 0 {
-            (0, rest)
-        } else {
-            let (expires_ms, rest) = rest.split_first_chunk().ok_or(truncated)?;
-            (u64::from_be_bytes(*expires_ms), rest)
-        };
+        let (expires_ms, rest) = optional_field(rest, fixed[0] & EXPIRES != 0).ok_or(truncated)?;
+        let (mtime_ms, rest) = optional_field(rest, fixed[0] & HAS_MTIME != 0).ok_or(truncated)?;
         let header = Self {
             revision: u64::from_be_bytes(field(fixed, 1)),
             created_ms: u64::from_be_bytes(field(fixed, 9)),
             modified_ms: u64::from_be_bytes(field(fixed, 17)),
             length: u32::from_be_bytes(field(fixed, 25)),
             hash: Some(u128::from_be_bytes(field(fixed, 29))),
-            expires_ms,
+            expires_ms: expires_ms.map_or(0, u64::from_be_bytes),
             is_file: fixed[0] & FILE != 0,
+            attributes: FileAttributes {
+                mtime_ms: mtime_ms.map(i64::from_be_bytes),
+                is_executable: fixed[0] & EXECUTABLE != 0,
+            },
         };
         Ok((header, rest))
     }
@@ -302,7 +361,15 @@ pub fn is_row_of_file(row: &[u8]) -> bool {
 }
 
 fn version_of(row: &[u8]) -> Option<u8> {
-    row.first().map(|first| first & !(EXPIRES | FILE))
+    row.first().map(|first| first & !(EXPIRES | FILE | HAS_MTIME | EXECUTABLE))
+}
+
+/// Splits off a number that only some rows have. `None` if it is missing.
+fn optional_field(bytes: &[u8], is_present: bool) -> Option<(Option<[u8; 8]>, &[u8])> {
+    if !is_present {
+        return Some((None, bytes));
+    }
+    bytes.split_first_chunk().map(|(field, rest)| (Some(*field), rest))
 }
 
 fn field<const N: usize>(fixed: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
@@ -383,7 +450,7 @@ pub fn encode_manifest(header: &ScrollHeader, rows: TextRows, out: &mut Vec<u8>)
     out.clear();
     if !rows.is_legacy(header.length) {
         header.encode_as(VERSION_WITH_CHUNKS, out);
-        out.extend_from_slice(&rows.to_bytes());
+        rows.encode(out);
     } else if rows.since == 0 {
         header.encode_as(VERSION_IN_PARTS, out);
     } else {
@@ -413,7 +480,7 @@ pub fn decode_body_row(row: &[u8]) -> Result<BodyRow<'_>, ValueError> {
         };
         let since = since.filter(|_| parts_of(header.length.into()) > 0);
         let malformed = ValueError::Length { expected: header.length, found: rest.len() };
-        let rows = since.map(|since| TextRows { since, written: header.length });
+        let rows = since.map(|since| TextRows::own(since, header.length));
         let header = ScrollHeader { hash: header.hash.filter(|hash| *hash != NO_HASH), ..header };
         return rows.map(|rows| BodyRow::InParts(header, rows)).ok_or(malformed);
     }

@@ -254,7 +254,15 @@ proptest! {
 fn everything_of_a_tenant_is_within_its_rows_and_nothing_of_another() {
     let origin = Coordinate::ORIGIN.to_key();
     let rows_of = |tenant: &str| {
+        let (contents, name) =
+            (keys::ContentsKeys { group: SHARD, tenant }, keys::hashed_part_name(&[0xFF; 32]));
         vec![
+            contents.part(&name),
+            contents.part_count(&name),
+            contents.contents(u64::MAX),
+            contents.listed_part(u64::MAX, u64::MAX),
+            contents.large_version(u8::MAX, u64::MAX),
+            contents.upload(&[0xFF; 16]),
             keys::usage(SHARD, tenant),
             keys::phext(SHARD, tenant, "index"),
             keys::header(SHARD, tenant, "index", &origin),

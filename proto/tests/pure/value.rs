@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use ranch_proto::value::{
-    BodyRow, FIRST_LINE_MAX, HEADER_BYTES, HeaderRow, PART_BYTES, SCROLL_MAX, ScrollHeader,
+    BodyRow, FIRST_LINE_MAX, FileAttributes, HEADER_BYTES, HeaderRow, PART_BYTES, SCROLL_MAX, ScrollHeader,
     TextRows, ValueError, WHOLE_MAX, decode_body_row, decode_header_row, encode_body_row,
     encode_grown_header_row, encode_header_row, encode_manifest, name_cost, parts_of, scroll_cost,
 };
@@ -47,7 +47,7 @@ fn manifests_are_these_bytes() {
     let length = WHOLE_MAX as u32 + 1;
     let header = ScrollHeader { length, ..described("hi\nho") };
     let mut row = b"left over".to_vec();
-    let since = |since| TextRows { since, written: length };
+    let since = |since| TextRows::own(since, length);
     encode_manifest(&header, since(0x0102), &mut row);
     let golden = [b"\x03", &HEADER[1..25], b"\0\x10\0\x01", &HEADER[29..]].concat();
     assert_eq!(row, [&golden[..], b"\0\0\0\0\0\0\x01\x02"].concat());
@@ -68,9 +68,22 @@ fn manifests_are_these_bytes() {
 }
 
 #[test]
+fn a_manifest_with_contents_and_attributes_is_these_bytes() {
+    let attributes = FileAttributes { mtime_ms: Some(-2), is_executable: true };
+    let header = ScrollHeader { attributes, ..described("hi\nho") };
+    let (rows, mut row) = (TextRows { since: 0x0102, written: 5, contents: 3 }, Vec::new());
+    encode_manifest(&header, rows, &mut row);
+    let mtime = b"\xFF\xFF\xFF\xFF\xFF\xFF\xFF\xFE";
+    let place = b"\x20\0\0\0\0\0\x01\x02\0\0\0\x05\0\0\0\0\0\0\0\x03";
+    assert_eq!(row, [b"\x35", &HEADER[1..], mtime, place].concat());
+    assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, rows)));
+    assert!((1..row.len()).all(|cut| decode_body_row(&row[..cut]).is_err()));
+}
+
+#[test]
 fn rows_of_texts_with_chunks_are_these_bytes() {
     let mut row = Vec::new();
-    let (hashed, rows) = (described("hi\nho"), TextRows { since: 0x0102, written: 5 });
+    let (hashed, rows) = (described("hi\nho"), TextRows::own(0x0102, 5));
     encode_manifest(&hashed, rows, &mut row);
     assert_eq!(row, [b"\x05", &HEADER[1..], b"\0\0\0\0\0\0\x01\x02\0\0\0\x05"].concat());
     assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(hashed, rows)));
@@ -147,7 +160,7 @@ fn a_deadline_follows_the_header_in_every_form() {
     assert_eq!(decode_body_row(&row[..50]), Err(ValueError::Truncated { found: 50 }));
     for (since, length) in [(7, 5_000), (0, 2 << 20), (7, 2 << 20)] {
         let (header, rows) =
-            (ScrollHeader { length, ..header }, TextRows { since, written: length });
+            (ScrollHeader { length, ..header }, TextRows::own(since, length));
         encode_manifest(&header, rows, &mut row);
         assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, rows)));
     }
