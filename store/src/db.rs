@@ -9,6 +9,7 @@ pub(crate) mod block_sums;
 pub(crate) mod changed_keys;
 mod compaction_trigger;
 pub(crate) mod component;
+pub(crate) mod contents_totals;
 #[cfg(feature = "failpoints")]
 mod corrupt_row;
 mod deleted_rows;
@@ -19,6 +20,7 @@ pub(crate) mod machine;
 pub(crate) mod meter;
 pub(crate) mod options;
 pub(crate) mod packed_rows;
+pub(crate) mod pending_rows;
 pub(crate) mod progress;
 pub(crate) mod reclaim;
 pub(crate) mod rows;

@@ -3,7 +3,8 @@
 //! Logs and rows of every release are still opened, so apply keeps the rules of every cluster
 //! version. Most rules follow the version of the entry alone. Two features change how rows are
 //! stored, and so stay in force once a shard has begun to use them, even for the entry of a leader
-//! that had not learnt the cluster version yet.
+//! that had not learnt the cluster version yet. The same holds for the history of a tenant that has
+//! contents, which its totals record.
 
 use ranch_proto::versions::Feature;
 
@@ -37,6 +38,7 @@ impl Format {
             Feature::Changes => self.changes,
             Feature::TextRows => self.text_rows,
             Feature::PhextChanges if self.text_rows => true,
+            Feature::Parts if !self.text_rows => false,
             _ => self.version >= feature.since(),
         }
     }

@@ -11,6 +11,8 @@ pub(crate) mod earlier_versions;
 pub(crate) mod erase_versions;
 pub(crate) mod journal_rows;
 pub(crate) mod journal_writer;
+pub(crate) mod kept_texts;
+pub(crate) mod large_versions;
 pub(crate) mod lineage;
 pub(crate) mod past;
 pub(crate) mod recorder;

@@ -75,8 +75,9 @@ impl StateStore {
 /// Decodes the row with the totals of a tenant.
 pub fn decode_usage(row: &[u8]) -> Result<Usage, StateError> {
     let row = UsageRow::decode(row)?;
-    let mut usage = Usage { history_bytes: row.history_bytes(), ..Usage::default() };
+    let mut usage = Usage::default();
     row.fill(&mut usage);
+    row.fill_history(&mut usage);
     Ok(usage)
 }
 

@@ -68,8 +68,8 @@ pub use shard::{
     moving_error,
 };
 pub use snapshot::{
-    HashAt, KindHash, MovePass, MovePiece, Snapshot, SnapshotBuilder, SnapshotHandle,
-    SnapshotPiece, SnapshotSink, SnapshotSource, SnapshotStage, StateHash, TenantSource, hash_at,
-    hash_tenant_rows,
+    Audit, HashAt, KindHash, MovePass, MovePiece, Snapshot, SnapshotBuilder, SnapshotHandle,
+    SnapshotPiece, SnapshotSink, SnapshotSource, SnapshotStage, StateHash, TenantSource, audit,
+    hash_at, hash_tenant_rows,
 };
 pub use state_machine::{Entry, StateMachine};

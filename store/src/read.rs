@@ -16,5 +16,6 @@ pub(crate) mod scan;
 pub(crate) mod scroll_counts;
 pub(crate) mod scroll_history;
 pub(crate) mod search;
+mod uploads;
 pub(crate) mod usage_page;
 pub(crate) mod vectors;

@@ -1,6 +1,7 @@
 //! The rows of scrolls and the totals of their tenants, as an apply batch changes them.
 
 pub(crate) mod batch_scrolls;
+pub(crate) mod contents;
 pub(crate) mod expiry_schedule;
 pub(crate) mod open_jobs;
 pub(crate) mod row_writer;

@@ -52,8 +52,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use ranch_proto::CommandKind::{
-    self, Calls, Commit, DropCopies, ExpireHistory, MoveStep, Ops, PrepareChanges, Purge, Range,
-    SkipRevisions, Stage,
+    self, AddParts, Calls, Commit, DropCopies, ExpireHistory, MoveStep, Ops, PrepareChanges, Purge,
+    Range, SkipRevisions, Stage,
 };
 use ranch_proto::host;
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
@@ -272,6 +272,9 @@ impl ShardMachine {
             (Stage(part), _) => {
                 Ok(single_status(self.staging.stage(tenant, part, time.age_ms, batch)))
             }
+            (AddParts(_), _) if !self.executor.allows(Feature::Parts) => Ok(postponed()),
+            // The request id is not remembered, because an upload takes each byte only once.
+            (AddParts(add), _) => self.executor.add_parts(command, add, time.stamp_ms, batch),
             (CommandKind::Trial(trial), _) => self.try_out(command, trial, time, batch),
             (Range(op), Some(id)) => match self.range_handler().resume(command, op, id, time)? {
                 Break(result) => Ok(result),
@@ -305,7 +308,10 @@ impl ShardMachine {
         }
         let (id, applies_once) = match (kind, id) {
             (Range(_) | Commit(_) | Ops(_), Some(id)) => (id, true),
-            (Stage(_) | CommandKind::Trial(_) | CommandKind::Vectors(_), Some(id)) => (id, false),
+            (
+                Stage(_) | AddParts(_) | CommandKind::Trial(_) | CommandKind::Vectors(_),
+                Some(id),
+            ) => (id, false),
             _ => return Ok(None),
         };
         if !self.executor.is_current(&command.tenant, generation_of(command))? {
@@ -493,7 +499,8 @@ impl ShardMachine {
         Ok(moving)
     }
 
-    /// Deletes the copies and uploads of a tenant that no command has adopted in time.
+    /// Deletes the copies and uploads of a tenant that no command has adopted in time, and frees
+    /// parts.
     fn drop_abandoned(
         &mut self,
         tenant: &str,
@@ -501,6 +508,7 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
+        self.executor.with_contents(tenant, batch, |it| it.end_idle_uploads(time.stamp_ms))?;
         let view = &View::latest(&self.store);
         if self.executor.allows(Feature::Jobs) {
             self.staging.drop_abandoned(tenant, time.age_ms, batch);
@@ -721,7 +729,7 @@ pub fn is_postponed(result: &CommandResult) -> bool {
 
 /// Refuses all operations of a command.
 fn refuse(command: &Command, status: OpStatus) -> CommandResult {
-    if matches!(command.kind(), Stage(_) | Commit(_) | Range(_) | DropCopies(_)) {
+    if matches!(command.kind(), Stage(_) | AddParts(_) | Commit(_) | Range(_) | DropCopies(_)) {
         return single_status(status);
     }
     let refused = OpResult { status: status.into(), ..OpResult::default() };

@@ -6,6 +6,7 @@
 //! rows with a single change of the database's manifest. So after a crash at any step the state is
 //! the old one or the new one, and the transfer starts again.
 
+mod audit;
 mod hash;
 pub(crate) mod row_hasher;
 mod sink;
@@ -25,6 +26,7 @@ use crate::db::progress::Progress;
 use crate::db::store::StateStore;
 use crate::error::{SnapshotFault, StateError};
 
+pub use audit::{Audit, audit};
 pub use hash::{HashAt, KindHash, StateHash, hash_at};
 pub use sink::SnapshotSink;
 pub(crate) use source::applied;

@@ -213,6 +213,7 @@ pub(crate) fn frees_space(command: &Command) -> bool {
     };
     match command.kind() {
         CommandKind::Purge => true,
+        CommandKind::AddParts(add) => add.abandons,
         CommandKind::Range(range) => {
             matches!(range.kind(), range_op::Kind::Delete | range_op::Kind::EraseHistory)
         }

@@ -1,4 +1,5 @@
-//! Drops the uploads and the copies of long texts whose clients have left.
+//! Drops the uploads and the copies of long texts whose clients have left, and frees the parts
+//! that writes have left to later entries.
 
 use std::sync::Arc;
 use std::time::Duration;

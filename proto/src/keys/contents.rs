@@ -106,7 +106,10 @@ mod tests {
         assert_eq!(KEYS.part(&name), b"\0\0\0\x07\x60t\0hash");
         assert_eq!(KEYS.part_count(&name), b"\0\0\0\x07\x61t\0\x60hash");
         assert_eq!(KEYS.contents(258), b"\0\0\0\x07\x62t\0\0\0\0\0\0\0\x01\x02");
-        assert_eq!(KEYS.listed_part(1, 2), b"\0\0\0\x07\x63t\0\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02");
+        assert_eq!(
+            KEYS.listed_part(1, 2),
+            b"\0\0\0\x07\x63t\0\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02"
+        );
         assert_eq!(KEYS.large_version(3, 4), b"\0\0\0\x07\x64t\0\x03\0\0\0\0\0\0\0\x04");
         assert_eq!(KEYS.upload(b"id"), b"\0\0\0\x07\x65t\0id");
     }

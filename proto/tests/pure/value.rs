@@ -2,9 +2,10 @@
 
 use proptest::prelude::*;
 use ranch_proto::value::{
-    BodyRow, FIRST_LINE_MAX, FileAttributes, HEADER_BYTES, HeaderRow, PART_BYTES, SCROLL_MAX, ScrollHeader,
-    TextRows, ValueError, WHOLE_MAX, decode_body_row, decode_header_row, encode_body_row,
-    encode_grown_header_row, encode_header_row, encode_manifest, name_cost, parts_of, scroll_cost,
+    BodyRow, FIRST_LINE_MAX, FileAttributes, HEADER_BYTES, HeaderRow, PART_BYTES, SCROLL_MAX,
+    ScrollHeader, TextRows, ValueError, WHOLE_MAX, decode_body_row, decode_header_row,
+    encode_body_row, encode_grown_header_row, encode_header_row, encode_manifest, name_cost,
+    parts_of, scroll_cost,
 };
 use ranch_proto::{Coordinate, ScrollType};
 
@@ -159,8 +160,7 @@ fn a_deadline_follows_the_header_in_every_form() {
     assert_eq!(decode_body_row(&row), Ok(BodyRow::Whole(header, b"hi")));
     assert_eq!(decode_body_row(&row[..50]), Err(ValueError::Truncated { found: 50 }));
     for (since, length) in [(7, 5_000), (0, 2 << 20), (7, 2 << 20)] {
-        let (header, rows) =
-            (ScrollHeader { length, ..header }, TextRows::own(since, length));
+        let (header, rows) = (ScrollHeader { length, ..header }, TextRows::own(since, length));
         encode_manifest(&header, rows, &mut row);
         assert_eq!(decode_body_row(&row), Ok(BodyRow::InParts(header, rows)));
     }

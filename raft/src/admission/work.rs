@@ -76,6 +76,7 @@ pub(crate) fn of_command(command: &Command) -> Duration {
             Some(move_step::Step::Release(_) | move_step::Step::Discard(_)) => REMOVAL,
             _ => of_write(1, bytes()),
         },
+        CommandKind::AddParts(add) => of_write(add.parts.len(), bytes()),
         CommandKind::Trial(trial) => of_write(trial.ops.len(), bytes()),
         CommandKind::Ops(ops) => {
             // An expired scroll is rarely in the cache, and the history keeps its text.
@@ -99,6 +100,8 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
         Kind::Part(_) | Kind::Counts(_) | Kind::Search(_) | Kind::Differences(_) => true,
         Kind::Measure(measure) => measure.subject() != measure_phext::Subject::Version,
         Kind::Version(get) => get.part > 0,
+        Kind::Upload(get) => get.range.is_some_and(|range| range.start < range.end),
+        Kind::Parts(list) => list.offset > 0,
         Kind::Get(_)
         | Kind::Moment(_)
         | Kind::Usage(_)

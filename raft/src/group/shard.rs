@@ -314,6 +314,7 @@ impl ShardGroup {
             scrolls: self.0.reader.scrolls(),
             bytes: self.0.reader.bytes(),
             history_bytes: self.0.reader.history_bytes(),
+            unfreed_parts: self.0.reader.unfreed_parts(),
             last_write_ms: self.0.reader.last_write_ms(),
             ..self.0.core.status()
         }

@@ -11,16 +11,20 @@
 //!              previous_peak_bytes u64 period_start_ms u64 history_start_ms u64
 //!              pinned_until_ms u64 copies u64; used from cluster version 4 on
 //!       | 0x06 … as 0x05, then padded_until u64; used from cluster version 5 on
+//!       | 0x07, the length and the message [`ContentsTotals`], then any of these forms; used
+//!              once the tenant has contents
 //! phext = 0x01 scrolls u64 storage_bytes u64
 //!       | 0x02 … the same, then revision u64 modified_ms u64; used once these are recorded
 //! ```
 //! Numbers are big-endian; the first byte is the version.
 
+use prost::Message as _;
 use ranch_proto::history_retention::HISTORY_S_DEFAULT;
 use ranch_proto::schema::{PhextInfo, Usage};
 
 use ranch_proto::{Coordinate, Pattern};
 
+use crate::db::contents_totals::ContentsTotals;
 use crate::error::StateError;
 
 /// How long the history keeps a version after it was replaced, unless its tenant has a setting.
@@ -34,6 +38,7 @@ const VERSION_WITH_PATHS: u8 = 3;
 const VERSION_WITH_CHANGES: u8 = 4;
 const VERSION_WITH_SIZES: u8 = 5;
 const VERSION_WITH_LITERAL_PATHS: u8 = 6;
+const VERSION_WITH_CONTENTS: u8 = 7;
 const VERSION_WITH_LAST_CHANGE: u8 = 2;
 
 /// The totals of a tenant.
@@ -57,6 +62,7 @@ pub(crate) struct UsageRow {
     pub(crate) changes: Option<ChangeTotals>,
     /// `None` until a change of cluster version 4.
     pub(crate) sizes: Option<SizeTotals>,
+    pub(crate) contents: ContentsTotals,
 }
 
 /// The totals that cluster version 4 adds: the size of a tenant's long names, its largest recent
@@ -130,7 +136,7 @@ pub(crate) struct ChangeTotals {
     pub(crate) history_start: u64,
     /// Time of the first change after `history_start`; 0 if there is none.
     pub(crate) history_since_ms: u64,
-    /// Bytes of the versions in the history, with the cost of their rows.
+    /// Bytes of the versions in the history, with the cost of their rows and without contents.
     pub(crate) history_bytes: u64,
 }
 
@@ -138,6 +144,11 @@ impl ChangeTotals {
     /// The totals of a tenant that had this revision when its changes were first recorded.
     pub(crate) fn starting_after(revision: u64) -> Self {
         Self { since: revision, history_start: revision, ..Self::default() }
+    }
+
+    /// The size of the history, including the contents that nothing else holds.
+    pub(crate) fn bytes_with(&self, contents: &ContentsTotals) -> u64 {
+        self.history_bytes.saturating_add_signed(contents.history_balance())
     }
 
     /// The journal has all changes after this revision. The revisions have a gap after a purge of
@@ -183,6 +194,23 @@ impl UsageRow {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
+        let row = self.encode_numbers();
+        if !self.contents.is_used() {
+            return row;
+        }
+        [vec![VERSION_WITH_CONTENTS], self.contents.encode_length_delimited_to_vec(), row].concat()
+    }
+
+    pub(crate) fn decode(row: &[u8]) -> Result<Self, StateError> {
+        let Some(mut rest) = row.strip_prefix(&[VERSION_WITH_CONTENTS]) else {
+            return Self::decode_numbers(row);
+        };
+        let contents = ContentsTotals::decode_length_delimited(&mut rest)
+            .map_err(|_| StateError::Row { what: "usage" })?;
+        Ok(Self { contents, ..Self::decode_numbers(rest)? })
+    }
+
+    fn encode_numbers(&self) -> Vec<u8> {
         let numbers =
             [self.storage_bytes, self.scrolls, self.phexts, self.revision, self.last_write_ms];
         let mut row = encode(numbers);
@@ -231,7 +259,7 @@ impl UsageRow {
         row
     }
 
-    pub(crate) fn decode(row: &[u8]) -> Result<Self, StateError> {
+    fn decode_numbers(row: &[u8]) -> Result<Self, StateError> {
         const WHAT: &str = "usage";
         let (mut changes, mut sizes) = (None, None);
         let (numbers, generation, paths_shared_until) = match row {
@@ -316,7 +344,12 @@ impl UsageRow {
 
     /// Bytes of earlier versions.
     pub(crate) fn history_bytes(&self) -> u64 {
-        self.changes.map_or(0, |changes| changes.history_bytes)
+        self.change_totals().bytes_with(&self.contents)
+    }
+
+    /// The first revision to which the history can restore all scrolls, unless some are erased.
+    pub(crate) fn history_complete_from(&self) -> u64 {
+        self.change_totals().history_start.max(self.contents.dropped_until)
     }
 
     /// Whether other paths may also lead to the scroll of this revision at an encoded coordinate.
@@ -355,6 +388,19 @@ impl UsageRow {
         usage.phexts = self.phexts;
         usage.revision = self.revision;
         usage.last_write_ms = self.last_write_ms;
+    }
+
+    /// Adds what a backup does not contain to that report: the history and the uploads.
+    pub(crate) fn fill_history(&self, usage: &mut Usage) {
+        usage.history_bytes = self.history_bytes();
+        usage.upload_bytes = self.contents.upload_bytes;
+        usage.history_complete_from = self.history_complete_from();
+        let totals = self.change_totals();
+        if totals.history_start > 0 && totals.history_start == usage.history_complete_from {
+            let start_ms = self.sizes.map_or(0, |sizes| sizes.history_start_ms);
+            let is_empty = totals.history_since_ms == 0;
+            usage.history_complete_from_ms = if is_empty { self.last_write_ms } else { start_ms };
+        }
     }
 }
 
@@ -431,6 +477,7 @@ mod tests {
             paths_shared_until: None,
             changes: None,
             sizes: None,
+            contents: ContentsTotals::default(),
         };
         let bytes = [
             &[1_u8][..],
@@ -485,6 +532,10 @@ mod tests {
         let with_literal_paths = [&[6], &with_sizes[1..], &22_u64.to_be_bytes()].concat();
         assert_eq!(literal.encode(), with_literal_paths);
         assert_eq!(UsageRow::decode(&with_literal_paths).unwrap(), literal);
+        let contents = ContentsTotals { last_number: 23, reserved_bytes: 24, ..usage.contents };
+        let with_contents = [&[7, 4, 0x08, 23, 0x60, 24], &with_sizes[..]].concat();
+        assert_eq!(UsageRow { contents, ..usage }.encode(), with_contents);
+        assert_eq!(UsageRow::decode(&with_contents).unwrap(), UsageRow { contents, ..usage });
         let usage = UsageRow { paths_shared_until: None, generation: 0, ..usage };
         assert_eq!(UsageRow::decode(&usage.encode()).unwrap(), usage);
         let phext = PhextRow { scrolls: 1, storage_bytes: 66, ..PhextRow::default() };

@@ -5,13 +5,19 @@
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Command;
 
+use crate::db::contents_totals::ContentsTotals;
 use crate::db::meter::ROW_WORK;
 use crate::db::totals_rows::ChangeTotals;
+use crate::history::change_rows::VERSION_COST;
 use crate::history::clock::Expiry;
 
 /// A tenant's history may use its quota divided by this number, in addition to the part of the
 /// quota that scrolls do not use.
 pub const HISTORY_QUOTA_DIVISOR: u64 = 10;
+/// The rows of many short versions can cost more than their texts. To pay for them, the history may
+/// use the quota divided by this number instead, if the quota is at least [`ROWS_QUOTA_MIN`].
+const ROWS_QUOTA_DIVISOR: u64 = 2;
+const ROWS_QUOTA_MIN: u64 = 1 << 20;
 /// Minimum budget of a tenant without a quota, in bytes.
 pub const HISTORY_BYTES_MIN: u64 = 64 << 20;
 /// Multiple of a tenant's quota or size that its history may take during a restore.
@@ -54,6 +60,8 @@ pub(crate) struct Budget {
     is_legacy: bool,
     /// Whether `Feature::KeptPrefixes` applies.
     keeps_prefixes: bool,
+    /// Whether `Feature::Parts` applies.
+    drops_large_first: bool,
     /// Number of operations of the command.
     operations: u64,
     /// The work of the entry's earlier trims; `None` without `Feature::ShortCleanups`.
@@ -79,16 +87,27 @@ impl Budget {
         dropped_max: usize::MAX,
         is_legacy: true,
         keeps_prefixes: false,
+        drops_large_first: false,
         operations: 0,
         entry_work: None,
     };
 
     /// The budget of a tenant that uses `used_bytes`, and has recently used up to `peak_bytes`. The
-    /// budget is large enough to keep all scrolls if they are deleted.
-    pub(crate) fn new(command: &Command, used_bytes: u64, peak_bytes: u64, expiry: Expiry) -> Self {
+    /// budget is large enough to keep all scrolls if they are deleted. It has room for the rows of
+    /// this number of `changes`.
+    pub(crate) fn new(
+        command: &Command,
+        (used_bytes, peak_bytes): (u64, u64),
+        changes: u64,
+        expiry: Expiry,
+    ) -> Self {
+        let margin = |quota: u64| {
+            let for_rows = changes.saturating_mul(VERSION_COST).min(quota / ROWS_QUOTA_DIVISOR);
+            (quota / HISTORY_QUOTA_DIVISOR).max(if quota < ROWS_QUOTA_MIN { 0 } else { for_rows })
+        };
         let bytes = command.quota_bytes.map_or_else(
             || (peak_bytes + peak_bytes / HISTORY_QUOTA_DIVISOR).max(HISTORY_BYTES_MIN),
-            |quota| quota.saturating_sub(used_bytes).saturating_add(quota / HISTORY_QUOTA_DIVISOR),
+            |quota| quota.saturating_sub(used_bytes).saturating_add(margin(quota)),
         );
         Self::of_command(command, Limit::HistoryBytes.of(bytes), expiry, false)
     }
@@ -135,36 +154,57 @@ impl Budget {
         Self { keeps_prefixes, ..self }
     }
 
+    pub(crate) fn dropping_large_first(self, drops_large_first: bool) -> Self {
+        Self { drops_large_first, ..self }
+    }
+
+    pub(crate) fn drops_large_first(self) -> bool {
+        self.drops_large_first
+    }
+
+    /// The same rules, but with room for all versions.
+    pub(crate) fn without_limit(self) -> Self {
+        Self { bytes: u64::MAX, ..self }
+    }
+
+    /// The size of a history. The other methods call it `bytes`. Where nothing may be kept, bytes
+    /// that scrolls share make no room.
+    pub(crate) fn charged_bytes(self, totals: &ChangeTotals, contents: &ContentsTotals) -> u64 {
+        let least = if self.bytes == 0 { totals.history_bytes } else { 0 };
+        totals.bytes_with(contents).max(least)
+    }
+
     /// Bytes that the history may keep of a text that is too large, for the versions from before
-    /// its last appends. `totals` does not include the text. Even a full history has some room.
-    pub(crate) fn prefix_room(self, totals: &ChangeTotals) -> u64 {
-        let free_bytes = self.trimmed_bytes().saturating_sub(totals.history_bytes);
+    /// its last appends. `bytes` does not include the text. Even a full history has some room.
+    pub(crate) fn prefix_room(self, bytes: u64) -> u64 {
+        let free_bytes = self.trimmed_bytes().saturating_sub(bytes);
         if self.keeps_prefixes { free_bytes.max(self.bytes / 16) } else { 0 }
     }
 
-    pub(crate) fn is_exceeded(self, totals: &ChangeTotals) -> bool {
-        totals.history_bytes > self.bytes || self.expiry.is_due(totals.history_since_ms)
+    pub(crate) fn is_exceeded_by(self, bytes: u64) -> bool {
+        bytes > self.bytes
+    }
+
+    /// Whether the history must drop versions, because of its size or of their age.
+    pub(crate) fn is_exceeded(self, totals: &ChangeTotals, contents: &ContentsTotals) -> bool {
+        self.is_exceeded_by(self.charged_bytes(totals, contents))
+            || self.expiry.is_due(totals.history_since_ms)
     }
 
     /// Whether a version of this cost exceeds the budget even after all older versions are dropped.
-    pub(crate) fn cannot_keep(self, cost: u64, totals: &ChangeTotals) -> bool {
-        !self.is_legacy && totals.history_bytes > self.bytes && cost > self.trimmed_bytes()
+    pub(crate) fn cannot_keep(self, cost: u64, bytes: u64) -> bool {
+        !self.is_legacy && bytes > self.bytes && cost > self.trimmed_bytes()
     }
 
     /// Whether a trim that has already freed `freed_bytes` may drop another version.
-    pub(crate) fn allows_more(
-        self,
-        cost: TrimCost,
-        freed_bytes: u64,
-        totals: &ChangeTotals,
-    ) -> bool {
+    pub(crate) fn allows_more(self, cost: TrimCost, freed_bytes: u64, bytes: u64) -> bool {
         let Some(entry_work) = self.entry_work else {
             let has_extra = cost.changes < EXTRA_DROPPED_MAX && freed_bytes < EXTRA_BYTES_MAX;
             return (cost.changes < self.dropped_max || has_extra)
                 && self.allows_writing(cost.written_bytes);
         };
         let urgent_work = URGENT_WORK.max(self.operations * OPERATION_WORK);
-        let is_urgent = totals.history_bytes > self.bytes;
+        let is_urgent = bytes > self.bytes;
         entry_work + cost.work < if is_urgent { urgent_work } else { SLICE_WORK }
     }
 
@@ -177,9 +217,9 @@ impl Budget {
 
     /// Whether to drop a version that was replaced at `stamp_ms`. The history had `bytes_before`
     /// when the trim began.
-    pub(crate) fn drops(self, stamp_ms: u64, totals: &ChangeTotals, bytes_before: u64) -> bool {
+    pub(crate) fn drops(self, stamp_ms: u64, bytes: u64, bytes_before: u64) -> bool {
         self.expiry.has_expired(stamp_ms)
-            || (bytes_before > self.bytes && totals.history_bytes > self.trimmed_bytes())
+            || (bytes_before > self.bytes && bytes > self.trimmed_bytes())
     }
 
     /// Once the budget is exceeded, a sixteenth of it is freed, so that most writes drop nothing.

@@ -11,7 +11,7 @@
 //!          | 0x04 modified_ms u64 length u32 until u64             in the journal, at `until`
 //!          | 0x05 modified_ms u64 length u32 until u64 rows        in parts and chunks
 //!          | 0x06 modified_ms u64 length u32 until u64             erased
-//! rows     = since u64 written u32
+//! rows     = since u64 written u32 [contents u64]                  as in a manifest
 //! scroll   = phext 0x00 coordinate                                 as in keys
 //! ```
 //! If a change or deletion has details, 0x80 is added to its first byte, and `length u16` and the
@@ -23,7 +23,7 @@
 
 use prost::Message as _;
 use ranch_proto::schema::{ChangeDetails, Command, Op};
-use ranch_proto::value::{TextRows, WHOLE_MAX};
+use ranch_proto::value::{FileAttributes, TextRows, WHOLE_MAX};
 
 use crate::error::StateError;
 
@@ -115,13 +115,23 @@ pub(crate) enum VersionText<'a> {
 }
 
 impl<'a> Details<'a> {
-    /// Encodes the details of the change that an operation makes. The replaced version had the
-    /// deadline `replaced_expires_ms`.
-    pub(crate) fn encode(command: &Command, op: &Op, replaced_expires_ms: u64) -> Vec<u8> {
-        let (key_id, origin) = (command.key_id.clone(), op.origin.clone());
-        let (cause, media_type, reverts_to) = (op.cause, op.media_type.clone(), op.reverts_to);
-        let details =
-            ChangeDetails { cause, key_id, origin, replaced_expires_ms, media_type, reverts_to };
+    /// Encodes the details of the change that an operation makes. The new version has these
+    /// attributes, and the replaced one had the deadline `replaced_expires_ms`.
+    pub(crate) fn encode(
+        command: &Command,
+        op: &Op,
+        attributes: FileAttributes,
+        replaced_expires_ms: u64,
+    ) -> Vec<u8> {
+        let details = ChangeDetails {
+            cause: op.cause,
+            key_id: command.key_id.clone(),
+            origin: op.origin.clone(),
+            replaced_expires_ms,
+            media_type: op.media_type.clone(),
+            reverts_to: op.reverts_to,
+            attributes: attributes.to_wire(),
+        };
         let encoded = details.encode_to_vec();
         // Drop details that are too long to store. Valid names never are.
         if u16::try_from(encoded.len()).is_ok() { encoded } else { Vec::new() }
@@ -152,9 +162,10 @@ impl<'a> Details<'a> {
 }
 
 impl ChangeRow<'_> {
-    /// Bytes that the replaced version counts in the history.
+    /// Bytes that the replaced version counts in the history, without its contents.
     pub(crate) fn cost(&self) -> u64 {
-        if self.replaced > 0 { u64::from(self.overhead) + u64::from(self.kept_bytes) } else { 0 }
+        let own_bytes = self.rows.map_or(self.kept_bytes, |rows| rows.own_bytes(self.kept_bytes));
+        if self.replaced > 0 { u64::from(self.overhead) + u64::from(own_bytes) } else { 0 }
     }
 
     /// Writes the row to `out`, replacing its contents.
@@ -169,7 +180,9 @@ impl ChangeRow<'_> {
         if !is_legacy {
             out[0] = if self.rows.is_some() { WITH_ROWS } else { WITH_OVERHEAD };
             out.extend_from_slice(&self.overhead.to_be_bytes());
-            out.extend(self.rows.into_iter().flat_map(TextRows::to_bytes));
+            if let Some(rows) = self.rows {
+                rows.encode(out);
+            }
         } else if let Some(rows) = self.rows {
             out.extend_from_slice(&rows.since.to_be_bytes());
         }
@@ -199,7 +212,7 @@ impl ChangeRow<'_> {
                 WITH_ROWS => TextRows::decode(row).map(|(rows, rest)| (Some(rows), rest))?,
                 VERSION if u64::from(kept_bytes) > WHOLE_MAX => {
                     let (since, rest) = number(row)?;
-                    (Some(TextRows { since, written: kept_bytes }), rest)
+                    (Some(TextRows::own(since, kept_bytes)), rest)
                 }
                 _ => (None, row),
             };
@@ -267,7 +280,7 @@ impl VersionRow<'_> {
             VersionText::InParts(rows) if rows.is_legacy(self.length) => {
                 out.extend_from_slice(&rows.since.to_be_bytes());
             }
-            VersionText::InParts(rows) => out.extend_from_slice(&rows.to_bytes()),
+            VersionText::InParts(rows) => rows.encode(out),
             VersionText::Beginning | VersionText::InJournal | VersionText::Erased => {}
         }
     }
@@ -283,7 +296,7 @@ impl VersionRow<'_> {
                 WHOLE if rest.len() == length as usize => VersionText::Whole(rest),
                 IN_PARTS => {
                     let since = u64::from_be_bytes(rest.try_into().ok()?);
-                    VersionText::InParts(TextRows { since, written: length })
+                    VersionText::InParts(TextRows::own(since, length))
                 }
                 IN_CHUNKS => match TextRows::decode(rest)? {
                     (rows, []) => VersionText::InParts(rows),
@@ -340,7 +353,7 @@ mod tests {
             (decoded.cause(), decoded.key_id.as_str()),
             (ranch_proto::schema::Cause::Expiry, "k1")
         );
-        let rows = TextRows { since: 6, written: 2 };
+        let rows = TextRows::own(6, 2);
         let rows_bytes = [&eight(6)[..], &[0, 0, 0, 2]].concat();
         for (rows, form, rest) in [(None, 2, &[][..]), (Some(rows), 3, &rows_bytes)] {
             let change = ChangeRow { overhead: 64, rows, ..change };

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use ranch_proto::keys;
 
-use crate::db::batch::ApplyBatch;
 use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
@@ -22,7 +21,7 @@ use crate::scrolls::batch_scrolls::ScrollMeta;
 use crate::scrolls::stored_text::StoredText;
 
 /// Maximum number of versions that are examined to find one that fits. Each is a row to read.
-const EXAMINED_MAX: usize = 8_192;
+const EXAMINED_MAX: u64 = 8_192;
 
 /// The versions that appends of the current batch have replaced, oldest first, by the keys of their
 /// headers. The database does not have their rows yet.
@@ -42,56 +41,50 @@ impl SharedVersions {
         self.0.clear();
     }
 
-    /// The length of the longest version that shares the rows of `text`, fits into `room`, and was
-    /// replaced after `history_start`; 0 if the last [`EXAMINED_MAX`] versions include none.
+    /// The length of the longest version before `revision` that shares the rows of `text`, fits
+    /// into `room`, and was replaced after `history_start`; 0 if the last [`EXAMINED_MAX`] versions
+    /// include none. Also returns the number of the examined versions that share the rows.
     pub(super) fn longest(
         &self,
         store: &StateStore,
-        (scroll, text): (&[u8], &ScrollMeta),
+        (text, revision): (StoredText<'_>, u64),
         room: u64,
         history_start: u64,
-    ) -> Result<u32, StateError> {
-        let rows = text.rows();
+    ) -> Result<(u32, u64), StateError> {
+        let StoredText { scroll, rows, .. } = text;
         if room < rows.written.into() {
-            return Ok(0);
+            return Ok((0, 0));
         }
         let mut examined = 0;
         let mut check = |version: &EarlierVersion| {
-            examined += 1;
             // The database may still have rows that the current batch has dropped.
             let is_kept = version.place == TextPlace::Parts(rows) && version.until > history_start;
-            if !is_kept || examined > EXAMINED_MAX {
-                ControlFlow::Break(0)
-            } else if u64::from(version.length) <= room {
+            if !is_kept || examined == EXAMINED_MAX {
+                return ControlFlow::Break(0);
+            }
+            examined += 1;
+            if u64::from(version.length) <= room {
                 ControlFlow::Break(version.length)
             } else {
                 ControlFlow::Continue(())
             }
         };
-        let mut found = self.0.get(scroll).into_iter().flatten().rev().try_for_each(&mut check);
+        let pending = self.0.get(scroll).into_iter().flatten().rev();
+        let mut found = pending.filter(|it| it.revision < revision).try_for_each(&mut check);
         if found.is_continue() {
-            let bounds = keys::version_bounds(scroll, 0, text.revision);
+            let bounds = keys::version_bounds(scroll, 0, revision);
             View::latest(store).for_each_reverse(bounds, |key, row| {
                 found = check(&EarlierVersion::from_row(key, row)?);
                 Ok(found.is_continue())
             })?;
         }
-        Ok(found.break_value().unwrap_or(0))
+        Ok((found.break_value().unwrap_or(0), examined))
     }
 }
 
-/// Deletes the rows of a text that follow its first `kept_bytes`. Returns the bytes of their keys.
-pub(super) fn drop_text(text: StoredText<'_>, kept_bytes: u32, batch: &mut ApplyBatch) -> usize {
-    let marker = kept_bytes.to_be_bytes();
-    let marker = if kept_bytes > 0 { &marker[..] } else { &[] };
-    batch.put(keys::dropped_text(text.scroll, text.rows.since), marker);
-    let kept_rows = StoredText { length: kept_bytes, ..text }.keys().count();
-    let mut bytes = 0;
-    for key in text.keys().skip(kept_rows) {
-        bytes += key.len();
-        batch.delete(key);
-    }
-    bytes
+/// The marker of a text of which this many bytes remain.
+pub(super) fn marker(kept_bytes: u32) -> Vec<u8> {
+    if kept_bytes > 0 { kept_bytes.to_be_bytes().to_vec() } else { Vec::new() }
 }
 
 /// The bytes of a text that remain according to its marker.

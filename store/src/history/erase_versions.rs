@@ -13,8 +13,8 @@ use crate::error::StateError;
 use crate::history::change_rows::{ChangeRow, VersionRow, VersionText};
 use crate::history::earlier_versions::{EarlierVersion, TextPlace};
 use crate::history::journal_rows::{Record, page_of};
+use crate::history::kept_texts::KeptTexts;
 use crate::history::past::Past;
-use crate::scrolls::stored_text::StoredText;
 
 /// Maximum pages of the journal that one step rewrites, which is about 4 MiB.
 const PAGES_MAX: usize = 32;
@@ -60,10 +60,14 @@ impl Eraser {
         self.text_bytes += u64::from(length);
     }
 
-    /// Removes the texts, and returns the bytes by which the history has shrunk.
-    pub(crate) fn finish(self, past: &Past<'_>, batch: &mut ApplyBatch) -> Result<u64, StateError> {
+    /// Removes the texts, and returns their bytes.
+    pub(crate) fn finish(
+        self,
+        past: &Past<'_>,
+        texts: &mut KeptTexts<'_>,
+    ) -> Result<u64, StateError> {
         let pages = self.pages.into_iter();
-        pages.map(|(page, revisions)| past.erase_from_page(page, revisions, batch)).sum()
+        pages.map(|(page, revisions)| past.erase_from_page(page, revisions, texts)).sum()
     }
 }
 
@@ -73,7 +77,7 @@ impl Past<'_> {
         &self,
         number: u64,
         mut revisions: BTreeSet<u64>,
-        batch: &mut ApplyBatch,
+        texts: &mut KeptTexts<'_>,
     ) -> Result<u64, StateError> {
         let (mut bytes, mut change) = (0, Vec::new());
         let key = keys::journal(self.group, self.tenant, number);
@@ -81,43 +85,46 @@ impl Past<'_> {
             let (mut records, mut rewritten) = (&page[..], Vec::with_capacity(page.len()));
             while let Some(record) = Record::take(&mut records)? {
                 if revisions.remove(&record.revision) {
-                    bytes += self.erase_text(record.change, &mut change, batch)?;
+                    bytes += self.erase_text(record.revision, record.change, &mut change, texts)?;
                     Record { change: &change, text: &[], replaced_ms: None, ..record }
                         .encode(&mut rewritten);
                 } else {
                     record.encode(&mut rewritten);
                 }
             }
-            batch.put(key, rewritten);
+            texts.contents.batch.put(key, rewritten);
         }
         // Data that was written without a journal has a row for each change.
         for revision in revisions {
             let key = keys::change(self.group, self.tenant, revision);
             if let Some(row) = self.view.get(&key)? {
-                bytes += self.erase_text(&row, &mut change, batch)?;
-                batch.put(key, &change);
+                bytes += self.erase_text(revision, &row, &mut change, texts)?;
+                texts.contents.batch.put(key, &change);
             }
         }
         Ok(bytes)
     }
 
-    /// Deletes the rows of the text that a change replaced, and encodes the change without that
-    /// text to `out`. Returns the bytes that the history no longer counts.
+    /// Deletes the text that a change replaced, and encodes the change without that text to `out`.
+    /// Returns the bytes of the text.
     fn erase_text(
         &self,
+        revision: u64,
         change: &[u8],
         out: &mut Vec<u8>,
-        batch: &mut ApplyBatch,
+        texts: &mut KeptTexts<'_>,
     ) -> Result<u64, StateError> {
         let row = ChangeRow::decode(change)?;
-        if let Some(rows) = row.rows {
-            let scroll = &self.key_of_part(row.scroll);
-            StoredText::new(scroll, rows, row.kept_bytes).keys().for_each(|key| batch.delete(key));
-            // Older versions may refer to these rows until a later step erases them.
-            batch.put(keys::dropped_text(scroll, rows.since), b"");
-        }
         ChangeRow { kept_bytes: 0, ..row }.encode(out);
-        Ok(row.kept_bytes.into())
+        let Some(rows) = row.rows else {
+            texts.totals.history_bytes -= u64::from(row.kept_bytes);
+            return Ok(row.kept_bytes.into());
+        };
+        let scroll = &self.key_of_part(row.scroll);
+        let text = texts.take_text(scroll, (rows, row.kept_bytes), revision)?;
+        // Leaves a marker, because older versions may refer to the text until a later step.
+        texts.shorten(text, 0)?;
+        Ok(text.length.into())
     }
 
     /// Marks all rows that can have held a text, so that the node erases their earlier contents

@@ -11,7 +11,7 @@ use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::VersionInfo;
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{ScrollHeader, parts_of};
+use ranch_proto::value::{FileAttributes, ScrollHeader, parts_of};
 
 use crate::db::meter::Meter;
 use crate::db::rows::Rows;
@@ -52,6 +52,11 @@ impl Version {
         let (Self::Current(ScrollHeader { is_file, .. })
         | Self::Earlier(EarlierVersion { is_file, .. })) = self;
         is_file
+    }
+
+    /// The hash in the header of a current version.
+    pub(crate) fn known_hash(self) -> Option<u128> {
+        if let Self::Current(header) = self { header.hash } else { None }
     }
 
     pub(crate) fn length(self) -> u32 {
@@ -239,6 +244,16 @@ impl Past<'_> {
         }
     }
 
+    pub(crate) fn attributes(&self, version: Version) -> Result<FileAttributes, StateError> {
+        match version {
+            Version::Current(header) => Ok(header.attributes),
+            Version::Earlier(version) => {
+                let given = self.changes.details(version.revision)?.and_then(|it| it.attributes);
+                Ok(FileAttributes::default().updated(given))
+            }
+        }
+    }
+
     /// Whether the text of a version was erased, or too large for the history.
     pub(crate) fn is_lost(&self, key: &[u8], version: Version) -> Result<bool, StateError> {
         match version {
@@ -269,6 +284,10 @@ impl Past<'_> {
         }
         let (one, other) = (self.source(key, one)?, self.source(key, other)?);
         let versions = self.versions(key);
+        let hashes = (versions.stored_hash(&one, length)?, versions.stored_hash(&other, length)?);
+        if let (Some(one), Some(other)) = hashes {
+            return Ok(one != other);
+        }
         for part in 0..parts_of(length.into()).max(1) {
             let Some(text) = versions.part(&one, length, part)? else { return Ok(true) };
             *read_bytes += 2 * text.len() as u64;

@@ -10,7 +10,8 @@
 //! replaced by the first change after [`ChangeTotals::history_start`], which may follow a gap. A
 //! text with rows of its own stays there and is never copied: the next text gets new rows. A text
 //! that is too large for the budget is dropped immediately, without evicting other versions, and a
-//! marker takes its place; see [`super::dropped_texts`].
+//! marker takes its place; see [`super::dropped_texts`]. [Large versions](super::large_versions)
+//! are dropped in the same way while the history exceeds its budget.
 //!
 //! All rows follow from each operation alone, however entries are batched. The rows of a command
 //! are held back until the command succeeds.
@@ -18,6 +19,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ranch_proto::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys;
 use ranch_proto::limit::Limit;
@@ -28,7 +30,6 @@ use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
 use crate::db::meter::ROW_WORK;
 use crate::db::store::StateStore;
-use crate::db::totals_rows::ChangeTotals;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::history::budget::{Budget, TrimCost};
@@ -36,10 +37,13 @@ use crate::history::change_log::{ChangeLog, Stored};
 use crate::history::change_rows::{
     ChangeKind, ChangeRow, DeletionRow, Details, VersionRow, VersionText,
 };
-use crate::history::dropped_texts::{self, SharedVersions};
+use crate::history::dropped_texts::SharedVersions;
 use crate::history::journal_rows::{Record, TEXT_BYTES_MAX};
 use crate::history::journal_writer::JournalWriter;
+use crate::history::kept_texts::KeptTexts;
+use crate::history::large_versions::{LargeVersion, is_large};
 use crate::scrolls::batch_scrolls::{OldText, ScrollMeta};
+use crate::scrolls::contents::Contents;
 use crate::scrolls::row_writer::NewText;
 use crate::scrolls::stored_text::StoredText;
 
@@ -50,6 +54,8 @@ const DELETIONS_KEPT: u64 = 4_096;
 const VERSIONS_PER_ROW: u64 = 8;
 /// Work of a trim apart from its changes: it seeks the journal, and rewrites a page.
 const TRIM_WORK: u64 = 64 * ROW_WORK;
+/// Work of finding the largest version, without its rows.
+const LARGEST_WORK: u64 = 16 * ROW_WORK;
 /// Work of reading a record of the journal, without its bytes.
 const RECORD_WORK: u64 = ROW_WORK / 4;
 
@@ -72,6 +78,12 @@ pub(crate) struct Change {
     pub(crate) overhead: u16,
     /// The bytes that the change adds to the rows of a long text.
     pub(crate) added: Option<NewText>,
+    /// The number of the existing contents that the scroll now holds; 0 if there are none.
+    pub(crate) adopted: u64,
+    /// Whether the change deletes the source of a move.
+    pub(crate) is_moved: bool,
+    /// Bytes by which contents have changed the size of the history. [`History::write`] sets it.
+    pub(crate) contents_growth: i64,
     /// A version that a restored scroll replaces, and whether its text has rows of its own. It is
     /// not kept.
     pub(crate) discarded: Option<(ScrollMeta, bool)>,
@@ -82,10 +94,10 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// Bytes of the replaced text that are stored for the history alone.
+    /// Bytes of the replaced text that belong to this change.
     fn kept_bytes(&self) -> u32 {
         match &self.old {
-            // The cast is safe, because a length is at most SCROLL_MAX.
+            // The cast is safe, because a length is at most FILE_BYTES_MAX.
             Some((old, OldText::Whole(_) | OldText::InParts(_))) => old.length as u32,
             Some((_, OldText::Dropped(kept_bytes))) => *kept_bytes,
             Some((_, OldText::Shared | OldText::Beginning)) | None => 0,
@@ -122,9 +134,74 @@ impl Change {
         (!needs_row).then_some(old.modified_ms)
     }
 
-    /// Bytes that the replaced version counts in the history.
+    /// Bytes that the replaced version counts in the history, without its contents.
     pub(crate) fn cost(&self) -> u64 {
-        if self.old.is_some() { u64::from(self.overhead) + u64::from(self.kept_bytes()) } else { 0 }
+        let kept_bytes = self.kept_bytes();
+        let own_bytes = self.kept_rows().map_or(kept_bytes, |rows| rows.own_bytes(kept_bytes));
+        if self.old.is_some() { u64::from(self.overhead) + u64::from(own_bytes) } else { 0 }
+    }
+
+    /// Whether the replaced version exceeds the budget by itself. The history has `bytes`.
+    fn is_too_large(&self, budget: Budget, bytes: u64) -> bool {
+        let cost = self.cost().saturating_add_signed(self.contents_growth);
+        // A large version may share most of its parts, so it must exceed the budget clearly.
+        let may_share = self.contents_growth > 0 && is_large(self.kept_bytes());
+        budget.cannot_keep(cost, if may_share { bytes - bytes / 16 } else { bytes })
+    }
+
+    /// Stores the bytes that the change adds, and updates the counts of contents. New holders come
+    /// first, so that no count falls to zero in between.
+    fn store_text(&mut self, contents: &mut Contents<'_>) -> Result<(), StateError> {
+        let balance = contents.totals.history_balance();
+        if self.adopted > 0 {
+            contents.hold(self.adopted)?;
+        }
+        if let Some((before, has_rows)) = self.discarded {
+            self.discard(before, has_rows, contents)?;
+        }
+        match &self.added {
+            Some(NewText { rows, offset: 0, bytes }) if rows.contents > 0 => {
+                contents.store(rows.contents, bytes.clone())?;
+            }
+            Some(added) => added.write(&self.scroll, contents.batch),
+            None => {}
+        }
+        if let Some(rows) = self.kept_rows().filter(|rows| rows.contents > 0) {
+            contents.keep_as_version(rows.contents, self.revision)?;
+        }
+        self.contents_growth = contents.totals.history_balance() - balance;
+        Ok(())
+    }
+
+    /// Deletes the rows that only a discarded version uses.
+    fn discard(
+        &self,
+        before: ScrollMeta,
+        has_rows: bool,
+        contents: &mut Contents<'_>,
+    ) -> Result<(), StateError> {
+        if has_rows || parts_of(before.length) > 0 {
+            for key in before.text(&self.scroll).keys() {
+                if !contents.leave_to_lists(&key)? {
+                    contents.batch.delete(key);
+                }
+            }
+        }
+        let keys = contents.keys;
+        contents.batch.delete(keys::change(keys.group, keys.tenant, before.revision));
+        if before.contents > 0 { contents.release(before.contents) } else { Ok(()) }
+    }
+
+    /// Adds the replaced version to the large ones, if dropping it can free anything.
+    fn index_if_large(&self, scroll: &[u8], contents: &mut Contents<'_>) -> Result<(), StateError> {
+        let (length, Some((old, text))) = (self.kept_bytes(), &self.old) else { return Ok(()) };
+        let Some(rows) = self.kept_rows().filter(|_| is_large(length)) else { return Ok(()) };
+        if !contents.has_scroll_with(StoredText::new(&self.scroll, rows, length))? {
+            let revision = if matches!(text, OldText::Dropped(_)) { 0 } else { old.revision };
+            let version = LargeVersion::new(scroll, rows, length, revision);
+            contents.index_version(&version, self.revision, self.is_moved);
+        }
+        Ok(())
     }
 }
 
@@ -172,22 +249,31 @@ impl History {
     /// the history come from a backup. Returns the bytes of the keys that it has deleted.
     pub(crate) fn write(
         &mut self,
-        name: &str,
-        totals: &mut ChangeTotals,
+        texts: &mut KeptTexts<'_>,
         budget: Budget,
-        batch: &mut ApplyBatch,
     ) -> Result<usize, StateError> {
+        let (name, mut changes) = (texts.contents.keys.tenant, std::mem::take(&mut self.changes));
+        // The size of the history is right only after the counts of all changes.
+        for change in &mut changes {
+            change.store_text(&mut texts.contents)?;
+        }
         let mut deleted_bytes = 0;
-        for mut change in std::mem::take(&mut self.changes) {
-            if let Some(before) = change.discarded {
-                self.discard(name, &change, before, batch);
+        for mut change in changes {
+            if change.is_too_large(budget, texts.bytes(budget))
+                && budget.allows_writing(deleted_bytes)
+                && let Some((old, text @ OldText::InParts(None))) = &mut change.old
+            {
+                let revisions = (old.revision, change.revision);
+                let dropped = self.drop_text(old.text(&change.scroll), revisions, texts, budget)?;
+                *text = OldText::Dropped(dropped.kept_bytes);
+                deleted_bytes += dropped.key_bytes;
             }
-            if let Some(added) = &change.added {
-                added.write(&change.scroll, batch);
+            // Skip the group and the kind (5 bytes), the tenant, and its terminator.
+            let scroll = &change.scroll[5 + name.len() + 1..];
+            if budget.drops_large_first() {
+                change.index_if_large(scroll, &mut texts.contents)?;
             }
-            if budget.cannot_keep(change.cost(), totals) && budget.allows_writing(deleted_bytes) {
-                deleted_bytes += self.drop_text(&mut change, totals, budget, batch)?;
-            }
+            let batch = &mut *texts.contents.batch;
             let mut replaced = 0;
             let replaced_ms = change.replaced_ms();
             if let Some((old, text)) = &change.old {
@@ -196,8 +282,6 @@ impl History {
                 }
                 replaced = old.revision;
             }
-            // Skip the group and the kind (5 bytes), the tenant, and its terminator.
-            let scroll = &change.scroll[5 + name.len() + 1..];
             let (revision, stamp_ms) = (change.revision, change.stamp_ms);
             let (kind, kept_bytes) = (change.kind, change.kept_bytes());
             let (overhead, rows) = (change.overhead, change.kept_rows());
@@ -205,7 +289,7 @@ impl History {
             let row =
                 ChangeRow { kind, stamp_ms, replaced, kept_bytes, overhead, rows, details, scroll };
             row.encode(&mut self.row);
-            if revision > totals.history_start {
+            if revision > texts.totals.history_start {
                 let text = change.journal_text().unwrap_or_default();
                 let length = Some(change.length);
                 let record = Record { revision, change: &self.row, text, length, replaced_ms };
@@ -225,22 +309,62 @@ impl History {
         Ok(deleted_bytes)
     }
 
-    /// Deletes the text that a change replaces, if it has rows of its own. Returns the bytes of
-    /// their keys.
+    /// Drops the first of the large versions, of which there must be one. Returns its work.
+    pub(crate) fn drop_largest(
+        &self,
+        texts: &mut KeptTexts<'_>,
+        budget: Budget,
+    ) -> Result<u64, StateError> {
+        let (version, until) = texts.contents.take_largest_version()?;
+        let scroll = &texts.contents.keys.header(&version.scroll);
+        let text = StoredText::new(scroll, version.text_rows()?, version.length);
+        // The version that this scroll leaves later will drop the contents for both.
+        if texts.contents.has_scroll_with(text)? {
+            return Ok(LARGEST_WORK);
+        }
+        host::reached("the history drops a large version first");
+        let dropped = self.drop_text(text, (version.revision, until), texts, budget)?;
+        if is_large(dropped.kept_bytes) {
+            let rest = LargeVersion { length: dropped.kept_bytes, revision: 0, ..version };
+            texts.contents.index_version(&rest, until, false);
+        }
+        Ok(LARGEST_WORK + dropped.rows * ROW_WORK)
+    }
+
+    /// Drops the text of the version that was current from `revision` to `until`, except for the
+    /// shorter versions that fit. With the revision 0, none of them stays.
     fn drop_text(
         &self,
-        change: &mut Change,
-        totals: &mut ChangeTotals,
+        text: StoredText<'_>,
+        (revision, until): (u64, u64),
+        texts: &mut KeptTexts<'_>,
         budget: Budget,
-        batch: &mut ApplyBatch,
-    ) -> Result<usize, StateError> {
-        let Some((old, text @ OldText::InParts(None))) = &mut change.old else { return Ok(0) };
-        totals.history_bytes -= old.length;
-        let (room, start) = (budget.prefix_room(totals), totals.history_start);
-        let kept_bytes = self.shared.longest(&self.store, (&change.scroll, old), room, start)?;
-        totals.history_bytes += u64::from(kept_bytes);
-        *text = OldText::Dropped(kept_bytes);
-        Ok(dropped_texts::drop_text(old.text(&change.scroll), kept_bytes, batch))
+    ) -> Result<DroppedText, StateError> {
+        let contents = text.contents(&*texts.contents.rows)?;
+        let is_held = contents.as_ref().is_some_and(|row| row.scrolls > 0);
+        let room = budget.prefix_room(texts.bytes(budget).saturating_sub(text.length.into()));
+        let room = room.saturating_add(if is_held { text.rows.written.into() } else { 0 });
+        let (kept_bytes, examined) = match revision {
+            0 => (0, 0),
+            _ => self.shared.longest(
+                &self.store,
+                (text, revision),
+                room,
+                texts.totals.history_start,
+            )?,
+        };
+        let deleted = texts.shorten(text, kept_bytes)?;
+        let mut dropped_until = if budget.drops_large_first() { until } else { 0 };
+        // Other versions of large contents, such as the sources of moves, must not keep them.
+        let is_last = kept_bytes == 0 && !is_held && is_large(text.rows.written);
+        if let Some(row) = contents.filter(|row| is_last && row.versions > 1) {
+            texts.contents.drop_versions(text.rows.contents)?;
+            dropped_until = dropped_until.max(row.replaced_at);
+        }
+        let totals = &mut *texts.contents.totals;
+        totals.dropped_until = totals.dropped_until.max(dropped_until);
+        let key_bytes = deleted.iter().map(Vec::len).sum();
+        Ok(DroppedText { kept_bytes, key_bytes, rows: examined + deleted.len() as u64 })
     }
 
     fn write_version(
@@ -265,7 +389,7 @@ impl History {
             }
             OldText::Beginning => VersionText::Beginning,
         };
-        // The cast is safe, because a length is at most SCROLL_MAX.
+        // The cast is safe, because a length is at most FILE_BYTES_MAX.
         let length = meta.length as u32;
         let ScrollMeta { modified_ms, is_file, .. } = *meta;
         let version = VersionRow { modified_ms, length, until: change.revision, text, is_file };
@@ -274,41 +398,22 @@ impl History {
         batch.put(&self.key, &self.row);
     }
 
-    /// Deletes the rows that only a discarded version uses.
-    fn discard(
-        &mut self,
-        name: &str,
-        change: &Change,
-        (before, has_rows): (ScrollMeta, bool),
-        batch: &mut ApplyBatch,
-    ) {
-        if has_rows || parts_of(before.length) > 0 {
-            before.text(&change.scroll).keys().for_each(|key| batch.delete(key));
-        }
-        keys::change_into(&mut self.key, self.group, name, before.revision);
-        batch.delete(&self.key);
-    }
-
     /// Drops the oldest versions of a tenant that is at this revision, until it is within its
     /// budget, or the budget allows no more for the current command. Returns its cost, and the
     /// time of the last dropped change.
     pub(crate) fn trim(
         &mut self,
-        name: &str,
         revision: u64,
-        totals: &mut ChangeTotals,
+        texts: &mut KeptTexts<'_>,
         budget: Budget,
-        batch: &mut ApplyBatch,
     ) -> Result<(TrimCost, Option<u64>), StateError> {
-        let start = totals.journal_start();
+        let (name, start) = (texts.contents.keys.tenant, texts.totals.journal_start());
         let mut trimming = Trimming {
-            group: self.group,
-            name,
             budget,
-            bytes_before: totals.history_bytes,
+            bytes_before: texts.bytes(budget),
             cost: TrimCost { work: TRIM_WORK, ..TrimCost::default() },
             last_ms: None,
-            totals,
+            texts,
             deleted_rows: Vec::new(),
             still_needed: BTreeMap::new(),
         };
@@ -321,11 +426,12 @@ impl History {
             continues = trimming.visit(record, Stored::InJournal)?;
         }
         let trimmed = (trimming.cost, trimming.last_ms);
-        trimming.finish(batch);
+        trimming.finish();
         if continues {
-            totals.history_since_ms = 0;
+            texts.totals.history_since_ms = 0;
         }
-        self.journal.remove(name, start, totals.history_start, &self.store, batch)?;
+        let last = texts.totals.history_start;
+        self.journal.remove(name, start, last, &self.store, texts.contents.batch)?;
         Ok(trimmed)
     }
 }
@@ -341,47 +447,56 @@ impl Component for History {
     }
 }
 
+/// What the dropping of a text has done.
+struct DroppedText {
+    kept_bytes: u32,
+    /// Bytes of the deleted keys.
+    key_bytes: usize,
+    /// Number of the rows that it has examined or deleted.
+    rows: u64,
+}
+
 /// Drops versions in the order of the changes that replaced them.
-struct Trimming<'a> {
-    group: GroupId,
-    name: &'a str,
+struct Trimming<'a, 'b> {
     budget: Budget,
     /// Bytes of the history at the beginning.
     bytes_before: u64,
     cost: TrimCost,
     /// Time of the last dropped change.
     last_ms: Option<u64>,
-    totals: &'a mut ChangeTotals,
+    texts: &'a mut KeptTexts<'b>,
     /// Keys of the rows to delete.
     deleted_rows: Vec<Vec<u8>>,
     /// By revision: the changes that leave the journal although their versions stay.
     still_needed: BTreeMap<u64, Vec<u8>>,
 }
 
-impl Trimming<'_> {
+impl Trimming<'_, '_> {
     /// Drops the version that a change replaced, and the change that had created that version.
     /// Returns false if both must be kept.
     fn visit(&mut self, record: Record<'_>, stored: Stored) -> Result<bool, StateError> {
         let row = ChangeRow::decode(record.change)?;
-        let freed = self.bytes_before - self.totals.history_bytes;
-        if !self.budget.allows_more(self.cost, freed, self.totals)
-            || !self.budget.drops(row.stamp_ms, self.totals, self.bytes_before)
+        let bytes = self.texts.bytes(self.budget);
+        if !self.budget.allows_more(self.cost, self.bytes_before.saturating_sub(bytes), bytes)
+            || !self.budget.drops(row.stamp_ms, bytes, self.bytes_before)
         {
-            self.totals.history_since_ms = row.stamp_ms;
+            self.texts.totals.history_since_ms = row.stamp_ms;
             return Ok(false);
         }
         self.cost.changes += 1;
         self.cost.work += RECORD_WORK + (record.change.len() + record.text.len()) as u64;
         self.last_ms = Some(row.stamp_ms);
-        self.totals.history_start = record.revision;
+        self.texts.totals.history_start = record.revision;
         if row.replaced > 0 {
             if record.replaced_ms.is_none() {
-                self.delete_version(&row);
+                self.delete_version(&row, record.revision)?;
             }
             if self.still_needed.remove(&row.replaced).is_none() {
                 self.delete_change(row.replaced);
             }
-            self.totals.history_bytes -= row.cost();
+            // A long text has been subtracted with its rows.
+            let cost = if row.rows.is_some() { row.overhead.into() } else { row.cost() };
+            self.texts.totals.history_bytes -= cost;
         }
         match (row.kind, stored) {
             (ChangeKind::Delete, Stored::InOwnRow) => self.delete_change(record.revision),
@@ -394,26 +509,35 @@ impl Trimming<'_> {
         Ok(true)
     }
 
-    /// Deletes the rows of the version that a change replaced.
-    fn delete_version(&mut self, row: &ChangeRow<'_>) {
-        let mut scroll = Vec::with_capacity(64);
-        keys::header_of_part_into(&mut scroll, self.group, self.name, row.scroll);
-        self.delete(keys::version(&scroll, row.replaced));
-        let Some(rows) = row.rows else { return };
-        let marker = keys::dropped_text(&scroll, rows.since);
+    /// Deletes the rows of the version that the change with this revision replaced.
+    fn delete_version(&mut self, row: &ChangeRow<'_>, revision: u64) -> Result<(), StateError> {
+        let scroll = &self.texts.contents.keys.header(row.scroll);
+        self.delete(keys::version(scroll, row.replaced));
+        let Some(rows) = row.rows else { return Ok(()) };
+        let text = self.texts.take_text(scroll, (rows, row.kept_bytes), revision)?;
+        let marker = keys::dropped_text(scroll, rows.since);
         if row.kept_bytes == 0 {
-            self.delete(marker);
+            self.count_row(marker.len());
         } else {
             // The text may be the rest of a dropped one. The key is not counted, because a trim
             // must end where it does on nodes of cluster version 4.
             self.cost.work += ROW_WORK;
-            self.deleted_rows.push(marker);
         }
-        StoredText::new(&scroll, rows, row.kept_bytes).keys().for_each(|key| self.delete(key));
+        let Contents { rows: pending, batch, .. } = &mut self.texts.contents;
+        pending.delete(marker, batch);
+        let unused = self.texts.release(text, 0)?;
+        // Contents and lent rows have counts to read and write instead.
+        let counts = text.keys().count() - unused.len() + usize::from(rows.contents > 0);
+        self.cost.work += 2 * counts as u64 * ROW_WORK;
+        for key in unused {
+            self.delete(key);
+        }
+        Ok(())
     }
 
     fn delete_change(&mut self, revision: u64) {
-        self.delete(keys::change(self.group, self.name, revision));
+        let keys = self.texts.contents.keys;
+        self.delete(keys::change(keys.group, keys.tenant, revision));
     }
 
     fn delete(&mut self, key: Vec<u8>) {
@@ -427,13 +551,14 @@ impl Trimming<'_> {
     }
 
     /// Adds the collected puts and deletions to the batch. Key order makes this faster.
-    fn finish(mut self, batch: &mut ApplyBatch) {
+    fn finish(mut self) {
+        let Contents { keys, batch, .. } = &mut self.texts.contents;
         self.deleted_rows.sort_unstable();
         for key in self.deleted_rows {
             batch.delete(key);
         }
         for (revision, change) in self.still_needed {
-            batch.put(keys::change(self.group, self.name, revision), change);
+            batch.put(keys::change(keys.group, keys.tenant, revision), change);
         }
     }
 }

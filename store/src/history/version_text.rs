@@ -35,7 +35,10 @@ impl EarlierVersions<'_> {
         match owner.place {
             TextPlace::Parts(rows) => {
                 let marker = self.view.get(&keys::dropped_text(self.scroll, rows.since))?;
-                let is_kept = marker.is_none_or(|marker| owner.length <= kept_bytes(&marker));
+                let contents =
+                    || StoredText::new(self.scroll, rows, owner.length).contents(self.view);
+                let is_kept = marker.is_none_or(|marker| owner.length <= kept_bytes(&marker))
+                    && contents()?.is_none_or(|row| !row.is_dropped);
                 Ok(if is_kept { Source::InParts(rows) } else { Source::Dropped })
             }
             TextPlace::Erased => Ok(Source::Dropped),
@@ -58,6 +61,21 @@ impl EarlierVersions<'_> {
             BodyRow::Whole(_, text) => Source::Whole(Bytes::copy_from_slice(text)),
             BodyRow::InParts(_, rows) => Source::InParts(rows),
         })
+    }
+
+    /// The text that is the first `length` bytes of `source`, if it is not in a single row.
+    pub(crate) fn stored_text(&self, source: &Source, length: u32) -> Option<StoredText<'_>> {
+        let Source::InParts(rows) = source else { return None };
+        Some(StoredText::new(self.scroll, *rows, length))
+    }
+
+    /// The hash of that text, if it is stored with its contents.
+    pub(crate) fn stored_hash(
+        self,
+        source: &Source,
+        length: u32,
+    ) -> Result<Option<u128>, StateError> {
+        self.stored_text(source, length).map_or(Ok(None), |text| text.stored_hash(self.view))
     }
 
     /// A part of a text that is the first `length` bytes of `source`. The result is empty after the

@@ -1,25 +1,33 @@
-//! Finds the uploads and the copies of long texts whose clients have left.
+//! Finds the uploads and the copies of long texts whose clients have left, and the parts that are
+//! still to be freed.
 
 use std::collections::BTreeMap;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::keys::{self, Kind};
+use ranch_proto::keys::{self, ContentsKeys, Kind};
 use ranch_proto::schema::{Command, DropCopies};
 
 use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
+use crate::scrolls::contents::freeing::entry_parts_max;
+use crate::scrolls::contents::rows::{UploadRow, decode_row};
+use crate::scrolls::contents::uploads::EXPIRED_MAX;
 use crate::shard::{Clock, CopyRow, abandoned_uploads};
 
 /// Time without a new copy after which a tenant's copies are dropped. A router gives up earlier.
 const IDLE_MS: u64 = 60_000;
 /// Maximum copies that one command drops.
 const DROPPED_MAX: usize = 64;
+/// Maximum commands that free the parts of one tenant at a time: about 16 GiB.
+const FREEING_COMMANDS_MAX: u64 = 256;
 
 /// The commands that the leader should propose. They require `Feature::DropCopies`.
 pub(crate) fn commands(
     store: &StateStore,
     group: GroupId,
     now_ms: u64,
+    has_unfreed_parts: bool,
 ) -> Result<Vec<Command>, StateError> {
     let command = |tenant: &str, copies: &[u64]| Command {
         tenant: tenant.to_owned(),
@@ -42,5 +50,42 @@ pub(crate) fn commands(
     for (tenant, (_, copies)) in tenants.iter().filter(|(_, (is_copying, _))| !is_copying) {
         commands.extend(copies.chunks(DROPPED_MAX).map(|copies| command(tenant, copies)));
     }
+    for (tenant, count) in commands_for_parts(store, group, now_ms, has_unfreed_parts)? {
+        commands.extend((0..count).map(|_| command(&tenant, &[])));
+    }
     Ok(commands)
+}
+
+/// The tenants with idle uploads or unfreed parts, each with the number of commands that it needs.
+fn commands_for_parts(
+    store: &StateStore,
+    group: GroupId,
+    now_ms: u64,
+    has_unfreed_parts: bool,
+) -> Result<BTreeMap<String, u64>, StateError> {
+    let malformed = |source| StateError::Key { what: "tenant", source };
+    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+    store.for_each(keys::kind_bounds(group, Kind::PartUpload), |key, row| {
+        if decode_row::<UploadRow>(row)?.is_idle(now_ms) {
+            let (keys, _) = ContentsKeys::split(key).map_err(malformed)?;
+            *counts.entry(keys.tenant.to_owned()).or_default() += 1;
+        }
+        Ok(true)
+    })?;
+    for count in counts.values_mut() {
+        *count = count.div_ceil(EXPIRED_MAX as u64);
+    }
+    if has_unfreed_parts {
+        store.for_each(keys::kind_bounds(group, Kind::Usage), |key, row| {
+            // Contents with a single part count twice against the limit of an entry.
+            let needed =
+                (2 * UsageRow::decode(row)?.contents.unfreed_parts).div_ceil(entry_parts_max());
+            if needed > 0 {
+                let tenant = keys::read_usage(key).map_err(malformed)?;
+                *counts.entry(tenant.to_owned()).or_default() += needed.min(FREEING_COMMANDS_MAX);
+            }
+            Ok(true)
+        })?;
+    }
+    Ok(counts)
 }

@@ -36,6 +36,7 @@ use crate::history::journal_rows::Record;
 use crate::history::recorder::deletions_kept;
 use crate::read::appended_texts::AppendedTexts;
 use crate::read::reader::usage_row;
+use crate::read::scan::hash_bytes;
 use crate::read::scroll_history::Versions;
 
 /// Maximum changes on a page.
@@ -339,6 +340,7 @@ impl Page<'_> {
         let header = self.header(row.scroll)?;
         if let Some(header) = header.as_ref().filter(|header| header.revision == revision) {
             change.length = header.length.into();
+            (change.hash, change.expires) = (hash_bytes(header.hash), header.expires_ms > 0);
             if with_text {
                 change.text = self.text(row.scroll)?;
             }
@@ -437,7 +439,7 @@ impl Page<'_> {
         let text = change.text.as_ref().map_or(0, Bytes::len);
         let details = change.details.as_ref().map_or(0, prost::Message::encoded_len);
         let names = change.phext.len() + change.coordinate.len();
-        let bytes = self.bytes + text + names + details + CHANGE_BYTES;
+        let bytes = self.bytes + text + names + details + change.hash.len() + CHANGE_BYTES;
         if bytes > Limit::PageBytes.of(PAGE_BYTES) && !self.reply.changes.is_empty() {
             return false;
         }

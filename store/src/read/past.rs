@@ -212,8 +212,9 @@ fn scroll(
         text = past.versions(key).part(&past.source(key, version)?, version.length(), 0)?;
     }
     let parts = if text.is_some() { 0 } else { parts_of(length).max(1) };
-    let media_type = past.media_type(key, version)?;
-    Ok(Scroll { revision, modified_ms, length, text, parts, media_type, ..Scroll::default() })
+    let (media_type, attributes) = (past.media_type(key, version)?, past.attributes(version)?);
+    let scroll = Scroll { revision, modified_ms, length, text, parts, ..Scroll::default() };
+    Ok(Scroll { media_type, attributes: attributes.to_wire(), ..scroll })
 }
 
 /// Caps a requested limit. A limit of 0 requests the cap.

@@ -5,18 +5,19 @@
 //! So no request can read a row of another tenant.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::{GroupId, is_tenant_id};
-use ranch_proto::keys::{self, Kind};
+use ranch_proto::keys::{self, ContentsKeys, Kind};
 use ranch_proto::schema::{
     ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
-    GetVersion, Inventory, ListChanges, ListPhexts, ListVersions, ManyReply, PartReply, PhextInfo,
-    PhextsReply, ReadReply, ReadRequest, ScanReply, ScanScrolls, ScopeRule, Scroll, SearchReply,
-    SearchScrolls, TenantFence, Usage, VersionReply, VersionsReply, read_reply, read_request,
+    GetVersion, Inventory, ListChanges, ListParts, ListPhexts, ListVersions, ManyReply, PartReply,
+    PartsReply, PhextInfo, PhextsReply, ReadReply, ReadRequest, ScanReply, ScanScrolls, ScopeRule,
+    Scroll, SearchReply, SearchScrolls, TenantFence, Usage, VersionReply, VersionsReply,
+    read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::value::{BodyRow, ScrollHeader, parts_of};
@@ -36,7 +37,8 @@ use crate::read::phext_filter::{PhextFilter, resumed_name};
 use crate::read::scroll_history::Versions;
 use crate::read::vectors::ShardVectors;
 use crate::read::{
-    changes, expired_history, inventory, past, phext_size, scan, scroll_counts, search, usage_page,
+    changes, expired_history, inventory, past, phext_size, scan, scroll_counts, search, uploads,
+    usage_page,
 };
 use crate::scrolls::open_jobs::OpenJobs;
 use crate::scrolls::shard_totals::ShardTotals;
@@ -122,6 +124,11 @@ impl ShardReader {
         self.totals.history_bytes()
     }
 
+    /// Parts of dropped contents that are still to be freed, of all tenants.
+    pub fn unfreed_parts(&self) -> u64 {
+        self.totals.unfreed_parts.load(Relaxed)
+    }
+
     /// Time of the last change by any tenant, in milliseconds since the Unix epoch.
     pub fn last_write_ms(&self) -> u64 {
         self.totals.last_write_ms()
@@ -205,6 +212,14 @@ impl ShardReader {
             Some(read_request::Kind::Counts(request)) => {
                 read_reply::Kind::Counts(self.counts(tenant, request)?)
             }
+            Some(read_request::Kind::Upload(get)) => {
+                check_names(tenant, None)?;
+                let keys = ContentsKeys { group: self.group(), tenant };
+                read_reply::Kind::Upload(uploads::upload(&View::snapshot(&self.store), keys, get)?)
+            }
+            Some(read_request::Kind::Parts(list)) => {
+                read_reply::Kind::Parts(self.listed_parts(tenant, list)?)
+            }
             None => return Err(ReadError::UnknownRequest),
         };
         if !request.files && has_file(&kind) {
@@ -233,9 +248,9 @@ impl ShardReader {
         JobPlanner::new(&self.store, self.group(), tenant, id)
     }
 
-    /// The commands that drop the uploads and copies whose clients have left.
+    /// The commands that drop the uploads and copies whose clients have left, and free parts.
     pub fn cleanup_commands(&self, now_ms: u64) -> Result<Vec<Command>, ReadError> {
-        Ok(super::abandoned::commands(&self.store, self.group(), now_ms)?)
+        Ok(super::abandoned::commands(&self.store, self.group(), now_ms, self.unfreed_parts() > 0)?)
     }
 
     /// The vectors by which tenants search by meaning.
@@ -437,6 +452,13 @@ impl ShardReader {
         Ok(Versions::new(&changes, &scroll).get(get, &usage)?)
     }
 
+    fn listed_parts(&self, tenant: &str, list: &ListParts) -> Result<PartsReply, ReadError> {
+        self.read_past(tenant, Some(&list.phext), |past| {
+            let scroll = self.history_key(past.view, tenant, &list.phext, &list.coordinate)?;
+            Ok(Versions::new(past.changes, &scroll).listed_parts(list, &past.usage)?)
+        })
+    }
+
     /// The key under which a path's history is stored: the key of its own scroll, or if there is
     /// none, the key of a scroll that it shared with other paths.
     fn history_key(
@@ -512,7 +534,13 @@ impl ShardReader {
         if let Some(row) = self.store.get(&keys::usage(self.group(), tenant))? {
             let row = UsageRow::decode(&row)?;
             row.fill(&mut usage);
-            usage.history_bytes = row.history_bytes();
+            row.fill_history(&mut usage);
+            if usage.history_complete_from > row.change_totals().history_start {
+                let view = View::latest(&self.store);
+                let change =
+                    ChangeLog::new(&view, self.group(), tenant).get(usage.history_complete_from)?;
+                usage.history_complete_from_ms = change.map_or(0, |(_, stamp_ms)| stamp_ms);
+            }
         }
         if let Some(row) = self.store.get(&keys::calls(self.group(), tenant))? {
             CallsRow::decode(&row)?.fill(&mut usage);

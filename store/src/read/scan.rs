@@ -289,10 +289,11 @@ pub(crate) fn without_text(coordinate: Bytes, header: &ScrollHeader) -> Scroll {
         length: header.length.into(),
         hash: hash_bytes(header.hash),
         expires_ms: header.expires_ms,
+        attributes: header.attributes.to_wire(),
         ..Scroll::default()
     }
 }
 
-fn hash_bytes(hash: Option<u128>) -> Bytes {
+pub(crate) fn hash_bytes(hash: Option<u128>) -> Bytes {
     hash.map_or_else(Bytes::new, |hash| Bytes::copy_from_slice(&hash.to_be_bytes()))
 }

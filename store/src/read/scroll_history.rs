@@ -8,8 +8,8 @@
 
 use bytes::Bytes;
 use ranch_proto::schema::{
-    self, Cause, Change, ChangeDetails, GetVersion, ListVersions, Origin, VersionReply,
-    VersionsReply, get_version::At,
+    self, Cause, Change, ChangeDetails, GetVersion, ListParts, ListVersions, Origin, PartsReply,
+    VersionReply, VersionsReply, get_version::At,
 };
 use ranch_proto::value::{ScrollHeader, parts_of};
 
@@ -22,6 +22,7 @@ use crate::history::lineage::origin_of;
 use crate::history::version_text::Source;
 use crate::read::appended_texts::AppendedTexts;
 use crate::read::changes::wire_kind;
+use crate::read::scan::hash_bytes;
 use crate::scrolls::stored_text::StoredText;
 
 /// Maximum versions on a page.
@@ -76,7 +77,10 @@ impl<'a> Versions<'a> {
                 return Ok(false);
             }
             newer = version.revision;
-            reply.versions.push(self.change(newer, version.modified_ms, version.length)?);
+            let is_dropped = matches!(version.place, TextPlace::Parts(_))
+                && matches!(self.earlier.source(version)?, Source::Dropped);
+            let change = self.change(newer, version.modified_ms, version.length)?;
+            reply.versions.push(Change { is_dropped, ..change });
             Ok(true)
         })?;
         if let Some(until) = list.moves_until {
@@ -139,6 +143,7 @@ impl<'a> Versions<'a> {
             Some(At::TimeMs(time_ms)) => self.at_time(time_ms, usage)?,
             None => self.at_revision(u64::MAX, totals)?,
         };
+        let known = if let VersionLookup::Current(header) = &found { header.hash } else { None };
         let (revision, modified_ms, length, source) = match found {
             VersionLookup::Current(header) => {
                 (header.revision, header.modified_ms, header.length, self.earlier.current_source()?)
@@ -154,8 +159,27 @@ impl<'a> Versions<'a> {
         };
         let parts = parts_of(length.into()).max(1);
         let Some(text) = self.earlier.part(&source, length, get.part)? else { return dropped() };
-        let version = Some(self.change(revision, modified_ms, length)?);
+        let hash = hash_bytes(known.or(self.earlier.stored_hash(&source, length)?));
+        let version = Some(Change { hash, ..self.change(revision, modified_ms, length)? });
         Ok(VersionReply { version, text, parts, dropped: false })
+    }
+
+    /// Some parts of the version at a revision. `usage` has the totals of its tenant.
+    pub(crate) fn listed_parts(
+        &self,
+        list: &ListParts,
+        usage: &UsageRow,
+    ) -> Result<PartsReply, StateError> {
+        let (length, source) = match self.at_revision(list.revision, &usage.change_totals())? {
+            VersionLookup::Current(header) => (header.length, self.earlier.current_source()?),
+            VersionLookup::Earlier(version) => (version.length, self.earlier.source(version)?),
+            VersionLookup::Nothing | VersionLookup::Dropped => (0, Source::Dropped),
+        };
+        let Some(text) = self.earlier.stored_text(&source, length) else {
+            let dropped = matches!(source, Source::Dropped);
+            return Ok(PartsReply { offset: list.offset, parts: Vec::new(), dropped });
+        };
+        text.listed_parts(self.view, list.offset)
     }
 
     /// A part of the version with exactly this revision; `None` if there is no such part.

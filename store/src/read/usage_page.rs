@@ -38,7 +38,7 @@ pub(crate) fn page(
     collect(Kind::Usage, keys::read_usage, |row, usage| {
         UsageRow::decode(row).map(|row| {
             row.fill(usage);
-            usage.history_bytes = row.history_bytes();
+            row.fill_history(usage);
         })
     })?;
     collect(Kind::Calls, keys::read_calls, |row, usage| {

@@ -12,12 +12,14 @@ use bytes::Bytes;
 use ranch_proto::ScrollType;
 use ranch_proto::keys::{self, Bounds, Kind};
 use ranch_proto::value::{
-    BodyRow, FIRST_LINE_MAX, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows, WHOLE_MAX,
+    BodyRow, FIRST_LINE_MAX, FileAttributes, INLINE_MAX, PART_BYTES, ScrollHeader, TextRows,
+    WHOLE_MAX,
 };
 use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::db::batch::ApplyBatch;
+use crate::db::pending_rows::PendingRows;
 use crate::db::store::StateStore;
 use crate::db::view::{self, View};
 use crate::error::StateError;
@@ -41,16 +43,20 @@ pub(crate) struct ScrollMeta {
     pub(crate) since: u64,
     /// Bytes of the text that are in chunks. Valid only when `since` is.
     pub(crate) appended: u64,
+    /// As in [`TextRows`]. Valid only when `since` is.
+    pub(crate) contents: u64,
     /// The deadline on the tenant's clock; 0 if the scroll does not expire.
     pub(crate) expires_ms: u64,
     pub(crate) is_file: bool,
+    pub(crate) attributes: FileAttributes,
 }
 
 impl ScrollMeta {
     /// Where the text is, if it has rows of its own.
     pub(crate) fn rows(&self) -> TextRows {
-        // The cast is safe, because a length is at most SCROLL_MAX.
-        TextRows { since: self.since, written: (self.length - self.appended) as u32 }
+        // The cast is safe, because a length is at most FILE_BYTES_MAX.
+        let written = (self.length - self.appended) as u32;
+        TextRows { since: self.since, written, contents: self.contents }
     }
 
     /// The text of the scroll with this header key, if it has rows of its own.
@@ -60,8 +66,17 @@ impl ScrollMeta {
 
     pub(crate) fn header(&self, hash: Option<u128>) -> ScrollHeader {
         let Self { revision, created_ms, modified_ms, length, expires_ms, is_file, .. } = *self;
-        let length = length as u32;
-        ScrollHeader { revision, created_ms, modified_ms, length, hash, expires_ms, is_file }
+        let (length, attributes) = (length as u32, self.attributes);
+        ScrollHeader {
+            revision,
+            created_ms,
+            modified_ms,
+            length,
+            hash,
+            expires_ms,
+            is_file,
+            attributes,
+        }
     }
 }
 
@@ -80,6 +95,7 @@ pub(crate) enum OldText {
 
 /// A text whose rows are complete.
 pub(crate) struct UploadedText {
+    /// With contents, `since` is that of the scroll that adopts them.
     pub(crate) rows: TextRows,
     /// Readers compute a missing hash.
     pub(crate) hash: Option<u128>,
@@ -113,8 +129,8 @@ enum Text {
         stored: u64,
         /// The bytes that this batch has appended, one element for each operation.
         added: Vec<Bytes>,
-        /// Present if this batch has adopted the text. Such a text is too large for read
-        /// operations.
+        /// Present if this batch has adopted the text. A read operation can find contents in the
+        /// same batch, and other uploaded texts are too large for it.
         uploaded: Option<Box<UploadedText>>,
     },
 }
@@ -246,7 +262,8 @@ impl BatchScrolls {
             BodyRow::InParts(header, rows) => (header, rows),
         };
         let appended = (header.length - rows.written).into();
-        let meta = ScrollMeta { since: rows.since, appended, ..meta_of(&header) };
+        let TextRows { since, contents, .. } = rows;
+        let meta = ScrollMeta { since, appended, contents, ..meta_of(&header) };
         if self.format.has(Feature::TextRows) {
             return Ok((
                 meta,
@@ -313,13 +330,13 @@ impl BatchScrolls {
     /// The whole text; `None` if there is no scroll. Requires a `find` with `with_text`.
     pub(crate) fn text(
         &mut self,
-        store: &StateStore,
+        rows: &PendingRows,
         slot: usize,
     ) -> Result<Option<Bytes>, StateError> {
         let Slot { key, scroll: Some((meta, text)), .. } = &self.slots[slot] else {
             return Ok(None);
         };
-        let stored = |bytes: u64| meta.text(key).read(&View::latest(store), 0..bytes);
+        let stored = |bytes: u64| meta.text(key).read(rows, 0..bytes);
         let text = match text {
             Text::Whole(text) => return Ok(Some(text.clone())),
             Text::Growing(text) => text.clone(),
@@ -341,17 +358,17 @@ impl BatchScrolls {
     /// The last bytes of a text, at most `bytes`. Requires a `find` with `with_text`.
     pub(crate) fn end_of_text(
         &mut self,
-        store: &StateStore,
+        rows: &PendingRows,
         slot: usize,
         bytes: u64,
     ) -> Result<Vec<u8>, StateError> {
         let end = |text: &[u8]| text[text.len().saturating_sub(bytes as usize)..].to_vec();
         let Slot { key, scroll, .. } = &self.slots[slot];
         let Some((meta, Text::InRows { stored, added, .. })) = scroll else {
-            return Ok(end(&self.text(store, slot)?.unwrap_or_default()));
+            return Ok(end(&self.text(rows, slot)?.unwrap_or_default()));
         };
         let start = meta.length.saturating_sub(bytes);
-        let mut text = meta.text(key).read(&View::latest(store), start.min(*stored)..*stored)?;
+        let mut text = meta.text(key).read(rows, start.min(*stored)..*stored)?;
         let (mut first, mut offset) = (added.len(), meta.length);
         while first > 0 && offset > start {
             first -= 1;
@@ -618,7 +635,9 @@ fn meta_of(header: &ScrollHeader) -> ScrollMeta {
         length: header.length.into(),
         since: 0,
         appended: 0,
+        contents: 0,
         expires_ms: header.expires_ms,
         is_file: header.is_file,
+        attributes: header.attributes,
     }
 }

@@ -32,13 +32,13 @@ pub(crate) struct NewText {
 }
 
 impl NewText {
-    /// Adds the bytes to the rows of the scroll with this header key.
+    /// Adds the bytes to the own rows of the scroll with this header key.
     pub(crate) fn write(&self, scroll: &[u8], batch: &mut ApplyBatch) {
         let end = self.offset + self.bytes.len() as u64;
         let mut rest = &self.bytes[..];
         // The cast is safe, because a length is at most SCROLL_MAX.
         let text = StoredText::new(scroll, self.rows, end as u32);
-        for Piece { key, in_row } in text.pieces(self.offset..end) {
+        for Piece { key, in_row, .. } in text.pieces(self.offset..end) {
             let bytes;
             (bytes, rest) = rest.split_at(in_row.len());
             // A flush moves a row to a blob file only if it knows where the row begins.

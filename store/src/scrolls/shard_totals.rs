@@ -14,6 +14,8 @@ pub(crate) struct ShardTotals {
     bytes: AtomicU64,
     history_bytes: AtomicU64,
     last_write_ms: AtomicU64,
+    /// Parts of dropped contents that are still to be freed.
+    pub(crate) unfreed_parts: AtomicU64,
     pub(crate) expiry: ExpirySchedule,
     pub(crate) jobs: OpenJobs,
     /// Whether any tenant has moved from or to the shard. Set before its fence is written.
@@ -37,6 +39,10 @@ impl ShardTotals {
         self.bytes.fetch_add(after.used_bytes().wrapping_sub(before.used_bytes()), Relaxed);
         let history_bytes = after.history_bytes().wrapping_sub(before.history_bytes());
         self.history_bytes.fetch_add(history_bytes, Relaxed);
+        if after.contents.unfreed_parts != before.contents.unfreed_parts {
+            let parts = after.contents.unfreed_parts.wrapping_sub(before.contents.unfreed_parts);
+            self.unfreed_parts.fetch_add(parts, Relaxed);
+        }
         self.last_write_ms.fetch_max(after.last_write_ms, Relaxed);
         if after.generation != before.generation {
             self.add_generation(after.generation);

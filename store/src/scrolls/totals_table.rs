@@ -34,7 +34,7 @@ impl TotalsRow for UsageRow {
     }
 
     fn is_empty(&self) -> bool {
-        self.revision == 0 && self.generation == 0
+        self.revision == 0 && self.generation == 0 && !self.contents.is_used()
     }
 }
 

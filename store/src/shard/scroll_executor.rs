@@ -18,20 +18,24 @@ mod operations;
 mod ranges;
 mod recording;
 mod trial;
+mod uploads;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
 use ranch_proto::keys::{self, Kind as RowKind};
 use ranch_proto::media_type::{self, ScrollType};
+use ranch_proto::parts::part_bytes_min;
 use ranch_proto::schema::{Command, Op, OpResult, OpStatus, RestoredTotals, op::Kind};
 use ranch_proto::value::{WHOLE_MAX, scroll_cost};
 use ranch_proto::versions::Feature;
 
 use crate::db::batch::ApplyBatch;
 use crate::db::component::Component;
+use crate::db::pending_rows::PendingRows;
 use crate::db::store::StateStore;
 use crate::db::totals_rows::{ChangeTotals, PhextRow, SizeTotals, UsageRow};
 use crate::error::StateError;
@@ -61,6 +65,8 @@ pub(super) struct ScrollExecutor {
     pub(super) tenants: TenantTotals,
     phexts: TotalsTable<PhextRow>,
     history: History,
+    /// The rows of parts and contents, and the markers of dropped texts.
+    pending: PendingRows,
     pub(super) clocks: TenantClocks,
     /// Requests that wait for changes.
     waiters: Arc<Waiters>,
@@ -73,6 +79,8 @@ pub(super) struct ScrollExecutor {
     entry_bytes: u64,
     /// What the current entry has spent on trimming histories.
     trimmed: TrimCost,
+    /// Parts that the current entry has freed.
+    freed_parts: u64,
     /// The uploaded text of the current command's only operation. The operation itself has only the
     /// beginning of the text.
     upload: Option<UploadedText>,
@@ -176,16 +184,19 @@ impl ScrollExecutor {
         waiters: &Arc<Waiters>,
     ) -> Result<Self, StateError> {
         let (mut scrolls, mut bytes, mut history_bytes, mut last_write_ms) = (0, 0, 0, 0);
+        let mut unfreed_parts = 0;
         store.for_each(keys::kind_bounds(group, RowKind::Usage), |_, row| {
             let usage = UsageRow::decode(row)?;
             scrolls += usage.scrolls;
             bytes += usage.used_bytes();
             history_bytes += usage.history_bytes();
+            unfreed_parts += usage.contents.unfreed_parts;
             last_write_ms = last_write_ms.max(usage.last_write_ms);
             shard_totals.add_generation(usage.generation);
             Ok(true)
         })?;
         shard_totals.set(scrolls, bytes, history_bytes, last_write_ms);
+        shard_totals.unfreed_parts.store(unfreed_parts, Relaxed);
         TenantClocks::schedule_all(store, group, &shard_totals.expiry)?;
         Ok(Self::new(store, group, shard_totals, waiters))
     }
@@ -203,6 +214,7 @@ impl ScrollExecutor {
             tenants: TenantTotals::new(store, group),
             phexts: TotalsTable::default(),
             history: History::new(store, group),
+            pending: PendingRows::new(store),
             clocks: TenantClocks::new(store, group, shard_totals.expiry.timer()),
             waiters: Arc::clone(waiters),
             shard_totals: Arc::clone(shard_totals),
@@ -210,6 +222,7 @@ impl ScrollExecutor {
             purged: Vec::new(),
             entry_bytes: 0,
             trimmed: TrimCost::default(),
+            freed_parts: 0,
             upload: None,
             step: None,
         }
@@ -218,7 +231,7 @@ impl ScrollExecutor {
     /// Prepares for the entry that is applied next.
     pub(super) fn begin_entry(&mut self, format: Format) {
         self.scrolls.format = format;
-        (self.entry_bytes, self.trimmed) = (0, TrimCost::default());
+        (self.entry_bytes, self.trimmed, self.freed_parts) = (0, TrimCost::default(), 0);
     }
 
     /// Whether the format of the current entry has a feature.
@@ -275,6 +288,20 @@ impl ScrollExecutor {
 
     /// Runs a command of a valid tenant, and returns a result for each operation.
     pub(super) fn run(
+        &mut self,
+        command: &Command,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<Vec<OpResult>, StateError> {
+        match &command.ops[..] {
+            [op] if op.uploaded.is_some() && self.may_adopt(command, op) => {
+                self.run_upload(command, op, time, batch)
+            }
+            _ => self.run_ops(command, time, batch),
+        }
+    }
+
+    fn run_ops(
         &mut self,
         command: &Command,
         time: EntryTime,
@@ -374,6 +401,7 @@ impl ScrollExecutor {
         mut change: ScrollChange,
     ) -> Result<(), StateError> {
         (change.after.since, change.after.appended) = self.place_text(&change);
+        change.after.contents = self.place_contents(run.tenant, op, &change);
         let ScrollChange { slot, before, after, .. } = change;
         let (existed, exists) = (before.is_some(), !matches!(change.text, TextChange::Delete));
         let old_cost = before.map_or(0, |scroll| scroll_cost(scroll.length));
@@ -448,7 +476,7 @@ impl ScrollExecutor {
     fn place_text(&self, change: &ScrollChange) -> (u64, u64) {
         let ScrollChange { slot, before, after, ref text } = *change;
         if let TextChange::Adopt(text) = text {
-            return (text.rows.since, 0);
+            return (if text.rows.contents > 0 { after.revision } else { text.rows.since }, 0);
         }
         let grown = before.filter(|_| matches!(text, TextChange::Append(_) | TextChange::Keep));
         match grown {
@@ -459,6 +487,27 @@ impl ScrollExecutor {
             _ if !self.allows(Feature::Changes) || after.length <= WHOLE_MAX => (0, 0),
             Some(before) if before.length > WHOLE_MAX => (before.since, 0),
             _ => (after.revision, 0),
+        }
+    }
+
+    /// [`ScrollMeta::contents`] after a change. A text that can have several parts gets new ones.
+    fn place_contents(&mut self, tenant: usize, op: &Op, change: &ScrollChange) -> u64 {
+        let length = change.after.length;
+        match &change.text {
+            TextChange::Adopt(text) => text.rows.contents,
+            TextChange::Append(_) | TextChange::Keep => change.before.map_or(0, |it| it.contents),
+            _ if !self.needs_rows(length) || !self.allows(Feature::Parts) => 0,
+            _ => {
+                let mut usage = self.tenants.get(tenant);
+                // A late restore repeats a revision, whose own rows may be lent by now.
+                let may_repeat = op.restored.is_some() && usage.contents.last_number > 0;
+                if length <= part_bytes_min() as u64 && !may_repeat {
+                    return 0;
+                }
+                let number = usage.contents.take_number();
+                self.tenants.set(tenant, usage);
+                number
+            }
         }
     }
 
@@ -524,11 +573,13 @@ impl Component for ScrollExecutor {
         let phexts = keys::tenant_bounds(RowKind::Phext, self.group, tenant);
         self.phexts.forget_range(&phexts);
         self.history.forget_tenant(tenant);
+        self.pending.forget_tenant(tenant);
         self.clocks.forget_tenant(tenant);
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
         self.purged.clear();
+        self.pending.clear();
         self.history.finish_batch(batch)?;
         self.clocks.finish_batch(batch)?;
         self.scrolls.finish_batch(&self.store, batch)?;

@@ -68,14 +68,6 @@ impl TenantTotals {
         self.update(tenant, |usage| sizes(usage).pin(expiry.now_ms))
     }
 
-    pub(super) fn shrink_history(&mut self, tenant: &str, bytes: u64) -> Result<(), StateError> {
-        self.update(tenant, |usage| {
-            if let Some(changes) = &mut usage.changes {
-                changes.history_bytes -= bytes;
-            }
-        })
-    }
-
     /// Sets the number of copies that the tenant has begun.
     pub(super) fn count_copies(&mut self, tenant: &str, copies: u64) -> Result<(), StateError> {
         if copies == 0 {

@@ -6,7 +6,8 @@
 //! replicas would have to be excluded in [`is_compared`], and nowhere else.
 //!
 //! Reading all rows makes the database verify the checksum of every block, so this also finds
-//! blocks that are corrupt on the disk.
+//! blocks that are corrupt on the disk. The same pass [audits](super::audit) the counts of parts,
+//! which a bug would make wrong on all replicas alike.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use crate::db::store::StateStore;
 use crate::db::view::View;
 use crate::error::StateError;
 use crate::snapshot::applied;
+use crate::snapshot::audit::Auditor;
 use crate::snapshot::row_hasher::RowHasher;
 
 /// Bytes of rows read between two calls of the rate limiter.
@@ -35,6 +37,8 @@ pub struct StateHash {
     pub hash: [u8; 16],
     /// The kinds that have rows, so that a difference can be attributed.
     pub kinds: Vec<KindHash>,
+    /// The problems that the audit has found.
+    pub miscounted: Vec<String>,
 }
 
 /// The hash of all rows of one kind.
@@ -109,8 +113,12 @@ fn wait_and_hash(
         std::cmp::Ordering::Less => Ok(HashAt::Behind(applied_index)),
         std::cmp::Ordering::Greater => Ok(HashAt::Past(applied_index)),
         std::cmp::Ordering::Equal => {
-            let kinds = hash_rows(&snapshot, group, limit_rate)?;
-            Ok(kinds.map_or(HashAt::Stopped, |kinds| HashAt::Hash(combine(index, kinds))))
+            let mut auditor = Auditor::new(&snapshot, group);
+            let Some(kinds) = hash_rows(&snapshot, group, &mut auditor, limit_rate)? else {
+                return Ok(HashAt::Stopped);
+            };
+            let (hash, miscounted) = (combine(&kinds), auditor.finish().problems);
+            Ok(HashAt::Hash(StateHash { index, hash, kinds, miscounted }))
         }
     }
 }
@@ -123,6 +131,7 @@ fn index_in(snapshot: &View<'_>, group: GroupId) -> Result<u64, StateError> {
 fn hash_rows(
     snapshot: &View<'_>,
     group: GroupId,
+    auditor: &mut Auditor<'_>,
     mut limit_rate: impl FnMut(usize) -> bool,
 ) -> Result<Option<Vec<KindHash>>, StateError> {
     let mut options = StateStore::range(keys::shard_bounds(group));
@@ -143,6 +152,7 @@ fn hash_rows(
         if is_compared(kind) {
             current.get_or_insert_with(|| (kind, RowHasher::default())).1.add(key, value);
         }
+        auditor.add(key, value);
         bytes += key.len() + value.len();
         if bytes >= STEP_BYTES {
             continues = limit_rate(std::mem::take(&mut bytes));
@@ -157,14 +167,14 @@ fn finish_kind((kind, rows): (u8, RowHasher)) -> KindHash {
     KindHash { kind, rows: rows.count(), hash: rows.finish() }
 }
 
-fn combine(index: u64, kinds: Vec<KindHash>) -> StateHash {
+fn combine(kinds: &[KindHash]) -> [u8; 16] {
     let mut hash = Xxh3Default::new();
-    for kind in &kinds {
+    for kind in kinds {
         hash.update(&[kind.kind]);
         hash.update(&kind.rows.to_be_bytes());
         hash.update(&kind.hash);
     }
-    StateHash { index, hash: hash.digest128().to_be_bytes(), kinds }
+    hash.digest128().to_be_bytes()
 }
 
 impl KindHash {

@@ -1,4 +1,5 @@
-//! Copies long texts before the scrolls that get them are written.
+//! Copies long texts before the scrolls that get them are written, as shards do before
+//! `Feature::Parts`.
 //!
 //! Each step copies a few MiB into rows like those of an upload, which readers do not see. When all
 //! texts of a plan are copied, one command adopts them. So an operation is atomic however large its
@@ -165,10 +166,7 @@ pub(in crate::shard) fn advance(
         }
         copies.pending_bytes += u64::from(length - row.copied);
         let rows = TextRows::uploaded(row.number, length);
-        let hash = match version {
-            Version::Current(header) => header.hash,
-            Version::Earlier(_) => None,
-        };
+        let hash = version.known_hash();
         copies.texts.push(Some((key, UploadedText { rows, hash, start: row.start })));
     }
     tenants.count_copies(past.tenant, next_number)?;

@@ -51,8 +51,9 @@ pub(super) fn erase(
         Some(erasure) => Walk::new(step, &named, progress.undo_at, erasure).advance(batch)?,
         None => erase_at_address(step, &named, &mut progress.after, batch)?,
     };
-    let (deleted, bytes) = (eraser.versions(), eraser.finish(past, batch)?);
-    executor.tenants.shrink_history(past.tenant, bytes)?;
+    let (deleted, slot) = (eraser.versions(), executor.tenants.slot(past.tenant)?);
+    let bytes =
+        executor.with_history((slot, past.tenant), batch, |_, texts| eraser.finish(past, texts))?;
     let counts = RangeCounts { deleted, bytes, ..RangeCounts::default() };
     add(progress.done.get_or_insert_default(), counts);
     // Cleaning up disturbs the whole tenant, so a key with a scope needs a reason for it.
@@ -65,6 +66,10 @@ pub(super) fn erase(
     // The client may leave after any step.
     if !scrolls.is_empty() {
         past.erase_from_files(batch);
+        executor.with_contents(past.tenant, batch, |contents| {
+            contents.erase_from_files();
+            Ok(())
+        })?;
         let rows = VectorRows { view: past.view, group: past.group, tenant: past.tenant };
         vectors::erase(rows, scrolls.iter().map(|key| past.scroll_part(key)), batch)?;
     }

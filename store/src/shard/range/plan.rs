@@ -12,11 +12,13 @@ use ranch_proto::schema::{
     Cause, Difference, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{INLINE_MAX, name_cost, scroll_cost};
+use ranch_proto::value::{CHUNK_BYTES, INLINE_MAX, name_cost, scroll_cost};
 use ranch_proto::{Coordinate, keys};
 
 use super::progress::Step;
 use super::rename::visible_path;
+use crate::db::meter::ROW_WORK;
+use crate::db::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::history::past::{Address, Past, Selection, Version};
 
@@ -82,14 +84,31 @@ pub(in crate::shard) struct Item {
 
 impl Item {
     /// The source, if its text has rows of its own.
-    pub(super) fn long_source(&self) -> Option<&(Vec<u8>, Version)> {
+    pub(in crate::shard) fn long_source(&self) -> Option<&(Vec<u8>, Version)> {
         self.source.as_ref().filter(|(_, version)| u64::from(version.length()) > INLINE_MAX)
     }
 
-    /// The work of applying the change.
+    /// The work of applying the change, if a long text is copied.
     pub(in crate::shard) fn work(&self, op: &RangeOp) -> u64 {
-        let Difference { phext, coordinate, before, after, source, .. } = &self.change;
-        let [old, new] = [before, after].map(|version| version.map_or(0, |it| it.length));
+        self.work_with(op, self.change.after.map_or(0, |it| it.length))
+    }
+
+    /// The same work if a long text is shared. Its beginning is read, and its rows may be listed.
+    pub(in crate::shard) fn sharing_work(&self, op: &RangeOp, usage: &UsageRow) -> u64 {
+        // Before the names were counted, a long text could be in a single row, which is copied.
+        match self.change.after.filter(|it| usage.counts_names(it.revision)) {
+            Some(VersionInfo { length, .. }) => {
+                let listed_rows = length / CHUNK_BYTES as u64;
+                self.work_with(op, length.min(CHUNK_BYTES as u64)) + 3 * listed_rows * ROW_WORK
+            }
+            None => self.work(op),
+        }
+    }
+
+    /// The work of the change if it handles this many bytes of the new text.
+    fn work_with(&self, op: &RangeOp, new: u64) -> u64 {
+        let Difference { phext, coordinate, before, source, .. } = &self.change;
+        let old = before.map_or(0, |it| it.length);
         let names = phext.len() + coordinate.len() + source.len();
         let removal = if op.kind() == Kind::Move { change_work(0, new.min(INLINE_MAX)) } else { 0 };
         change_work(names, old.min(INLINE_MAX) + new) + removal
@@ -345,7 +364,11 @@ impl<'a> Planner<'a> {
             let details = past.changes.details(version.until)?;
             item.expires_ms = details.map_or(0, |details| details.replaced_expires_ms);
         }
-        if !differs && at.header.is_some_and(|now| now.expires_ms == item.expires_ms) {
+        if !differs
+            && let Some((now, earlier)) = at.header.zip(earlier)
+            && now.expires_ms == item.expires_ms
+            && now.attributes == past.attributes(earlier)?
+        {
             return Ok(Decision::Skip);
         }
         if is_changed_later {

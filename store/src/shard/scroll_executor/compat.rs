@@ -94,7 +94,7 @@ impl ScrollExecutor {
         let text = if self.scrolls.is_in_rows(slot) {
             TextChange::Keep
         } else {
-            TextChange::Replace(self.scrolls.text(&self.store, slot)?.unwrap_or_default())
+            TextChange::Replace(self.scrolls.text(&self.pending, slot)?.unwrap_or_default())
         };
         let revision = self.tenants.get(run.tenant).revision + 1;
         let change = ScrollChange {

@@ -47,9 +47,12 @@ impl ScrollExecutor {
         batch: &mut ApplyBatch,
     ) -> Result<bool, StateError> {
         // A router may learn the cluster version before the leader does.
-        let is_early = !self.allows(Feature::Files) && command.ops.iter().any(Op::is_file);
-        let is_early = is_early
-            || (!self.allows(Feature::NewLines) && command.ops.iter().any(|op| op.new_line));
+        let is_early = command.ops.iter().any(|op| {
+            let has_parts = op.uploaded.is_some() || op.attributes.is_some();
+            (op.is_file() && !self.allows(Feature::Files))
+                || (op.new_line && !self.allows(Feature::NewLines))
+                || (has_parts && !self.allows(Feature::Parts))
+        });
         if is_early || self.clocks.lacks_time(command) {
             return Ok(false);
         }

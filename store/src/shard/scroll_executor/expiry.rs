@@ -4,7 +4,7 @@
 //! time of the entry decide, so a renewal that is applied before the deletion keeps the scroll.
 
 use bytes::Bytes;
-use ranch_proto::schema::{Op, OpResult};
+use ranch_proto::schema::{Op, OpResult, op::Kind};
 use ranch_proto::versions::Feature;
 
 use super::compat::PathSlots;
@@ -28,6 +28,7 @@ impl ScrollExecutor {
     }
 
     /// As [`ScrollExecutor::with_ttl`] for a repeated result, if the scroll still has its revision.
+    /// A read also gets the attributes.
     pub(in crate::shard) fn repeated_with_ttl(
         &mut self,
         tenant: &str,
@@ -38,8 +39,12 @@ impl ScrollExecutor {
             return Ok(result);
         }
         let slot = self.locate(tenant, op, true)?.visible();
-        let is_same = self.scrolls.meta(slot).is_some_and(|it| it.revision == result.revision);
-        if is_same { self.with_ttl(tenant, slot, result) } else { Ok(result) }
+        let Some(scroll) = self.scrolls.meta(slot).filter(|it| it.revision == result.revision)
+        else {
+            return Ok(result);
+        };
+        let attributes = scroll.attributes.to_wire().filter(|_| op.kind() == Kind::Read);
+        self.with_ttl(tenant, slot, OpResult { attributes, ..result })
     }
 
     /// Gives a scroll another deadline. Its revision stays, so it remains a fencing token.

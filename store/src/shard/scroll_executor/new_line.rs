@@ -17,10 +17,10 @@ impl ScrollExecutor {
         if self.scrolls.is_in_rows(slot) {
             self.entry_bytes += CHUNK_BYTES as u64;
         }
-        if matches!(self.scrolls.end_of_text(&self.store, slot, 1)?[..], [] | [b'\n']) {
+        if matches!(self.scrolls.end_of_text(&self.pending, slot, 1)?[..], [] | [b'\n']) {
             return Ok(b"");
         }
-        let end = self.scrolls.end_of_text(&self.store, slot, INLINE_MAX)?;
+        let end = self.scrolls.end_of_text(&self.pending, slot, INLINE_MAX)?;
         let last_break = end.iter().rposition(|byte| *byte == b'\n');
         Ok(if last_break.is_some_and(|at| end[..at].ends_with(b"\r")) { b"\r\n" } else { b"\n" })
     }

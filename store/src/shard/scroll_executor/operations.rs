@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use ranch_proto::ScrollType;
+use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{Command, Op, OpResult, OpStatus, Restored, op::Kind};
-use ranch_proto::value::{INLINE_MAX, SCROLL_MAX, WHOLE_MAX, scroll_cost};
+use ranch_proto::value::{FileAttributes, INLINE_MAX, SCROLL_MAX, WHOLE_MAX, scroll_cost};
 use ranch_proto::versions::Feature;
 
 use super::compat::PathSlots;
@@ -20,7 +21,8 @@ impl ScrollExecutor {
         let command = run.command;
         let op = &command.ops[at];
         let kind = self.check_op(op).filter(|kind| may_restore(command, op, *kind));
-        let Some(kind) = kind else {
+        let Some(kind) = kind.filter(|_| op.uploaded.is_none() || self.may_adopt(command, op))
+        else {
             return Ok(refused(OpStatus::OpInvalid, 0));
         };
         // The history needs the text that a change replaces.
@@ -57,7 +59,8 @@ impl ScrollExecutor {
                 run.read_bytes += length;
                 let text = if run.trial.is_some() { None } else { self.read(located.visible())? };
                 let media_type = self.scrolls.scroll_type(located.visible()).to_wire();
-                let result = OpResult { text, media_type, ..done(revision, length) };
+                let attributes = scroll.and_then(|scroll| scroll.attributes.to_wire());
+                let result = OpResult { text, media_type, attributes, ..done(revision, length) };
                 return self.with_ttl(&command.tenant, located.visible(), result);
             }
         };
@@ -70,7 +73,7 @@ impl ScrollExecutor {
         if changes_nothing {
             return Ok(done(self.tenants.get(run.tenant).revision, 0));
         }
-        if new_length > scroll_max(command) {
+        if new_length > scroll_max(command, op.is_file() && self.upload.is_some()) {
             return Ok(refused(OpStatus::OpTooLarge, revision));
         }
         if deletes {
@@ -123,7 +126,7 @@ impl ScrollExecutor {
     /// The whole text of a scroll, which counts towards what the entry loads.
     pub(super) fn read(&mut self, slot: usize) -> Result<Option<Bytes>, StateError> {
         self.entry_bytes += self.scrolls.meta(slot).map_or(0, |scroll| scroll.length);
-        self.scrolls.text(&self.store, slot)
+        self.scrolls.text(&self.pending, slot)
     }
 
     /// Whether a new text of this length gets rows of its own by `Feature::TextRows`.
@@ -215,6 +218,10 @@ impl ScrollExecutor {
                 modified_ms: run.stamp_ms,
             });
         let expires_ms = self.clocks.deadline(&run.command.tenant, op, before)?;
+        let attributes = match text {
+            TextChange::Delete => FileAttributes::default(),
+            _ => before.map(|it| it.attributes).unwrap_or_default().updated(op.attributes),
+        };
         let after = ScrollMeta {
             revision,
             created_ms,
@@ -222,8 +229,10 @@ impl ScrollExecutor {
             length,
             since: 0,
             appended: 0,
+            contents: 0,
             expires_ms,
             is_file: op.is_file(),
+            attributes,
         };
         self.apply_change(run, op, ScrollChange { slot, before, after, text })?;
         Ok(after.revision)
@@ -237,6 +246,7 @@ fn may_restore(command: &Command, op: &Op, kind: Kind) -> bool {
 }
 
 /// Maximum bytes of a scroll after an operation of this command.
-fn scroll_max(command: &Command) -> u64 {
-    command.scroll_max_bytes.unwrap_or(SCROLL_MAX_DEFAULT).min(SCROLL_MAX)
+fn scroll_max(command: &Command, is_stored_file: bool) -> u64 {
+    let highest = if is_stored_file { FILE_BYTES_MAX } else { SCROLL_MAX };
+    command.scroll_max_bytes.unwrap_or(SCROLL_MAX_DEFAULT).min(highest)
 }

@@ -2,22 +2,28 @@
 
 use bytes::Bytes;
 use ranch_proto::Coordinate;
-use ranch_proto::schema::{Cause, Command, Op, OpStatus, Origin, op, range_op};
+use ranch_proto::parts::FILE_BYTES_MAX;
+use ranch_proto::schema::{
+    Attributes, Cause, Command, Op, OpStatus, Origin, RangeOp, op, range_op,
+};
 use ranch_proto::scope::Scope;
-use ranch_proto::value::{INLINE_MAX, SCROLL_MAX};
+use ranch_proto::value::INLINE_MAX;
 use ranch_proto::versions::Feature;
 
 use super::{ENTRY_LOAD_BYTES_MAX, Run, ScrollExecutor};
 use crate::db::batch::ApplyBatch;
 use crate::error::StateError;
-use crate::history::past::Past;
+use crate::history::past::{Past, Version};
+use crate::history::version_text::Source;
 use crate::scrolls::batch_scrolls::UploadedText;
+use crate::scrolls::stored_text::StoredText;
 use crate::shard::EntryTime;
 use crate::shard::range::plan::{Item, Plan};
 
 impl ScrollExecutor {
     /// Executes a plan whose quota has been checked. `copies` has the row and the text of the copy
-    /// for each item with a long text. Returns false if the command must be postponed.
+    /// for each item with a long text. If it is empty, the targets share these texts instead.
+    /// Returns false if the command must be postponed.
     pub(in crate::shard) fn run_plan(
         &mut self,
         command: &Command,
@@ -35,32 +41,22 @@ impl ScrollExecutor {
             _ => Cause::Unspecified,
         };
         let ops_per_item = if cause == Cause::Move { 2 } else { 1 };
-        let writable = range.scopes().map_or(Scope::ALL, |(_, writable)| writable);
-        let ops = plan.items.iter().flat_map(|item| ops_of(item, &range.phext, cause));
-        let has_shared = self.tenants.usage(&command.tenant)?.may_have_shared_scrolls();
-        // The plan has its own item for a padded scroll, so no path may fall back to one.
-        let limited = |op: Op| Op {
-            own_scroll_only: !has_shared
-                || Coordinate::is_literal_key(&op.coordinate)
-                || writable.excludes_shared(&op.phext, &op.coordinate),
-            ..op
-        };
-        let mut ops: Vec<_> = ops.chain(plan.edits.iter().cloned()).map(limited).collect();
-        for (write, item) in ops.iter_mut().step_by(ops_per_item).zip(&plan.items) {
-            if let Some((key, version)) = &item.source {
-                write.media_type = past.media_type(key, *version)?;
-                if cause == Cause::Restore && self.allows(Feature::ErasureAcrossMoves) {
-                    write.reverts_to = version.info().revision;
-                }
-            }
-        }
+        let ops = self.ops_of_plan(past, plan, &range, cause)?;
         // A scroll that exists may be moved and restored even if the limit is lower now.
-        let (quota_bytes, scroll_max_bytes) = (None, Some(SCROLL_MAX));
+        let (quota_bytes, scroll_max_bytes) = (None, Some(FILE_BYTES_MAX));
         let mut whole =
             Command { ops, independent: true, quota_bytes, scroll_max_bytes, ..command.clone() };
         if !self.prepare(&whole, batch)? {
+            // The next attempt must find the texts that have left their body rows in the database.
+            batch.close();
             return Ok(false);
         }
+        let (copy_rows, mut texts): (Vec<_>, Vec<_>) =
+            copies.into_iter().map(Option::unzip).unzip();
+        if texts.is_empty() {
+            texts = self.share_texts(past, plan, batch)?;
+        }
+        let shared: Vec<_> = texts.iter().flatten().map(|text| text.rows.contents).collect();
         let lengths = plan.items.iter().filter_map(|item| Some(item.change.after?.length));
         let short_bytes = lengths.filter(|length| *length <= INLINE_MAX).sum();
         self.count_load(short_bytes);
@@ -68,29 +64,26 @@ impl ScrollExecutor {
         if short_bytes >= ENTRY_LOAD_BYTES_MAX {
             batch.acquire_permit(self.store.large_commands());
         }
-        for (index, (item, copy)) in plan.items.iter().zip(&copies).enumerate() {
+        for (index, (item, text)) in plan.items.iter().zip(&texts).enumerate() {
             let Some((key, version)) = &item.source else { continue };
-            whole.ops[index * ops_per_item].text = if let Some((_, text)) = copy {
+            whole.ops[index * ops_per_item].text = if let Some(text) = text {
                 text.start.clone()
             } else if cause == Cause::Move {
                 // The deletion of the source has loaded its text.
                 let slot = self.find(&command.tenant, &range.phext, &item.change.source, true)?;
-                self.scrolls.text(&self.store, slot)?.ok_or(StateError::IncompleteScroll)?
+                self.scrolls.text(&self.pending, slot)?.ok_or(StateError::IncompleteScroll)?
             } else {
-                let source = past.source(key, *version)?;
-                let text = past.versions(key).part(&source, version.length(), 0)?;
-                text.ok_or(StateError::IncompleteScroll)?
+                whole_text(past, key, *version)?
             };
         }
         let tenant = self.tenants.slot(&command.tenant)?;
         let used_before = self.tenants.get(tenant).used_bytes();
         let mut run = Run::new(&whole, time.stamp_ms, tenant);
-        for (index, copy) in copies.into_iter().enumerate() {
-            let (row, text) = copy.unzip();
+        for (index, text) in texts.into_iter().enumerate() {
             self.upload = text;
             let is_done = self.run_op(&mut run, index * ops_per_item)?.status() == OpStatus::OpOk;
             self.upload = None;
-            if let Some(row) = row.filter(|_| is_done) {
+            if is_done && let Some(Some(row)) = copy_rows.get(index) {
                 batch.delete(row);
             }
             if is_done && cause == Cause::Move {
@@ -118,8 +111,76 @@ impl ScrollExecutor {
         // The budget of the history depends on the quota.
         whole.quota_bytes = command.quota_bytes;
         self.write_changes(&whole, tenant, used_before, time.expiry, batch)?;
+        self.with_contents(&command.tenant, batch, |contents| {
+            shared.into_iter().filter(|it| *it > 0).try_for_each(|number| contents.release(number))
+        })?;
         Ok(true)
     }
+
+    /// The operations of all items without their texts, and then the edits.
+    fn ops_of_plan(
+        &mut self,
+        past: &Past<'_>,
+        plan: &Plan,
+        range: &RangeOp,
+        cause: Cause,
+    ) -> Result<Vec<Op>, StateError> {
+        let mut ops = Vec::with_capacity(2 * plan.items.len() + plan.edits.len());
+        for item in &plan.items {
+            let first = ops.len();
+            ops.extend(ops_of(item, &range.phext, cause));
+            let (write, Some((key, version))) = (&mut ops[first], &item.source) else { continue };
+            write.media_type = past.media_type(key, *version)?;
+            if cause == Cause::Restore && self.allows(Feature::ErasureAcrossMoves) {
+                write.reverts_to = version.info().revision;
+            }
+            let given = past.attributes(*version)?.to_wire();
+            if given.is_some() || self.allows(Feature::Parts) {
+                // The target must not stay executable.
+                let given = given.unwrap_or_default();
+                write.attributes =
+                    Some(Attributes { executable: Some(given.executable()), ..given });
+            }
+        }
+        ops.extend(plan.edits.iter().cloned());
+        let writable = range.scopes().map_or(Scope::ALL, |(_, writable)| writable);
+        let has_shared = self.tenants.usage(past.tenant)?.may_have_shared_scrolls();
+        // The plan has its own item for a padded scroll, so no path may fall back to one.
+        for op in &mut ops {
+            op.own_scroll_only = !has_shared
+                || Coordinate::is_literal_key(&op.coordinate)
+                || writable.excludes_shared(&op.phext, &op.coordinate);
+        }
+        Ok(ops)
+    }
+
+    /// The contents of each item whose text is not in a single row. The caller must release them.
+    fn share_texts(
+        &mut self,
+        past: &Past<'_>,
+        plan: &Plan,
+        batch: &mut ApplyBatch,
+    ) -> Result<Vec<Option<UploadedText>>, StateError> {
+        self.with_contents(past.tenant, batch, |contents| {
+            let share = |item: &Item| {
+                let Some((key, version)) = item.long_source() else { return Ok(None) };
+                let Source::InParts(rows) = past.source(key, *version)? else { return Ok(None) };
+                let text = StoredText::new(key, rows, version.length());
+                contents.share(text, version.known_hash(), version.is_file()).map(Some)
+            };
+            plan.items.iter().map(share).collect()
+        })
+    }
+}
+
+/// The text of a version that is short, or that an earlier release has left in a single row.
+fn whole_text(past: &Past<'_>, key: &[u8], version: Version) -> Result<Bytes, StateError> {
+    let (source, length) = (past.source(key, version)?, version.length());
+    let text = match &source {
+        Source::Whole(text) if text.len() >= length as usize => Some(text.slice(..length as usize)),
+        _ => past.versions(key).part(&source, length, 0)?,
+    };
+    text.ok_or(StateError::IncompleteScroll)
 }
 
 /// The operations of an item, without texts: its write or deletion, and for a move the deletion of

@@ -1,6 +1,7 @@
 //! Records the changes of a command for the history, and keeps the history within its budget.
 
-use ranch_proto::schema::{Command, Op, op::Kind};
+use ranch_proto::keys::ContentsKeys;
+use ranch_proto::schema::{Cause, Command, Op, op::Kind};
 use ranch_proto::value::SCROLL_COST;
 use ranch_proto::versions::Feature;
 
@@ -11,8 +12,10 @@ use crate::error::StateError;
 use crate::history::budget::{Budget, TrimCost};
 use crate::history::change_rows::{ChangeKind, Details, VERSION_COST};
 use crate::history::clock::Expiry;
-use crate::history::recorder::Change;
+use crate::history::kept_texts::KeptTexts;
+use crate::history::recorder::{Change, History};
 use crate::scrolls::batch_scrolls::OldText;
+use crate::scrolls::contents::Contents;
 use crate::scrolls::row_writer::NewText;
 
 /// Bytes of keys and change rows after which an entry without `Feature::ShortCleanups` begins no
@@ -62,7 +65,7 @@ impl ScrollExecutor {
             kind,
             revision: after.revision,
             stamp_ms: after.modified_ms,
-            // The cast is safe, because a length is at most SCROLL_MAX.
+            // The cast is safe, because a length is at most FILE_BYTES_MAX.
             length: after.length as u32,
             old: None,
             // The cast is safe, because names have less than 2 KiB.
@@ -72,10 +75,14 @@ impl ScrollExecutor {
                 offset: after.length - bytes.len() as u64,
                 bytes: bytes.clone(),
             }),
+            adopted: if let TextChange::Adopt(text) = text { text.rows.contents } else { 0 },
+            is_moved: kind == ChangeKind::Delete && op.cause() == Cause::Move,
+            contents_growth: 0,
             discarded: None,
             deletion: None,
             details: if self.allows(Feature::TextRows) {
-                Details::encode(command, op, before.map_or(0, |before| before.expires_ms))
+                let expires_ms = before.map_or(0, |before| before.expires_ms);
+                Details::encode(command, op, after.attributes, expires_ms)
             } else {
                 Vec::new()
             },
@@ -146,9 +153,47 @@ impl ScrollExecutor {
         if self.history.is_empty() && !self.step.is_some_and(|step| step.needs_trim) {
             return Ok(());
         }
+        let (name, budget) = (&*command.tenant, self.budget(command, tenant, used_before, expiry));
+        let keeps_history = self.keeps_history();
+        // Versions share contents, so even a version that is too large must stay for later steps.
+        let keeps_all = keeps_history && budget.drops_large_first();
+        let recording = if keeps_all { budget.without_limit() } else { budget };
+        let write =
+            |history: &mut History, texts: &mut KeptTexts<'_>| history.write(texts, recording);
+        let deleted_bytes = self.with_history((tenant, name), batch, write)?;
+        self.entry_bytes += deleted_bytes as u64;
+        if !keeps_history {
+            self.drop_large_versions(tenant, name, budget, batch)?;
+            let budget = budget.after_work(self.trim_work());
+            if self.should_trim(budget, &self.tenants.get(tenant)) {
+                self.trim_history(tenant, name, budget, batch)?;
+            }
+        }
+        if let Some(step) = &mut self.step {
+            let usage = self.tenants.get(tenant);
+            step.needs_trim = budget.is_exceeded(&usage.change_totals(), &usage.contents);
+        }
+        Ok(())
+    }
+
+    /// Whether no version may be dropped, because later steps of a job may need it.
+    fn keeps_history(&self) -> bool {
+        self.step.is_some_and(|step| step.keeps_history)
+    }
+
+    /// The budget of the history after a command. Records the size of the tenant.
+    fn budget(
+        &mut self,
+        command: &Command,
+        tenant: usize,
+        used_before: u64,
+        expiry: Expiry,
+    ) -> Budget {
         let mut usage = self.tenants.get(tenant);
         let whole_job = self.step.map(|step| (step.used_before, step.used_after));
         let (used_before, used) = whole_job.unwrap_or((used_before, usage.used_bytes()));
+        let uses_parts = self.allows(Feature::Parts) || usage.contents.is_used();
+        let recorded = usage.revision.saturating_sub(usage.change_totals().feed_start());
         let budget = match &mut usage.sizes {
             Some(sizes) => {
                 let expiry = expiry.keeping(command.history_ms);
@@ -157,24 +202,63 @@ impl ScrollExecutor {
                 if sizes.is_pinned(expiry.now_ms) {
                     Budget::pinned(command, peak, expiry)
                 } else {
-                    Budget::new(command, used, peak, expiry)
+                    Budget::new(
+                        command,
+                        (used, peak),
+                        if uses_parts { recorded } else { 0 },
+                        expiry,
+                    )
                 }
             }
             None => Budget::legacy(command, used, expiry),
         };
-        let mut changes = usage.change_totals();
+        self.tenants.set(tenant, UsageRow { changes: Some(usage.change_totals()), ..usage });
         let budget = budget.keeping_prefixes(self.allows(Feature::KeptPrefixes));
-        let budget = budget.after_work(self.trim_work());
-        let deleted_bytes = self.history.write(&command.tenant, &mut changes, budget, batch)?;
-        self.entry_bytes += deleted_bytes as u64;
-        self.tenants.set(tenant, UsageRow { changes: Some(changes), ..usage });
-        if self.should_trim(budget, &changes) && !self.step.is_some_and(|step| step.keeps_history) {
-            self.trim_history(tenant, &command.tenant, budget, batch)?;
+        budget.dropping_large_first(uses_parts).after_work(self.trim_work())
+    }
+
+    /// Changes the history and the contents of a tenant, given by the slot of its totals and its
+    /// name. Then frees as many parts as the entry may.
+    pub(in crate::shard) fn with_history<T>(
+        &mut self,
+        (slot, tenant): (usize, &str),
+        batch: &mut ApplyBatch,
+        edit: impl FnOnce(&mut History, &mut KeptTexts<'_>) -> Result<T, StateError>,
+    ) -> Result<T, StateError> {
+        let mut usage = self.tenants.get(slot);
+        let (mut totals, keys) =
+            (usage.change_totals(), ContentsKeys { group: self.group, tenant });
+        let contents =
+            Contents { keys, totals: &mut usage.contents, rows: &mut self.pending, batch };
+        let mut texts = KeptTexts { totals: &mut totals, contents };
+        let result = edit(&mut self.history, &mut texts)?;
+        texts.contents.free(&mut self.freed_parts)?;
+        self.tenants.set(slot, UsageRow { changes: usage.changes.map(|_| totals), ..usage });
+        Ok(result)
+    }
+
+    /// Drops large versions until the history is within its budget, as far as the entry may.
+    fn drop_large_versions(
+        &mut self,
+        tenant: usize,
+        name: &str,
+        budget: Budget,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        loop {
+            let usage = self.tenants.get(tenant);
+            let bytes = budget.charged_bytes(&usage.change_totals(), &usage.contents);
+            if usage.contents.large_versions == 0
+                || !budget.is_exceeded_by(bytes)
+                || !budget.after_work(self.trim_work()).allows_more(TrimCost::default(), 0, bytes)
+            {
+                return Ok(());
+            }
+            let work = self.with_history((tenant, name), batch, |history, texts| {
+                history.drop_largest(texts, budget)
+            })?;
+            self.trimmed.work += work;
         }
-        if let Some(step) = &mut self.step {
-            step.needs_trim = budget.is_exceeded(&self.tenants.get(tenant).change_totals());
-        }
-        Ok(())
     }
 
     /// Drops the expired versions of a tenant, as many as one command may.
@@ -191,7 +275,7 @@ impl ScrollExecutor {
         let budget = Budget::unlimited(expiry).after_work(self.trim_work());
         let usage = self.tenants.get(tenant);
         let is_pinned = usage.sizes.is_some_and(|sizes| sizes.is_pinned(expiry.now_ms));
-        if !is_pinned && self.should_trim(budget, &usage.change_totals()) {
+        if !is_pinned && self.should_trim(budget, &usage) {
             self.trim_history(tenant, name, budget, batch)?;
         }
         Ok(())
@@ -205,14 +289,17 @@ impl ScrollExecutor {
 
     /// Whether versions must be dropped, and the current entry may do it. Otherwise a later entry
     /// drops them.
-    fn should_trim(&self, budget: Budget, totals: &ChangeTotals) -> bool {
+    fn should_trim(&self, budget: Budget, usage: &UsageRow) -> bool {
+        let (totals, contents) = (&usage.change_totals(), &usage.contents);
         let has_room = || match self.trim_work() {
-            Some(_) => budget.allows_more(TrimCost::default(), 0, totals),
+            Some(_) => {
+                budget.allows_more(TrimCost::default(), 0, budget.charged_bytes(totals, contents))
+            }
             None => {
                 !self.allows(Feature::TextRows) || self.trimmed.written_bytes < ENTRY_TRIM_BYTES_MAX
             }
         };
-        budget.is_exceeded(totals) && has_room()
+        budget.is_exceeded(totals, contents) && has_room()
     }
 
     /// Drops old versions of a tenant, given by the slot of its totals and its name.
@@ -223,17 +310,19 @@ impl ScrollExecutor {
         budget: Budget,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
+        let UsageRow { changes: Some(_), revision, .. } = self.tenants.get(tenant) else {
+            return Ok(());
+        };
+        let (cost, last_ms) = self.with_history((tenant, name), batch, |history, texts| {
+            history.trim(revision, texts, budget)
+        })?;
+        self.trimmed.written_bytes += cost.written_bytes;
+        self.trimmed.work += cost.work;
         let mut usage = self.tenants.get(tenant);
-        if let Some(changes) = &mut usage.changes {
-            let (cost, last_ms) =
-                self.history.trim(name, usage.revision, changes, budget, batch)?;
-            self.trimmed.written_bytes += cost.written_bytes;
-            self.trimmed.work += cost.work;
-            if let (Some(sizes), Some(last_ms)) = (&mut usage.sizes, last_ms) {
-                sizes.history_start_ms = last_ms;
-            }
-            self.tenants.set(tenant, usage);
+        if let (Some(sizes), Some(last_ms)) = (&mut usage.sizes, last_ms) {
+            sizes.history_start_ms = last_ms;
         }
+        self.tenants.set(tenant, usage);
         Ok(())
     }
 }

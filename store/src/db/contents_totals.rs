@@ -1,0 +1,62 @@
+//! The totals of a tenant's parts, contents and uploads. They are stored with its other totals.
+
+use prost::Message;
+
+/// All zero for a tenant that has never used `Feature::Parts`.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(crate) struct ContentsTotals {
+    /// The number of the newest contents. No number is used twice.
+    #[prost(uint64, tag = "1")]
+    pub(crate) last_number: u64,
+    /// Bytes of all parts, and the cost of the rows that list them.
+    #[prost(uint64, tag = "2")]
+    pub(crate) stored_bytes: u64,
+    /// The size of the contents that the history does not pay for: those of scrolls and uploads,
+    /// and those that are being freed. Parts that several of them have count several times.
+    #[prost(uint64, tag = "3")]
+    pub(crate) exempt_bytes: u64,
+    /// Bytes of the parts that are also own rows of a scroll or a version.
+    #[prost(uint64, tag = "4")]
+    pub(crate) lent_bytes: u64,
+    /// The contents on top of the stack of those to free; 0 if it is empty.
+    #[prost(uint64, tag = "5")]
+    pub(crate) next_to_free: u64,
+    /// Number of list rows of the contents on that stack.
+    #[prost(uint64, tag = "6")]
+    pub(crate) unfreed_parts: u64,
+    /// Whether the node must erase its files once that stack is empty.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_erasing: bool,
+    /// Number of versions that the history drops before small ones.
+    #[prost(uint64, tag = "8")]
+    pub(crate) large_versions: u64,
+    /// The last revision that replaced a version which was dropped before older ones.
+    #[prost(uint64, tag = "9")]
+    pub(crate) dropped_until: u64,
+    #[prost(uint64, tag = "10")]
+    pub(crate) uploads: u64,
+    /// The full size of all uploads.
+    #[prost(uint64, tag = "11")]
+    pub(crate) upload_bytes: u64,
+    /// Bytes of the quota that uploads have reserved.
+    #[prost(uint64, tag = "12")]
+    pub(crate) reserved_bytes: u64,
+}
+
+impl ContentsTotals {
+    pub(crate) fn is_used(&self) -> bool {
+        *self != Self::default()
+    }
+
+    pub(crate) fn take_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    /// What contents add to the size of the history. A lent row counts with its contents, and not
+    /// with its owner. So the result is negative if scrolls hold the own rows of earlier versions.
+    pub(crate) fn history_balance(&self) -> i64 {
+        self.stored_bytes.saturating_sub(self.exempt_bytes).cast_signed()
+            - self.lent_bytes.cast_signed()
+    }
+}

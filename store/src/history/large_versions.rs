@@ -1,0 +1,124 @@
+//! The index of the versions that the history drops before all others.
+//!
+//! Its rows are ordered by rank, and then by age. Sizes within a factor of four have the same rank,
+//! so that of several versions of one file, the oldest goes first.
+//!
+//! ```text
+//! large version = 0x01, then the message LargeVersion
+//! ```
+
+use prost::Message;
+use ranch_proto::keys::{self, ContentsKeys, Kind};
+use ranch_proto::parts::part_bytes_min;
+use ranch_proto::value::{INLINE_MAX, TextRows};
+
+use crate::db::pending_rows::ReadRows;
+use crate::error::StateError;
+use crate::scrolls::contents::Contents;
+use crate::scrolls::contents::rows::{MISCOUNTED, decode_row, encode_row};
+
+/// The rank of the source of a move. Dropping it frees little while the target has its bytes.
+const MOVED_RANK: u8 = u8::MAX;
+
+/// A version that owns its text. The key has the revision that replaced it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub(crate) struct LargeVersion {
+    /// The part of the scroll's key after the tenant.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) scroll: Vec<u8>,
+    /// The encoded [`TextRows`].
+    #[prost(bytes = "vec", tag = "2")]
+    pub(crate) rows: Vec<u8>,
+    /// Bytes of the text that the history has.
+    #[prost(uint32, tag = "3")]
+    pub(crate) length: u32,
+    /// The revision of the version; 0 if it is dropped, and only shorter versions of its text
+    /// remain.
+    #[prost(uint64, tag = "4")]
+    pub(crate) revision: u64,
+}
+
+pub(crate) fn is_large(length: u32) -> bool {
+    u64::from(length) > INLINE_MAX && length as usize > 2 * part_bytes_min()
+}
+
+fn rank(length: u32) -> u8 {
+    (length.leading_zeros() / 2) as u8
+}
+
+/// The key under which the index has a version of this length that was replaced at `until`.
+pub(crate) fn find(
+    source: &impl ReadRows,
+    keys: ContentsKeys<'_>,
+    length: u32,
+    until: u64,
+) -> Result<Option<Vec<u8>>, StateError> {
+    if is_large(length) {
+        for key in [rank(length), MOVED_RANK].map(|rank| keys.large_version(rank, until)) {
+            if source.read_row(&key, |_| Ok(()))?.is_some() {
+                return Ok(Some(key));
+            }
+        }
+    }
+    Ok(None)
+}
+
+impl LargeVersion {
+    pub(super) fn new(scroll: &[u8], rows: TextRows, length: u32, revision: u64) -> Self {
+        let mut encoded = Vec::new();
+        rows.encode(&mut encoded);
+        Self { scroll: scroll.to_vec(), rows: encoded, length, revision }
+    }
+
+    pub(super) fn text_rows(&self) -> Result<TextRows, StateError> {
+        TextRows::decode(&self.rows).map(|(rows, _)| rows).ok_or(MISCOUNTED)
+    }
+}
+
+impl Contents<'_> {
+    /// Adds a large version that was replaced at `until`.
+    pub(super) fn index_version(&mut self, version: &LargeVersion, until: u64, is_moved: bool) {
+        let rank = if is_moved { MOVED_RANK } else { rank(version.length) };
+        self.rows.put(self.keys.large_version(rank, until), encode_row(version), self.batch);
+        self.totals.large_versions += 1;
+    }
+
+    /// Removes a version, if the index has it.
+    pub(super) fn unindex_version(&mut self, length: u32, until: u64) -> Result<(), StateError> {
+        if self.totals.large_versions > 0
+            && let Some(key) = find(&*self.rows, self.keys, length, until)?
+        {
+            self.rows.delete(key, self.batch);
+            self.totals.large_versions -= 1;
+        }
+        Ok(())
+    }
+
+    /// Removes the first version, and returns it with the revision that replaced it. The index must
+    /// not be empty.
+    pub(super) fn take_largest_version(&mut self) -> Result<(LargeVersion, u64), StateError> {
+        let mut first = None;
+        self.rows.read_each(self.keys.bounds(Kind::LargeVersion), |key, row| {
+            first = Some((key.to_vec(), decode_row(row)?));
+            Ok(false)
+        })?;
+        let (key, version) = first.ok_or(MISCOUNTED)?;
+        let until = keys::last_number(&key).map_err(|_| MISCOUNTED)?;
+        self.rows.delete(key, self.batch);
+        self.totals.large_versions -= 1;
+        Ok((version, until))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_match_the_golden_bytes() {
+        let version = LargeVersion::new(b"s", TextRows::own(1, 2), 3, 4);
+        let golden = b"\x01\x0A\x01s\x12\x0C\0\0\0\0\0\0\0\x01\0\0\0\x02\x18\x03\x20\x04";
+        assert_eq!(encode_row(&version), golden[..]);
+        assert_eq!([1 << 30, 5 << 20, 15 << 20, 100 << 10].map(rank), [0, 4, 4, 7]);
+    }
+}

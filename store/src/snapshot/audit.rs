@@ -1,0 +1,285 @@
+//! Computes every count of parts and contents again from the rows, because a wrong one loses data.
+//!
+//! Each reference adds a hash of its target to a sum, and each count subtracts that hash as often
+//! as it says. So the audit reads the rows once, in key order, and needs little memory however many
+//! parts a tenant has. It finds the tenant and the kind of a wrong count, but not its row.
+
+use std::collections::BTreeMap;
+use std::num::Wrapping;
+
+use ranch_proto::ids::GroupId;
+use ranch_proto::keys::{self, ContentsKeys, Kind};
+use ranch_proto::schema::tenant_fence::State;
+use ranch_proto::value::BodyRow;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::db::contents_totals::ContentsTotals;
+use crate::db::pending_rows::ReadRows;
+use crate::db::store::StateStore;
+use crate::db::totals_rows::UsageRow;
+use crate::db::view::{View, decode_body};
+use crate::error::StateError;
+use crate::history::change_rows::ChangeRow;
+use crate::history::journal_rows::Record;
+use crate::history::{kept_texts, large_versions};
+use crate::scrolls::contents::rows::{
+    ContentsRow, LIST_ROW_COST, ListedPart, MISCOUNTED, PartCount, UploadRow, decode_row,
+};
+use crate::scrolls::stored_text::StoredText;
+use crate::shard::decode_fence;
+
+/// Maximum problems that an audit reports.
+const PROBLEMS_MAX: usize = 16;
+
+/// The result of an [`audit`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Audit {
+    /// Each names a tenant, and what is wrong.
+    pub problems: Vec<String>,
+    /// Parts of dropped contents that are still to be freed.
+    pub unfreed_parts: u64,
+    /// Number of open uploads.
+    pub uploads: u64,
+}
+
+/// Checks the counts of all tenants of a shard, except those that are arriving from another one.
+/// Reads all rows, and blocks on the disk.
+pub fn audit(store: &StateStore, group: GroupId) -> Result<Audit, StateError> {
+    let view = View::snapshot(store);
+    let mut auditor = Auditor::new(&view, group);
+    view.for_each_uncached(keys::shard_bounds(group), |key, row| {
+        auditor.add(key, row);
+        Ok(true)
+    })?;
+    Ok(auditor.finish())
+}
+
+/// Receives all rows of a view in key order, so a tenant's totals come before its other rows.
+pub(super) struct Auditor<'a> {
+    view: &'a View<'a>,
+    group: GroupId,
+    tenants: BTreeMap<String, Tally>,
+}
+
+/// What the rows of one tenant add up to. Each sum is 0 if the counts are right.
+#[derive(Default)]
+struct Tally {
+    stored: UsageRow,
+    found: ContentsTotals,
+    history_bytes: u64,
+    /// Versions of the history that the index of large ones has.
+    indexed_versions: u64,
+    scrolls: Wrapping<u64>,
+    versions: Wrapping<u64>,
+    list_sizes: Wrapping<u64>,
+    lists: Wrapping<u64>,
+    parts: Wrapping<u64>,
+    owners: Wrapping<u64>,
+    /// The first row that could not be checked.
+    error: Option<String>,
+}
+
+fn hash(name: &[u8], length: u64) -> Wrapping<u64> {
+    Wrapping(xxh3_64_with_seed(name, length))
+}
+
+fn hash_of_contents(number: u64, length: u64) -> Wrapping<u64> {
+    hash(&number.to_be_bytes(), length)
+}
+
+impl<'a> Auditor<'a> {
+    pub(super) fn new(view: &'a View<'a>, group: GroupId) -> Self {
+        Self { view, group, tenants: BTreeMap::new() }
+    }
+
+    pub(super) fn add(&mut self, key: &[u8], row: &[u8]) {
+        let Some((kind, tenant)) = keys::tenant_of(key) else { return };
+        let tenant = String::from_utf8_lossy(tenant);
+        let tally = match self.tenants.get_mut(&*tenant) {
+            Some(tally) => tally,
+            None => self.tenants.entry(tenant.into_owned()).or_default(),
+        };
+        if let Err(error) = tally.add(self.view, kind, key, row) {
+            tally.error.get_or_insert_with(|| error.to_string());
+        }
+    }
+
+    pub(super) fn finish(self) -> Audit {
+        let mut audit = Audit::default();
+        for (tenant, tally) in &self.tenants {
+            let fence = self.view.read_row(&keys::fence(self.group, tenant), decode_fence);
+            if matches!(fence, Ok(Some(fence)) if fence.state() == State::Incoming) {
+                continue;
+            }
+            let problems = tally.problems(self.view, ContentsKeys { group: self.group, tenant });
+            audit.problems.extend(problems.iter().map(|it| format!("tenant {tenant}: {it}")));
+            audit.unfreed_parts += tally.found.unfreed_parts;
+            audit.uploads += tally.found.uploads;
+        }
+        audit.problems.truncate(PROBLEMS_MAX);
+        audit
+    }
+}
+
+impl Tally {
+    fn add(
+        &mut self,
+        view: &View<'_>,
+        kind: Kind,
+        key: &[u8],
+        row: &[u8],
+    ) -> Result<(), StateError> {
+        let split = || ContentsKeys::split(key).map_err(|_| MISCOUNTED);
+        let number = || {
+            let bytes = split()?.1.first_chunk().ok_or(MISCOUNTED)?;
+            Ok::<_, StateError>(u64::from_be_bytes(*bytes))
+        };
+        match kind {
+            Kind::Usage => self.stored = UsageRow::decode(row)?,
+            Kind::Body => {
+                if let BodyRow::InParts(header, rows) = decode_body(row)? {
+                    self.scrolls += Wrapping(u64::from(rows.contents > 0))
+                        * hash_of_contents(rows.contents, rows.written.into());
+                    self.add_owner(view, StoredText::new(key, rows, header.length))?;
+                }
+            }
+            Kind::Change => self.add_change(view, split()?.0, number()?, row)?,
+            Kind::Journal => {
+                let (keys, mut records) = (split()?.0, row);
+                while let Some(record) = Record::take(&mut records)? {
+                    self.add_change(view, keys, record.revision, record.change)?;
+                }
+            }
+            Kind::Part => self.parts += hash(&keys::part_name(key), row.len() as u64),
+            Kind::PartCount => self.add_count(view, split()?, decode_row(row)?)?,
+            Kind::Contents => self.add_contents(number()?, &decode_row(row)?)?,
+            Kind::ListedPart => {
+                let part: ListedPart = decode_row(row)?;
+                self.lists += hash(&part.name, part.length);
+                self.list_sizes += list_size(number()?, part.length, 1);
+                self.found.stored_bytes += LIST_ROW_COST;
+            }
+            Kind::LargeVersion => self.found.large_versions += 1,
+            Kind::PartUpload => {
+                let upload: UploadRow = decode_row(row)?;
+                self.scrolls += hash_of_contents(upload.number, upload.received_bytes());
+                self.found.uploads += 1;
+                self.found.upload_bytes += upload.length;
+                self.found.reserved_bytes += upload.reserved_bytes;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_change(
+        &mut self,
+        view: &View<'_>,
+        keys: ContentsKeys<'_>,
+        revision: u64,
+        change: &[u8],
+    ) -> Result<(), StateError> {
+        if revision <= self.stored.change_totals().history_start {
+            return Ok(());
+        }
+        let mut change = ChangeRow::decode(change)?;
+        if let Some(rows) = change.rows {
+            let scroll = &keys.header(change.scroll);
+            let length = kept_texts::remaining_bytes(view, scroll, rows, change.kept_bytes)?;
+            if rows.contents > 0 && length > 0 {
+                self.versions += hash_of_contents(rows.contents, 0);
+            }
+            let indexed = large_versions::find(view, keys, length, revision)?;
+            self.indexed_versions += u64::from(indexed.is_some());
+            self.add_owner(view, StoredText::new(scroll, rows, length))?;
+            change.kept_bytes = length;
+        }
+        self.history_bytes += change.cost();
+        Ok(())
+    }
+
+    /// Adds the own rows of a text that lists name.
+    fn add_owner(&mut self, view: &View<'_>, text: StoredText<'_>) -> Result<(), StateError> {
+        if self.stored.contents.last_number == 0 {
+            return Ok(());
+        }
+        let (keys, _) = ContentsKeys::split(text.scroll).map_err(|_| MISCOUNTED)?;
+        for name in text.keys().map(|key| keys::part_name(&key)) {
+            if view.get(&keys.part_count(&name))?.is_some() {
+                self.owners += hash(&name, 0);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_count(
+        &mut self,
+        view: &View<'_>,
+        (keys, name): (ContentsKeys<'_>, &[u8]),
+        count: PartCount,
+    ) -> Result<(), StateError> {
+        self.lists -= Wrapping(count.lists) * hash(name, count.length);
+        self.parts -= hash(name, count.length);
+        if keys::hash_in_name(name).is_none()
+            && let Some(row) = view.get(&keys.part(name))?
+        {
+            self.parts += hash(name, row.len() as u64);
+        }
+        self.found.stored_bytes += count.length;
+        if count.is_lent {
+            self.owners -= hash(name, 0);
+            self.found.lent_bytes += count.length;
+        }
+        if count.lists > 0 { Ok(()) } else { Err(MISCOUNTED) }
+    }
+
+    fn add_contents(&mut self, number: u64, row: &ContentsRow) -> Result<(), StateError> {
+        self.scrolls -= Wrapping(row.scrolls) * hash_of_contents(number, row.bytes);
+        self.versions -= Wrapping(row.versions) * hash_of_contents(number, 0);
+        self.list_sizes -= list_size(number, row.bytes, row.parts);
+        self.found.exempt_bytes += row.exempt_bytes();
+        self.found.unfreed_parts += row.unfreed_parts();
+        let is_held = row.scrolls > 0 || (row.versions > 0 && !row.is_dropped);
+        let is_valid = is_held != row.is_dropped && number <= self.stored.contents.last_number;
+        if is_valid { Ok(()) } else { Err(MISCOUNTED) }
+    }
+
+    /// The parts of the contents that the stack leads to, until they exceed all unfreed parts.
+    fn stacked_parts(&self, view: &View<'_>, keys: ContentsKeys<'_>) -> Result<u64, StateError> {
+        let (mut number, mut parts) = (self.stored.contents.next_to_free, 0);
+        while number > 0 && parts <= self.found.unfreed_parts {
+            let row = ContentsRow::read(view, keys, number)?;
+            parts += Some(row.unfreed_parts()).filter(|parts| *parts > 0).ok_or(MISCOUNTED)?;
+            number = row.next_to_free;
+        }
+        Ok(parts)
+    }
+
+    fn problems(&self, view: &View<'_>, keys: ContentsKeys<'_>) -> Vec<String> {
+        let stored = self.stored.contents;
+        let ContentsTotals { last_number, next_to_free, is_erasing, dropped_until, .. } = stored;
+        let found =
+            ContentsTotals { last_number, next_to_free, is_erasing, dropped_until, ..self.found };
+        let is_stacked = self.stacked_parts(view, keys).is_ok_and(|it| it == found.unfreed_parts);
+        let history_bytes = self.stored.change_totals().history_bytes;
+        let checks = [
+            (self.scrolls.0 == 0, "contents miscount their scrolls"),
+            (self.versions.0 == 0, "contents miscount their versions"),
+            (self.list_sizes.0 == 0, "contents do not match their lists"),
+            (self.lists.0 == 0, "parts miscount their lists"),
+            (self.parts.0 == 0, "parts lack their bytes or their counts"),
+            (self.owners.0 == 0, "lent rows do not match their owners"),
+            (self.indexed_versions == found.large_versions, "a large version has no change"),
+            (is_stacked, "dropped contents are not on the stack"),
+            (found == stored, "the totals of its parts are wrong"),
+            (self.history_bytes == history_bytes, "the size of its history is wrong"),
+        ];
+        let failed = checks.into_iter().filter(|(is_right, _)| !is_right);
+        failed.map(|(_, problem)| problem.to_owned()).chain(self.error.clone()).collect()
+    }
+}
+
+/// A sum that is the same for a list and for all of its rows together.
+fn list_size(number: u64, bytes: u64, parts: u64) -> Wrapping<u64> {
+    Wrapping(bytes) * hash_of_contents(number, 1) + Wrapping(parts) * hash_of_contents(number, 2)
+}
