@@ -40,7 +40,9 @@ pub(crate) fn compare(
         (1, _) => Verdict::Incomplete,
         _ => Verdict::Divergent,
     };
+    let miscounted = hashes.iter().map(|(_, hash)| &hash.miscounted).find(|it| !it.is_empty());
     VerifyResult {
+        miscounted: miscounted.cloned().unwrap_or_default(),
         verdict: verdict.into(),
         index,
         at_ms,

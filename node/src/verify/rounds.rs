@@ -191,6 +191,9 @@ async fn send(
 async fn report_divergence(handler: &RequestHandler, group: GroupId, result: &VerifyResult) {
     let (index, verdict) = (result.index, result.verdict());
     if verdict != Verdict::Divergent {
+        for problem in &result.miscounted {
+            tracing::error!(%group, index, "the counts of parts are wrong: {problem}");
+        }
         tracing::debug!(%group, index, ?verdict, "compared the replicas");
         return;
     }

@@ -131,6 +131,7 @@ fn to_wire(hashed: Result<HashAt, StateError>, version: String) -> RowsHash {
                 })
                 .collect(),
             version,
+            miscounted: hash.miscounted,
         },
         Ok(HashAt::Past(_)) => without_hash(State::Past),
         Ok(HashAt::Behind(_)) => without_hash(State::Behind),

@@ -1,4 +1,4 @@
-//! Reports divergent replicas as a problem, according to the leaders' comparisons.
+//! Reports divergent replicas and wrong counts as a problem, according to the leaders' comparisons.
 
 use ranch_proto::schema::{GroupStatus, ReplicaHash, verify_result::Verdict};
 use ranch_proto::{GroupId, ReplicaId};
@@ -13,7 +13,12 @@ pub(super) fn problem<'a>(
     let last = statuses.filter_map(|status| status.verified.as_ref());
     let last = last.max_by_key(|verified| verified.at_ms)?;
     if last.verdict() != Verdict::Divergent {
-        return None;
+        return last.miscounted.first().map(|problem| {
+            format!(
+                "the counts of parts in {name} are wrong ({problem}): see \
+                 \"Wrong counts of parts\" in docs/how-to/troubleshooting.md"
+            )
+        });
     }
     let index = last.index;
     if last.majority.is_empty() {

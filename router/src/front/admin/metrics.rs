@@ -80,7 +80,7 @@ fn findings(cluster: &Cluster) -> MetricFamily {
 /// A Raft gauge: its name, its help text, and its value in the status of a group.
 type Gauge = (&'static str, &'static str, fn(&GroupStatus) -> f64);
 
-const GAUGES: [Gauge; 7] = [
+const GAUGES: [Gauge; 8] = [
     ("ranch_raft_term", "The term of a replica.", |group| group.term as f64),
     ("ranch_raft_is_leader", "1 for the replica that leads its group and is followed.", |group| {
         f64::from(u8::from(group.state == "leader" && !group.lost_majority))
@@ -98,6 +98,11 @@ const GAUGES: [Gauge; 7] = [
     ("ranch_shard_history_bytes", "Earlier versions of scrolls in a replica.", |group| {
         group.history_bytes as f64
     }),
+    (
+        "ranch_shard_unfreed_parts",
+        "Parts of deleted contents that are still to be freed.",
+        |group| group.unfreed_parts as f64,
+    ),
 ];
 
 /// Raft metrics of the replicas on one node.

@@ -61,9 +61,10 @@ pub async fn respond(call: &Call<'_>) -> Result<Response, ApiError> {
 
 fn verdict(result: &VerifyResult) -> Verdict {
     match result.verdict() {
+        verify_result::Verdict::Divergent => Verdict::Divergent,
+        _ if !result.miscounted.is_empty() => Verdict::Unknown,
         verify_result::Verdict::Identical => Verdict::Identical,
         verify_result::Verdict::Incomplete => Verdict::Incomplete,
-        verify_result::Verdict::Divergent => Verdict::Divergent,
         verify_result::Verdict::Unknown | verify_result::Verdict::Unspecified => Verdict::Unknown,
     }
 }
@@ -84,7 +85,8 @@ fn compared(group: GroupId, result: &VerifyResult) -> VerifiedShard {
         hash: text(&result.majority),
         replicas: result.replicas.iter().map(replica).collect(),
         kinds: result.kinds.clone(),
-        error: None,
+        error: (!result.miscounted.is_empty())
+            .then(|| format!("the counts of parts are wrong: {}", result.miscounted.join("; "))),
     }
 }
 
