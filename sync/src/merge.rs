@@ -6,6 +6,7 @@
 //!
 //! An array of three versions has the order [`BASE`], [`LOCAL`], [`REMOTE`].
 
+mod commented_json;
 mod endings;
 mod json;
 mod members;
@@ -78,14 +79,20 @@ fn merge_texts(path: &str, versions: [&str; 3]) -> Option<String> {
         yaml::merge(versions)
     } else if has_extension(&["canvas"]) {
         json::merge_canvas(versions)
-    } else if has_extension(&["json"]) || versions[LOCAL..].iter().all(|it| json::is_valid(it)) {
+    } else if has_extension(&["json", "jsonc"]) {
+        json::merge(versions).or_else(|| commented_json::merge(versions))
+    } else if versions[LOCAL..].iter().all(|it| json::is_valid(it)) {
         json::merge(versions)
     } else {
-        // Lines that both sides have added at one place could break the syntax of the file.
-        let texts = versions.map(lines);
-        let pieces = sequence::merge(texts.each_ref().map(Vec::as_slice), |_, _, _| None)?;
-        Some(pieces.iter().filter_map(|piece| piece.text).collect())
+        merge_lines(versions)
     }
+}
+
+fn merge_lines(versions: [&str; 3]) -> Option<String> {
+    // Lines that both sides have added at one place could break the syntax of the file.
+    let texts = versions.map(lines);
+    let pieces = sequence::merge(texts.each_ref().map(Vec::as_slice), |_, _, _| None)?;
+    Some(pieces.iter().filter_map(|piece| piece.text).collect())
 }
 
 /// The version that has the changes of both sides; `None` if they have made different changes.

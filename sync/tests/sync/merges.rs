@@ -165,6 +165,29 @@ fn json_is_merged_by_members_and_ids() {
 }
 
 #[test]
+fn json_with_comments_is_merged_if_its_data_stays_right() {
+    let base = "{\n  // Font\n  \"a\": 1, /* px */\n  \"url\": \"http://x/*\\\"\",\n  \"b\": 2,\n  \
+                \"c\": 3,\n  \"d\": [4,],\n}\n";
+    let edited = |edits: &[(&str, &str)]| {
+        edits.iter().fold(base.to_owned(), |text, (old, new)| text.replace(old, new))
+    };
+    let (first, twice) = (("// Font", "\"new\": 0,"), ("\"d\"", "\"new\": 0,\n  \"d\""));
+    let comment_out = [("  // Font\n", "  // Font\n/*\n"), ("/* px */", ""), ("3,\n", "3,\n*/\n")];
+    for (ours, theirs, can_merge) in [
+        (&[("1,", "10,")][..], &[("3,", "30, // Tabs")][..], true),
+        (&[("Font", "Size")], &[("  \"c\": 3,\n", "")], true),
+        (&[first], &[twice], false),
+        (&comment_out, &[("2,", "20,")], false),
+        (&[("1,", "1")], &[("3,", "30,")], false),
+    ] {
+        let wanted = can_merge.then(|| edited(&[ours, theirs].concat()));
+        for path in ["settings.json", "a.jsonc"] {
+            assert_eq!(merged(path, [base, &edited(ours), &edited(theirs)]), wanted, "{ours:?}");
+        }
+    }
+}
+
+#[test]
 fn empty_files_line_endings_and_window_states_make_no_conflict() {
     let merges = [
         ["a\nb\n", "", "a\nnew\nb\n", "a\nnew\nb\n"],
