@@ -238,7 +238,7 @@ async fn sync(mut args: SyncArgs) -> Result<(), CliError> {
     loop {
         let options = engine.options.clone();
         let report = |status: Status<'_>| {
-            if matches!(status, Status::Synced(_))
+            if matches!(status, Status::Synced(_) | Status::Transferring(_))
                 && !std::mem::replace(&mut is_remembered, true)
                 && let Err(error) = origin::remember(&folder, &access)
             {

@@ -32,11 +32,15 @@ const PROGRAMS: &str = "
     .vscode .idea .zed .devcontainer .devcontainer.json .cargo
     .claude .codex .cursor .gemini .kiro .opencode .windsurf
     **/.*/hooks .githooks .husky .pre-commit-config.yaml .gitconfig **/.github/workflows
-    .bashrc .bash_profile .profile .zshrc .zshenv .zprofile .vimrc **/.config/autostart";
+    .bashrc .bash_profile .profile .zshrc .zshenv .zprofile .vimrc **/.config/autostart
+    .bin .venv **/.local/bin";
+
+/// Visible places in which editors look for executable files, and start them.
+const TOOLS: &str = "node_modules venv **/bin/python* gradlew mvnw";
 
 #[expect(clippy::expect_used, reason = "the lists are constants, and the tests use them")]
-static LISTS: LazyLock<[Patterns; 2]> = LazyLock::new(|| {
-    [PRIVATE, PROGRAMS].map(|list| {
+static LISTS: LazyLock<[Patterns; 3]> = LazyLock::new(|| {
+    [PRIVATE, PROGRAMS, TOOLS].map(|list| {
         let parsed = Patterns::parse(list.split_whitespace(), Naming::default(), |_, _| {});
         parsed.expect("the list is short")
     })
@@ -142,7 +146,7 @@ impl Consent {
         if !self.concerns(path) {
             return Ok(());
         }
-        let (rule, [_, programs]) = (|| patterns::exception_for(path, false), &*LISTS);
+        let (rule, [_, programs, _]) = (|| patterns::exception_for(path, false), &*LISTS);
         if first_without_consent(Some(ignore), path, |it| self.is_in(programs, it)).is_some() {
             Err(Problem::Program { rule: rule() })
         } else if self.uncovers(path, contents) && !ignore.includes(path, false) {
@@ -152,7 +156,17 @@ impl Consent {
         }
     }
 
-    /// Whether a path can need consent at all.
+    /// Checks that the ranch may give a file this executable bit.
+    pub fn check_bit(&self, ignore: &Ignore, path: &str, is_set: bool) -> Result<(), Problem> {
+        let [.., tools] = &*LISTS;
+        let is_guarded = |entry: &str| names::is_hidden(entry) || self.is_in(tools, entry);
+        if is_set && first_without_consent(Some(ignore), path, is_guarded).is_some() {
+            return Err(Problem::Program { rule: patterns::exception_for(path, false) });
+        }
+        self.check_change(ignore, path, None)
+    }
+
+    /// Whether the contents of a path can need consent at all.
     pub fn concerns(&self, path: &str) -> bool {
         !self.hidden_root.is_empty() || names::is_hidden(path)
     }
@@ -161,7 +175,7 @@ impl Consent {
         if !self.concerns(path) {
             return None;
         }
-        let [private, _] = &*LISTS;
+        let [private, ..] = &*LISTS;
         // A visible folder that git ignores is synced, but its hidden entries are not.
         let mut is_in_listed_folder = false;
         first_without_consent(ignore, path, |entry| {

@@ -8,6 +8,8 @@
 //! | `lock` | locked by the running sync; its timestamp serves as the clock of the file system |
 //! | `state` | the [journal](crate::state) |
 //! | `bases` | the synced texts, for merges |
+//! | `executable` | has the executable bit, if the file system can store that |
+//! | `downloads/` | large files that are incomplete |
 //! | `staging/` | files on their way into or out of the folder |
 //! | `trash/` | removed and replaced files |
 
@@ -29,10 +31,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use ranch_http_client::api::{Attributes, Source};
 
+use crate::contents::{Checksum, HELD_BYTES};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
-use crate::local::{Failure, FileWrite, Local, Scan, Stat, Surroundings};
+use crate::local::{Failure, FileWrite, Local, Pieces, Scan, Stat, Surroundings};
 use crate::names::{IGNORE_FILE, Naming, STATE_FOLDER};
 use crate::report::Problem;
 use crate::selection::Selection;
@@ -42,6 +46,8 @@ use dir::Dir;
 
 const LOCK_FILE: &str = "lock";
 const STATE_FILE: &str = "state";
+const EXECUTABLE_FILE: &str = "executable";
+const DOWNLOADS: &str = "downloads";
 /// Time in which an editor replaces a file that it has renamed or deleted.
 const EDITOR_PAUSE: Duration = Duration::from_millis(300);
 /// An empty folder that is older than this may be the mount point of a missing disk.
@@ -84,6 +90,8 @@ pub struct Disk {
     /// `None` for a dry run, which writes nothing.
     lock: Option<File>,
     naming: Naming,
+    /// Whether files can be executable or not. On FAT, for example, all files have the same mode.
+    has_executable_bit: bool,
     /// The names on the disk of the files and folders whose names are not in the form NFC.
     spellings: HashMap<String, String>,
     /// Folders that are known to have the case of their path, since the last scan.
@@ -105,6 +113,7 @@ impl Disk {
         let naming = Naming { ignores_case: !cfg!(target_os = "linux"), is_windows: cfg!(windows) };
         Ok(Self {
             path,
+            has_executable_bit: has_executable_bit(&root),
             root,
             lock: None,
             naming,
@@ -126,7 +135,12 @@ impl Disk {
             if let Ok(mut file) = home.open_file(".gitignore", Mode::Create) {
                 file.write_all(b"*\n")?;
             }
-            home.open_file(LOCK_FILE, Mode::Update)
+            let lock = home.open_file(LOCK_FILE, Mode::Update)?;
+            // If the file system refuses these changes, the sync ignores the bit.
+            let _ = set_executable(&lock, false);
+            let executable = home.open_file(EXECUTABLE_FILE, Mode::Update);
+            let _ = executable.and_then(|file| set_executable(&file, true));
+            io::Result::Ok(lock)
         };
         let lock = create().map_err(disk.error("create", LOCK_FILE))?;
         match lock.try_lock() {
@@ -136,6 +150,7 @@ impl Disk {
         }
         let other_case = disk.home().and_then(|home| home.open_file("LOCK", Mode::Read));
         disk.naming.ignores_case = other_case.is_ok();
+        disk.has_executable_bit = has_executable_bit(&disk.root);
         disk.unflushed.insert(String::new());
         disk.clear_staging().map_err(disk.error("clean up", swap::STAGING))?;
         Ok(disk)
@@ -162,6 +177,18 @@ impl Disk {
 
     fn home(&self) -> io::Result<Dir> {
         self.root.child(STATE_FOLDER)
+    }
+
+    fn downloads(&self) -> io::Result<Dir> {
+        self.home()?.create_child(DOWNLOADS, false)
+    }
+
+    /// Opens a regular file of the folder for reading.
+    fn open_file(&self, path: &str) -> Result<(File, fs::Metadata), Failure> {
+        let (dir, name) = self.locate(path)?;
+        let file = dir.open_file(&name, Mode::Read)?;
+        let metadata = file.metadata()?;
+        if metadata.is_file() { Ok((file, metadata)) } else { Err(Failure::Changed) }
     }
 
     /// For `map_err` of an operation on an entry of the state folder.
@@ -247,28 +274,46 @@ impl Local for Disk {
         scan.map_err(SyncError::file("read", &self.path))
     }
 
-    fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Bytes), Failure> {
-        let (dir, name) = self.locate(path)?;
-        let file = dir.open_file(&name, Mode::Read)?;
-        let before = file.metadata()?;
-        if !before.is_file() {
-            return Err(Failure::Changed);
-        }
+    fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Pieces), Failure> {
+        let (file, before) = self.open_file(path)?;
         if before.len() > bytes_max {
             return Err(Failure::Problem(Problem::TooLarge { limit: bytes_max }));
         }
         let is_settled = self.is_settled(&before);
-        let mut contents = Vec::with_capacity(before.len() as usize + 1);
-        (&file).take(before.len() + 1).read_to_end(&mut contents)?;
-        let stat = stamp::stat(&before);
-        if stamp::stat(&file.metadata()?) != stat || contents.len() as u64 != stat.size {
-            return Err(Failure::Changed);
+        let stat = stamp::stat(&before, self.has_executable_bit);
+        let read = move |start: u64| -> Result<Bytes, Failure> {
+            let mut piece = vec![0; HELD_BYTES.min(stat.size - start) as usize];
+            (&file).read_exact(&mut piece)?;
+            let is_same = stamp::stat(&file.metadata()?, false).stamp == stat.stamp;
+            if is_same { Ok(piece.into()) } else { Err(Failure::Changed) }
+        };
+        let pieces = Box::new((0..stat.size).step_by(HELD_BYTES as usize).map(read));
+        Ok((if is_settled { stat } else { Stat { stamp: 0, ..stat } }, pieces))
+    }
+
+    fn open_source(&mut self, path: &str) -> Result<Source, Failure> {
+        Ok(Source::file(self.open_file(path)?.0)?)
+    }
+
+    fn open_download(&mut self, name: Checksum) -> Result<File, Failure> {
+        Ok(self.downloads()?.open_file(&name.to_string(), Mode::Update)?)
+    }
+
+    fn discard_downloads(&mut self) {
+        if self.home().is_ok_and(|home| home.has(DOWNLOADS)) {
+            // What cannot be deleted only takes space, and a later run tries again.
+            let _ = fs::remove_dir_all(self.path.join(STATE_FOLDER).join(DOWNLOADS));
         }
-        Ok((if is_settled { stat } else { Stat { stamp: 0, ..stat } }, contents.into()))
     }
 
     fn write(&mut self, files: &[FileWrite<'_>]) -> Vec<Result<Stat, Failure>> {
         self.write_staged(files).unwrap_or_else(|error| vec![Err(error.into()); files.len()])
+    }
+
+    fn set_executable(&mut self, path: &str, is_executable: bool) -> Result<(), Failure> {
+        let (file, _) = self.open_file(path)?;
+        // After a power failure, the old bit would count as a change by the user.
+        Ok(set_executable(&file, is_executable).and_then(|()| Dir::sync_file(&file))?)
     }
 
     fn remove(&mut self, path: &str, digest: Digest) -> Result<(), Failure> {
@@ -336,6 +381,18 @@ impl Local for Disk {
 
 fn is_synced(folder: &Path) -> bool {
     folder.join(STATE_FOLDER).join(STATE_FILE).is_file()
+}
+
+fn set_executable(file: &File, is_executable: bool) -> io::Result<()> {
+    Attributes { mtime_ms: None, executable: Some(is_executable) }.apply(file)
+}
+
+fn has_executable_bit(root: &Dir) -> bool {
+    let bit = |name| {
+        let file = root.child(STATE_FOLDER).and_then(|home| home.open_file(name, Mode::Read));
+        Attributes::of_file(&file.and_then(|file| file.metadata()).ok()?).executable
+    };
+    [LOCK_FILE, EXECUTABLE_FILE].map(bit) == [Some(false), Some(true)]
 }
 
 /// Replaces a file of the state folder atomically and durably.

@@ -2,17 +2,20 @@
 //!
 //! A run may be interrupted at any point. Before the engine writes a file or scroll, it stores its
 //! intent; afterwards, it stores the new synced version. A path whose action fails does not stop
-//! the other paths.
+//! the other paths. Large files wait in a [queue], and move between the runs.
 
+mod background;
 mod claims;
 mod connect;
 mod guard;
+mod hints;
 mod intents;
 mod origins;
 mod overwrites;
 mod progress;
 mod protection;
 mod pull;
+mod queue;
 mod rearrange;
 mod scan;
 mod transfer;
@@ -35,6 +38,8 @@ use crate::selection::Selection;
 use crate::state::{Location, State};
 use crate::trees::{Digest, Row};
 pub use guard::Deletions;
+use hints::Hints;
+use queue::Queue;
 
 /// Maximum plans that one run carries out.
 const ROUNDS_MAX: usize = 12;
@@ -83,6 +88,8 @@ pub struct Engine<L, R> {
     raced: Vec<String>,
     /// The targets of the moves that the ranch has refused.
     refused_moves: BTreeSet<String>,
+    queue: Queue,
+    hints: Hints,
 }
 
 /// The digest of the file and the revision of the scroll with which an action was tried.
@@ -119,6 +126,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
             blocked: BTreeMap::new(),
             raced: Vec::new(),
             refused_moves: BTreeSet::new(),
+            queue: Queue::default(),
+            hints: Hints::default(),
         })
     }
 
@@ -126,7 +135,20 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// [`Engine::invalidate`] has named.
     pub async fn run(&mut self) -> Result<Outcome, SyncError> {
         self.connect().await?;
-        let result = self.run_rounds().await.map(|is_settled| self.outcome(is_settled));
+        let result = self.run_rounds_and_transfers().await;
+        self.end_run(result)
+    }
+
+    /// As [`Engine::run`], but only plans the transfers that would hold up the next run. See
+    /// [`Engine::continue_transfers`].
+    pub async fn run_promptly(&mut self) -> Result<Outcome, SyncError> {
+        self.connect().await?;
+        let result = self.run_rounds().await;
+        self.end_run(result)
+    }
+
+    fn end_run(&mut self, is_settled: Result<bool, SyncError>) -> Result<Outcome, SyncError> {
+        let result = is_settled.map(|is_settled| self.outcome(is_settled));
         if result.is_ok() {
             self.end_guarded_run();
         }
@@ -134,7 +156,13 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let saved = self.save();
         let outcome = result?;
         saved?;
+        self.hints = Hints::default();
         if !self.options.dry_run {
+            let is_interrupted = |it: &Problem| matches!(it, Problem::Interrupted { .. });
+            let may_continue = self.is_transferring() || !outcome.is_settled;
+            if !may_continue && !outcome.problems.values().any(is_interrupted) {
+                self.local.discard_downloads();
+            }
             let bases = || self.state.trees.iter().filter_map(|(_, row)| row.synced);
             let sizes = bases().map(|base| base.size).filter(|size| *size <= TEXT_BYTES_MAX as u64);
             self.local.clean_up(sizes.sum(), || bases().map(|base| base.digest).collect());
@@ -165,6 +193,23 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// Returns whether nothing is left to do.
+    async fn run_rounds_and_transfers(&mut self) -> Result<bool, SyncError> {
+        for _ in 0..ROUNDS_MAX {
+            let is_settled = self.run_rounds().await?;
+            if !self.is_transferring() {
+                return Ok(is_settled);
+            }
+            while self.is_transferring() {
+                self.wait_for_transfers().await;
+                self.continue_transfers().await?;
+            }
+            self.pull().await?;
+        }
+        self.give_up();
+        Ok(false)
+    }
+
+    /// Returns whether nothing is left to do, apart from the queue.
     async fn run_rounds(&mut self) -> Result<bool, SyncError> {
         for _ in 0..ROUNDS_MAX {
             self.scan()?;
@@ -176,6 +221,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 // These steps change only the state, and the next plan has their consequences.
                 let is_silent = |(action, _): &(Action, _)| *action < Action::RemoveLocal;
                 if !steps.iter().any(is_silent) {
+                    steps.sort_by_cached_key(|(action, path)| self.queued(action, path));
                     self.carry_out_all(&steps).await?;
                     return guarded.map(|()| true);
                 }
@@ -185,6 +231,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
             }
             guarded?;
             self.raced.clear();
+            self.defer(&mut steps).await;
+            self.begin_progress(&steps);
             if steps.is_empty() && self.stale.is_empty() {
                 return Ok(true);
             }
@@ -194,10 +242,15 @@ impl<L: Local, R: Remote> Engine<L, R> {
             self.carry_out_all(&steps).await?;
             self.pull().await?;
         }
+        self.give_up();
+        Ok(false)
+    }
+
+    /// Names the paths that keep the sync from settling.
+    fn give_up(&mut self) {
         for path in std::mem::take(&mut self.raced) {
             self.fail(&path, Failure::Problem(Problem::KeepsChanging));
         }
-        Ok(false)
     }
 
     /// Plans the next round.
@@ -225,7 +278,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             (steps, confirmed) = (self.plan(&origins), missing);
         }
         origins = self.find_origins(&steps).await?;
-        if !origins.is_empty() {
+        if self.confirm_known(&steps) || !origins.is_empty() {
             steps = self.plan(&origins);
         }
         Ok(steps)
@@ -244,6 +297,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             skipped: &self.skipped,
             origins,
             naming: self.local.naming(),
+            has_attributes: self.identity.has_parts(),
             may_move,
         });
         self.failed.retain(|path, (tried, _)| {
@@ -268,7 +322,6 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     async fn carry_out_all(&mut self, steps: &Steps) -> Result<(), SyncError> {
-        self.begin_progress(steps);
         for steps in steps.chunk_by(|(one, _), (other, _)| one == other || is_group(one, other)) {
             self.carry_out(steps).await?;
         }
@@ -290,6 +343,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             Action::DeleteRemote => self.delete_remote(&paths).await?,
             Action::MoveRemote { folders, .. } => self.move_remote(folders.as_ref(), steps).await?,
             Action::MoveLocal { .. } => self.move_local(steps)?,
+            Action::SetExecutable(bit) => paths.iter().for_each(|it| self.set_executable(it, *bit)),
             Action::Upload => self.upload(&paths).await?,
             Action::Download => self.download(&paths).await?,
         }

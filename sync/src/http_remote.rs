@@ -4,16 +4,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use ranch_api::changes::{ChangeCause, ChangeOp, PollResponse};
+use ranch_api::changes::{self, ChangeCause, ChangeOp};
 use ranch_api::history::{self, History, VersionOp};
-use ranch_http_client::api::{self, Action, Contents, Op, PhextClient, RangeRequest, SMALL_BYTES};
+use ranch_http_client::api::{
+    self, Action, Attributes, Contents, Download, Metadata, Op, PhextClient, Precondition,
+    RangeRequest, SMALL_BYTES, TransferError, Transfers, Upload,
+};
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
+use serde::Deserialize;
 
+use crate::contents::Checksum;
 use crate::error::SyncError;
 use crate::local::Failure;
-use crate::remote::{Change, Changes, Identity, Remote, Scroll, ScrollWrite, Version};
+use crate::remote::{
+    Arrived, Change, Changes, Identity, LargeRead, LargeWrite, Remote, Scroll, ScrollWrite, Sizes,
+    Transfer, Version,
+};
 use crate::report::Problem;
 use crate::state::Location;
 use crate::trees::RemoteFile;
@@ -24,9 +32,38 @@ const CLUSTER_VERSION_MIN: u32 = 5;
 const POLL: Duration = Duration::from_secs(50);
 const VERSIONS_LISTED: u64 = 200;
 
+#[derive(Deserialize)]
+struct Poll {
+    changes: Vec<Polled>,
+    revision: u64,
+}
+
+/// A change with the scroll's address as its path. Each is converted as soon as it is parsed, which
+/// saves much memory in a long listing.
+#[derive(Deserialize)]
+#[serde(from = "changes::Change<'static>")]
+struct Polled(Change);
+
+impl From<changes::Change<'_>> for Polled {
+    fn from(change: changes::Change<'_>) -> Self {
+        let scroll = RemoteFile { revision: change.revision, size: change.bytes };
+        Self(Change {
+            path: change.coordinate,
+            scroll: (change.op != ChangeOp::Delete).then_some(scroll),
+            is_expiry: change.cause == Some(ChangeCause::Expiry),
+            is_move: change.cause == Some(ChangeCause::Move),
+            modified: change.modified,
+            checksum: change.hash.as_deref().and_then(Checksum::parse),
+            is_executable: change.executable,
+        })
+    }
+}
+
 #[derive(Clone)]
 pub struct HttpRemote {
     client: PhextClient,
+    /// As of the last request for the identity.
+    file_max_bytes: Option<u64>,
     /// For the first request of a run.
     first: Http,
     location: Location,
@@ -37,7 +74,7 @@ impl HttpRemote {
     pub fn new(http: Http, location: Location, is_watching: bool) -> Self {
         let first = if is_watching { http.without_retries() } else { http.clone() };
         let client = PhextClient { http, phext: Some(location.phext.clone()), tenant: None };
-        Self { client, first, location }
+        Self { client, file_max_bytes: None, first, location }
     }
 
     /// Checks the address, the key and the version of the cluster.
@@ -49,16 +86,27 @@ impl HttpRemote {
         }
     }
 
-    /// Returns when a scroll of the folder has changed after a revision.
-    pub(crate) async fn wait_for_change(&self, mut revision: u64) -> Result<(), ClientError> {
+    /// Waits until scrolls of the folder have changed after a revision.
+    pub(crate) async fn wait_for_changes(&self, mut revision: u64) -> Result<Changes, ClientError> {
         let once = PhextClient { http: self.client.http.without_retries(), ..self.client.clone() };
         loop {
-            let poll: PollResponse<'_> = once.poll(&self.pattern(), revision, POLL).await?;
+            let poll: Poll = once.poll(&self.pattern(), revision, POLL).await?;
             if !poll.changes.is_empty() {
-                return Ok(());
+                return Ok(self.changes_in(poll));
             }
             revision = poll.revision;
         }
+    }
+
+    fn changes_in(&self, Poll { changes, revision }: Poll) -> Changes {
+        let changes = changes.into_iter().filter_map(|Polled(change)| {
+            Some(Change { path: self.path_of(&change.path)?, ..change })
+        });
+        Changes { changes: changes.collect(), revision }
+    }
+
+    fn transfers(&self) -> Transfers {
+        Transfers { client: self.client.clone(), file_max_bytes: self.file_max_bytes }
     }
 
     /// Matches the scrolls of the folder.
@@ -89,7 +137,7 @@ impl HttpRemote {
 fn failure(error: ClientError) -> Result<Failure, ClientError> {
     let refused = |reason| Ok(Failure::Problem(Problem::Refused { reason }));
     match (error.last(), error.status().map(|status| status.as_u16())) {
-        (ClientError::Refused { .. }, Some(404 | 410 | 412)) => Ok(Failure::Changed),
+        (ClientError::Refused { .. }, Some(404 | 410 | 412 | 422)) => Ok(Failure::Changed),
         (
             ClientError::Refused { detail, .. },
             Some(status @ (400 | 403 | 409 | 413 | 414 | 507)),
@@ -105,9 +153,25 @@ fn separate<T>(result: Result<T, ClientError>) -> Result<Result<T, Failure>, Cli
     result.map(Ok).or_else(|error| failure(error).map(Err))
 }
 
+/// As [`separate`], for a transfer.
+fn separate_local<T>(result: Result<T, TransferError>) -> Result<Result<T, Failure>, ClientError> {
+    result.map(Ok).or_else(|error| match error {
+        TransferError::Client(error) => failure(error).map(Err),
+        TransferError::Local(error) => Ok(Err(error.into())),
+    })
+}
+
+fn upload_of<'a>(write: &'a LargeWrite, address: &'a str) -> Upload<'a> {
+    let only_if = Some(Precondition::of_revision(write.if_revision));
+    Upload { only_if, pairs: &[("keep_ttl", "true")], ..Upload::new(address, &write.source) }
+}
+
 impl Remote for HttpRemote {
+    const SIZES: Sizes = Sizes { prompt: 16 << 10, batched: SMALL_BYTES, large: 16 << 20 };
+
     async fn identity(&mut self) -> Result<Identity, ClientError> {
         let found = api::identity(&self.first).await?;
+        self.file_max_bytes = found.file_max_bytes;
         Ok(Identity {
             tenant: found.tenant_id,
             created: found.created,
@@ -115,28 +179,15 @@ impl Remote for HttpRemote {
             key_id: found.key_id.unwrap_or_default(),
             may_write: found.may_write,
             scroll_bytes_max: found.scroll_max_bytes,
+            file_bytes_max: found.file_max_bytes,
         })
     }
 
     async fn changes(&mut self, after: u64) -> Result<Option<Changes>, ClientError> {
-        let PollResponse { changes, revision } =
-            match self.client.poll(&self.pattern(), after, Duration::ZERO).await {
-                Err(ClientError::Refused { status: StatusCode::GONE, .. }) if after > 0 => {
-                    return Ok(None);
-                }
-                poll => poll?,
-            };
-        let changes = changes.into_iter().filter_map(|change| {
-            let scroll = RemoteFile { revision: change.revision, size: change.bytes };
-            let scroll = (change.op != ChangeOp::Delete).then_some(scroll);
-            Some(Change {
-                path: self.path_of(&change.coordinate)?,
-                scroll,
-                is_expiry: matches!(change.cause, Some(ChangeCause::Expiry)),
-                modified: change.modified,
-            })
-        });
-        Ok(Some(Changes { changes: changes.collect(), revision }))
+        match self.client.poll(&self.pattern(), after, Duration::ZERO).await {
+            Err(ClientError::Refused { status: StatusCode::GONE, .. }) if after > 0 => Ok(None),
+            poll => Ok(Some(self.changes_in(poll?))),
+        }
     }
 
     async fn read(
@@ -146,15 +197,16 @@ impl Remote for HttpRemote {
         if let [(path, version)] = *scrolls
             && version.size > SMALL_BYTES
         {
-            let scroll = |contents| Scroll { revision: version.revision, contents, ttl_s: None };
+            let (revision, attributes) = (version.revision, Attributes::default());
+            let scroll = |contents| Scroll { revision, contents, ttl_s: None, attributes };
             return Ok(vec![separate(self.download(path, version).await.map(scroll))?]);
         }
         let reads: Vec<_> =
             scrolls.iter().map(|(path, _)| Op::new(Action::Read, self.address(path))).collect();
         let found = self.client.read_many(&reads, None, "downloading files").await?;
         let convert = |found: Result<api::Scroll, ClientError>| match found {
-            Ok(api::Scroll { revision, contents, ttl_s, .. }) => {
-                Ok(Ok(Scroll { revision, contents: contents.bytes, ttl_s }))
+            Ok(api::Scroll { revision, contents, ttl_s, attributes }) => {
+                Ok(Ok(Scroll { revision, contents: contents.bytes, ttl_s, attributes }))
             }
             // The scroll has grown since it was listed.
             Err(error) if error.is_too_large() => Ok(Err(Failure::Changed)),
@@ -167,13 +219,59 @@ impl Remote for HttpRemote {
         &mut self,
         writes: &[ScrollWrite<'_>],
     ) -> Result<Vec<Result<u64, Failure>>, ClientError> {
-        let ops = writes.iter().map(|ScrollWrite { path, contents, if_revision }| {
+        let ops = writes.iter().map(|ScrollWrite { path, contents, if_revision, attributes }| {
             let action = contents.clone().map(Contents::new).map_or(Action::Delete, Action::Write);
             let op = Op::new(action, self.address(path));
-            Op { if_rev: Some(*if_revision), keep_ttl: contents.is_some(), ..op }
+            let (if_rev, Attributes { mtime_ms, executable }) = (Some(*if_revision), *attributes);
+            Op { if_rev, keep_ttl: contents.is_some(), mtime_ms, executable, ..op }
         });
         let results = self.client.change_many(&ops.collect::<Vec<_>>(), "uploading changes").await;
         results.into_iter().map(separate).collect()
+    }
+
+    async fn describe(&mut self, path: &str) -> Result<Result<Metadata, Failure>, ClientError> {
+        let found = separate(self.client.metadata(&self.address(path)).await)?;
+        Ok(found.and_then(|metadata| metadata.ok_or(Failure::Changed)))
+    }
+
+    fn fetch(&mut self, read: LargeRead, arrived: Arrived) -> Transfer {
+        let (transfers, address) = (self.transfers(), self.address(&read.path));
+        Box::pin(async move {
+            let LargeRead { version: RemoteFile { revision, size }, into, base, .. } = read;
+            let download =
+                Download { at: &address, revision, size, into: &into, base: base.as_ref() };
+            separate_local(transfers.download(download, |bytes| arrived.set(bytes)).await)
+        })
+    }
+
+    fn send(&mut self, write: LargeWrite, arrived: Arrived) -> Transfer {
+        let (transfers, address) = (self.transfers(), self.address(&write.path));
+        Box::pin(async move {
+            let sent = transfers.send(upload_of(&write, &address), |bytes| arrived.set(bytes));
+            match separate_local(sent.await)? {
+                Ok(hash) if hash != write.checksum.to_string() => {
+                    transfers.abandon(&address, &hash).await;
+                    Ok(Err(Failure::Changed))
+                }
+                sent => Ok(sent.map(drop)),
+            }
+        })
+    }
+
+    async fn commit(
+        &mut self,
+        write: &LargeWrite,
+        attributes: Attributes,
+    ) -> Result<Result<u64, Failure>, ClientError> {
+        let (address, hash) = (self.address(&write.path), write.checksum.to_string());
+        let upload = Upload { attributes, ..upload_of(write, &address) };
+        let reply = self.transfers().commit(upload, &hash).await;
+        let missing = || self.client.http.malformed("uploading changes", "the revision is missing");
+        separate(reply.and_then(|reply| reply.revision.ok_or_else(missing)))
+    }
+
+    async fn abandon(&mut self, path: &str, checksum: Checksum) {
+        self.transfers().abandon(&self.address(path), &checksum.to_string()).await;
     }
 
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError> {

@@ -6,6 +6,7 @@
 //! scroll is still the one that the planner saw. See docs/decisions/047-sync.md.
 
 mod consent;
+mod contents;
 mod damage;
 mod disk;
 mod earlier;
@@ -29,6 +30,7 @@ pub mod walk;
 mod watch;
 
 pub use consent::Consent;
+pub use contents::{Checksum, Contents};
 pub use damage::Damage;
 pub use disk::{Disk, FolderKind};
 pub use engine::{Deletions, Engine, Options};

@@ -1,11 +1,14 @@
 //! The engine's interface to a folder. [`crate::Disk`] implements it, and so do the seeded tests.
 
 use std::collections::HashSet;
+use std::fs::File;
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ranch_http_client::api::{Attributes, Source};
 
+use crate::contents::{Checksum, Contents};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
 use crate::names::Naming;
@@ -23,9 +26,14 @@ pub struct Stat {
     pub stamp: u64,
     /// Identifies the file across renames; 0 if the file system cannot.
     pub id: u64,
-    /// The time of modification, in seconds since the Unix epoch; 0 if unknown.
-    pub modified_s: u32,
+    /// The time of modification, in milliseconds since the Unix epoch.
+    pub modified_ms: i64,
+    /// `None` if the file system has no such bit.
+    pub is_executable: Option<bool>,
 }
+
+/// The bytes of a file. They end with an error if the file changes meanwhile.
+pub type Pieces = Box<dyn Iterator<Item = Result<Bytes, Failure>>>;
 
 #[derive(Debug, Default)]
 pub struct Scan {
@@ -37,7 +45,9 @@ pub struct Scan {
 #[derive(Clone, Debug)]
 pub struct FileWrite<'a> {
     pub path: &'a str,
-    pub contents: Bytes,
+    pub contents: Contents,
+    /// Without them, the file gets the present time, and the bit of the file that it replaces.
+    pub attributes: Attributes,
     /// The digest that the file must have; `None` if there must be no file.
     pub replaces: Option<Digest>,
     /// Whether only its owner may read a new file.
@@ -63,8 +73,9 @@ pub enum Failure {
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
+        use io::ErrorKind::{AlreadyExists, NotFound, UnexpectedEof};
         match error.kind() {
-            io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists => Self::Changed,
+            NotFound | AlreadyExists | UnexpectedEof => Self::Changed,
             _ if is_in_use(&error) => Self::Problem(Problem::InUse),
             _ => Self::Problem(Problem::Disk { reason: error.to_string() }),
         }
@@ -99,11 +110,22 @@ pub trait Local {
     /// Lists the selected files that are not ignored, without reading them.
     fn scan(&mut self, selection: &Selection, ignore: &Ignore) -> Result<Scan, SyncError>;
 
-    /// Reads a file. Fails if it changes meanwhile.
-    fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Bytes), Failure>;
+    /// Begins to read a file. A text that can be merged is one piece.
+    fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Pieces), Failure>;
+
+    /// Opens a file for a transfer, which checks what it reads.
+    fn open_source(&mut self, path: &str) -> Result<Source, Failure>;
+
+    /// Opens the file for a large download, with all that earlier attempts have written to it.
+    fn open_download(&mut self, name: Checksum) -> Result<File, Failure>;
+
+    /// Deletes the downloads that have not become files.
+    fn discard_downloads(&mut self);
 
     /// Writes each file completely or not at all.
     fn write(&mut self, files: &[FileWrite<'_>]) -> Vec<Result<Stat, Failure>>;
+
+    fn set_executable(&mut self, path: &str, is_executable: bool) -> Result<(), Failure>;
 
     /// Moves a file to the trash if it has this digest.
     fn remove(&mut self, path: &str, digest: Digest) -> Result<(), Failure>;

@@ -35,6 +35,8 @@ pub struct Input<'a> {
     /// New scrolls that are known to be moved ones, by their new paths.
     pub origins: &'a BTreeMap<String, Origin>,
     pub naming: Naming,
+    /// Whether the ranch stores executable bits.
+    pub has_attributes: bool,
     /// Whether the ranch may accept the move of a scroll to this path.
     pub may_move: &'a dyn Fn(&str) -> bool,
 }
@@ -75,6 +77,7 @@ pub enum Action {
     MoveLocal {
         from: Origin,
     },
+    SetExecutable(bool),
     Upload,
     /// Read the scroll. Then write the file, merge the two, or keep both.
     Download,
@@ -115,6 +118,7 @@ pub fn plan(input: Input<'_>) -> Plan<'_> {
     for (path, row) in input.trees.iter() {
         let is_suspended = row.synced.is_some_and(|synced| synced.is_suspended);
         if !row.has_local_change() && !row.has_remote_change() && !is_suspended {
+            plan.actions.extend(action_for_bit(input, row).map(|action| (path, action)));
             continue;
         }
         let is_ignored = input.leaves_out(path);
@@ -140,6 +144,14 @@ pub fn plan(input: Input<'_>) -> Plan<'_> {
     places::make_room(input, &mut plan);
     moves::follow_remote_moves(input, &mut plan);
     plan
+}
+
+/// The action for a row whose contents are in step.
+fn action_for_bit(input: Input<'_>, row: &Row) -> Option<Action> {
+    match row.outdated_bit()? {
+        Side::Local => Some(Action::SetExecutable(row.synced?.is_executable)),
+        Side::Remote => input.has_attributes.then_some(Action::Upload),
+    }
 }
 
 /// The contents of a file or scroll, as far as the trees know them.

@@ -3,11 +3,36 @@
 //!
 //! If a call returns a [`ClientError`], any of its operations may have been applied.
 
+use std::cell::Cell;
+use std::fs::File;
+use std::pin::Pin;
+use std::rc::Rc;
+
 use bytes::Bytes;
 use ranch_http_client::ClientError;
+pub use ranch_http_client::api::{Attributes, Metadata, Source};
 
+use crate::contents::Checksum;
 use crate::local::Failure;
 use crate::trees::RemoteFile;
+
+/// Moves bytes while it is polled, and changes neither a scroll nor a file of the folder. If it
+/// fails or is dropped, the next transfer of the same contents continues where it has stopped.
+pub type Transfer = Pin<Box<dyn Future<Output = Result<Result<(), Failure>, ClientError>>>>;
+
+/// The number of bytes that have arrived in a [`Transfer`].
+pub type Arrived = Rc<Cell<u64>>;
+
+/// The largest contents that travel in each way, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Sizes {
+    /// At once, as notes do.
+    pub prompt: u64,
+    /// In a request with others. Larger contents need a [`Transfer`].
+    pub batched: u64,
+    /// Beside still larger ones.
+    pub large: u64,
+}
 
 /// Whose scrolls a key opens.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -27,6 +52,20 @@ pub struct Identity {
     pub may_write: bool,
     #[prost(uint64, tag = "6")]
     pub scroll_bytes_max: u64,
+    /// `None` if the ranch knows neither uploads in parts nor attributes.
+    #[prost(uint64, optional, tag = "7")]
+    pub file_bytes_max: Option<u64>,
+}
+
+impl Identity {
+    pub(crate) fn has_parts(&self) -> bool {
+        self.file_bytes_max.is_some()
+    }
+
+    /// The size of the largest file that can be uploaded.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.scroll_bytes_max.max(self.file_bytes_max.unwrap_or(0))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +83,11 @@ pub struct Change {
     pub scroll: Option<RemoteFile>,
     /// Whether the scroll was deleted because it has expired.
     pub is_expiry: bool,
+    pub is_move: bool,
     pub modified: String,
+    /// `None` if the ranch does not know it.
+    pub checksum: Option<Checksum>,
+    pub is_executable: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -53,6 +96,7 @@ pub struct Scroll {
     pub contents: Bytes,
     /// Seconds until it expires.
     pub ttl_s: Option<u64>,
+    pub attributes: Attributes,
 }
 
 #[derive(Clone, Debug)]
@@ -62,6 +106,26 @@ pub struct ScrollWrite<'a> {
     pub contents: Option<Bytes>,
     /// The revision that the scroll must have; 0 if there must be none.
     pub if_revision: u64,
+    pub attributes: Attributes,
+}
+
+#[derive(Clone, Debug)]
+pub struct LargeWrite {
+    pub path: String,
+    pub source: Source,
+    /// The write fails if the source has other contents.
+    pub checksum: Checksum,
+    /// As in [`ScrollWrite`].
+    pub if_revision: u64,
+}
+
+#[derive(Debug)]
+pub struct LargeRead {
+    pub path: String,
+    pub version: RemoteFile,
+    pub into: File,
+    /// The present file, whose parts need no transfer.
+    pub base: Option<Source>,
 }
 
 /// An entry of the history of a scroll.
@@ -77,6 +141,8 @@ pub struct Version {
 
 #[expect(async_fn_in_trait, reason = "a sync runs on one thread")]
 pub trait Remote {
+    const SIZES: Sizes;
+
     async fn identity(&mut self) -> Result<Identity, ClientError>;
 
     /// The changes after a revision, or all scrolls for the revision 0. Returns `None` if the
@@ -95,6 +161,24 @@ pub trait Remote {
         &mut self,
         writes: &[ScrollWrite<'_>],
     ) -> Result<Vec<Result<u64, Failure>>, ClientError>;
+
+    /// Describes a scroll without reading it. A missing scroll counts as [`Failure::Changed`].
+    async fn describe(&mut self, path: &str) -> Result<Result<Metadata, Failure>, ClientError>;
+
+    fn fetch(&mut self, read: LargeRead, arrived: Arrived) -> Transfer;
+
+    /// Sends the parts that the scroll lacks.
+    fn send(&mut self, write: LargeWrite, arrived: Arrived) -> Transfer;
+
+    /// Writes what was sent to the scroll, and returns its revision.
+    async fn commit(
+        &mut self,
+        write: &LargeWrite,
+        attributes: Attributes,
+    ) -> Result<Result<u64, Failure>, ClientError>;
+
+    /// Drops what was sent, because it counts against the quota.
+    async fn abandon(&mut self, path: &str, checksum: Checksum);
 
     /// Moves a scroll, or a folder if both paths end with `/`, unless a target exists.
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError>;

@@ -34,7 +34,7 @@ pub enum Event<'a> {
     Moved { side: Side, from: &'a str, to: &'a str },
 }
 
-/// How many of the uploads and downloads of one round have ended.
+/// How many of the planned uploads and downloads have ended, and how many bytes have arrived.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 #[serde(tag = "event", rename = "progress")]
 pub struct Progress {
@@ -122,6 +122,10 @@ pub enum Problem {
     ReadOnlyKey,
     #[error("the ranch refuses it: {reason}")]
     Refused { reason: String },
+    #[error("its transfer has stopped, and the next sync continues it: {reason}")]
+    Interrupted { reason: String },
+    #[error("the downloaded bytes differ from those in the ranch; check your proxy and your disk")]
+    Corrupted,
     #[error("another program has it open; close it, and sync again")]
     InUse,
     #[error("{reason}")]

@@ -73,6 +73,19 @@ pub(crate) struct Head {
     /// When a synced version was last marked as damaged, in seconds since the Unix epoch.
     #[prost(uint64, optional, tag = "11")]
     pub last_damage_s: Option<u64>,
+    #[prost(message, repeated, tag = "12")]
+    pub uploads: Vec<OpenUpload>,
+}
+
+/// A large file of which the ranch may have parts.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct OpenUpload {
+    #[prost(string, tag = "1")]
+    pub path: String,
+    #[prost(message, required, tag = "2")]
+    pub digest: Digest,
+    #[prost(string, tag = "3")]
+    pub checksum: String,
 }
 
 /// What the sync has recently deleted on one side. A mass deletion can arrive in many parts.

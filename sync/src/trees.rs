@@ -9,6 +9,8 @@ use std::ops::Bound;
 
 use prost::Message;
 
+use crate::report::Side;
+
 /// The first 128 bits of the BLAKE3 hash of a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Message)]
 pub struct Digest {
@@ -22,8 +24,7 @@ impl Digest {
     pub const BYTES: usize = 16;
 
     pub fn of(contents: &[u8]) -> Self {
-        let hash = blake3::hash(contents);
-        Self::from_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))
+        blake3::hash(contents).into()
     }
 
     pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
@@ -33,6 +34,12 @@ impl Digest {
 
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         (u128::from(self.high) << 64 | u128::from(self.low)).to_be_bytes()
+    }
+}
+
+impl From<blake3::Hash> for Digest {
+    fn from(hash: blake3::Hash) -> Self {
+        Self::from_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))
     }
 }
 
@@ -52,12 +59,15 @@ pub struct LocalFile {
     /// See [`crate::local::Stat::stamp`].
     #[prost(fixed64, tag = "3")]
     pub stamp: u64,
-    /// See [`crate::local::Stat::modified_s`].
+    /// The time of modification, in seconds since the Unix epoch; 0 if unknown.
     #[prost(uint32, tag = "4")]
     pub modified_s: u32,
     /// Whether the file is older than the one that it has replaced, as a file from a backup is.
     #[prost(bool, tag = "5")]
     pub is_backdated: bool,
+    /// See [`crate::local::Stat::is_executable`].
+    #[prost(bool, optional, tag = "6")]
+    pub is_executable: Option<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -95,6 +105,12 @@ pub struct Synced {
     /// arrive in many parts.
     #[prost(bool, tag = "8")]
     pub is_damaged: bool,
+    /// The executable bit of the scroll.
+    #[prost(bool, tag = "9")]
+    pub is_executable: bool,
+    /// The executable bit that the file and the scroll last had in common.
+    #[prost(bool, optional, tag = "10")]
+    pub were_executable: Option<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -124,6 +140,25 @@ impl Row {
     /// Whether the scroll was created, written or deleted since it was synced.
     pub fn has_remote_change(&self) -> bool {
         self.remote.map(|scroll| scroll.revision) != self.synced.map(|synced| synced.revision)
+    }
+
+    /// The side that lacks the other side's change of the executable bit.
+    pub fn outdated_bit(&self) -> Option<Side> {
+        let (file, synced) = (self.local?.is_executable?, self.synced?);
+        match synced.were_executable {
+            _ if file == synced.is_executable => None,
+            Some(common) if common != file => Some(Side::Remote),
+            // Version 0.4.0 has synced the file without its bit. The next edit takes the bit along.
+            None if file => None,
+            _ => Some(Side::Local),
+        }
+    }
+
+    fn record_common_bit(&mut self) {
+        let file = self.local.and_then(|file| file.is_executable);
+        if let Some(synced) = self.synced.as_mut().filter(|it| file == Some(it.is_executable)) {
+            synced.were_executable = file;
+        }
     }
 
     /// The condition for a write of the scroll; 0 if there is no scroll.
@@ -156,6 +191,7 @@ impl Trees {
         let before = self.get(path);
         let mut row = before;
         change(&mut row);
+        row.record_common_bit();
         if row.is_empty() {
             row = Row::default();
         }

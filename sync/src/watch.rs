@@ -9,7 +9,7 @@ use notify::{EventKind, RecommendedWatcher, RecursiveMode, Watcher as _};
 use parking_lot::Mutex;
 use ranch_http_client::Backoff;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::disk::Disk;
 use crate::engine::Engine;
@@ -28,10 +28,14 @@ const DELAY_MAX: Duration = Duration::from_millis(500);
 const RESCAN_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval of complete scans if the system cannot report all changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which transfers follow each other before the sync looks for new changes.
+const TRANSFER_TIME: Duration = Duration::from_millis(200);
 
 /// What a watching sync has to say.
 pub enum Status<'a> {
     Synced(&'a Outcome),
+    /// Only large files remain.
+    Transferring(&'a Outcome),
     /// A run has failed, and is repeated until it succeeds.
     Waiting(&'a SyncError),
     /// The system does not report changes of files, so the folder is scanned every second.
@@ -62,8 +66,10 @@ pub async fn watch(
     loop {
         engine.invalidate(&notices.take());
         let result = async {
-            let outcome = engine.run().await?;
-            report(Status::Synced(&outcome));
+            let outcome = engine.run_promptly().await?;
+            let status =
+                if engine.is_transferring() { Status::Transferring } else { Status::Synced };
+            report(status(&outcome));
             if let Some(error) = notices.error.lock().as_ref().filter(|_| !is_polling) {
                 report(Status::Polling(error));
                 is_polling = true;
@@ -71,7 +77,9 @@ pub async fn watch(
             if outcome.is_settled {
                 wait_for_change(engine, remote, &notices, &mut next_rescan).await
             } else {
-                sleep(DELAY_MAX).await;
+                let end = Instant::now() + DELAY_MAX;
+                transfer_until(engine, end).await?;
+                sleep_until(end).await;
                 Ok(())
             }
         };
@@ -94,8 +102,15 @@ async fn wait_for_change(
     notices: &Notices,
     next_rescan: &mut Instant,
 ) -> Result<(), SyncError> {
-    let mut remote_change = std::pin::pin!(remote.wait_for_change(engine.cursor()));
+    let mut remote_change = Box::pin(remote.wait_for_changes(engine.cursor()));
+    let mut next_poll = Instant::now() + POLL_INTERVAL;
+    let was_transferring = engine.is_transferring();
+    // Large files advance even if there is always a new change.
+    engine.continue_transfers().await?;
     loop {
+        if was_transferring && !engine.is_transferring() {
+            return Ok(());
+        }
         if Instant::now() >= *next_rescan {
             *next_rescan = Instant::now() + RESCAN_INTERVAL;
             engine.invalidate(&Selection::ALL);
@@ -109,19 +124,42 @@ async fn wait_for_change(
             return Ok(());
         }
         let is_polling = notices.error.lock().is_some();
+        let is_transferring = engine.is_transferring();
         tokio::select! {
-            // The next run reports an error, if it persists.
-            result = &mut remote_change => {
-                if result.is_err() {
+            biased;
+            result = &mut remote_change => match result {
+                Ok(changes) if engine.is_news(&changes) => return Ok(()),
+                Ok(changes) => remote_change = Box::pin(remote.wait_for_changes(changes.revision)),
+                // The next run reports an error, if it persists.
+                Err(_) => {
                     sleep(DELAY_MAX).await;
+                    return Ok(());
                 }
-                return Ok(());
-            }
+            },
             () = notices.arrived.notified() => notices.wait_until_quiet().await,
-            () = sleep(POLL_INTERVAL), if is_polling => engine.invalidate(&Selection::ALL),
+            () = sleep_until(next_poll), if is_polling => {
+                next_poll = Instant::now() + POLL_INTERVAL;
+                engine.invalidate(&Selection::ALL);
+            }
             () = sleep_until(*next_rescan) => {}
+            () = engine.wait_for_transfers(), if is_transferring => {
+                transfer_until(engine, Instant::now() + TRANSFER_TIME).await?;
+            }
         }
     }
+}
+
+async fn transfer_until(
+    engine: &mut Engine<Disk, HttpRemote>,
+    end: Instant,
+) -> Result<(), SyncError> {
+    while engine.is_transferring()
+        && Instant::now() < end
+        && timeout_at(end, engine.wait_for_transfers()).await.is_ok()
+    {
+        engine.continue_transfers().await?;
+    }
+    Ok(())
 }
 
 fn start_watcher(folder: &Path, notices: &Arc<Notices>) -> notify::Result<RecommendedWatcher> {

@@ -102,8 +102,11 @@ impl Printer {
     }
 
     pub fn status(&mut self, status: &Status<'_>, options: &Options) {
-        self.meter.end();
+        if !matches!(status, Status::Transferring(_)) {
+            self.meter.end();
+        }
         match status {
+            Status::Transferring(outcome) => self.print_problems(outcome, options),
             Status::Synced(outcome) => {
                 self.print_problems(outcome, options);
                 let was_waiting = self.waiting_for.take().is_some();

@@ -25,10 +25,11 @@ pub struct Meter(Option<(ProgressBar, Instant)>);
 impl Meter {
     pub fn show(&mut self, progress: Progress) {
         let Progress { files, total_files, bytes, total_bytes } = progress;
-        let (is_first, is_last) = (files == 0, files >= total_files);
+        let is_long = total_files > LONG_FILES || total_bytes > LONG_BYTES;
+        let is_last = files >= total_files;
+        let is_first = self.0.is_none() && is_long && !is_last;
         if is_first {
-            let is_long = total_files > LONG_FILES || total_bytes > LONG_BYTES;
-            self.0 = is_long.then(|| (start_bar(total_bytes), Instant::now()));
+            self.0 = Some((start_bar(total_bytes), Instant::now()));
         }
         let Some((bar, printed)) = &mut self.0 else { return };
         let count = format!("{files} of {}", counted(total_files, "file"));
@@ -44,6 +45,7 @@ impl Meter {
             *printed = Instant::now();
         }
         bar.set_prefix(count);
+        bar.set_length(total_bytes);
         bar.set_position(bytes);
         if is_last {
             self.end();

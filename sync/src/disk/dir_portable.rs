@@ -55,6 +55,10 @@ impl Dir {
         None
     }
 
+    pub fn inherited_permissions(old: &fs::Metadata) -> fs::Permissions {
+        old.permissions()
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.0.join(name).symlink_metadata().is_ok()
     }

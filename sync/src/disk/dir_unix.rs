@@ -1,7 +1,7 @@
 //! An open directory on Linux and macOS. Names are resolved relative to its descriptor, so a link
 //! that appears in its path later has no effect.
 
-use std::fs::{File, Permissions};
+use std::fs::{File, Metadata, Permissions};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt as _;
@@ -54,6 +54,11 @@ impl Dir {
     #[expect(clippy::unnecessary_wraps, reason = "Windows has none")]
     pub fn private_permissions() -> Option<Permissions> {
         Some(Permissions::from_mode(0o600))
+    }
+
+    /// The permissions of a file's replacement, which must not run with the rights of its owner.
+    pub fn inherited_permissions(old: &Metadata) -> Permissions {
+        Permissions::from_mode(old.permissions().mode() & 0o777)
     }
 
     pub fn has(&self, name: &str) -> bool {

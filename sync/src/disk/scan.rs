@@ -53,7 +53,8 @@ impl Disk {
                 Ok(_) if name != spelling && name.is_ascii() => Problem::TwoSpellings,
                 Ok(it) => {
                     if selection.contains(&path) {
-                        scan.files.push((path.into_owned(), stamp::stat(&it)));
+                        scan.files
+                            .push((path.into_owned(), stamp::stat(&it, self.has_executable_bit)));
                     }
                     return false;
                 }

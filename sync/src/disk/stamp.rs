@@ -8,6 +8,7 @@ use std::fs::{File, Metadata};
 use std::io::{self, Seek as _, Write as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use ranch_http_client::api::Attributes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Disk;
@@ -16,7 +17,7 @@ use crate::local::Stat;
 /// The longest step of any file system's clock.
 const STEP_MAX: Duration = Duration::from_secs(2);
 
-pub(super) fn stat(file: &Metadata) -> Stat {
+pub(super) fn stat(file: &Metadata, has_executable_bit: bool) -> Stat {
     let nanos = |time: SystemTime| match time.duration_since(UNIX_EPOCH) {
         Ok(after) => after.as_nanos() as u64,
         Err(before) => !(before.duration().as_nanos() as u64),
@@ -25,11 +26,13 @@ pub(super) fn stat(file: &Metadata) -> Stat {
     let (modified, (_, inode)) = (file.modified().map_or(0, nanos), identity(file));
     // The inode of a deleted file is used again at once, so it needs the time of birth.
     let born = file.created().ok().filter(|_| inode != 0);
+    let Attributes { mtime_ms, executable } = Attributes::of_file(file);
     Stat {
         size: file.len(),
         stamp: hash([file.len(), modified, nanos(changed(file)), inode]),
         id: born.map_or(0, |born| hash([inode, nanos(born), 0, 0])),
-        modified_s: u32::try_from(Duration::from_nanos(modified).as_secs()).unwrap_or(0),
+        modified_ms: mtime_ms.unwrap_or(0),
+        is_executable: executable.filter(|_| has_executable_bit),
     }
 }
 
@@ -59,15 +62,34 @@ fn changed(file: &Metadata) -> SystemTime {
     file.modified().unwrap_or(UNIX_EPOCH)
 }
 
-/// Moves the time of a new file back by one step of the clock, so that every later edit changes it.
-/// Returns the new time; `None` if that had no effect.
-pub(super) fn backdate(file: &File) -> Option<SystemTime> {
+/// Gives a new file its time of modification, or else moves its time back by one step of the clock.
+/// Returns the new time if it is in the past, so that every later edit changes it.
+pub(super) fn backdate(file: &File, mtime_ms: Option<i64>) -> Option<SystemTime> {
     let written = file.metadata().ok()?.modified().ok()?;
+    if mtime_ms.is_some() {
+        Attributes { mtime_ms, executable: None }.apply(file).ok()?;
+        return file.metadata().ok()?.modified().ok().filter(|time| *time < written);
+    }
     [Duration::from_micros(1), STEP_MAX].into_iter().find_map(|step| {
         file.set_modified(written.checked_sub(step)?).ok()?;
         file.metadata().ok()?.modified().ok().filter(|time| *time < written)
     })
 }
+
+#[cfg(any(windows, target_os = "macos"))]
+pub(super) fn set_created(file: &File, time: SystemTime) {
+    #[cfg(target_os = "macos")]
+    use std::os::macos::fs::FileTimesExt as _;
+    #[cfg(windows)]
+    use std::os::windows::fs::FileTimesExt as _;
+
+    // Not every file system has this time.
+    let _ = file.set_times(std::fs::FileTimes::new().set_created(time));
+}
+
+/// Linux has no call that sets the time of creation.
+#[cfg(not(any(windows, target_os = "macos")))]
+pub(super) fn set_created(_: &File, _: SystemTime) {}
 
 impl Disk {
     /// Whether every edit of a file from now on changes its stamp.

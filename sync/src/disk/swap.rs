@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use prost::Message;
 
 use super::paths::syncs_everything;
-use super::{Dir, Disk, Mode, stamp};
+use super::{Dir, Disk, Mode, set_executable, stamp};
 use crate::local::{Failure, FileWrite, Local as _, Stat};
 use crate::names::{self, STATE_FOLDER};
 use crate::trees::Digest;
@@ -55,15 +55,7 @@ impl Disk {
     ) -> io::Result<Vec<Result<Stat, Failure>>> {
         let (staging, is_bulk) = (self.staging()?, syncs_everything(files.len()));
         let stage = |(index, file): (usize, &FileWrite<'_>)| {
-            let mut staged = staging.open_file(&index.to_string(), Mode::Create)?;
-            let old = file.replaces.and_then(|_| self.metadata(file.path).ok());
-            let private = file.is_private.then(Dir::private_permissions).flatten();
-            if let Some(permissions) = old.map(|old| old.permissions()).or(private) {
-                // Not every file system has permissions.
-                let _ = staged.set_permissions(permissions);
-            }
-            staged.write_all(&file.contents)?;
-            let modified = stamp::backdate(&staged);
+            let (staged, modified) = self.stage(&staging, &index.to_string(), file)?;
             if !is_bulk {
                 Dir::sync_file(&staged)?;
             }
@@ -72,22 +64,57 @@ impl Disk {
         let staged: Vec<Result<_, Failure>> = files.iter().enumerate().map(stage).collect();
         let synced =
             if is_bulk { staging.sync_everything().map_err(Failure::from) } else { Ok(()) };
-        let place = |(index, (file, staged)): (usize, (_, Result<_, Failure>))| {
+        let place = |(index, (file, staged)): (usize, (&FileWrite<'_>, Result<_, Failure>))| {
             let name = index.to_string();
             let placed =
                 synced.clone().and(staged).and_then(|it| self.place(&staging, &name, file, it));
             if placed.is_err() {
                 // The file may never have been created.
-                let _ = staging.remove_file(&name);
+                let _ = self.unstage(&staging, &name, file);
             }
             placed
         };
         Ok(files.iter().zip(staged).enumerate().map(place).collect())
     }
 
-    fn metadata(&self, path: &str) -> Result<fs::Metadata, Failure> {
-        let (dir, name) = self.locate(path)?;
-        Ok(dir.open_file(&name, Mode::Read)?.metadata()?)
+    /// Returns the file with its contents and attributes, and the result of [`stamp::backdate`].
+    fn stage(
+        &self,
+        staging: &Dir,
+        name: &str,
+        file: &FileWrite<'_>,
+    ) -> io::Result<(File, Option<SystemTime>)> {
+        let mut staged = if let Some(download) = file.contents.download {
+            self.downloads()?.rename(&download.to_string(), staging, name)?;
+            staging.open_file(name, Mode::Update)?
+        } else {
+            staging.open_file(name, Mode::Create)?
+        };
+        let old = file.replaces.and_then(|_| Some(self.open_file(file.path).ok()?.1));
+        let private = file.is_private.then(Dir::private_permissions).flatten();
+        // Not every file system has permissions.
+        if let Some(permissions) = old.as_ref().map(Dir::inherited_permissions).or(private) {
+            let _ = staged.set_permissions(permissions);
+        }
+        if let Some(is_executable) = file.attributes.executable {
+            let _ = set_executable(&staged, is_executable);
+        }
+        if file.contents.download.is_none() {
+            staged.write_all(&file.contents.held)?;
+        }
+        let modified = stamp::backdate(&staged, file.attributes.mtime_ms);
+        if let Some(created) = old.and_then(|old| old.created().ok()).or(modified) {
+            stamp::set_created(&staged, created);
+        }
+        Ok((staged, modified))
+    }
+
+    /// Removes a staged file, but keeps a large download for the next attempt.
+    fn unstage(&self, staging: &Dir, name: &str, file: &FileWrite<'_>) -> io::Result<()> {
+        let kept = file.contents.download.is_some_and(|download| {
+            self.downloads().and_then(|it| staging.rename(name, &it, &download.to_string())).is_ok()
+        });
+        if kept { Ok(()) } else { staging.remove_file(name) }
     }
 
     fn place(
@@ -98,15 +125,18 @@ impl Disk {
         modified: Option<SystemTime>,
     ) -> Result<Stat, Failure> {
         if let Some(old) = file.replaces {
-            self.displace(file.path, old, Some((staged, Digest::of(&file.contents))))?;
+            self.displace(file.path, old, Some((staged, file.contents.digest)))?;
         } else {
             let (dir, name) = self.prepare(file.path)?;
             staging.rename(staged, &dir, &name)?;
         }
-        let size = file.contents.len() as u64;
-        let is_ours = |it: &fs::Metadata| it.modified().ok() == modified && it.len() == size;
-        let found = self.metadata(file.path).ok().filter(is_ours);
-        Ok(found.map_or(Stat { size, ..Stat::default() }, |found| stamp::stat(&found)))
+        let size = file.contents.size;
+        let Ok((_, found)) = self.open_file(file.path) else {
+            return Ok(Stat { size, ..Stat::default() });
+        };
+        let stat = stamp::stat(&found, self.has_executable_bit);
+        let is_ours = found.modified().ok() == modified && stat.size == size;
+        Ok(if is_ours { stat } else { Stat { size, stamp: 0, ..stat } })
     }
 
     /// Moves a file with the digest `old` to the trash, and a staged file, if any, to its path.
@@ -210,7 +240,5 @@ fn digest_of(dir: &Dir, name: &str) -> io::Result<Digest> {
     if !metadata.is_file() {
         return Err(ErrorKind::NotFound.into());
     }
-    let mut contents = Vec::new();
-    file.take(metadata.len() + 1).read_to_end(&mut contents)?;
-    Ok(Digest::of(&contents))
+    Ok(blake3::Hasher::new().update_reader(file.take(metadata.len() + 1))?.finalize().into())
 }

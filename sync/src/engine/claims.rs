@@ -13,11 +13,12 @@ use prost::Message;
 use super::Engine;
 use super::pull::Update;
 use super::transfer::batches;
+use crate::contents::WHOLE_BYTES_MAX;
 use crate::earlier::fingerprint;
 use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::names;
-use crate::remote::{Remote, Scroll, ScrollWrite};
+use crate::remote::{Attributes, Remote, Scroll, ScrollWrite};
 use crate::trees::{Digest, RemoteFile, Row, Synced};
 
 /// No version of Ranch downloads a scroll with this reserved path.
@@ -80,6 +81,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         }
         let others = self.read_claims().await?;
         self.publish_claims(&own, scrolls.get(CLAIMS_PATH).map_or(0, |it| it.revision)).await?;
+        rivals.retain(|(_, scroll)| scroll.size <= WHOLE_BYTES_MAX);
         for batch in batches(&rivals, |(_, scroll)| scroll.size) {
             for ((path, _), scroll) in batch.iter().zip(self.remote.read(batch).await?) {
                 if let Ok(scroll) = scroll
@@ -163,7 +165,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         if self.options.dry_run {
             return Ok(Ok(0));
         }
-        let mut results = self.remote.write(&[ScrollWrite { path, contents, if_revision }]).await?;
+        let write = ScrollWrite { path, contents, if_revision, attributes: Attributes::default() };
+        let mut results = self.remote.write(&[write]).await?;
         Ok(results.pop().unwrap_or(Err(Failure::Changed)))
     }
 }

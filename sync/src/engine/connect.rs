@@ -81,9 +81,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         if let Some(Anchor { path, revision, .. }) =
             suspect.filter(|it| !update.may_change(&it.path))
         {
-            let scroll = self.state.trees.get(&path).remote.unwrap_or_default();
-            let found = self.remote.read(&[(&path, scroll)]).await?.pop().and_then(Result::ok);
-            if found.is_none_or(|scroll| scroll.revision != revision) {
+            let found = self.remote.describe(&path).await?;
+            if !found.is_ok_and(|scroll| scroll.revision == revision) {
                 return Err(SyncError::Restored);
             }
         }

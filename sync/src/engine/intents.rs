@@ -5,9 +5,10 @@
 
 use super::Engine;
 use super::transfer::batches;
+use crate::contents::WHOLE_BYTES_MAX;
 use crate::error::SyncError;
 use crate::local::Local;
-use crate::remote::Remote;
+use crate::remote::{Attributes, Remote};
 use crate::state::Intent;
 use crate::trees::{Digest, RemoteFile, Synced};
 
@@ -65,25 +66,53 @@ impl<L: Local, R: Remote> Engine<L, R> {
         }
         // The upload did not arrive if the scroll is still older than it.
         uploads.retain(|(_, sent, scroll)| scroll.is_none_or(|it| it.revision > sent.revision));
+        let is_large = |(_, sent, scroll): &mut (String, Synced, Option<RemoteFile>)| {
+            sent.size.max(scroll.map_or(0, |it| it.size)) > R::SIZES.batched
+        };
+        for (path, sent, _) in uploads.extract_if(.., is_large).collect::<Vec<_>>() {
+            let open = self.state.head.uploads.iter().find(|it| it.digest == sent.digest);
+            let hash = open.map(|upload| upload.checksum.clone());
+            let current = self.remote.describe(&path).await?.ok();
+            let current = current.filter(|scroll| hash.is_some() && scroll.hash == hash);
+            let current = current.map(|scroll| (scroll.revision, scroll.attributes));
+            self.resolve_upload(&path, sent, current).await?;
+        }
         for batch in batches(&uploads, |(_, _, scroll)| scroll.map_or(0, |it| it.size)) {
             let asked = batch.iter().map(|(path, _, it)| (path.as_str(), it.unwrap_or_default()));
             let scrolls = self.remote.read(&asked.collect::<Vec<_>>()).await?;
             for ((path, sent, _), scroll) in batch.iter().zip(scrolls) {
                 let current = scroll.ok().filter(|it| Digest::of(&it.contents) == sent.digest);
-                let revision = match current {
-                    Some(scroll) => Some(scroll.revision),
-                    None => self.find_version(path, sent).await?,
-                };
-                if let Some(revision) = revision {
-                    let synced = Some(Synced { revision, ..*sent });
-                    self.state.trees.update(path, |row| row.synced = synced);
-                }
+                let current = current.map(|scroll| (scroll.revision, scroll.attributes));
+                self.resolve_upload(path, *sent, current).await?;
             }
         }
         if !self.state.head.intents.is_empty() {
             self.end_intents();
             // The reads may have found revisions that the remote tree does not have yet.
             self.pull().await?;
+        }
+        Ok(())
+    }
+
+    /// `current` describes the scroll, if it has the contents that were sent.
+    async fn resolve_upload(
+        &mut self,
+        path: &str,
+        sent: Synced,
+        current: Option<(u64, Attributes)>,
+    ) -> Result<(), SyncError> {
+        let synced = match current {
+            // Somebody may have changed the bit since the upload.
+            Some((revision, Attributes { executable, .. })) => {
+                Some(Synced { revision, is_executable: executable == Some(true), ..sent })
+            }
+            None if sent.size > WHOLE_BYTES_MAX => None,
+            None => {
+                self.find_version(path, &sent).await?.map(|revision| Synced { revision, ..sent })
+            }
+        };
+        if synced.is_some() {
+            self.state.trees.update(path, |row| row.synced = synced);
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Recognizes moved scrolls. The changes of a tenant show a move as a deletion and a write.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::transfer::batches;
 use super::{Engine, Steps};
@@ -8,7 +8,7 @@ use crate::error::SyncError;
 use crate::local::Local;
 use crate::plan::{Action, Origin};
 use crate::remote::{Remote, Version};
-use crate::trees::{Digest, Row};
+use crate::trees::{Digest, RemoteFile, Row};
 use crate::{names, own_data};
 
 /// Maximum histories that one round reads without finding a move. Each is a request.
@@ -29,9 +29,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let rows = || steps.iter().map(|(action, path)| (action, path.as_str(), trees.get(path)));
         let gone = rows().filter(|(.., row)| has_lost_scroll(row));
         let mut gone: BTreeMap<_, _> = gone.map(|(_, path, row)| (path, row)).collect();
-        let mut origins = BTreeMap::new();
         if gone.is_empty() {
-            return Ok(origins);
+            return Ok(BTreeMap::new());
         }
         let new = rows().filter(|(action, _, row)| {
             **action == Action::Download && row.local.is_none() && row.synced.is_none()
@@ -41,30 +40,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
             new.filter(|(_, path, _)| own_data::marker_named(names::file_name(path)).is_none());
         let mut new: Vec<_> = new.filter_map(|(_, path, row)| Some((path, row.remote?))).collect();
 
-        // For a file without an edit, equal contents are proof enough, and one request reads many.
-        let (mut unedited, mut sizes) = (HashMap::<_, Vec<_>>::new(), HashSet::new());
-        for (path, row) in gone.iter().rev().filter(|(_, row)| !row.has_local_change()) {
-            let file = row.local.unwrap_or_default();
-            unedited.entry(file.digest).or_default().push(*path);
-            sizes.insert(file.size);
+        let unedited = gone.iter().rev().filter(|(_, row)| !row.has_local_change());
+        let unedited: Vec<_> = unedited.map(|(path, row)| (*path, *row)).collect();
+        let mut origins = self.match_contents(&unedited, &new).await?;
+        for origin in origins.values() {
+            gone.remove(origin.path.as_str());
         }
-        let alike: Vec<_> =
-            new.iter().copied().filter(|(_, it)| sizes.contains(&it.size)).collect();
-        for batch in batches(&alike, |(_, scroll)| scroll.size) {
-            for ((to, _), scroll) in batch.iter().zip(self.remote.read(batch).await?) {
-                let Some(scroll) = scroll.ok().filter(|scroll| scroll.ttl_s.is_none()) else {
-                    continue;
-                };
-                if let Some(from) =
-                    unedited.get_mut(&Digest::of(&scroll.contents)).and_then(Vec::pop)
-                {
-                    let origin = Origin { path: from.to_owned(), revision: scroll.revision };
-                    origins.insert((*to).to_owned(), origin);
-                    gone.remove(from);
-                }
-            }
-        }
-
         new.retain(|(path, _)| !origins.contains_key(*path));
         let file_names: HashSet<_> = gone.keys().map(|path| names::file_name(path)).collect();
         new.sort_by_key(|(path, _)| !file_names.contains(names::file_name(path)));
@@ -86,6 +67,58 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 origins.insert(to.to_owned(), Origin { path: from.to_owned(), revision: 0 });
             } else {
                 misses += 1;
+            }
+        }
+        Ok(origins)
+    }
+
+    /// For a file without an edit, equal contents are proof enough. They show in the hint of a new
+    /// scroll. Small scrolls without a hint are read, many in each request.
+    async fn match_contents(
+        &mut self,
+        files: &[(&str, Row)],
+        scrolls: &[(&str, RemoteFile)],
+    ) -> Result<BTreeMap<String, Origin>, SyncError> {
+        let size_of = |row: &Row| row.local.unwrap_or_default().size;
+        let sizes: BTreeSet<_> = files.iter().map(|(_, row)| size_of(row)).collect();
+        let (mut hinted, mut unknown) = (Vec::new(), Vec::new());
+        for &(path, scroll) in scrolls.iter().filter(|(_, scroll)| sizes.contains(&scroll.size)) {
+            match self.hints.get(path, scroll) {
+                Some(hint) => hinted.push((path, scroll, hint)),
+                None if scroll.size <= R::SIZES.batched => unknown.push((path, scroll)),
+                None => {}
+            }
+        }
+        let hinted_sizes: BTreeSet<_> = hinted.iter().map(|(_, scroll, _)| scroll.size).collect();
+        let (mut sources, mut digests) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        for (path, row) in files {
+            sources.entry(row.local.unwrap_or_default().digest).or_default().push((*path, row));
+            if hinted_sizes.contains(&size_of(row))
+                && let Ok((_, contents)) = self.read_scanned(path)
+            {
+                digests.insert(contents.checksum, contents.digest);
+            }
+        }
+        let mut origins = BTreeMap::new();
+        let mut pair = |to: &str, digest: Digest, revision: u64, is_executable: bool| {
+            if let Some((from, row)) = sources.get_mut(&digest).and_then(Vec::pop) {
+                // Without a revision, the next round compares the scroll and finds its new bit.
+                let is_same = row.synced.is_some_and(|it| it.is_executable == is_executable);
+                let revision = if is_same { revision } else { 0 };
+                origins.insert(to.to_owned(), Origin { path: from.to_owned(), revision });
+            }
+        };
+        for (to, scroll, hint) in hinted {
+            if let Some(digest) = digests.get(&hint.checksum) {
+                pair(to, *digest, scroll.revision, hint.is_executable);
+            }
+        }
+        for batch in batches(&unknown, |(_, scroll)| scroll.size) {
+            for ((to, _), scroll) in batch.iter().zip(self.remote.read(batch).await?) {
+                if let Some(scroll) = scroll.ok().filter(|scroll| scroll.ttl_s.is_none()) {
+                    let is_executable = scroll.attributes.executable == Some(true);
+                    pair(to, Digest::of(&scroll.contents), scroll.revision, is_executable);
+                }
             }
         }
         Ok(origins)

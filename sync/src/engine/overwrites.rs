@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::transfer::batches;
 use super::{Engine, Steps};
+use crate::contents::{Contents, HELD_BYTES};
 use crate::damage::{Damage, is_readable};
 use crate::error::SyncError;
 use crate::local::Local;
@@ -48,6 +49,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 && row.local.is_some()
                 && row.remote.is_some()
                 && self.version_at_risk(path).is_some()
+                // A step in the queue has passed the guard already.
+                && !self.queued(action, path).is_some_and(|step| self.queue.contains(&step))
         };
         steps.iter().enumerate().filter(|(_, step)| overwrites(step)).map(|(at, _)| at).collect()
     }
@@ -69,13 +72,13 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 if side == Side::Local { self.read_small(&paths).await? } else { HashMap::new() };
             for (at, path) in chunk.iter().zip(paths) {
                 let contents = if side == Side::Local {
-                    scrolls.remove(path)
+                    scrolls.remove(path).map(Contents::from)
                 } else {
-                    self.local.read(path, self.identity.scroll_bytes_max).ok().map(|(_, it)| it)
+                    let file = self.local.read(path, self.identity.bytes_max());
+                    file.and_then(|(_, pieces)| Contents::read(pieces, HELD_BYTES)).ok()
                 };
                 // The transfer reports why a file or scroll cannot be read.
-                let Some(contents) = contents else { continue };
-                let digest = Digest::of(&contents);
+                let Some(Contents { digest, held: contents, .. }) = contents else { continue };
                 let mut damage = self.damage(side, path, digest, &contents);
                 if damage.is_none() && !histories.has_ended() {
                     damage = self.damage_by_history(path, digest, &contents).await?;

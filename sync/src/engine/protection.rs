@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ranch_api::secrets::RULES_JSON;
+use ranch_api::secrets::{Finding, RULES_JSON};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Engine;
@@ -28,8 +28,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// Records whether a file contains a secret.
-    pub(super) fn search_for_secret(&mut self, path: &str, contents: &[u8]) {
-        match self.options.secrets.in_file(path, contents) {
+    pub(super) fn record_secret(&mut self, path: &str, finding: Option<Finding>) {
+        match finding {
             Some(finding) => self.secrets.insert(path.to_owned(), finding),
             None => self.secrets.remove(path),
         };

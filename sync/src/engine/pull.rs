@@ -8,7 +8,7 @@ use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::remote::{Change, Changes, Remote};
 use crate::state::Anchor;
-use crate::trees::{RemoteFile, Synced};
+use crate::trees::{RemoteFile, Synced, Trees};
 
 /// A restore or recovery continues the revisions at its time in microseconds. A larger step than
 /// this one counts as a recovery, if the tenant does not know the changes in between.
@@ -39,7 +39,18 @@ impl Update {
     }
 }
 
+/// Whether a change has made the synced version.
+fn is_synced(trees: &Trees, change: &Change) -> bool {
+    let synced = trees.get(&change.path).synced;
+    change.scroll.zip(synced).is_some_and(|(scroll, synced)| scroll.revision == synced.revision)
+}
+
 impl<L: Local, R: Remote> Engine<L, R> {
+    /// Whether changes need a run. The engine's own uploads do not.
+    pub(crate) fn is_news(&self, changes: &Changes) -> bool {
+        !changes.changes.iter().all(|change| is_synced(&self.state.trees, change))
+    }
+
     /// Whether a tenant that has skipped revisions has used this one after the skip.
     pub(super) fn is_after_restore(&self, revision: u64) -> bool {
         revision > self.state.head.latest + REVISION_STEP_MAX
@@ -98,6 +109,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
             });
         }
         for change in changes {
+            // In a first sync, the hints of all notes would take much memory.
+            let is_large = change.scroll.is_some_and(|it| it.size > R::SIZES.prompt);
+            if (head.cursor > 0 || is_large) && !is_synced(trees, &change) {
+                self.hints.add(&change);
+            }
             trees.update(&change.path, |row| {
                 row.remote = change.scroll;
                 // A scroll can get an expiry without a new revision.

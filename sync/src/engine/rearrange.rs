@@ -6,7 +6,7 @@ use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::names;
 use crate::plan::{Action, Origin};
-use crate::remote::{Remote, ScrollWrite};
+use crate::remote::{Attributes, Remote, ScrollWrite};
 use crate::report::{Event, Side};
 use crate::state::Intent;
 use crate::trees::{LocalFile, Synced};
@@ -123,7 +123,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         for batch in batches(paths, |_| 0) {
             let deletions = batch.iter().map(|path| {
                 let if_revision = self.state.trees.get(path).remote_revision();
-                ScrollWrite { path, contents: None, if_revision }
+                ScrollWrite { path, contents: None, if_revision, attributes: Attributes::default() }
             });
             let deletions: Vec<_> = deletions.collect();
             let intents = batch.iter().map(|path| Intent::new(path)).collect();

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
 use super::Engine;
+use crate::contents::{Contents, HELD_BYTES, Reading};
 use crate::error::SyncError;
 use crate::local::{Failure, Local, Scan, Stat};
 use crate::names;
@@ -60,8 +59,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
             if before.is_some_and(|file| file.stamp == stat.stamp) {
                 continue;
             }
-            match self.read_file(&path) {
-                Ok((file, _)) => has_changed |= before.map(|it| it.digest) != Some(file.digest),
+            match self.read_file(&path, 0) {
+                Ok((stat, contents)) => {
+                    let known = before.map(|file| (file.digest, file.is_executable));
+                    has_changed |= known != Some((contents.digest, stat.is_executable));
+                }
                 Err(failure) => self.skip(path, failure),
             }
         }
@@ -80,27 +82,53 @@ impl<L: Local, R: Remote> Engine<L, R> {
         self.skipped.insert(path, problem);
     }
 
-    /// Reads a file, and records it in the local tree.
-    pub(super) fn read_file(&mut self, path: &str) -> Result<(LocalFile, Bytes), Failure> {
-        let (stat, contents) = self.local.read(path, self.identity.scroll_bytes_max)?;
-        self.search_for_secret(path, &contents);
-        Ok((self.record_file(path, stat, Digest::of(&contents)), contents))
+    /// Reads a file, searches it for secrets, and records it in the local tree.
+    pub(super) fn read_file(
+        &mut self,
+        path: &str,
+        held_bytes: u64,
+    ) -> Result<(Stat, Contents), Failure> {
+        let (stat, pieces) = self.local.read(path, self.identity.bytes_max())?;
+        let mut reading = Reading::new(held_bytes);
+        let mut pieces = pieces.map(|piece| piece.inspect(|piece| reading.add(piece)));
+        let finding = self.options.secrets.in_pieces(Some(path), &mut pieces)?;
+        pieces.try_for_each(|piece| piece.map(drop))?;
+        let contents = reading.finish();
+        self.record_secret(path, finding);
+        self.record_file(path, stat, contents.digest);
+        Ok((stat, contents))
     }
 
-    pub(super) fn record_file(&mut self, path: &str, stat: Stat, digest: Digest) -> LocalFile {
+    /// Reads a file whose contents a scan has seen, and has searched for secrets.
+    pub(super) fn read_scanned(&mut self, path: &str) -> Result<(Stat, Contents), Failure> {
+        let (stat, pieces) = self.local.read(path, self.identity.bytes_max())?;
+        let contents = Contents::read(pieces, HELD_BYTES)?;
+        if self.state.trees.get(path).local.is_none_or(|file| file.digest != contents.digest) {
+            // The next scan must read the file, whatever its stamp says.
+            self.state.trees.update(path, |row| {
+                row.local = row.local.map(|file| LocalFile { stamp: 0, ..file });
+            });
+            return Err(Failure::Changed);
+        }
+        Ok((stat, contents))
+    }
+
+    pub(super) fn record_file(&mut self, path: &str, stat: Stat, digest: Digest) {
         // The state does not say which files have secrets. Without a stamp, each run reads them.
         let stamp = if self.secrets.contains_key(path) { 0 } else { stat.stamp };
-        let Stat { size, modified_s, .. } = stat;
+        let Stat { size, modified_ms, is_executable, .. } = stat;
+        // The time may come from a computer whose clock is ahead.
+        let now_s = u32::try_from(self.local.now().as_secs()).unwrap_or(u32::MAX);
+        let modified_s = u32::try_from(modified_ms / 1_000).unwrap_or(0).min(now_s);
         let is_backdated = self.state.trees.get(path).local.is_some_and(|before| {
             if before.digest == digest {
                 return before.is_backdated;
             }
             // A time in the future would make every edit look old.
-            let times = u64::from(modified_s) + TIME_STEP_S + 1..=self.local.now().as_secs();
+            let times = u64::from(modified_s) + TIME_STEP_S + 1..=u64::from(now_s);
             modified_s > 0 && times.contains(&u64::from(before.modified_s))
         });
-        let file = LocalFile { digest, size, stamp, modified_s, is_backdated };
+        let file = LocalFile { digest, size, stamp, modified_s, is_backdated, is_executable };
         self.state.trees.update(path, |row| (row.local, row.file_id) = (Some(file), stat.id));
-        file
     }
 }

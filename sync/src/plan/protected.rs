@@ -22,24 +22,23 @@ pub fn withhold<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
     let Plan { actions, blocked } = plan;
     actions.retain(|path, action| {
         let has_secret = input.secrets.contains_key(*path);
-        let needs_consent = match action {
+        let check_change = || input.consent.check_change(input.ignore, path, None);
+        let consent = match action {
             Action::Upload if has_secret => return false,
             // The user still needs the file after deleting a leaked key from the ranch.
             Action::RemoveLocal | Action::SetAside if has_secret => {
                 *action = Action::Forget;
-                false
+                Ok(())
             }
-            Action::RemoveLocal | Action::SetAside => true,
-            Action::Download => {
-                input.consent.concerns(path) && input.trees.get(path).local.is_none()
+            Action::RemoveLocal | Action::SetAside => check_change(),
+            Action::Download
+                if input.consent.concerns(path) && input.trees.get(path).local.is_none() =>
+            {
+                check_change()
             }
-            _ => false,
+            Action::SetExecutable(is_set) => input.consent.check_bit(input.ignore, path, *is_set),
+            _ => Ok(()),
         };
-        if needs_consent && let Err(problem) = input.consent.check_change(input.ignore, path, None)
-        {
-            blocked.insert(*path, problem);
-            return false;
-        }
-        true
+        consent.map_err(|problem| blocked.insert(*path, problem)).is_ok()
     });
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use ranch_sync::local::{Failure, FileWrite, Scan, Stat};
+use ranch_sync::remote::Attributes;
 use ranch_sync::trees::Digest;
 use ranch_sync::{Disk, Ignore, Local as _, Problem, Selection, SyncError};
 
@@ -25,8 +26,8 @@ fn scan(disk: &mut Disk) -> Scan {
 
 fn write(disk: &mut Disk, path: &str, text: &str, old: Option<&str>) -> Result<Stat, Failure> {
     let replaces = old.map(|old| Digest::of(old.as_bytes()));
-    let contents = Bytes::from(text.to_owned());
-    disk.write(&[FileWrite { path, contents, replaces, is_private: false }]).remove(0)
+    let (contents, attributes) = (Bytes::from(text.to_owned()).into(), Attributes::default());
+    disk.write(&[FileWrite { path, contents, attributes, replaces, is_private: false }]).remove(0)
 }
 
 fn text(path: &Path) -> String {

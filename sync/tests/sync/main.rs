@@ -5,6 +5,8 @@
 
 mod accidents;
 #[cfg(unix)]
+mod attributes;
+#[cfg(unix)]
 mod disk;
 mod merges;
 mod notes;
@@ -12,4 +14,5 @@ mod protection;
 mod rules;
 mod scenarios;
 mod seeded;
+mod transfers;
 mod world;

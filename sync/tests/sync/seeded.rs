@@ -42,12 +42,18 @@ fn run_seeds<F: Syncable>(default: Range<u64>) {
         "Moved { side: Local",
         "Moved { side: Remote",
         "ManyOverwrites",
+        "cut off",
+        "executable: Some(true)",
     ];
-    let (mut counts, mut failed) = ([0; 6], Vec::new());
+    let (mut counts, mut failed) = ([0; 8], Vec::new());
     for seed in seeds.clone() {
         let naming = Naming { ignores_case: seed % 2 == 1, is_windows: seed % 4 == 3 };
         let world = World::<F>::new(seed, naming);
         world.has_one_author.set(seed % 5 == 0);
+        if seed % 7 == 0 {
+            // A ranch of release 0.4.0.
+            world.tenant.borrow_mut().identity.file_bytes_max = None;
+        }
         let result = catch_unwind(AssertUnwindSafe(|| run(&world)));
         let log = world.log.borrow();
         if result.is_err() {
@@ -166,6 +172,9 @@ fn check<F: Syncable>(world: &Rc<World<F>>) {
             assert!(is_about_name && expected.remove(path).is_some(), "{path}: {problem}");
         }
         assert_eq!(files, expected, "folder {who} differs from the tenant");
+        for path in files.keys().filter(|path| world.tenant.borrow().is_executable(path)) {
+            assert_eq!(machine.folder.attributes(path).executable, Some(true), "{who}: {path}");
+        }
     }
     assert_eq!(world.tenant.borrow().revision, revision, "the tenant does not come to rest");
     if world.has_one_author.get() {

@@ -8,9 +8,10 @@ mod people;
 pub mod tenant;
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 
-use futures_util::FutureExt as _;
 use ranch_sync::names::Naming;
 use ranch_sync::{Deletions, Disk, Engine, Local, Options, Outcome, Selection, State, SyncError};
 
@@ -21,6 +22,9 @@ use folder::{DiskFolder, Folder};
 pub use memory::MemoryFolder;
 pub use people::{CLIENT, Format};
 use tenant::Tenant;
+
+/// Maximum times that a sync waits for a part of a transfer.
+const POLLS_MAX: usize = 100_000;
 
 /// Chances at each step of a sync, in thousandths.
 #[derive(Clone, Copy, Debug, Default)]
@@ -123,7 +127,7 @@ impl<F: Syncable> World<F> {
     /// Runs a sync in a new process.
     pub fn sync_with(self: &Rc<Self>, who: usize, options: Options) -> Result<Outcome, SyncError> {
         self.stop(who);
-        let result = self.run(who, options);
+        let result = self.run(who, options, None);
         self.stop(who);
         result
     }
@@ -138,14 +142,24 @@ impl<F: Syncable> World<F> {
         who: usize,
         deletions: Deletions,
     ) -> Result<Outcome, SyncError> {
-        self.run(who, Options { deletions, ..Options::default() })
+        self.run(who, Options { deletions, ..Options::default() }, None)
+    }
+
+    /// Runs a sync as a watch does. Its transfers get this number of turns, and may remain.
+    pub fn sync_promptly(self: &Rc<Self>, who: usize, turns: usize) -> Result<Outcome, SyncError> {
+        self.run(who, Options::default(), Some(turns))
     }
 
     pub fn stop(&self, who: usize) {
         self.machines[who].session.take();
     }
 
-    fn run(self: &Rc<Self>, who: usize, options: Options) -> Result<Outcome, SyncError> {
+    fn run(
+        self: &Rc<Self>,
+        who: usize,
+        options: Options,
+        turns: Option<usize>,
+    ) -> Result<Outcome, SyncError> {
         let machine = &self.machines[who];
         let mut session = machine.session.take().unwrap_or_else(|| self.start(who));
         session.options = options;
@@ -153,7 +167,14 @@ impl<F: Syncable> World<F> {
         session.forget_failures();
         self.note(format!("{who}: sync"));
         machine.is_running.set(true);
-        let result = session.run().now_or_never().expect("nothing waits");
+        let result = complete(async {
+            let Some(turns) = turns else { return session.run().await };
+            let outcome = session.run_promptly().await?;
+            for _ in 0..turns {
+                session.continue_transfers().await?;
+            }
+            Ok(outcome)
+        });
         machine.is_running.set(false);
         self.note(format!("{who}: {result:?}"));
         if !machine.has_crashed.take() {
@@ -196,7 +217,8 @@ impl<F: Syncable> World<F> {
     pub fn sync_despite_faults(self: &Rc<Self>, who: usize) {
         let deletions =
             if self.happens(300) { Deletions::Guard } else { Deletions::Allow(usize::MAX) };
-        match self.sync_deciding(who, deletions) {
+        let turns = self.happens(400).then(|| self.random.borrow_mut().usize(..8));
+        match self.run(who, Options { deletions, ..Options::default() }, turns) {
             Ok(_) => {}
             Err(SyncError::ManyDeletions { .. } | SyncError::ManyOverwrites(_)) => {
                 assert_eq!(deletions, Deletions::Guard);
@@ -204,4 +226,14 @@ impl<F: Syncable> World<F> {
             Err(error) => assert!(error.is_transient(), "{error}"),
         }
     }
+}
+
+/// Runs a future that waits only in order to let others work.
+fn complete<T>(future: impl Future<Output = T>) -> T {
+    let (mut future, mut context) = (pin!(future), Context::from_waker(Waker::noop()));
+    let poll = |_| match future.as_mut().poll(&mut context) {
+        Poll::Ready(output) => Some(output),
+        Poll::Pending => None,
+    };
+    (0..POLLS_MAX).find_map(poll).expect("the sync ends")
 }

@@ -2,20 +2,29 @@
 //! fail in both places.
 
 use std::collections::HashSet;
-use std::io;
+use std::fs::File;
+use std::future::poll_fn;
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::rc::{Rc, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ranch_http_client::ClientError;
-use ranch_sync::local::{Failure, FileWrite, Scan, Stat, Surroundings};
+use ranch_sync::local::{Failure, FileWrite, Pieces, Scan, Stat, Surroundings};
 use ranch_sync::names::Naming;
-use ranch_sync::remote::{Changes, Identity, Scroll, ScrollWrite, Version};
+use ranch_sync::remote::{
+    Arrived, Attributes, Changes, Identity, LargeRead, LargeWrite, Metadata, Scroll, ScrollWrite,
+    Sizes, Source, Transfer, Version,
+};
 use ranch_sync::trees::{Digest, RemoteFile};
-use ranch_sync::{Ignore, Local, Remote, Selection, SyncError};
+use ranch_sync::{Checksum, Ignore, Local, Remote, Selection, SyncError};
 
 use super::tenant::Tenant;
 use super::{Syncable, World};
+
+/// Number of requests in which a transfer moves whole contents.
+const PARTS: usize = 4;
 
 pub struct FaultyRemote<F: Syncable> {
     world: Weak<World<F>>,
@@ -54,9 +63,34 @@ impl<F: Syncable> FaultyRemote<F> {
         let result = self.step().then(|| effect(&mut self.world().tenant.borrow_mut()));
         result.filter(|_| self.step()).ok_or_else(lost)
     }
+
+    /// A request of a transfer, before which the engine can do other things.
+    async fn request_part<T>(
+        &self,
+        effect: impl FnOnce(&mut Tenant) -> T,
+    ) -> Result<T, ClientError> {
+        let mut has_waited = false;
+        poll_fn(|_| {
+            if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        self.request(effect).inspect_err(|_| self.world().note(format!("{}: cut off", self.who)))
+    }
+
+    fn link(&self) -> Self {
+        Self { world: self.world.clone(), who: self.who }
+    }
+}
+
+/// The part of some contents that begins at an offset.
+fn part_at(contents: &[u8], start: usize) -> &[u8] {
+    &contents[start..contents.len().min(start + contents.len().div_ceil(PARTS))]
 }
 
 impl<F: Syncable> Remote for FaultyRemote<F> {
+    /// The files of the seeded runs use all ways.
+    const SIZES: Sizes = Sizes { prompt: 16, batched: 40, large: 200 };
+
     async fn identity(&mut self) -> Result<Identity, ClientError> {
         self.request(|tenant| tenant.identity.clone())
     }
@@ -70,7 +104,9 @@ impl<F: Syncable> Remote for FaultyRemote<F> {
         scrolls: &[(&str, RemoteFile)],
     ) -> Result<Vec<Result<Scroll, Failure>>, ClientError> {
         self.request(|it| {
-            scrolls.iter().map(|(path, _)| it.read(path).ok_or(Failure::Changed)).collect()
+            let found: Vec<_> = scrolls.iter().map(|(path, _)| it.read(path)).collect();
+            it.transferred += found.iter().flatten().map(|it| it.contents.len()).sum::<usize>();
+            found.into_iter().map(|scroll| scroll.ok_or(Failure::Changed)).collect()
         })
     }
 
@@ -78,7 +114,75 @@ impl<F: Syncable> Remote for FaultyRemote<F> {
         &mut self,
         writes: &[ScrollWrite<'_>],
     ) -> Result<Vec<Result<u64, Failure>>, ClientError> {
-        writes.iter().map(|write| self.request(|tenant| tenant.write(write))).collect()
+        let send = |write: &ScrollWrite<'_>| {
+            self.request(|tenant| {
+                tenant.transferred += write.contents.as_ref().map_or(0, Bytes::len);
+                tenant.write(write)
+            })
+        };
+        writes.iter().map(send).collect()
+    }
+
+    async fn describe(&mut self, path: &str) -> Result<Result<Metadata, Failure>, ClientError> {
+        self.request(|tenant| tenant.describe(path).ok_or(Failure::Changed))
+    }
+
+    fn fetch(&mut self, read: LargeRead, arrived: Arrived) -> Transfer {
+        let (link, LargeRead { version, mut into, .. }) = (self.link(), read);
+        Box::pin(async move {
+            let mut kept = Vec::new();
+            into.rewind().and_then(|()| into.read_to_end(&mut kept)).unwrap();
+            let Some(contents) = link.request(|tenant| tenant.version(version.revision))? else {
+                return Ok(Err(Failure::Changed));
+            };
+            if !contents.starts_with(&kept) {
+                kept.clear();
+                into.set_len(0).and_then(|()| into.rewind()).unwrap();
+            }
+            let mut done = kept.len();
+            while done < contents.len() {
+                let part = part_at(&contents, done);
+                link.request_part(|tenant| tenant.transferred += part.len()).await?;
+                into.write_all(part).unwrap();
+                done += part.len();
+                arrived.set(done as u64);
+            }
+            Ok(Ok(()))
+        })
+    }
+
+    fn send(&mut self, write: LargeWrite, arrived: Arrived) -> Transfer {
+        let (link, LargeWrite { path, source, checksum, .. }) = (self.link(), write);
+        assert!(self.world().tenant.borrow().identity.file_bytes_max.is_some());
+        Box::pin(async move {
+            let contents = source.read(0..source.size()).ok();
+            let Some(contents) = contents.filter(|it| Checksum::of(it) == checksum) else {
+                return Ok(Err(Failure::Changed));
+            };
+            while arrived.get() < source.size() {
+                let add_part = |tenant: &mut Tenant| {
+                    let received = tenant.uploads.entry((path.clone(), checksum)).or_default();
+                    let part = part_at(&contents, received.len());
+                    received.extend_from_slice(part);
+                    tenant.transferred += part.len();
+                    received.len() as u64
+                };
+                arrived.set(link.request_part(add_part).await?);
+            }
+            Ok(Ok(()))
+        })
+    }
+
+    async fn commit(
+        &mut self,
+        write: &LargeWrite,
+        attributes: Attributes,
+    ) -> Result<Result<u64, Failure>, ClientError> {
+        self.request(|tenant| tenant.commit(write, attributes))
+    }
+
+    async fn abandon(&mut self, path: &str, checksum: Checksum) {
+        let _ = self.request(|tenant| tenant.uploads.remove(&(path.to_owned(), checksum)));
     }
 
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError> {
@@ -141,9 +245,27 @@ impl<F: Syncable> Local for FaultyLocal<F> {
         if self.link.step() { self.inner.scan(selection, ignore) } else { Err(disk_error()) }
     }
 
-    fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Bytes), Failure> {
+    fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Pieces), Failure> {
         // As if the file had changed during the read.
         if self.link.step() { self.inner.read(path, bytes_max) } else { Err(Failure::Changed) }
+    }
+
+    fn open_source(&mut self, path: &str) -> Result<Source, Failure> {
+        self.on_file(|local| local.open_source(path))
+    }
+
+    fn open_download(&mut self, name: Checksum) -> Result<File, Failure> {
+        self.on_file(|local| local.open_download(name))
+    }
+
+    fn discard_downloads(&mut self) {
+        if self.link.step() {
+            self.inner.discard_downloads();
+        }
+    }
+
+    fn set_executable(&mut self, path: &str, is_executable: bool) -> Result<(), Failure> {
+        self.on_file(|local| local.set_executable(path, is_executable))
     }
 
     fn write(&mut self, files: &[FileWrite<'_>]) -> Vec<Result<Stat, Failure>> {

@@ -1,10 +1,11 @@
 //! What a person does with a folder, and a real folder in which to do it.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::path::Path;
 
 use ranch_sync::names::{self, STATE_FOLDER};
+use ranch_sync::remote::Attributes;
 use ranch_sync::walk::walk;
 use tempfile::TempDir;
 
@@ -17,6 +18,8 @@ pub trait Folder {
     fn delete(&self, path: &str);
     /// Renames a file. Returns false if the target exists or is impossible.
     fn move_file(&self, from: &str, to: &str) -> bool;
+    fn attributes(&self, path: &str) -> Attributes;
+    fn set_attributes(&self, path: &str, attributes: Attributes);
 }
 
 pub struct DiskFolder(TempDir);
@@ -78,5 +81,14 @@ impl Folder for DiskFolder {
             self.remove_empty_folders(from);
         }
         can_move
+    }
+
+    fn attributes(&self, path: &str) -> Attributes {
+        Attributes::of_file(&self.path().join(path).metadata().unwrap())
+    }
+
+    fn set_attributes(&self, path: &str, attributes: Attributes) {
+        let file = File::options().write(true).open(self.path().join(path)).unwrap();
+        attributes.apply(&file).unwrap();
     }
 }

@@ -2,15 +2,16 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::io;
 use std::rc::Rc;
 use std::time::Duration;
+use std::{fs, io};
 
 use bytes::Bytes;
-use ranch_sync::local::{Failure, FileWrite, Scan, Stat, Surroundings};
+use ranch_sync::local::{Failure, FileWrite, Pieces, Scan, Stat, Surroundings};
 use ranch_sync::names::{self, Naming};
+use ranch_sync::remote::{Attributes, Source};
 use ranch_sync::trees::Digest;
-use ranch_sync::{Ignore, Local, Selection, SyncError};
+use ranch_sync::{Checksum, Ignore, Local, Selection, SyncError};
 
 use super::folder::{Files, Folder};
 
@@ -30,19 +31,33 @@ struct Contents {
     ignore_file: String,
     state: Vec<u8>,
     bases: HashMap<Digest, Vec<u8>>,
+    downloads: BTreeMap<Checksum, fs::File>,
 }
 
 struct File {
     contents: Bytes,
     id: u64,
     time: u64,
+    modified_ms: i64,
+    is_executable: bool,
 }
 
 impl File {
+    fn set(&mut self, attributes: Attributes) {
+        self.modified_ms = attributes.mtime_ms.unwrap_or(self.modified_ms);
+        self.is_executable = attributes.executable.unwrap_or(self.is_executable);
+    }
+
     fn stat(&self) -> Stat {
         let size = self.contents.len() as u64;
         let stamp = 1 + size + (self.time << 20) + (self.id << 40);
-        Stat { size, stamp, id: self.id, modified_s: 0 }
+        Stat {
+            size,
+            stamp,
+            id: self.id,
+            modified_ms: self.modified_ms,
+            is_executable: Some(self.is_executable),
+        }
     }
 }
 
@@ -79,12 +94,11 @@ impl Contents {
         }
     }
 
-    fn put(&mut self, path: &str, contents: Bytes, id: Option<u64>) -> Stat {
-        let time = self.now();
-        let file = File { contents, id: id.unwrap_or(self.operations), time };
-        let stat = Stat { stamp: 0, ..file.stat() };
-        self.files.insert(path.to_owned(), file);
-        stat
+    fn put(&mut self, path: &str, contents: Bytes, id: Option<u64>) -> &mut File {
+        let (time, id) = (self.now(), id.unwrap_or(self.operations));
+        let is_executable = self.files.remove(path).is_some_and(|old| old.is_executable);
+        let file = File { contents, id, time, modified_ms: id.cast_signed(), is_executable };
+        self.files.entry(path.to_owned()).or_insert(file)
     }
 
     fn digest(&self, path: &str) -> Option<Digest> {
@@ -150,6 +164,19 @@ impl Folder for MemoryFolder {
     fn move_file(&self, from: &str, to: &str) -> bool {
         from != to && self.0.borrow_mut().rename(from, to, false)
     }
+
+    fn attributes(&self, path: &str) -> Attributes {
+        let File { modified_ms, is_executable, .. } = self.0.borrow().files[path];
+        Attributes { mtime_ms: Some(modified_ms), executable: Some(is_executable) }
+    }
+
+    fn set_attributes(&self, path: &str, attributes: Attributes) {
+        let mut this = self.0.borrow_mut();
+        let time = this.now();
+        let file = this.files.get_mut(path).unwrap();
+        file.time = time;
+        file.set(attributes);
+    }
 }
 
 impl Local for MemoryFolder {
@@ -187,18 +214,32 @@ impl Local for MemoryFolder {
         Ok(Scan { files, skipped: Vec::new() })
     }
 
-    fn read(&mut self, path: &str, _: u64) -> Result<(Stat, Bytes), Failure> {
+    fn read(&mut self, path: &str, _: u64) -> Result<(Stat, Pieces), Failure> {
         let mut this = self.0.borrow_mut();
         let now = this.now();
         this.reads += 1;
         let file = this.files.get(path).ok_or(Failure::Changed)?;
         let stat = if file.time < now { file.stat() } else { Stat { stamp: 0, ..file.stat() } };
-        Ok((stat, file.contents.clone()))
+        Ok((stat, Box::new(std::iter::once(Ok(file.contents.clone())))))
+    }
+
+    fn open_source(&mut self, path: &str) -> Result<Source, Failure> {
+        Ok(self.0.borrow().files.get(path).ok_or(Failure::Changed)?.contents.clone().into())
+    }
+
+    fn open_download(&mut self, name: Checksum) -> Result<fs::File, Failure> {
+        let create =
+            || tempfile::tempfile_in("/dev/shm").or_else(|_| tempfile::tempfile()).unwrap();
+        Ok(self.0.borrow_mut().downloads.entry(name).or_insert_with(create).try_clone()?)
+    }
+
+    fn discard_downloads(&mut self) {
+        self.0.borrow_mut().downloads.clear();
     }
 
     fn write(&mut self, files: &[FileWrite<'_>]) -> Vec<Result<Stat, Failure>> {
         let mut this = self.0.borrow_mut();
-        let write = |FileWrite { path, contents, replaces, .. }: &FileWrite<'_>| {
+        let write = |FileWrite { path, contents, attributes, replaces, .. }: &FileWrite<'_>| {
             assert_eq!(this.naming.check(path), Ok(()), "{path}");
             if replaces.is_none() {
                 this.correct_case(path);
@@ -206,9 +247,18 @@ impl Local for MemoryFolder {
             if this.digest(path) != *replaces || (replaces.is_none() && !this.is_free(path)) {
                 return Err(Failure::Changed);
             }
-            Ok(this.put(path, contents.clone(), None))
+            assert!(contents.download.is_none_or(|name| this.downloads.remove(&name).is_some()));
+            let file = this.put(path, contents.whole().unwrap().clone(), None);
+            file.set(*attributes);
+            Ok(Stat { stamp: 0, ..file.stat() })
         };
         files.iter().map(write).collect()
+    }
+
+    fn set_executable(&mut self, path: &str, is_executable: bool) -> Result<(), Failure> {
+        self.open_source(path)?;
+        self.set_attributes(path, Attributes { mtime_ms: None, executable: Some(is_executable) });
+        Ok(())
     }
 
     fn remove(&mut self, path: &str, digest: Digest) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! Random edits by the users of the two folders and by a client of the API. Each edit adds a token
 //! that exists nowhere else, so a lost edit shows as a missing token.
 
+use ranch_sync::remote::Attributes;
 use ranch_sync::{Damage, names};
 
 use super::folder::Files;
@@ -71,7 +72,8 @@ impl<F: Syncable> World<F> {
         };
         let name = self.pick(NAMES).unwrap();
         let path = self.pick(files.keys()).map_or(name, String::as_str);
-        match self.pick(0..20).unwrap() {
+        match self.pick(0..21).unwrap() {
+            20 if files.contains_key(path) => self.set_bit(who, path, &files[path]),
             0..=4 => self.change(who, name, &files),
             5..=12 => self.change(who, path, &files),
             13 | 14 if files.contains_key(path) => self.replace(who, path, &files, None),
@@ -150,6 +152,19 @@ impl<F: Syncable> World<F> {
         let mut live = self.live_tokens.borrow_mut();
         live.retain(|token| !old.contains(token) || new.contains(token));
         live.extend(&new - &old);
+    }
+
+    fn set_bit(&self, who: usize, path: &str, contents: &[u8]) {
+        let attributes = Attributes { mtime_ms: None, executable: Some(self.happens(600)) };
+        if self.tenant.borrow().identity.file_bytes_max.is_none() {
+            return;
+        }
+        match self.machines.get(who) {
+            Some(machine) => machine.folder.set_attributes(path, attributes),
+            None => drop(self.tenant.borrow_mut().put_with(path, Some(contents), attributes)),
+        }
+        self.note(format!("{who}: give {path} {attributes:?}"));
+        self.touch(who, path);
     }
 
     /// Writes a file or scroll. The tokens that this overwrites still count as live.

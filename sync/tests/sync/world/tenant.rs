@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ranch_sync::Problem;
 use ranch_sync::local::Failure;
-use ranch_sync::remote::{Change, Changes, Identity, Scroll, ScrollWrite, Version};
+use ranch_sync::remote::{
+    Attributes, Change, Changes, Identity, LargeWrite, Metadata, Scroll, ScrollWrite, Version,
+};
 use ranch_sync::trees::RemoteFile;
+use ranch_sync::{Checksum, Problem};
 
 use super::folder::Files;
 
@@ -18,6 +20,8 @@ struct Entry {
     path: String,
     contents: Option<Bytes>,
     moved_from: Option<String>,
+    mtime_ms: Option<i64>,
+    is_executable: bool,
 }
 
 #[derive(Clone)]
@@ -29,6 +33,10 @@ pub struct Tenant {
     pub ttl_s: BTreeMap<String, u64>,
     /// Paths that the key may read but not write.
     pub read_only: Vec<String>,
+    /// The bytes that open uploads have received.
+    pub uploads: BTreeMap<(String, Checksum), Vec<u8>>,
+    /// Bytes of contents that syncs have sent or received.
+    pub transferred: usize,
     /// The changes up to this revision are incomplete.
     forgotten: u64,
     log: Vec<Entry>,
@@ -36,14 +44,20 @@ pub struct Tenant {
 
 impl Default for Tenant {
     fn default() -> Self {
-        let identity =
-            Identity { may_write: true, scroll_bytes_max: 1 << 20, ..Identity::default() };
+        let identity = Identity {
+            may_write: true,
+            scroll_bytes_max: 1 << 20,
+            file_bytes_max: Some(1 << 30),
+            ..Identity::default()
+        };
         Self {
             identity,
             revision: 0,
             time: 0,
             ttl_s: BTreeMap::new(),
             read_only: Vec::new(),
+            uploads: BTreeMap::new(),
+            transferred: 0,
             forgotten: 0,
             log: Vec::new(),
         }
@@ -63,15 +77,59 @@ impl Tenant {
     pub fn read(&self, path: &str) -> Option<Scroll> {
         let entry = self.log.iter().rfind(|entry| entry.path == path)?;
         let ttl_s = self.ttl_s.get(path).copied();
-        Some(Scroll { revision: entry.revision, contents: entry.contents.clone()?, ttl_s })
+        let attributes = Attributes::stored(entry.mtime_ms, entry.is_executable);
+        Some(Scroll {
+            revision: entry.revision,
+            contents: entry.contents.clone()?,
+            ttl_s,
+            attributes,
+        })
+    }
+
+    pub fn describe(&self, path: &str) -> Option<Metadata> {
+        let Scroll { revision, contents, ttl_s, attributes } = self.read(path)?;
+        let (size, hash) =
+            (contents.len() as u64, self.checksum(&contents).map(|it| it.to_string()));
+        Some(Metadata { revision, size, hash, media_type: None, attributes, ttl_s })
+    }
+
+    fn checksum(&self, contents: &[u8]) -> Option<Checksum> {
+        self.identity.file_bytes_max.map(|_| Checksum::of(contents))
+    }
+
+    pub fn is_executable(&self, path: &str) -> bool {
+        self.read(path).is_some_and(|scroll| scroll.attributes.executable == Some(true))
     }
 
     pub fn put(&mut self, path: &str, contents: Option<&[u8]>) -> u64 {
+        self.put_with(path, contents, Attributes::default())
+    }
+
+    pub fn put_with(&mut self, path: &str, contents: Option<&[u8]>, attributes: Attributes) -> u64 {
+        assert!(self.identity.file_bytes_max.is_some() || attributes == Attributes::default());
         (self.revision, self.time) = (self.revision + 1, self.time + 1);
-        let (revision, time, contents) =
-            (self.revision, self.time, contents.map(Bytes::copy_from_slice));
-        self.log.push(Entry { revision, time, path: path.to_owned(), contents, moved_from: None });
-        revision
+        self.log.push(Entry {
+            revision: self.revision,
+            time: self.time,
+            path: path.to_owned(),
+            contents: contents.map(Bytes::copy_from_slice),
+            moved_from: None,
+            mtime_ms: attributes.mtime_ms,
+            is_executable: attributes.executable.unwrap_or_else(|| self.is_executable(path)),
+        });
+        self.revision
+    }
+
+    pub fn commit(&mut self, write: &LargeWrite, attributes: Attributes) -> Result<u64, Failure> {
+        let LargeWrite { path, checksum, if_revision, .. } = write;
+        let key = (path.clone(), *checksum);
+        // The other folder may have committed or abandoned the same upload.
+        let received = self.uploads.get(&key).filter(|it| Checksum::of(it) == *checksum);
+        let contents = Bytes::from(received.ok_or(Failure::Changed)?.clone());
+        let (contents, if_revision) = (Some(contents), *if_revision);
+        let revision = self.write(&ScrollWrite { path, contents, if_revision, attributes })?;
+        self.uploads.remove(&key);
+        Ok(revision)
     }
 
     pub fn write(&mut self, write: &ScrollWrite<'_>) -> Result<u64, Failure> {
@@ -82,7 +140,7 @@ impl Tenant {
             return Err(Failure::Problem(Problem::ReadOnlyKey));
         }
         self.check_scope(write.path)?;
-        Ok(self.put(write.path, write.contents.as_deref()))
+        Ok(self.put_with(write.path, write.contents.as_deref(), write.attributes))
     }
 
     fn check_scope(&self, path: &str) -> Result<(), Failure> {
@@ -108,7 +166,8 @@ impl Tenant {
             return Err(Failure::Changed);
         }
         for source in sources {
-            self.put(&target(source), Some(&files[source]));
+            let attributes = self.read(source).unwrap().attributes;
+            self.put_with(&target(source), Some(&files[source]), attributes);
             self.log.last_mut().unwrap().moved_from = Some(source.clone());
             self.put(source, None);
         }
@@ -130,13 +189,16 @@ impl Tenant {
         let is_wanted = |it: &&Entry| it.revision > after && (after > 0 || it.contents.is_some());
         let mut entries: Vec<_> = self.latest().into_values().filter(is_wanted).collect();
         entries.sort_by_key(|entry| entry.revision);
-        let change = |Entry { revision, time, path, contents, .. }: &Entry| Change {
+        let change = |entry @ Entry { revision, time, path, contents, .. }: &Entry| Change {
             path: path.clone(),
             scroll: contents
                 .as_ref()
                 .map(|it| RemoteFile { revision: *revision, size: it.len() as u64 }),
             is_expiry: contents.is_none() && self.ttl_s.contains_key(path),
+            is_move: entry.moved_from.is_some(),
             modified: time.to_string(),
+            checksum: contents.as_ref().and_then(|it| self.checksum(it)),
+            is_executable: entry.is_executable,
         };
         Some(Changes {
             changes: entries.into_iter().map(change).collect(),

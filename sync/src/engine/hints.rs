@@ -1,0 +1,86 @@
+//! Recognizes contents that the folder has already, by the checksums in the changes. So a rename
+//! transfers nothing.
+//!
+//! The checksums are not stored, because each row would grow. Without one, a scroll is downloaded.
+
+use std::collections::HashMap;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::transfer::LOCK_BYTES_MAX;
+use super::{Engine, Steps};
+use crate::contents::{Checksum, Contents};
+use crate::damage::is_readable;
+use crate::local::Local;
+use crate::plan::Action;
+use crate::remote::{Change, Remote};
+use crate::trees::{RemoteFile, Synced};
+
+#[derive(Clone, Copy)]
+pub struct Hint {
+    pub checksum: Checksum,
+    pub is_executable: bool,
+}
+
+/// What the changes have said about versions of scrolls, by a hash of path and revision.
+#[derive(Default)]
+pub struct Hints(HashMap<u64, Hint>);
+
+impl Hints {
+    pub fn add(&mut self, change: &Change) {
+        // A new scroll may be a lock, which shows only when it is read.
+        let scroll = change.scroll.filter(|it| change.is_move || it.size > LOCK_BYTES_MAX);
+        if let (Some(scroll), Some(checksum)) = (scroll, change.checksum) {
+            let hint = Hint { checksum, is_executable: change.is_executable };
+            self.0.insert(key(&change.path, scroll), hint);
+        }
+    }
+
+    pub fn get(&self, path: &str, scroll: RemoteFile) -> Option<Hint> {
+        self.0.get(&key(path, scroll)).copied()
+    }
+}
+
+fn key(path: &str, scroll: RemoteFile) -> u64 {
+    xxh3_64_with_seed(path.as_bytes(), scroll.revision)
+}
+
+impl<L: Local, R: Remote> Engine<L, R> {
+    /// Records the scrolls among the downloads that bring nothing new. Returns whether there were
+    /// any.
+    pub(super) fn confirm_known(&mut self, steps: &Steps) -> bool {
+        let mut has_confirmed = false;
+        for (_, path) in steps.iter().filter(|(action, _)| *action == Action::Download) {
+            if let Some(synced) = self.known_version(path) {
+                self.record_scroll(path, synced);
+                has_confirmed = true;
+            }
+        }
+        has_confirmed
+    }
+
+    /// The scroll as the next synced version, if it equals the file or the synced version.
+    fn known_version(&mut self, path: &str) -> Option<Synced> {
+        let row = self.state.trees.get(path);
+        let (file, scroll, last) = (row.local?, row.remote?, row.synced.unwrap_or_default());
+        // Each hint is used once, so that a file is not read again in each round.
+        let Hint { checksum, is_executable } = self.hints.0.remove(&key(path, scroll))?;
+        let matches = |contents: &Contents| contents.checksum == checksum;
+        let in_file = (file.size == scroll.size).then(|| self.read_scanned(path).ok()).flatten();
+        let contents = in_file.map(|(_, contents)| contents).filter(matches).or_else(|| {
+            let may_be_base = row.has_local_change() && last.size == scroll.size;
+            let base = may_be_base.then(|| self.local.base(last.digest))??;
+            Some(Contents::from(bytes::Bytes::from(base))).filter(matches)
+        })?;
+        self.keep_base(&contents);
+        Some(Synced {
+            digest: contents.digest,
+            size: contents.size,
+            revision: scroll.revision,
+            is_readable: is_readable(&contents.held),
+            is_executable,
+            is_hidden: false,
+            ..last
+        })
+    }
+}
