@@ -10,6 +10,7 @@ mod connect;
 mod guard;
 mod hints;
 mod intents;
+mod locks;
 mod origins;
 mod overwrites;
 mod progress;
@@ -276,6 +277,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
             self.stale = Selection::ALL;
             self.scan()?;
             (steps, confirmed) = (self.plan(&origins), missing);
+        }
+        if self.spare_locks(&steps).await? {
+            steps = self.plan(&origins);
         }
         origins = self.find_origins(&steps).await?;
         if self.confirm_known(&steps) || !origins.is_empty() {

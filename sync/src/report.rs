@@ -75,7 +75,7 @@ pub enum Problem {
     OtherFileSystem,
     #[error("it has its own {STATE_FOLDER}; delete that to sync it as a part of this folder")]
     SyncedSeparately,
-    #[error("the scroll expires within a minute, so it is probably a lock")]
+    #[error("the scroll is a lock, or expires soon")]
     ExpiresSoon,
     #[error("files of version control systems and of Ranch itself are never synced")]
     Reserved,

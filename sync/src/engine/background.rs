@@ -8,6 +8,7 @@ use std::future::poll_fn;
 use std::io::Seek as _;
 use std::task::{Context, Waker};
 
+use super::locks::is_short_lived;
 use super::queue::{Class, Lane, Queued, Running};
 use super::transfer::{Arrival, held_for_merge};
 use super::{Engine, Steps, attempt};
@@ -206,6 +207,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         arrived: Arrived,
     ) -> Result<(Work, Transfer), Failure> {
         let (row, Metadata { revision, size, .. }) = (self.state.trees.get(path), &version);
+        if row.local.is_none() && is_short_lived(version.ttl_s) {
+            return Err(Failure::Problem(Problem::ExpiresSoon));
+        }
         // Under the name of its contents, a download continues after its scroll has been moved.
         let name = version.hash.as_deref().and_then(Checksum::parse);
         let name = name.unwrap_or_else(|| Checksum::of(path.as_bytes()));

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::transfer::LOCK_BYTES_MAX;
+use super::locks::LOCK_BYTES_MAX;
 use super::{Engine, Steps};
 use crate::contents::{Checksum, Contents};
 use crate::damage::is_readable;

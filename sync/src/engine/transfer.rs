@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ranch_api::batch::BATCH_BYTES;
 
 use super::Engine;
+use super::locks::{LOCK_BYTES_MAX, is_lock, is_short_lived};
 use crate::contents::{Contents, HELD_BYTES, WHOLE_BYTES_MAX};
 use crate::damage::is_readable;
 use crate::earlier::fingerprint;
@@ -21,10 +22,8 @@ use crate::trees::{Digest, LocalFile, RemoteFile, Synced};
 
 /// Maximum files in one request.
 const BATCH_FILES: usize = 1_000;
-/// A new scroll that expires within this number of seconds is not downloaded.
-const SHORT_LIFE_S: u64 = 60;
-/// A dry run reads new scrolls of up to these bytes, to find out whether they are locks.
-pub(super) const LOCK_BYTES_MAX: u64 = 256;
+/// Maximum scrolls about which a dry run asks one by one.
+const DESCRIBED_MAX: usize = 50;
 /// The times of modification that a ranch accepts, in milliseconds: the years 1 to 9999.
 const TIMES_MS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
 
@@ -187,9 +186,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             };
             let plain: Vec<_>;
             (to_read, plain) = paths.iter().copied().partition(must_read);
-            for path in plain {
-                (self.report)(Event::Downloaded { path });
-            }
+            self.report_unread(&plain).await?;
             paths = &to_read;
         }
         let wanted =
@@ -199,6 +196,21 @@ impl<L: Local, R: Remote> Engine<L, R> {
             let arrivals = scrolls.into_iter().map(|scroll| scroll.map(Arrival::from));
             self.receive(batch.iter().map(|(path, _)| *path).zip(arrivals))?;
             self.advance(batch.len(), batch.iter().map(|(_, scroll)| scroll.size).sum());
+        }
+        Ok(())
+    }
+
+    /// Reports the downloads of a dry run, apart from the new scrolls that expire soon.
+    async fn report_unread(&mut self, paths: &[&str]) -> Result<(), SyncError> {
+        for path in paths {
+            if paths.len() <= DESCRIBED_MAX
+                && self.state.trees.get(path).local.is_none()
+                && self.remote.describe(path).await?.is_ok_and(|it| is_short_lived(it.ttl_s))
+            {
+                self.fail(path, Failure::Problem(Problem::ExpiresSoon));
+            } else {
+                (self.report)(Event::Downloaded { path });
+            }
         }
         Ok(())
     }
@@ -233,8 +245,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Compares a scroll with its file. Also returns the scroll as the next synced version.
     fn compare(&mut self, path: &str, scroll: &Arrival) -> Result<(Verdict, Synced), Failure> {
         let (row, contents) = (self.state.trees.get(path), &scroll.contents);
-        let is_new = row.local.is_none() && row.synced.is_none();
-        if is_new && scroll.ttl_s.is_some_and(|seconds| seconds <= SHORT_LIFE_S) {
+        if row.local.is_none() && is_lock(path, &contents.held, scroll.ttl_s) {
             return Err(Failure::Problem(Problem::ExpiresSoon));
         }
         let synced = Synced {

@@ -144,19 +144,65 @@ fn a_file_that_was_deleted_while_it_was_ignored_comes_back() {
 #[test]
 fn a_scroll_that_has_expired_does_not_come_back() {
     let setup = setup(&[]);
-    let ttl_s = [("lock", 15), ("claim", 600)].map(|(path, seconds)| (path.to_owned(), seconds));
+    let ttl_s =
+        [("lock", 15), ("claim.md", 3_600)].map(|(path, seconds)| (path.to_owned(), seconds));
     setup.world.tenant.borrow_mut().ttl_s.extend(ttl_s);
     setup.put("lock", "holder");
-    setup.put("claim", "Ann");
+    setup.put("claim.md", "Ann");
     assert_eq!(setup.sync().unwrap().problems["lock"], Problem::ExpiresSoon);
-    setup.save("claim", "Will");
-    for path in ["lock", "claim"] {
+    setup.save("claim.md", "Will");
+    for path in ["lock", "claim.md"] {
         setup.world.tenant.borrow_mut().put(path, None);
     }
     setup.sync().unwrap();
     let copy = setup.folder.files().into_keys().next().unwrap();
     assert!(copy.starts_with("claim (conflict 2026-01-31 "), "{copy}");
     setup.assert_both(&[(&copy, "Will")]);
+}
+
+#[test]
+fn locks_and_short_lived_scrolls_do_not_become_files() {
+    let setup = setup(&[]);
+    for (path, text, ttl_s) in [
+        ("locks/report", "Ann", 86_400),
+        ("plan.md.lock", "Ann", 86_400),
+        ("plan.md", "process 7 on barn", 86_400),
+        ("cache.json", "{}", 300),
+        ("large.json", &"0".repeat(1_000), 300),
+        ("cart.md", "hay", 3_600),
+    ] {
+        setup.world.tenant.borrow_mut().ttl_s.insert(path.to_owned(), ttl_s);
+        setup.put(path, text);
+    }
+    assert_eq!(setup.sync().unwrap().errors(), 0);
+    assert!(setup.folder.files().into_keys().eq(["cart.md"]));
+    let dry_run = setup.world.sync_with(1, Options { dry_run: true, ..Options::default() });
+    assert_eq!(dry_run.unwrap().problems.len(), 5);
+}
+
+#[test]
+fn no_change_of_its_file_reaches_a_lock() {
+    let changes: [fn(&Setup); 3] = [
+        |setup| setup.folder.delete("d/job.txt"),
+        |setup| setup.save("d/job.txt", "Will"),
+        |setup| assert!(setup.folder.move_file("d/job.txt", "e/job.txt")),
+    ];
+    for change in changes {
+        let setup = setup(&[]);
+        let set_ttl =
+            |seconds| setup.world.tenant.borrow_mut().ttl_s.insert("d/job.txt".into(), seconds);
+        // The file comes to exist, as it has with version 0.4.0.
+        set_ttl(3_600);
+        setup.put("d/job.txt", "Ann");
+        setup.sync().unwrap();
+        set_ttl(300);
+        change(&setup);
+        for _ in 0..2 {
+            assert_eq!(setup.sync().unwrap().errors(), 0);
+        }
+        assert_eq!(setup.world.tenant.borrow().read("d/job.txt").unwrap().revision, 1);
+        assert!(!setup.folder.files().contains_key("d/job.txt"));
+    }
 }
 
 #[test]
