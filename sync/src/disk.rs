@@ -317,9 +317,7 @@ impl Local for Disk {
     }
 
     fn remove(&mut self, path: &str, digest: Digest) -> Result<(), Failure> {
-        self.displace(path, digest, None)?;
-        self.remove_empty_folders(path);
-        Ok(())
+        self.displace(path, digest, None)
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), Failure> {
@@ -332,8 +330,20 @@ impl Local for Disk {
         } else {
             source.rename(&old_name, &target, &new_name)?;
         }
-        self.remove_empty_folders(from);
+        self.mark_unflushed(from);
         Ok(())
+    }
+
+    fn has_folder(&self, path: &str) -> bool {
+        self.locate(path).is_ok_and(|(dir, name)| dir.child(&name).is_ok())
+            && (!self.naming.ignores_case || self.has_case_of(path))
+    }
+
+    fn remove_folder(&mut self, path: &str) {
+        if let Some((dir, name)) = self.locate(path).ok().filter(|_| self.has_folder(path)) {
+            // A folder stays if it has a file, such as an ignored one.
+            let _ = self.remove_empty_tree(&dir, path, &name);
+        }
     }
 
     async fn wait_for_editors(&mut self) {

@@ -7,6 +7,8 @@
 mod background;
 mod claims;
 mod connect;
+mod exclusions;
+mod folders;
 mod guard;
 mod hints;
 mod intents;
@@ -32,6 +34,7 @@ use crate::ignore::Ignore;
 use crate::local::{Failure, Local};
 use crate::merge::TEXT_BYTES_MAX;
 use crate::names;
+use crate::plan::folders::FolderMove;
 use crate::plan::{self, Action, Origin};
 use crate::remote::{Identity, Remote};
 use crate::report::{Event, Outcome, Problem, Progress};
@@ -89,6 +92,8 @@ pub struct Engine<L, R> {
     raced: Vec<String>,
     /// The targets of the moves that the ranch has refused.
     refused_moves: BTreeSet<String>,
+    /// The renames that would hand excluded notes to the model.
+    held_folders: Vec<FolderMove>,
     queue: Queue,
     hints: Hints,
 }
@@ -127,6 +132,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             blocked: BTreeMap::new(),
             raced: Vec::new(),
             refused_moves: BTreeSet::new(),
+            held_folders: Vec::new(),
             queue: Queue::default(),
             hints: Hints::default(),
         })
@@ -179,7 +185,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Makes the next run try failed actions again, and returns whether there are any.
     pub fn forget_failures(&mut self) -> bool {
         self.refused_moves.clear();
-        !std::mem::take(&mut self.failed).is_empty()
+        let (failed, held) =
+            (std::mem::take(&mut self.failed), std::mem::take(&mut self.held_folders));
+        !failed.is_empty() || !held.is_empty()
     }
 
     /// The revision up to which the engine knows the changes of the tenant.
@@ -281,10 +289,15 @@ impl<L: Local, R: Remote> Engine<L, R> {
         if self.spare_locks(&steps).await? {
             steps = self.plan(&origins);
         }
+        if self.hold_excluded(&steps).await? {
+            steps = self.plan(&origins);
+        }
         origins = self.find_origins(&steps).await?;
         if self.confirm_known(&steps) || !origins.is_empty() {
             steps = self.plan(&origins);
         }
+        self.plan_local_folders(&mut steps).await?;
+        self.plan_remote_folders(&mut steps).await?;
         Ok(steps)
     }
 
@@ -318,6 +331,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
             } else if let Some(Err(error)) = is_creation.then(check_path) {
                 let reason = error.to_string();
                 self.blocked.insert(path.to_owned(), Problem::InvalidPath { reason });
+            } else if let Some(problem) = self.held_back(&action, path) {
+                self.blocked.insert(path.to_owned(), problem);
             } else if !self.failed.contains_key(path) {
                 steps.push((action, path.to_owned()));
             }
@@ -344,9 +359,14 @@ impl<L: Local, R: Remote> Engine<L, R> {
             Action::RemoveLocal => paths.iter().for_each(|path| self.remove_local(path)),
             Action::Evict => self.evict(&paths)?,
             Action::SetAside => self.set_aside(&paths)?,
+            Action::Announce { is_kept } => self.announce(&paths, *is_kept).await?,
             Action::DeleteRemote => self.delete_remote(&paths).await?,
-            Action::MoveRemote { folders, .. } => self.move_remote(folders.as_ref(), steps).await?,
+            Action::MoveRemote { folders, .. } => {
+                self.move_remote(folders.as_deref(), steps).await?;
+            }
+            Action::Follow { from } => self.follow(from, path),
             Action::MoveLocal { .. } => self.move_local(steps)?,
+            Action::RemoveFolder => paths.iter().for_each(|path| self.remove_folder(path)),
             Action::SetExecutable(bit) => paths.iter().for_each(|it| self.set_executable(it, *bit)),
             Action::Upload => self.upload(&paths).await?,
             Action::Download => self.download(&paths).await?,

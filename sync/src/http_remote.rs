@@ -31,6 +31,8 @@ const CLUSTER_VERSION_MIN: u32 = 5;
 /// Duration of a long poll. Proxies end a silent request after a minute.
 const POLL: Duration = Duration::from_secs(50);
 const VERSIONS_LISTED: u64 = 200;
+/// Distinguishes the refusal to expose excluded scrolls from the other conflicts of a move.
+const EXCLUDED: &str = "is excluded from the search by meaning";
 
 #[derive(Deserialize)]
 struct Poll {
@@ -123,6 +125,15 @@ impl HttpRemote {
     fn path_of(&self, address: &str) -> Option<String> {
         let at = Coordinate::parse(address).ok()?;
         at.path()?.strip_prefix(&self.location.prefix).map(str::to_owned)
+    }
+
+    async fn request_move(&self, from: &str, to: &str, dry_run: bool) -> Result<(), ClientError> {
+        let (from, to) = (self.address(from), self.address(to));
+        let mut pairs = vec![("from", from.as_str()), ("to", to.as_str())];
+        pairs.extend(dry_run.then_some(("dry_run", "true")));
+        let (method, endpoint) = (Method::POST, "move");
+        let request = RangeRequest { method, endpoint, argument: None, pairs, verb: "moving" };
+        self.client.run_range(request, |_| ()).await.map(drop)
     }
 
     async fn download(&self, path: &str, version: RemoteFile) -> Result<Bytes, ClientError> {
@@ -275,18 +286,24 @@ impl Remote for HttpRemote {
     }
 
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError> {
-        let (from, to) = (self.address(from), self.address(to));
-        let request = RangeRequest {
-            method: Method::POST,
-            endpoint: "move",
-            argument: None,
-            pairs: vec![("from", from.as_str()), ("to", to.as_str())],
-            verb: "moving",
-        };
-        match self.client.run_range(request, |_| ()).await {
+        match self.request_move(from, to, false).await {
             Err(error) if error.is_conflict() => Ok(Err(Failure::Changed)),
-            moved => separate(moved.map(drop)),
+            moved => separate(moved),
         }
+    }
+
+    async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError> {
+        match self.request_move(&format!("{from}/"), &format!("{to}/"), true).await {
+            Err(ClientError::Refused { detail, .. }) if detail.contains(EXCLUDED) => Ok(true),
+            tried => separate(tried).map(|_| false),
+        }
+    }
+
+    async fn publish(&mut self, path: &str, contents: Bytes) -> Result<(), ClientError> {
+        let actions = [Action::Write(Contents::new(contents)), Action::Delete];
+        let ops = actions.map(|action| Op::new(action, self.address(path)));
+        let results = self.client.change_many(&ops, "uploading changes").await;
+        results.into_iter().try_for_each(|result| separate(result).map(drop))
     }
 
     async fn history(&mut self, path: &str) -> Result<Option<Vec<Version>>, ClientError> {

@@ -133,6 +133,12 @@ pub trait Local {
     /// Renames a file unless the target exists.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), Failure>;
 
+    /// Whether a folder exists, in this spelling.
+    fn has_folder(&self, path: &str) -> bool;
+
+    /// Removes a folder and the folders in it, as far as they are empty.
+    fn remove_folder(&mut self, path: &str);
+
     /// Waits as long as an editor needs to replace a file.
     async fn wait_for_editors(&mut self);
 

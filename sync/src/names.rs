@@ -148,6 +148,11 @@ pub fn folders_of(path: &str) -> impl DoubleEndedIterator<Item = &str> {
     path.match_indices('/').map(|(end, _)| &path[..end])
 }
 
+/// Whether a path is in a folder, at any depth.
+pub fn is_inside(path: &str, folder: &str) -> bool {
+    path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
+}
+
 /// [`folders_of`] a path, and then the path.
 pub fn prefixes_of(path: &str) -> impl Iterator<Item = &str> {
     folders_of(path).chain([path])

@@ -6,6 +6,7 @@
 //! No plan deletes what the sync cannot see: ignored, unreadable or linked entries, and scrolls
 //! outside the scope of the key.
 
+pub(crate) mod folders;
 mod moves;
 mod places;
 mod protected;
@@ -20,6 +21,7 @@ use crate::ignore::Ignore;
 use crate::names::{self, Naming};
 use crate::report::{Problem, Side};
 use crate::trees::{Digest, Row, Trees};
+pub(crate) use moves::is_single_move;
 pub use step::Step;
 
 /// Everything that a plan depends on.
@@ -68,15 +70,25 @@ pub enum Action {
     Evict,
     /// Rename the file to a conflict copy.
     SetAside,
+    /// Tell the other computers whether a folder that loses its last file still exists.
+    Announce {
+        is_kept: bool,
+    },
     DeleteRemote,
     /// With `folders`, the move is part of the move of one whole folder to another.
     MoveRemote {
-        folders: Option<(String, String)>,
+        folders: Option<Box<(String, String)>>,
+        from: String,
+    },
+    /// Move a new file into the folder that the other side has renamed.
+    Follow {
         from: String,
     },
     MoveLocal {
         from: Origin,
     },
+    /// Remove a folder if it is empty.
+    RemoveFolder,
     SetExecutable(bool),
     Upload,
     /// Read the scroll. Then write the file, merge the two, or keep both.
@@ -89,6 +101,7 @@ impl Action {
         match self {
             Self::Rebase { from }
             | Self::MoveRemote { from, .. }
+            | Self::Follow { from }
             | Self::MoveLocal { from: Origin { path: from, .. } } => Some(from),
             _ => None,
         }

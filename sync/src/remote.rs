@@ -183,6 +183,12 @@ pub trait Remote {
     /// Moves a scroll, or a folder if both paths end with `/`, unless a target exists.
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError>;
 
+    /// Whether the move of a folder would end its exclusion from the search by meaning.
+    async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError>;
+
+    /// Writes a scroll and deletes it, so that only the history has it. A refusal is no error.
+    async fn publish(&mut self, path: &str, contents: Bytes) -> Result<(), ClientError>;
+
     /// The latest versions of a scroll, newest first; `None` if the key may not read them.
     async fn history(&mut self, path: &str) -> Result<Option<Vec<Version>>, ClientError>;
 

@@ -122,6 +122,11 @@ pub enum Problem {
     ReadOnlyKey,
     #[error("the ranch refuses it: {reason}")]
     Refused { reason: String },
+    #[error(
+        "{from} has notes that are excluded from the search by meaning, and the model would get \
+         them in {to}. Have an administrator exclude that folder too, or move the notes back"
+    )]
+    Excluded { from: String, to: String },
     #[error("its transfer has stopped, and the next sync continues it: {reason}")]
     Interrupted { reason: String },
     #[error("the downloaded bytes differ from those in the ranch; check your proxy and your disk")]

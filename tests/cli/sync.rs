@@ -1,6 +1,7 @@
 //! `ranch sync` with a real cluster. The crate `ranch-sync` has the seeded tests of its engine.
 
 mod everyday;
+mod large;
 mod processes;
 mod secrets;
 mod status;

@@ -96,28 +96,26 @@ impl Disk {
         fs::read_dir(self.path.join(names::folders_of(path).next_back().unwrap_or_default()))
     }
 
+    /// Whether the names on the disk have the case of a path.
+    pub(super) fn has_case_of(&self, path: &str) -> bool {
+        names::prefixes_of(path).all(|prefix| {
+            let mut entries = self.list_parent(prefix).into_iter().flatten().flatten();
+            entries.any(|entry| entry.file_name() == self.spelling(prefix))
+        })
+    }
+
     /// Removes a folder that has only empty folders in it.
-    fn remove_empty_tree(&self, parent: &Dir, path: &str, name: &str) -> io::Result<()> {
+    pub(super) fn remove_empty_tree(&self, parent: &Dir, path: &str, name: &str) -> io::Result<()> {
         let dir = parent.child(name)?;
         let on_disk: Vec<_> = names::prefixes_of(path).map(|it| self.spelling(it)).collect();
         for entry in fs::read_dir(self.path.join(on_disk.join("/")))? {
             let inner = entry?.file_name().to_string_lossy().into_owned();
             if dir.child(&inner).is_ok() {
-                self.remove_empty_tree(&dir, &format!("{path}/{inner}"), &inner)?;
+                // If this folder stays, the removal of the outer one fails.
+                let _ = self.remove_empty_tree(&dir, &format!("{path}/{inner}"), &inner);
             }
         }
         parent.remove_dir(name)
-    }
-
-    /// Removes the folders that have become empty because a file has left its path.
-    pub(super) fn remove_empty_folders(&mut self, path: &str) {
-        self.mark_unflushed(path);
-        for folder in names::folders_of(path).rev() {
-            if self.open_parent(folder).and_then(|it| it.remove_dir(self.spelling(folder))).is_err()
-            {
-                break;
-            }
-        }
     }
 
     pub(super) fn mark_unflushed(&mut self, path: &str) {

@@ -13,7 +13,7 @@ use prost::Message;
 use super::Engine;
 use super::pull::Update;
 use super::transfer::batches;
-use crate::contents::WHOLE_BYTES_MAX;
+use crate::contents::{HELD_BYTES, WHOLE_BYTES_MAX};
 use crate::earlier::fingerprint;
 use crate::error::SyncError;
 use crate::local::{Failure, Local};
@@ -68,7 +68,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         for (path, row) in self.state.trees.iter() {
             let Some(claim) = Claim::of(path, row) else { continue };
             match scrolls.get_key_value(path) {
-                Some((path, scroll)) if self.is_after_restore(scroll.revision) => {
+                Some((path, scroll)) if scroll.revision > self.last_before_restore() => {
                     rivals.push((*path, *scroll));
                     own.push(claim);
                 }
@@ -128,16 +128,29 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// The greatest claim that folders have published since the restore, for each fingerprint.
     async fn read_claims(&mut self) -> Result<HashMap<u64, Claim>, SyncError> {
         let mut claims = Vec::new();
-        for version in self.remote.history(CLAIMS_PATH).await?.unwrap_or_default() {
-            if let Some(size) = version.size.filter(|_| self.is_after_restore(version.revision)) {
-                let version = RemoteFile { revision: version.revision, size };
-                let contents = self.remote.read_version(CLAIMS_PATH, version).await?;
-                let published = contents.and_then(|contents| Claims::decode(contents).ok());
-                claims.extend(published.unwrap_or_default().claims);
-            }
+        for (_, contents) in self.read_published(CLAIMS_PATH, self.last_before_restore()).await? {
+            claims.extend(Claims::decode(contents).unwrap_or_default().claims);
         }
         claims.sort_unstable();
         Ok(claims.into_iter().map(|claim| (claim.fingerprint, claim)).collect())
+    }
+
+    /// The versions of a scroll after a revision, oldest first, with their revisions.
+    pub(super) async fn read_published(
+        &mut self,
+        path: &str,
+        after: u64,
+    ) -> Result<Vec<(u64, Bytes)>, SyncError> {
+        let (history, mut found) = (self.remote.history(path).await?, Vec::new());
+        for version in history.unwrap_or_default().into_iter().rev() {
+            let is_wanted = |size: &u64| version.revision > after && *size <= HELD_BYTES;
+            if let Some(size) = version.size.filter(is_wanted) {
+                let version = RemoteFile { revision: version.revision, size };
+                let contents = self.remote.read_version(path, version).await?;
+                found.extend(contents.map(|contents| (version.revision, contents)));
+            }
+        }
+        Ok(found)
     }
 
     /// `revision` is that of a scroll which an interrupted run has left, or else 0.
@@ -156,7 +169,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// Writes or deletes a scroll that is not in the trees, and so needs no intent.
-    async fn write_one(
+    pub(super) async fn write_one(
         &mut self,
         path: &str,
         contents: Option<Bytes>,

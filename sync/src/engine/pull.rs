@@ -51,9 +51,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
         !changes.changes.iter().all(|change| is_synced(&self.state.trees, change))
     }
 
-    /// Whether a tenant that has skipped revisions has used this one after the skip.
-    pub(super) fn is_after_restore(&self, revision: u64) -> bool {
-        revision > self.state.head.latest + REVISION_STEP_MAX
+    /// A tenant that has skipped revisions has used all higher ones after the skip.
+    pub(super) fn last_before_restore(&self) -> u64 {
+        self.state.head.latest + REVISION_STEP_MAX
     }
 
     pub(super) async fn pull(&mut self) -> Result<(), SyncError> {

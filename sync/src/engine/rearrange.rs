@@ -102,6 +102,18 @@ impl<L: Local, R: Remote> Engine<L, R> {
         Ok(())
     }
 
+    pub(super) fn follow(&mut self, from: &str, to: &str) {
+        if self.rename_file(from, to, to) {
+            (self.report)(Event::Moved { side: Side::Local, from, to });
+        }
+    }
+
+    pub(super) fn remove_folder(&mut self, path: &str) {
+        if !self.options.dry_run {
+            self.local.remove_folder(path);
+        }
+    }
+
     /// Returns whether the file was renamed. A failure is recorded for the path `planned`.
     fn rename_file(&mut self, from: &str, to: &str, planned: &str) -> bool {
         if self.options.dry_run {

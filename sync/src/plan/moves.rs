@@ -1,8 +1,9 @@
 //! Turns pairs of a deletion and a creation into moves. A wrong pair loses nothing: the scroll gets
 //! the history of another one, and its contents are compared afterwards like those of any scroll.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use super::folders::scrolls_below;
 use super::{Action, Input, Plan};
 use crate::names;
 use crate::trees::{Digest, Row, Trees};
@@ -69,46 +70,16 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
             false
         });
     }
-    let whole = whole_folders(trees, &moves);
     for (from, to) in moves {
-        let folders = changed_folders(from, to).filter(|folders| whole.contains(folders));
-        let folders = folders.map(|(from, to)| (from.to_owned(), to.to_owned()));
-        plan.actions.insert(to, Action::MoveRemote { folders, from: from.to_owned() });
+        plan.actions.insert(to, Action::MoveRemote { folders: None, from: from.to_owned() });
     }
 }
 
 /// Whether the ranch would move just this scroll to just this path. It also moves the scrolls below
 /// the source, and takes a target with scrolls below it for a folder.
-fn is_single_move(trees: &Trees, from: &str, to: &str) -> bool {
-    !is_inside(to, from) && scrolls_below(trees, from) == 0 && scrolls_below(trees, to) == 0
-}
-
-fn is_inside(path: &str, folder: &str) -> bool {
-    names::folders_of(path).any(|outer| outer == folder)
-}
-
-fn scrolls_below(trees: &Trees, folder: &str) -> usize {
-    trees.below(folder).filter(|(_, row)| row.remote.is_some()).count()
-}
-
-/// The folders that differ between two paths with the same end: `a` and `b` for `a/c/d` and
-/// `b/c/d`.
-fn changed_folders<'a>(from: &'a str, to: &'a str) -> Option<(&'a str, &'a str)> {
-    let folders = names::folders_of(from).rev().zip(names::folders_of(to).rev());
-    folders.take_while(|(old, new)| from[old.len()..] == to[new.len()..]).last()
-}
-
-/// The pairs of folders between which all scrolls move, so that one request can move them.
-fn whole_folders<'a>(trees: &Trees, moves: &[(&'a str, &'a str)]) -> BTreeSet<(&'a str, &'a str)> {
-    let mut counts = BTreeMap::<_, usize>::new();
-    for folders in moves.iter().filter_map(|&(from, to)| changed_folders(from, to)) {
-        *counts.entry(folders).or_default() += 1;
-    }
-    // Another move into the source folder could be carried out first, and then be moved along.
-    let filled: BTreeSet<_> = moves.iter().flat_map(|(_, to)| names::folders_of(to)).collect();
-    counts
-        .retain(|(from, _), count| !filled.contains(from) && scrolls_below(trees, from) == *count);
-    counts.into_keys().collect()
+pub fn is_single_move(trees: &Trees, from: &str, to: &str) -> bool {
+    let is_folder = |path| scrolls_below(trees, path).next().is_some();
+    !names::is_inside(to, from) && !is_folder(from) && !is_folder(to)
 }
 
 /// Renames the files of moved scrolls, so that their edits move along.

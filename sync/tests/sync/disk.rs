@@ -92,6 +92,8 @@ fn removed_and_replaced_files_go_to_the_trash() {
         assert_eq!(disk.remove("d/a.md", Digest::of(b"other")), Err(Failure::Changed));
         disk.remove("d/a.md", Digest::of(version.as_bytes())).unwrap();
     }
+    assert!(disk.has_folder("d"));
+    disk.remove_folder("d");
     assert!(!folder.path().join("d").exists());
     folder.save("run.sh", b"old", true);
     let script = folder.path().join("run.sh");

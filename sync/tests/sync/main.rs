@@ -8,6 +8,7 @@ mod accidents;
 mod attributes;
 #[cfg(unix)]
 mod disk;
+mod folders;
 mod merges;
 mod notes;
 mod protection;

@@ -1,10 +1,12 @@
 //! R20: what a tenant or a text excludes never reaches the model.
 
+use std::fs;
+
 use ranch_chaos::Cluster;
 use ranch_chaos::ranch::START_LIMIT;
 
 use super::{Farm, HORSES, MACHINES, is_settled, paths};
-use crate::support::{cli, refusal};
+use crate::support::{cli, refusal, stdout};
 
 const DIARY: &str = "The pony costs all our cash.";
 
@@ -41,6 +43,26 @@ async fn excluded_folders_stay_excluded() {
     farm.run("tenant set will --embeddings-include villa/").await;
     assert_eq!(paths(&farm.settled("money").await)[0], "villa/private/new");
     farm.run("verify-state").await;
+}
+
+#[tokio::test]
+async fn a_sync_holds_back_the_rename_of_an_excluded_folder() {
+    let farm = Farm::start(1).await;
+    farm.run("tenant set will --embeddings-exclude private/").await;
+    farm.write(&farm.key, &[("private/a.md", DIARY), ("private/b.md", HORSES)]).await;
+    let vault = farm.ranch.dir().join("folders/vault");
+    let sync =
+        async || cli(&farm.ranch, &farm.key, ["sync", vault.to_str().unwrap(), "--init"]).await;
+    stdout(&sync().await);
+    fs::rename(vault.join("private"), vault.join("diary")).unwrap();
+    fs::rename(vault.join("diary/b.md"), vault.join("diary/c.md")).unwrap();
+    fs::write(vault.join("diary/new.md"), MACHINES).unwrap();
+    let message = refusal(&sync().await);
+    assert!(message.contains("diary/new.md: private has notes that are excluded"), "{message}");
+    farm.run("tenant set will --embeddings-exclude diary/").await;
+    stdout(&sync().await);
+    farm.settled("pony").await;
+    assert!(farm.model.take("passage: ").is_empty());
 }
 
 #[tokio::test]

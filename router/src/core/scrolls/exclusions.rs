@@ -84,6 +84,7 @@ pub async fn check_transfer(
         }
         let sources = sources(call, caller, &range.phext, rename.pattern(), rule).await?;
         if let Some(source) = sources.iter().find(|source| is_exposed(source)) {
+            // A sync recognizes this refusal by its first words.
             let reason = format!(
                 "{source} is excluded from the search by meaning, and the model would get it at \
                  its new address; have an administrator exclude that address too, or move single \

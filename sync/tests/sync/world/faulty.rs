@@ -189,6 +189,14 @@ impl<F: Syncable> Remote for FaultyRemote<F> {
         self.request(|tenant| tenant.rename(from, to))
     }
 
+    async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError> {
+        self.request(|tenant| tenant.would_expose(from, to))
+    }
+
+    async fn publish(&mut self, path: &str, contents: Bytes) -> Result<(), ClientError> {
+        self.request(|tenant| [Some(&contents[..]), None].map(|it| tenant.put(path, it))).map(drop)
+    }
+
     async fn history(&mut self, path: &str) -> Result<Option<Vec<Version>>, ClientError> {
         self.request(|tenant| Some(tenant.history(path)))
     }
@@ -278,6 +286,16 @@ impl<F: Syncable> Local for FaultyLocal<F> {
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), Failure> {
         self.on_file(|local| local.rename(from, to))
+    }
+
+    fn has_folder(&self, path: &str) -> bool {
+        self.inner.has_folder(path)
+    }
+
+    fn remove_folder(&mut self, path: &str) {
+        if self.link.step() {
+            self.inner.remove_folder(path);
+        }
     }
 
     async fn wait_for_editors(&mut self) {

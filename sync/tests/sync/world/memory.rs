@@ -271,6 +271,12 @@ impl Local for MemoryFolder {
         self.0.borrow_mut().rename(from, to, true).then_some(()).ok_or(Failure::Changed)
     }
 
+    fn has_folder(&self, path: &str) -> bool {
+        self.0.borrow().files.keys().any(|file| names::is_inside(file, path))
+    }
+
+    fn remove_folder(&mut self, _: &str) {}
+
     async fn wait_for_editors(&mut self) {}
 
     fn read_state(&mut self) -> Result<Vec<u8>, SyncError> {

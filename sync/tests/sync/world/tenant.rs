@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ranch_sync::local::Failure;
+use ranch_sync::names::is_inside;
 use ranch_sync::remote::{
     Attributes, Change, Changes, Identity, LargeWrite, Metadata, Scroll, ScrollWrite, Version,
 };
@@ -33,6 +34,8 @@ pub struct Tenant {
     pub ttl_s: BTreeMap<String, u64>,
     /// Paths that the key may read but not write.
     pub read_only: Vec<String>,
+    /// Folders that are excluded from the search by meaning.
+    pub excluded: Vec<String>,
     /// The bytes that open uploads have received.
     pub uploads: BTreeMap<(String, Checksum), Vec<u8>>,
     /// Bytes of contents that syncs have sent or received.
@@ -56,6 +59,7 @@ impl Default for Tenant {
             time: 0,
             ttl_s: BTreeMap::new(),
             read_only: Vec::new(),
+            excluded: Vec::new(),
             uploads: BTreeMap::new(),
             transferred: 0,
             forgotten: 0,
@@ -172,6 +176,13 @@ impl Tenant {
             self.put(source, None);
         }
         Ok(())
+    }
+
+    pub fn would_expose(&self, from: &str, to: &str) -> bool {
+        let is_excluded = |path: &str| self.excluded.iter().any(|folder| is_inside(path, folder));
+        let files = self.files();
+        let mut sources = files.keys().filter(|path| is_inside(path, from) && is_excluded(path));
+        sources.any(|path| !is_excluded(&format!("{to}{}", &path[from.len()..])))
     }
 
     /// Drops all earlier versions and all deletions.

@@ -1,0 +1,146 @@
+//! Folders that are emptied, deleted or renamed.
+
+use std::fs;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use ranch_sync::names::Naming;
+use ranch_sync::{Deletions, Options, Outcome, Problem};
+
+use crate::world::folder::{DiskFolder, Folder as _};
+use crate::world::{CLIENT, World};
+
+/// Two folders on a disk that are in step.
+struct Setup(Rc<World<DiskFolder>>);
+
+impl Setup {
+    fn new(paths: &[&str]) -> Self {
+        let setup = Self(World::new(0, Naming::default()));
+        for path in paths {
+            setup.0.write(0, path, path.as_bytes());
+        }
+        setup.sync(&[0, 1]);
+        setup
+    }
+
+    /// Returns the last outcome.
+    fn sync(&self, order: &[usize]) -> Outcome {
+        let options = || Options { deletions: Deletions::Allow(usize::MAX), ..Options::default() };
+        order.iter().fold(Outcome::default(), |_, who| self.0.sync_with(*who, options()).unwrap())
+    }
+
+    fn path(&self, who: usize, path: &str) -> PathBuf {
+        self.0.machines[who].folder.path().join(path)
+    }
+
+    /// Renames a file or folder in the first folder, and leaves its parent in place.
+    fn rename(&self, from: &str, to: &str) {
+        fs::create_dir_all(self.path(0, to).parent().unwrap()).unwrap();
+        fs::rename(self.path(0, from), self.path(0, to)).unwrap();
+    }
+
+    fn scrolls(&self) -> Vec<String> {
+        self.0.tenant.borrow().files().into_keys().collect()
+    }
+
+    #[track_caller]
+    fn assert_everywhere(&self, paths: &[&str]) {
+        assert_eq!(self.scrolls(), paths);
+        for machine in &self.0.machines {
+            assert_eq!(machine.folder.files(), self.0.tenant.borrow().files());
+        }
+    }
+}
+
+#[test]
+fn an_emptied_folder_stays_and_a_deleted_one_goes() {
+    let setup = Setup::new(&["inbox/a.md", "drafts/b.md", "agent/c.md", "old/d/e.md", "old/f.md"]);
+    fs::remove_file(setup.path(0, "inbox/a.md")).unwrap();
+    setup.rename("drafts/b.md", "done/b.md");
+    setup.0.tenant.borrow_mut().put("agent/c.md", None);
+    fs::remove_dir_all(setup.path(0, "old")).unwrap();
+    setup.0.write(1, "drafts/new.md", b"new");
+    setup.sync(&[0, 1, 0]);
+    setup.assert_everywhere(&["done/b.md", "drafts/new.md"]);
+    for who in [0, 1] {
+        let exists = ["inbox", "agent", "old"].map(|folder| setup.path(who, folder).exists());
+        assert_eq!(exists, [true, true, false], "{who}");
+    }
+}
+
+#[test]
+fn a_new_note_follows_a_renamed_folder_in_either_order() {
+    for order in [[0, 1, 0], [1, 0, 1]] {
+        for (notes, to) in
+            [(&["p/old/a.md", "p/old/d/b.md"][..], "p/new"), (&["p/old/a.md"], "q/old")]
+        {
+            let setup = Setup::new(&[notes, &["q/z.md"]].concat());
+            setup.rename("p/old", to);
+            setup.0.write(1, "p/old/e/new.md", b"new");
+            setup.sync(&order);
+            let moved = notes.iter().chain(&["p/old/e/new.md"]).map(|it| it.replace("p/old", to));
+            let moved: Vec<_> = moved.chain(["q/z.md".to_owned()]).collect();
+            setup.assert_everywhere(&moved.iter().map(String::as_str).collect::<Vec<_>>());
+            let exists =
+                ["p", "p/old"].map(|folder| [0, 1].map(|it| setup.path(it, folder).exists()));
+            assert_eq!(exists, [[true; 2], [false; 2]], "{order:?} {to}");
+        }
+    }
+}
+
+#[test]
+fn a_new_note_follows_neither_single_notes_nor_into_a_place_for_programs() {
+    let setup = Setup::new(&["inbox/a.md", "done/b.md", "tools/a.md"]);
+    for (from, to) in [("inbox/a.md", "done/a.md"), ("tools/", ".tools/")] {
+        setup.0.tenant.borrow_mut().rename(from, to).unwrap();
+    }
+    setup.0.write(0, "inbox/new.md", b"new");
+    setup.0.write(0, "tools/hooks/run", b"run");
+    setup.sync(&[0, 1]);
+    let expected = [".tools/a.md", "done/a.md", "done/b.md", "inbox/new.md", "tools/hooks/run"];
+    setup.assert_everywhere(&expected);
+}
+
+#[test]
+fn a_lock_stays_when_its_folder_is_renamed() {
+    let setup = Setup::new(&["old/a.md", "old/b.md"]);
+    setup.0.tenant.borrow_mut().ttl_s.insert("old/lock".to_owned(), 300);
+    setup.0.write(CLIENT, "old/lock", b"Ann");
+    setup.rename("old", "new");
+    setup.sync(&[0, 1]);
+    assert_eq!(setup.scrolls(), ["new/a.md", "new/b.md", "old/lock"]);
+    assert!(!setup.path(1, "old").exists());
+}
+
+#[test]
+fn the_rename_of_an_excluded_folder_waits_until_its_new_name_is_excluded() {
+    for notes in [&["private/a.md"][..], &["private/a.md", "private/b.md", "private/d/c.md"]] {
+        let setup = Setup::new(notes);
+        setup.0.tenant.borrow_mut().excluded.push("private".to_owned());
+        setup.rename("private", "diary");
+        assert!(setup.0.machines[0].folder.save("diary/a.md", b"edited", false));
+        setup.0.write(0, "diary/new.md", b"new");
+        let problems = setup.sync(&[0, 0]).problems;
+        assert!(matches!(problems["diary/new.md"], Problem::Excluded { .. }), "{problems:?}");
+        assert_eq!(setup.scrolls(), notes);
+        setup.0.tenant.borrow_mut().excluded.push("diary".to_owned());
+        assert!(setup.sync(&[0]).problems.is_empty());
+        assert_eq!(setup.0.tenant.borrow().files(), setup.0.machines[0].folder.files());
+    }
+}
+
+#[test]
+fn a_single_note_may_leave_an_excluded_folder() {
+    let setup = Setup::new(&["private/a.md"]);
+    setup.0.tenant.borrow_mut().excluded.push("private".to_owned());
+    setup.rename("private/a.md", "public/a.md");
+    setup.sync(&[0, 1]);
+    setup.assert_everywhere(&["public/a.md"]);
+
+    setup.0.write(0, "private/b.md", b"b");
+    setup.sync(&[0]);
+    setup.0.tenant.borrow_mut().rename("private/b.md", "shared/b.md").unwrap();
+    setup.0.write(0, "private/new.md", b"new");
+    setup.sync(&[0, 1]);
+    setup.assert_everywhere(&["private/new.md", "public/a.md", "shared/b.md"]);
+}
