@@ -393,7 +393,7 @@ impl UsageRow {
     /// Adds what a backup does not contain to that report: the history and the uploads.
     pub(crate) fn fill_history(&self, usage: &mut Usage) {
         usage.history_bytes = self.history_bytes();
-        usage.upload_bytes = self.contents.upload_bytes;
+        usage.upload_bytes = self.contents.reserved_bytes;
         usage.history_complete_from = self.history_complete_from();
         let totals = self.change_totals();
         if totals.history_start > 0 && totals.history_start == usage.history_complete_from {

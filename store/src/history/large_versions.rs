@@ -8,7 +8,7 @@
 //! ```
 
 use prost::Message;
-use ranch_proto::keys::{self, ContentsKeys, Kind};
+use ranch_proto::keys::{self, ContentsKeys};
 use ranch_proto::parts::part_bytes_min;
 use ranch_proto::value::{INLINE_MAX, TextRows};
 
@@ -17,7 +17,8 @@ use crate::error::StateError;
 use crate::scrolls::contents::Contents;
 use crate::scrolls::contents::rows::{MISCOUNTED, decode_row, encode_row};
 
-/// The rank of the source of a move. Dropping it frees little while the target has its bytes.
+/// The rank of the source of a move while the contents of its target have its rows. Dropping it
+/// would free nothing, and the move could not be undone.
 const MOVED_RANK: u8 = u8::MAX;
 
 /// A version that owns its text. The key has the revision that replaced it.
@@ -77,10 +78,29 @@ impl LargeVersion {
 
 impl Contents<'_> {
     /// Adds a large version that was replaced at `until`.
-    pub(super) fn index_version(&mut self, version: &LargeVersion, until: u64, is_moved: bool) {
-        let rank = if is_moved { MOVED_RANK } else { rank(version.length) };
-        self.rows.put(self.keys.large_version(rank, until), encode_row(version), self.batch);
-        self.totals.large_versions += 1;
+    pub(super) fn index_version(&mut self, version: &LargeVersion, until: u64) {
+        self.put_version(version, rank(version.length), until);
+    }
+
+    /// Adds the source of a move, which is not dropped before the contents of its target.
+    pub(super) fn index_moved_version(
+        &mut self,
+        version: &LargeVersion,
+        until: u64,
+        target: u64,
+    ) -> Result<(), StateError> {
+        self.put_version(version, MOVED_RANK, until);
+        self.set_source(target, until)
+    }
+
+    /// Lets the source of a move be dropped like any other version, if the history still has it.
+    pub(super) fn rank_moved_version(&mut self, until: u64) -> Result<(), StateError> {
+        let key = self.keys.large_version(MOVED_RANK, until);
+        if let Some(version) = self.rows.read_row(&key, decode_row::<LargeVersion>)? {
+            self.delete_version(key);
+            self.index_version(&version, until);
+        }
+        Ok(())
     }
 
     /// Removes a version, if the index has it.
@@ -88,25 +108,36 @@ impl Contents<'_> {
         if self.totals.large_versions > 0
             && let Some(key) = find(&*self.rows, self.keys, length, until)?
         {
-            self.rows.delete(key, self.batch);
-            self.totals.large_versions -= 1;
+            self.delete_version(key);
         }
         Ok(())
     }
 
-    /// Removes the first version, and returns it with the revision that replaced it. The index must
-    /// not be empty.
-    pub(super) fn take_largest_version(&mut self) -> Result<(LargeVersion, u64), StateError> {
+    /// Removes the first version that may be dropped, and returns it with the revision that
+    /// replaced it.
+    pub(super) fn take_largest_version(
+        &mut self,
+    ) -> Result<Option<(LargeVersion, u64)>, StateError> {
+        let bounds = (self.keys.large_version(0, 0), self.keys.large_version(MOVED_RANK, 0));
         let mut first = None;
-        self.rows.read_each(self.keys.bounds(Kind::LargeVersion), |key, row| {
-            first = Some((key.to_vec(), decode_row(row)?));
+        self.rows.read_each(bounds, |key, row| {
+            first = Some((key.to_vec(), decode_row::<LargeVersion>(row)?));
             Ok(false)
         })?;
-        let (key, version) = first.ok_or(MISCOUNTED)?;
+        let Some((key, version)) = first else { return Ok(None) };
         let until = keys::last_number(&key).map_err(|_| MISCOUNTED)?;
+        self.delete_version(key);
+        Ok(Some((version, until)))
+    }
+
+    fn put_version(&mut self, version: &LargeVersion, rank: u8, until: u64) {
+        self.rows.put(self.keys.large_version(rank, until), encode_row(version), self.batch);
+        self.totals.large_versions += 1;
+    }
+
+    fn delete_version(&mut self, key: Vec<u8>) {
         self.rows.delete(key, self.batch);
         self.totals.large_versions -= 1;
-        Ok((version, until))
     }
 }
 

@@ -192,15 +192,25 @@ impl Change {
         if before.contents > 0 { contents.release(before.contents) } else { Ok(()) }
     }
 
-    /// Adds the replaced version to the large ones, if dropping it can free anything.
-    fn index_if_large(&self, scroll: &[u8], contents: &mut Contents<'_>) -> Result<(), StateError> {
+    /// Adds the replaced version to the large ones, unless a scroll has the same contents. `target`
+    /// is the number of the contents that a move has made of it, or 0.
+    fn index_if_large(
+        &self,
+        scroll: &[u8],
+        target: u64,
+        contents: &mut Contents<'_>,
+    ) -> Result<(), StateError> {
         let (length, Some((old, text))) = (self.kept_bytes(), &self.old) else { return Ok(()) };
         let Some(rows) = self.kept_rows().filter(|_| is_large(length)) else { return Ok(()) };
-        if !contents.has_scroll_with(StoredText::new(&self.scroll, rows, length))? {
-            let revision = if matches!(text, OldText::Dropped(_)) { 0 } else { old.revision };
-            let version = LargeVersion::new(scroll, rows, length, revision);
-            contents.index_version(&version, self.revision, self.is_moved);
+        if contents.has_scroll_with(StoredText::new(&self.scroll, rows, length))? {
+            return Ok(());
         }
+        let revision = if matches!(text, OldText::Dropped(_)) { 0 } else { old.revision };
+        let version = LargeVersion::new(scroll, rows, length, revision);
+        if target > 0 {
+            return contents.index_moved_version(&version, self.revision, target);
+        }
+        contents.index_version(&version, self.revision);
         Ok(())
     }
 }
@@ -257,9 +267,13 @@ impl History {
         for change in &mut changes {
             change.store_text(&mut texts.contents)?;
         }
-        let mut deleted_bytes = 0;
+        let (mut deleted_bytes, mut adopted) = (0, 0);
         for mut change in changes {
-            if change.is_too_large(budget, texts.bytes(budget))
+            // A move writes its target before it deletes its source, whose bytes the target keeps.
+            adopted = if change.adopted > 0 { change.adopted } else { adopted };
+            let target = if change.is_moved { std::mem::take(&mut adopted) } else { 0 };
+            if target == 0
+                && change.is_too_large(budget, texts.bytes(budget))
                 && budget.allows_writing(deleted_bytes)
                 && let Some((old, text @ OldText::InParts(None))) = &mut change.old
             {
@@ -271,7 +285,7 @@ impl History {
             // Skip the group and the kind (5 bytes), the tenant, and its terminator.
             let scroll = &change.scroll[5 + name.len() + 1..];
             if budget.drops_large_first() {
-                change.index_if_large(scroll, &mut texts.contents)?;
+                change.index_if_large(scroll, target, &mut texts.contents)?;
             }
             let batch = &mut *texts.contents.batch;
             let mut replaced = 0;
@@ -309,26 +323,28 @@ impl History {
         Ok(deleted_bytes)
     }
 
-    /// Drops the first of the large versions, of which there must be one. Returns its work.
+    /// Drops the first of the large versions, and returns its work; `None` if there is none.
     pub(crate) fn drop_largest(
         &self,
         texts: &mut KeptTexts<'_>,
         budget: Budget,
-    ) -> Result<u64, StateError> {
-        let (version, until) = texts.contents.take_largest_version()?;
+    ) -> Result<Option<u64>, StateError> {
+        let Some((version, until)) = texts.contents.take_largest_version()? else {
+            return Ok(None);
+        };
         let scroll = &texts.contents.keys.header(&version.scroll);
         let text = StoredText::new(scroll, version.text_rows()?, version.length);
         // The version that this scroll leaves later will drop the contents for both.
         if texts.contents.has_scroll_with(text)? {
-            return Ok(LARGEST_WORK);
+            return Ok(Some(LARGEST_WORK));
         }
         host::reached("the history drops a large version first");
         let dropped = self.drop_text(text, (version.revision, until), texts, budget)?;
         if is_large(dropped.kept_bytes) {
             let rest = LargeVersion { length: dropped.kept_bytes, revision: 0, ..version };
-            texts.contents.index_version(&rest, until, false);
+            texts.contents.index_version(&rest, until);
         }
-        Ok(LARGEST_WORK + dropped.rows * ROW_WORK)
+        Ok(Some(LARGEST_WORK + dropped.rows * ROW_WORK))
     }
 
     /// Drops the text of the version that was current from `revision` to `until`, except for the
@@ -357,9 +373,12 @@ impl History {
         let mut dropped_until = if budget.drops_large_first() { until } else { 0 };
         // Other versions of large contents, such as the sources of moves, must not keep them.
         let is_last = kept_bytes == 0 && !is_held && is_large(text.rows.written);
-        if let Some(row) = contents.filter(|row| is_last && row.versions > 1) {
-            texts.contents.drop_versions(text.rows.contents)?;
-            dropped_until = dropped_until.max(row.replaced_at);
+        if let Some(row) = contents.filter(|_| is_last) {
+            if row.versions > 1 {
+                texts.contents.drop_versions(text.rows.contents)?;
+                dropped_until = dropped_until.max(row.replaced_at);
+            }
+            texts.contents.rank_moved_version(row.source_until)?;
         }
         let totals = &mut *texts.contents.totals;
         totals.dropped_until = totals.dropped_until.max(dropped_until);

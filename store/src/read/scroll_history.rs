@@ -55,7 +55,8 @@ impl<'a> Versions<'a> {
         let mut newer = if list.before == 0 { u64::MAX } else { list.before };
         if let Some(header) = self.earlier.current()?.filter(|header| header.revision < newer) {
             newer = header.revision;
-            reply.versions.push(self.change(newer, header.modified_ms, header.length)?);
+            let change = self.change(newer, header.modified_ms, header.length)?;
+            reply.versions.push(Change { hash: hash_bytes(header.hash), ..change });
         }
         self.earlier.for_each_before(newer, |version| {
             if version.place == TextPlace::Erased {

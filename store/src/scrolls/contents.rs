@@ -73,6 +73,14 @@ impl Contents<'_> {
         self.update(number, |row| decrement(&mut row.versions))
     }
 
+    /// Records that a move has made these contents of the version that it deleted at `until`.
+    pub(crate) fn set_source(&mut self, number: u64, until: u64) -> Result<(), StateError> {
+        self.update(number, |row| {
+            row.source_until = until;
+            Some(())
+        })
+    }
+
     /// Drops contents that no scroll holds, although versions do.
     pub(crate) fn drop_versions(&mut self, number: u64) -> Result<(), StateError> {
         self.update(number, |row| (row.scrolls == 0).then(|| row.is_dropped = true))

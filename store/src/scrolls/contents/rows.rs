@@ -49,6 +49,10 @@ pub(crate) struct ContentsRow {
     /// The contents below these on the stack of those to free; 0 at its bottom.
     #[prost(uint64, tag = "9")]
     pub(crate) next_to_free: u64,
+    /// The revision that deleted the source of a move, if these contents list the rows of that
+    /// version and it is large.
+    #[prost(uint64, tag = "10")]
+    pub(crate) source_until: u64,
 }
 
 /// A row of a list. Its key has the offset at which the part ends.
@@ -221,9 +225,10 @@ mod tests {
             is_dropped: true,
             freed_to: 8,
             next_to_free: 9,
+            source_until: 10,
         };
         let golden =
-            b"\x01\x08\x01\x10\x02\x18\x03\x20\x04\x2A\x01h\x30\x06\x38\x01\x40\x08\x48\x09";
+            b"\x01\x08\x01\x10\x02\x18\x03\x20\x04\x2A\x01h\x30\x06\x38\x01\x40\x08\x48\x09\x50\x0A";
         assert_eq!(encode_row(&contents), golden[..]);
         assert_eq!(decode_row::<ContentsRow>(golden).unwrap(), contents);
         assert!(decode_row::<ContentsRow>(&golden[1..]).is_err());

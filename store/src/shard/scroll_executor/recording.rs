@@ -257,6 +257,7 @@ impl ScrollExecutor {
             let work = self.with_history((tenant, name), batch, |history, texts| {
                 history.drop_largest(texts, budget)
             })?;
+            let Some(work) = work else { return Ok(()) };
             self.trimmed.work += work;
         }
     }
