@@ -141,6 +141,15 @@ impl Shared {
         state.hits - 1
     }
 
+    /// Counts bytes if the rule says so, and returns whether the link breaks with them.
+    fn breaks_with(&self, bytes: usize) -> bool {
+        let mut state = self.state();
+        let Fault::BreakAfter(period) = state.rule.fault else { return false };
+        let before = state.hits;
+        state.hits += bytes as u64;
+        state.hits / period > before / period
+    }
+
     /// Waits until the link has carried `bytes`, after those of other connections.
     async fn carry(&self, direction: Direction, bytes: usize) {
         let arrival = {

@@ -211,6 +211,9 @@ impl Connection {
         bytes: &[u8],
     ) -> io::Result<()> {
         self.shared.carry(direction, bytes.len()).await;
+        if self.shared.breaks_with(bytes.len()) {
+            return Err(io::ErrorKind::ConnectionReset.into());
+        }
         to.write_all(bytes).await
     }
 }

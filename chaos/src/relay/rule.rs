@@ -18,6 +18,8 @@ pub enum Fault {
     None,
     /// Bytes per second in each direction, for all connections together.
     Rate(u64),
+    /// Closes a connection each time that the link has carried this many bytes. Counts the bytes.
+    BreakAfter(u64),
     /// The delay of each request and of each response.
     Latency(Duration),
     /// Closes the connection after this many bytes of a request's body.
@@ -83,6 +85,8 @@ impl Fault {
         Some(match text.split_once('=').unwrap_or((text, "")) {
             ("none", "") => Self::None,
             ("rate", rate) => Self::Rate(rate.parse().ok().filter(|rate| *rate > 0)?),
+            ("break-after", bytes) => Self::BreakAfter(bytes.parse().ok().filter(|it| *it > 0)?),
+            ("count", "") => Self::BreakAfter(u64::MAX),
             ("latency", ms) => Self::Latency(Duration::from_millis(ms.parse().ok()?)),
             ("cut-request", bytes) => Self::CutRequest(bytes.parse().ok()?),
             ("cut-response", bytes) => Self::CutResponse(bytes.parse().ok()?),
@@ -122,7 +126,9 @@ impl FromStr for Rule {
             _ => (text, Extent::Always),
         };
         // These faults concern the whole link, so they cannot select requests.
-        let is_of_link = |fault: &Fault| matches!(fault, Fault::Unreachable | Fault::Rate(_));
+        let is_of_link = |fault: &Fault| {
+            matches!(fault, Fault::Unreachable | Fault::Rate(_) | Fault::BreakAfter(_))
+        };
         let fault = Fault::parse(fault).filter(|it| !is_of_link(it) || extent == Extent::Always);
         Ok(Self { fault: fault.ok_or_else(|| InvalidRule { text: text.to_owned() })?, extent })
     }
