@@ -24,6 +24,7 @@ mod scrolls;
 mod shell;
 mod sync;
 mod tenants;
+mod transfers;
 mod tutorials;
 mod unencrypted_addresses;
 mod up;

@@ -14,6 +14,7 @@ mod conditions;
 mod output;
 mod special;
 mod state;
+mod transfers;
 
 #[path = "../backup/s3_server.rs"]
 #[allow(dead_code)]

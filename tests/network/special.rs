@@ -13,13 +13,13 @@ use tokio::process::Command;
 use crate::LIMIT;
 use crate::support::{as_admin, cli, command, launch, refusal, small_ranch, stdout};
 
-async fn relay_with(server: std::net::SocketAddr, rule: &str) -> Relay {
+pub async fn relay_with(server: std::net::SocketAddr, rule: &str) -> Relay {
     let relay = Relay::start(server).unwrap();
     relay.set(rule.parse().unwrap()).await.unwrap();
     relay
 }
 
-fn through(relay: &Relay, mut command: Command, key: &str) -> Command {
+pub fn through(relay: &Relay, mut command: Command, key: &str) -> Command {
     command.env("RANCH_URL", relay.url()).env("RANCH_KEY", key);
     command
 }

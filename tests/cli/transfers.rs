@@ -1,0 +1,70 @@
+//! Large files, and what a file has besides its bytes, on their way through the commands.
+
+use std::fs;
+
+use crate::shell::Shell;
+
+/// More than a command holds in memory.
+const SIZE: usize = 5 << 20;
+
+fn video() -> Vec<u8> {
+    let mut video = vec![0; SIZE];
+    fastrand::Rng::with_seed(1).fill(&mut video);
+    video
+}
+
+#[tokio::test]
+async fn large_input_is_checked_and_stored_also_from_a_pipe() {
+    let shell = Shell::start().await;
+    shell.save("ride.mp4", video());
+    shell.save("long.md", "hay\n".repeat(SIZE / 4));
+    for (input, at) in [("ride.mp4", "a.mp4"), ("long.md", "a.md")] {
+        shell.out(&format!("cat {input} | ranch write {at} --ttl 1h")).await;
+        shell.out(&format!("ranch write copy/{at} < {input}")).await;
+        shell.out(&format!("ranch read {at} | cmp - {input}")).await;
+        shell.out(&format!("ranch read copy/{at} -o saved && cmp saved {input}")).await;
+    }
+    shell.out("ranch append a.md oats").await;
+    shell.fails("ranch write a.mp4 --if-absent < ride.mp4", "412").await;
+    shell.fails("ranch write note < ride.mp4", "--media-type").await;
+    shell.fails("(cat long.md; echo $RANCH_KEY) | ranch write b.md", "line 1310721").await;
+    shell.fails("ranch read missing -o saved", "no scroll at").await;
+    assert!(shell.out("ranch usage --json").await.contains("\"upload_bytes\": 0"));
+}
+
+#[tokio::test]
+async fn attributes_and_chosen_media_types_survive_export_and_import() {
+    let shell = Shell::start().await;
+    shell.save("in/run.sh", "#!/bin/sh\n");
+    shell.save("in/ride.mp4", video());
+    shell.out("chmod 755 in/run.sh && touch -d @1557126489 in/* && ranch import in/").await;
+    shell.out("ranch write plan.txt hay --media-type text/x-plan").await;
+    for (phext, target) in [("folder", "out/"), ("lines", "out.jsonl")] {
+        shell.out(&format!("ranch export {target} && ranch import {target} --phext {phext}")).await;
+        shell.out(&format!("umask 027 && ranch export {phext}/ --phext {phext}")).await;
+        let found = shell.out(&format!("cd {phext} && stat -c '%a %Y' run.sh ride.mp4")).await;
+        assert_eq!(found, "750 1557126489\n640 1557126489\n", "{target}");
+        assert!(fs::read(shell.dir.join(phext).join("ride.mp4")).unwrap() == video());
+        let plan = shell.out(&format!("ranch read plan.txt --json --phext {phext}")).await;
+        assert!(plan.contains("text/x-plan"), "{target}: {plan}");
+    }
+    // Another time alone makes no new version, but another executable bit does.
+    let update = "ranch import in/ --update --json";
+    assert!(shell.out(&format!("touch in/* && {update}")).await.contains("\"changed\": 0"));
+    assert!(shell.out(&format!("chmod -x in/* && {update}")).await.contains("\"changed\": 1"));
+    shell.out("ranch export out/ && test ! -x out/run.sh").await;
+}
+
+#[tokio::test]
+async fn a_deletion_names_an_undo_only_if_it_works() {
+    let shell = Shell::start().await;
+    shell.save("ride.mp4", video());
+    shell.out("ranch write ride.mp4 < ride.mp4").await;
+    shell.undo(&shell.notices("ranch delete ride.mp4").await).await;
+    assert!(shell.out("ranch usage").await.contains("from the beginning"));
+    // The history of this tenant has no room for the file.
+    shell.out("ranch tenant set will --quota-mb 1").await;
+    let notices = shell.notices("ranch delete ride.mp4").await;
+    assert!(!notices.contains("ranch revert"), "{notices}");
+    assert!(shell.out("ranch usage").await.contains("from revision"));
+}

@@ -1,0 +1,113 @@
+//! Large files on a link that breaks, and the bytes that their transfers take.
+
+use std::fs;
+use std::process::Stdio;
+
+use ranch_chaos::Ranch;
+use ranch_chaos::relay::Relay;
+use ranch_chaos::wait::until;
+use tokio::process::Command;
+
+use crate::LIMIT;
+use crate::special::{relay_with, through};
+use crate::support::{cli, command, small_ranch, stdout};
+
+const SIZE: u64 = 6 << 20;
+/// Bytes that suffice to transfer a small change: two of the largest parts, and the lists.
+const CHANGE_BYTES: u64 = 600 << 10;
+
+/// A user whose requests pass a relay.
+struct User {
+    ranch: Ranch,
+    key: String,
+    relay: Relay,
+}
+
+impl User {
+    /// The user has the file `in/ride.mp4`.
+    async fn start() -> (Self, Vec<u8>) {
+        let (ranch, key) = small_ranch("will").await;
+        let relay = relay_with(ranch.addr(), "none").await;
+        let mut video = vec![0; SIZE as usize];
+        fastrand::Rng::with_seed(1).fill(&mut video);
+        fs::create_dir(ranch.dir().join("in")).unwrap();
+        fs::write(ranch.dir().join("in/ride.mp4"), &video).unwrap();
+        (Self { ranch, key, relay }, video)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = through(&self.relay, command(&self.ranch, line.split(' ')), &self.key);
+        command.current_dir(self.ranch.dir());
+        command
+    }
+
+    /// Runs a command under a rule that counts bytes, and returns their number.
+    async fn bytes(&self, rule: &str, line: &str) -> u64 {
+        self.relay.set(rule.parse().unwrap()).await.unwrap();
+        stdout(&self.command(line).output().await.unwrap());
+        self.relay.hits()
+    }
+
+    /// Kills a command when the link has carried half of the file.
+    async fn interrupt(&self, line: &str) {
+        self.relay.set(format!("break-after={}", SIZE / 2).parse().unwrap()).await.unwrap();
+        let mut command = self.command(&format!("{line} --patience-s=0"));
+        let mut child = command.stderr(Stdio::null()).spawn().unwrap();
+        let is_half = async || (self.relay.hits() >= SIZE / 2).then_some(());
+        until("half of the file", LIMIT, is_half).await.unwrap();
+        // It may have ended by itself.
+        let _ = child.kill().await;
+    }
+
+    fn has(&self, file: &str, contents: &[u8]) -> bool {
+        fs::read(self.ranch.dir().join(file)).unwrap() == contents
+    }
+}
+
+#[tokio::test]
+async fn a_link_that_breaks_costs_few_bytes() {
+    let (user, video) = User::start().await;
+    for line in ["import in/", "export out/", "read ride.mp4 --output saved.mp4"] {
+        let bytes = user.bytes("break-after=2000000", line).await;
+        assert!((SIZE..SIZE * 13 / 10).contains(&bytes), "{line}: {bytes}");
+    }
+    assert!(user.has("out/ride.mp4", &video) && user.has("saved.mp4", &video));
+    assert!(user.command("read ride.mp4").output().await.unwrap().stdout == video);
+    // A proxy accepts only small bodies.
+    user.bytes("body-limit=300000", "import in/ride.mp4 --at copy.mp4").await;
+    assert!(cli(&user.ranch, &user.key, ["read", "copy.mp4"]).await.stdout == video);
+}
+
+#[tokio::test]
+async fn another_process_continues_a_transfer_also_after_a_rename() {
+    let (user, video) = User::start().await;
+    user.interrupt("import in/").await;
+    assert!(user.bytes("count", "import in/").await < SIZE * 3 / 4);
+    user.interrupt("export out/").await;
+    user.bytes("count", "mv ride.mp4 gallop.mp4").await;
+    assert!(user.bytes("count", "export out/").await < SIZE * 3 / 4);
+    assert!(user.has("out/gallop.mp4", &video));
+    assert_eq!(fs::read_dir(user.ranch.dir().join("out")).unwrap().count(), 2, "with the record");
+}
+
+#[tokio::test]
+async fn only_what_the_other_side_lacks_is_transferred() {
+    let (user, video) = User::start().await;
+    let dir = user.ranch.dir();
+    for number in 0..50 {
+        fs::write(dir.join(format!("in/{number}.md")), "hay ".repeat(5_000)).unwrap();
+    }
+    for line in ["import in/", "export out/"] {
+        user.bytes("count", line).await;
+        assert!(user.bytes("count", line).await < 50_000, "{line}");
+    }
+    let edited = [&video[..3_000_000], b"a new line\n", &video[3_000_000..]].concat();
+    fs::write(dir.join("out/ride.mp4"), &edited).unwrap();
+    assert!(user.bytes("count", "import out/ --update").await < CHANGE_BYTES);
+    assert!(user.bytes("count", "read ride.mp4 --output in/ride.mp4").await < CHANGE_BYTES);
+    fs::rename(dir.join("in/ride.mp4"), dir.join("in/gallop.mp4")).unwrap();
+    for line in ["import in/", "export out/"] {
+        assert!(user.bytes("count", line).await < 100_000, "{line}");
+    }
+    assert!(user.has("out/gallop.mp4", &edited));
+}
