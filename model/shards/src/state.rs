@@ -22,7 +22,7 @@ use ranch_proto::versions::{FORMATS, Feature};
 use ranch_proto::{Directory, GroupId, RequestId, ShardError};
 use ranch_store::{
     ApplyResult, Entry, JobAction, LeaderTime, ShardReader, StateMachine, StateOptions, StateStore,
-    is_postponed,
+    audit, is_postponed,
 };
 use tempfile::TempDir;
 
@@ -115,6 +115,11 @@ impl State {
         self.clock_ms.fetch_add(ms, Relaxed);
     }
 
+    /// The counts of parts and contents that differ from the rows.
+    pub fn wrong_counts(&self) -> Vec<String> {
+        audit(&self.replica.as_ref().unwrap().store, SHARD).unwrap().problems
+    }
+
     pub(crate) fn applied_index(&self) -> u64 {
         self.reader().applied()
     }
@@ -195,7 +200,7 @@ impl State {
     fn apply_entry(&mut self, command: Command) -> CommandResult {
         let mut stamp_ms = EPOCH_MS + self.now_ms();
         let Replica { machine, reader, .. } = self.replica.as_mut().unwrap();
-        if self.has_revision_times {
+        if self.has_revision_times && !command.tenant.is_empty() {
             stamp_ms += reader.usage(&command.tenant).unwrap().revision + 1;
         }
         let (commands, clock) = (vec![command], Some(reader.expiry().entry_clock()));
@@ -214,11 +219,14 @@ impl State {
         let time = LeaderTime { now_ms, is_confirmed: true, cluster_version: self.version };
         let history_ms = |id: &str| directory.tenants.get(id)?.history_ms();
         for round in 0.. {
-            let commands = reader.expiry_commands(time, history_ms).unwrap();
+            let mut commands = reader.expiry_commands(time, history_ms).unwrap();
+            if self.version >= Feature::Parts.since() {
+                commands.extend(reader.cleanup_commands(now_ms).unwrap());
+            }
             if commands.is_empty() {
                 break;
             }
-            assert!(round < ATTEMPTS_MAX, "the history does not finish its expiry: {commands:?}");
+            assert!(round < ATTEMPTS_MAX, "the cleanup does not end: {commands:?}");
             for command in &commands {
                 self.propose(command);
             }

@@ -93,6 +93,7 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 async fn generate(setup: Setup) -> Result<Coverage, Box<Failure>> {
     let mut session = Session::open(StoreDriver::start(&setup).await, setup).await?;
     session.generate(OPERATIONS_PER_SEED).await?;
+    assert_eq!(session.driver().wrong_counts(), [""; 0]);
     Ok(session.coverage().clone())
 }
 

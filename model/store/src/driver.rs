@@ -58,6 +58,10 @@ impl StoreDriver {
         Self { environment: environment(), shards, addr, client: Client::new(addr, None), router }
     }
 
+    pub fn wrong_counts(&self) -> Vec<String> {
+        self.shards.state.lock().wrong_counts()
+    }
+
     pub async fn openapi_description(&self) -> serde_json::Value {
         let mut admin = Client::new(self.addr, Some(ADMIN_KEY));
         serde_json::from_slice(&admin.get("/api/v2/openapi.json").await.unwrap().body).unwrap()

@@ -75,10 +75,6 @@ const ROUTES_NOT_GENERATED: &[(&str, &[&str])] = &[
 const COMMANDS_NOT_GENERATED: &[(&str, &[&str])] = &[
     ("only a node proposes it: `sim`", &["shard Calls", "shard PrepareChanges"]),
     (
-        "follows an operation that was given up, which a session never does: `sim`",
-        &["shard DropCopies"],
-    ),
-    (
         "changes members, versions or placement: `sim` and `tests/lifecycle`",
         &[
             "meta Bootstrap",
