@@ -4,6 +4,7 @@ mod admin;
 mod audit;
 mod failure;
 mod fault;
+mod files;
 mod load;
 mod machines;
 mod model;
@@ -13,6 +14,7 @@ pub mod pairs;
 mod plan;
 mod rare_paths;
 mod recovery;
+mod team;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -99,7 +101,8 @@ async fn run_plan(
         Some(operator) => operator.finish().await,
         // The replicas are identical, so one node stands for the others.
         None => {
-            audit::check_rows(machines, &[plan::pick(rng, &machines.member_ids())], counts).await
+            audit::check_rows(plan, machines, &[plan::pick(rng, &machines.member_ids())], counts)
+                .await
         }
     }
 }

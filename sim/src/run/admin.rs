@@ -17,7 +17,7 @@ pub const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest deadline of a request in any run.
 const DEADLINE_MAX: Duration = Duration::from_secs(3);
 /// A purge continues, the router does not know a new key yet, or a fault is in the way.
-const TRANSIENT: [u16; 7] = [202, 401, 403, 408, 429, 503, 507];
+pub const TRANSIENT: [u16; 7] = [202, 401, 403, 408, 429, 503, 507];
 
 pub fn client() -> Client {
     Client::new(Host::Router(1).http_addr(), Some(KEY)).with_limit(RESPONSE_TIMEOUT)
@@ -59,13 +59,7 @@ pub async fn insist(
         match sent {
             Ok(response) if expected.contains(&response.status) => return Ok(response),
             Ok(response) if is_late || !TRANSIENT.contains(&response.status) => {
-                let (asked, status) = (format!("{method} {target}"), response.status);
-                return Err(HarnessError::UnexpectedResponse {
-                    asked,
-                    status,
-                    body: response.text(),
-                }
-                .into());
+                return Err(unexpected(&method, &target, &response));
             }
             Err(error) if is_late => return Err(HarnessError::from(error).into()),
             // Until its deadline, an unanswered request may still undo a later one.
@@ -73,6 +67,16 @@ pub async fn insist(
             _ => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     }
+}
+
+pub fn unexpected(method: &Method, target: &str, response: &Response) -> Failure {
+    let (asked, status) = (format!("{method} {target}"), response.status);
+    HarnessError::UnexpectedResponse { asked, status, body: response.text() }.into()
+}
+
+/// The body of a response; null if it is not JSON.
+pub fn json(response: &Response) -> Value {
+    serde_json::from_slice(&response.body).unwrap_or_default()
 }
 
 pub async fn get_json(key: &str, path: &str) -> Result<Value, Failure> {
@@ -105,8 +109,7 @@ pub async fn add_scoped_key(tenant: &str, phext: &str) -> Result<String, Harness
 
 async fn create_key(path: &str, body: &Value) -> Result<String, HarnessError> {
     let response = send(Method::POST, path, body).await?;
-    let created: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    let key = created["api_key"].as_str().map(str::to_owned);
+    let key = json(&response)["api_key"].as_str().map(str::to_owned);
     key.ok_or_else(|| HarnessError::UnexpectedResponse {
         asked: path.to_owned(),
         status: response.status,

@@ -9,10 +9,11 @@ use ranch_node::{Dump, DumpFilter};
 use ranch_proto::host::Cost;
 use serde_json::{Value, json};
 
-use super::admin;
 use super::failure::Failure;
 use super::machines::Machines;
+use super::plan::{Files, Plan};
 use super::rare_paths::Counts;
+use super::{admin, files};
 use crate::cluster::Host;
 
 /// Maximum size of a tenant's scrolls and history, in percent of its quota.
@@ -21,6 +22,7 @@ const CHARGED: &str = "percent of a quota that scrolls and history are charged";
 /// A restore in several steps pins the history, which may then take three quotas, and at least this
 /// many bytes (`docs/how-to/folders.md`). Only writes after the end of the pin shrink it again.
 const PINNED_BYTES_MIN: u64 = 192 << 20;
+const MARKER_BYTES_MAX: u64 = 4;
 /// No document limits this, so it is only reported.
 const STORED: &str = "percent of a quota that all rows of its tenant take";
 
@@ -37,8 +39,14 @@ pub fn check_costs(peaks: &BTreeMap<Cost, u64>, counts: &Counts) -> Result<(), F
 }
 
 /// Stops nodes of a healthy cluster, and checks that each row of a tenant is on its shard.
-/// So no data remains after a purge or a move.
-pub async fn check_rows(machines: &Machines, ids: &[u32], counts: &Counts) -> Result<(), Failure> {
+/// So no data remains after a purge or a move. Nor may bytes remain of files that were all removed.
+pub async fn check_rows(
+    plan: &Plan,
+    machines: &Machines,
+    ids: &[u32],
+    counts: &Counts,
+) -> Result<(), Failure> {
+    let emptied = (plan.load.files == Files::Removed).then_some(files::TENANT);
     let listed = admin::get_json(admin::KEY, "admin/tenants").await?;
     let tenants = admin::items(&listed["tenants"]).iter();
     let tenants: BTreeMap<_, _> = tenants.map(|it| (admin::text(&it["tenant_id"]), it)).collect();
@@ -46,7 +54,7 @@ pub async fn check_rows(machines: &Machines, ids: &[u32], counts: &Counts) -> Re
         machines.stop(Host::Node(id)).await?;
         let dir = machines.node_options(id)?.node.data_dir;
         let (mut stored, mut charged) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
-        let mut stray = None;
+        let mut failure = None;
         Dump::open(&dir, "the node", DumpFilter::default())?.rows(|row| {
             let Some(tenant) = row["tenant"].as_str() else { return true };
             if row["kind"] == "Usage" && row["value"] == json!({}) {
@@ -56,9 +64,13 @@ pub async fn check_rows(machines: &Machines, ids: &[u32], counts: &Counts) -> Re
             let Some((tenant, _)) =
                 tenants.get_key_value(tenant).filter(|(_, it)| it["shard"] == row["shard"])
             else {
-                stray = Some(row.to_string());
+                failure = Some(Failure::StrayRow { host: Host::Node(id), row: row.to_string() });
                 return false;
             };
+            if emptied == Some(*tenant) && belongs_to_contents(row) {
+                failure = Some(Failure::NotFreed { host: Host::Node(id), row: row.to_string() });
+                return false;
+            }
             let number = |value: &Value| value.as_u64().unwrap_or(0);
             let key_bytes = admin::text(&row["key"]).len() as u64 / 2;
             *stored.entry(*tenant).or_default() += key_bytes + number(&row["bytes"]);
@@ -68,8 +80,8 @@ pub async fn check_rows(machines: &Machines, ids: &[u32], counts: &Counts) -> Re
             }
             true
         })?;
-        if let Some(row) = stray {
-            return Err(Failure::StrayRow { host: Host::Node(id), row });
+        if let Some(failure) = failure {
+            return Err(failure);
         }
         for (tenant, ([scrolls, history], was_pinned)) in charged {
             let Some(quota_mb) = tenants[tenant]["quota_mb"].as_f64() else { continue };
@@ -87,6 +99,15 @@ pub async fn check_rows(machines: &Machines, ids: &[u32], counts: &Counts) -> Re
         }
     }
     Ok(())
+}
+
+fn belongs_to_contents(row: &Value) -> bool {
+    match admin::text(&row["kind"]) {
+        "Part" | "PartCount" | "ListedPart" | "PartUpload" | "AppendedChunk" => true,
+        // The marker of a dropped text stays as long as its version.
+        "BodyPart" => row["bytes"].as_u64() > Some(MARKER_BYTES_MAX),
+        _ => false,
+    }
 }
 
 /// A file of a node's log or state that has one of the texts.

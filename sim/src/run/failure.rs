@@ -9,9 +9,10 @@ use ranch_chaos::HarnessError;
 use super::operator::Operation;
 use crate::cluster::Host;
 
-/// Parts of log messages that no injected fault may cause. Nodes repair these faults by themselves,
-/// so clients might not notice them.
-const ALARMS: [&str; 3] = [" differ at entry ", "comes back empty", "is damaged"];
+/// Parts of log messages that no injected fault may cause, and that clients might not notice. In
+/// each comparison of replicas, every replica computes the counts of its parts again.
+const ALARMS: [&str; 4] =
+    [" differ at entry ", "comes back empty", "is damaged", "the counts of parts are wrong"];
 
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -35,6 +36,8 @@ pub enum Failure {
     TooCostly { name: String, value: u64, max: u64 },
     #[error("{host} has a row of a tenant that is purged or on another shard: {row}")]
     StrayRow { host: Host, row: String },
+    #[error("{host} has not freed the bytes of deleted and erased files: {row}")]
+    NotFreed { host: Host, row: String },
     #[error("{} still has a text that was purged or erased", file.display())]
     NotErased { file: PathBuf },
     #[error("the operation {operation:?}: {source}")]
@@ -51,6 +54,16 @@ pub enum Failure {
     File(#[from] std::io::Error),
     #[error(transparent)]
     Harness(#[from] HarnessError),
+}
+
+impl Failure {
+    pub fn violation(problem: String) -> Self {
+        Self::Violations { violations: vec![problem] }
+    }
+}
+
+pub fn ensure(holds: bool, problem: impl FnOnce() -> String) -> Result<(), Failure> {
+    if holds { Ok(()) } else { Err(Failure::violation(problem())) }
 }
 
 /// Finds an alarm among the messages that the servers have logged.

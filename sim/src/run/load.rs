@@ -18,8 +18,10 @@ use tokio::time::sleep;
 use super::admin;
 use super::failure::Failure;
 use super::fault::Fault;
-use super::plan::{AMPLE_QUOTA_KB, Plan, pick};
+use super::files::{self, FileClients};
+use super::plan::{AMPLE_QUOTA_KB, Files, Plan, pick};
 use super::rare_paths::Counts;
+use super::team::Team;
 use crate::cluster::{ADMIN_KEY, Cluster};
 
 /// Number of clients that share scrolls. The search for an order takes at most five.
@@ -39,6 +41,8 @@ pub struct Load {
     scoped_watcher: Option<JoinHandle<String>>,
     lockers: Option<Lockers>,
     folder_clients: Option<FolderClients>,
+    team: Option<Team>,
+    file_clients: Option<FileClients>,
 }
 
 impl Load {
@@ -51,8 +55,10 @@ impl Load {
             let key = admin::add_tenant(&id, load.quota_kb).await?;
             tenants.push((id, key));
         }
-        let locks_key = key_if_used("locks", load.lockers).await?;
-        let folders_key = key_if_used("folders", load.folder_clients).await?;
+        // The locks must not notice the operations of a team in their tenant.
+        let team_key = key_if_used("team", load.has_team || load.lockers > 0).await?;
+        let folders_key = key_if_used("folders", load.folder_clients > 0).await?;
+        let files_key = key_if_used(files::TENANT, load.files != Files::None).await?;
         let mut scoped_key = None;
         if load.has_scoped_watcher {
             scoped_key = Some(admin::add_scoped_key(&tenants[0].0, "unused").await?);
@@ -81,11 +87,15 @@ impl Load {
         }
         .start();
         let began = workload.began();
-        let lockers = locks_key
-            .map(|key| Lockers::start(router, &key, load.lockers, seed, began, LOCKER_PAUSE));
+        let lockers = team_key
+            .as_ref()
+            .filter(|_| load.lockers > 0)
+            .map(|key| Lockers::start(router, key, load.lockers, seed, began, LOCKER_PAUSE));
         let folder_clients = folders_key
             .map(|key| FolderClients::start(router, &key, load.folder_clients, seed, Size::Small));
-        Ok(Self { workload, scoped_watcher, lockers, folder_clients })
+        let team = team_key.filter(|_| load.has_team).map(|key| Team::start(plan, &key, rng));
+        let file_clients = files_key.map(|key| FileClients::start(plan, &key, rng));
+        Ok(Self { workload, scoped_watcher, lockers, folder_clients, team, file_clients })
     }
 
     /// The time on the clock of the history.
@@ -138,6 +148,12 @@ impl Load {
             let verdict = folders::check::judge(&folders, Verdict::Kept(String::new()));
             violations.extend(broken("R3", verdict));
         }
+        if let Some(team) = self.team {
+            violations.extend(team.finish(cluster, counts).await.err().map(|it| it.to_string()));
+        }
+        if let Some(clients) = self.file_clients {
+            violations.extend(clients.finish(counts).await.err().map(|it| it.to_string()));
+        }
         violations.truncate(SHOWN_MAX);
         if violations.is_empty() { Ok(()) } else { Err(Failure::Violations { violations }) }
     }
@@ -172,8 +188,8 @@ async fn watch_empty_scope(client: Client) -> String {
 }
 
 /// Adds a tenant if it has clients, and returns its key.
-async fn key_if_used(tenant: &str, clients: u32) -> Result<Option<String>, Failure> {
-    Ok(if clients > 0 { Some(admin::add_tenant(tenant, AMPLE_QUOTA_KB).await?) } else { None })
+async fn key_if_used(tenant: &str, is_used: bool) -> Result<Option<String>, Failure> {
+    Ok(if is_used { Some(admin::add_tenant(tenant, AMPLE_QUOTA_KB).await?) } else { None })
 }
 
 /// The violations of a verdict. One run need not test a promise; a campaign must.

@@ -146,7 +146,7 @@ impl<'a> Operator<'a> {
         self.wait_for_erasure().await?;
         recovery::wait_until_healthy(self.machines, None).await?;
         self.check_all().await?;
-        audit::check_rows(self.machines, &self.machines.member_ids(), self.counts).await
+        audit::check_rows(self.plan, self.machines, &self.machines.member_ids(), self.counts).await
     }
 
     async fn perform_any(&mut self) -> Result<(), Failure> {
@@ -186,7 +186,8 @@ impl<'a> Operator<'a> {
         let is_kept = |secret: &String| self.tenants.values().any(|it| it.secrets.contains(secret));
         let erased = self.secrets.iter().filter(|secret| !is_kept(secret)).collect();
         let mut found = None;
-        for round in 0..5 {
+        // Parts may wait 15 s until they are freed.
+        for round in 0..10 {
             sleep(Duration::from_secs(ERASE_WITHIN_S)).await;
             found = audit::find_in_files(self.machines, &erased);
             if found.is_none() {
@@ -207,8 +208,4 @@ impl<'a> Operator<'a> {
     fn random_word(&mut self) -> String {
         (0..24).map(|_| self.rng.alphanumeric()).collect()
     }
-}
-
-fn ensure(holds: bool, problem: impl FnOnce() -> String) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(Failure::Violations { violations: vec![problem()] }) }
 }

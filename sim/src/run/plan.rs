@@ -22,7 +22,7 @@ use crate::cluster::{ADMIN_KEY, Host, base_config, node_config};
 /// Minimum size of a piece of a move or snapshot in runs with large tenants, in bytes.
 const FOLDER_TRANSFER_BYTES_MIN: u64 = 8_000;
 /// The limits that a run may lower, each with its range.
-const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 15] = [
+const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 16] = [
     (Limit::RequestIdBytes, 100..=5_000),
     (Limit::HistoryBytes, 300..=10_000),
     (Limit::Deletions, 2..=8),
@@ -32,6 +32,7 @@ const TINY_LIMITS: [(Limit, RangeInclusive<u64>); 15] = [
     (Limit::FeedChanges, 1..=8),
     (Limit::DirectoryChanges, 1..=4),
     (Limit::CommandBytes, 700..=3_000),
+    (Limit::PartBytes, 128..=8_192),
     (Limit::TransferBytes, 500..=10_000),
     (Limit::EntriesInFlight, 1..=2),
     (Limit::PurgedEntries, 1..=16),
@@ -86,6 +87,17 @@ pub struct LoadPlan {
     pub has_scoped_watcher: bool,
     pub lockers: u32,
     pub folder_clients: u32,
+    /// Whether concurrent clients share the folders of one tenant.
+    pub has_team: bool,
+    pub files: Files,
+}
+
+/// Whether a run has clients that upload files, and what they leave at its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Files {
+    None,
+    Kept,
+    Removed,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -133,7 +145,8 @@ impl Plan {
             has_operator: false,
             episodes,
         };
-        if !is_upgraded && !is_long && chance(rng, CONCENTRATED_PERCENT) {
+        let is_concentrated = !is_upgraded && !is_long && chance(rng, CONCENTRATED_PERCENT);
+        if is_concentrated {
             plan.share_one_tenant();
             if chance(rng, 35) {
                 plan.concentrate_on_listings(rng);
@@ -149,7 +162,17 @@ impl Plan {
                 plan.config.storage.erase_within_s = ERASE_WITHIN_S;
             }
         }
-        if plan.load.folder_clients > 0 || plan.model.is_some() || plan.has_operator {
+        if !is_long && !is_concentrated {
+            if plan.model.is_none() && chance(rng, 55) {
+                plan.add_team(rng);
+            }
+            if chance(rng, 30) {
+                plan.add_files(rng);
+            }
+        }
+        let load = &plan.load;
+        let has_long_texts = load.folder_clients > 0 || load.has_team || load.files != Files::None;
+        if has_long_texts || plan.model.is_some() || plan.has_operator {
             plan.enlarge_transfers();
         }
         plan
@@ -157,6 +180,10 @@ impl Plan {
 
     pub fn has(&self, fault: Fault) -> bool {
         self.episodes.iter().flatten().any(|planned| planned.fault == fault)
+    }
+
+    pub fn lowers(&self, limit: Limit) -> bool {
+        self.limits.iter().any(|(lowered, _)| *lowered == limit)
     }
 
     pub fn model_environment(&self) -> Environment {
@@ -193,12 +220,33 @@ impl Plan {
             // With one row on each page, the watchers of other clients would never catch up.
             (Limit::ReadSlice, setup.limits.read_slice.map(|work| 16 * work)),
             (Limit::CommandBytes, setup.limits.command_bytes),
+            (Limit::PartBytes, setup.limits.part_bytes),
             (Limit::StepWork, setup.limits.step_work),
         ] {
             self.limits.retain(|(lowered, _)| *lowered != limit);
             self.limits.extend(value.map(|value| (limit, value)));
         }
         self.model = Some(setup);
+    }
+
+    /// Makes the operations of a team take several steps, and lightens the other load in return.
+    fn add_team(&mut self, rng: &mut Rng) {
+        // A team needs each list on one page.
+        self.limits.retain(|(limit, _)| !matches!(limit, Limit::PageBytes | Limit::StepWork));
+        self.limits.push((Limit::StepWork, rng.u64(10_000..=40_000)));
+        if chance(rng, 30) {
+            self.limits.push((Limit::StepScrolls, rng.u64(1..=3)));
+        }
+        let load = &mut self.load;
+        (load.has_team, load.folder_clients, load.rate_per_s) = (true, 0, load.rate_per_s / 3);
+    }
+
+    fn add_files(&mut self, rng: &mut Rng) {
+        self.load.files = pick(rng, &[Files::Kept, Files::Removed]);
+        self.load.rate_per_s = self.load.rate_per_s * 2 / 3;
+        if self.model.is_none() && !self.lowers(Limit::PartBytes) {
+            self.limits.push((Limit::PartBytes, log_uniform(rng, 256..=8_192)));
+        }
     }
 
     /// Some tenants grow to megabytes. Each piece of a move takes a round trip, so
@@ -305,6 +353,8 @@ impl LoadPlan {
             has_scoped_watcher: chance(rng, 25),
             lockers: if !is_long && chance(rng, 25) { 3 } else { 0 },
             folder_clients: u32::from(!is_long && chance(rng, 15)),
+            has_team: false,
+            files: Files::None,
         }
     }
 }

@@ -10,22 +10,31 @@ use ranch_chaos::history::{Action, GONE, Operation, Outcome};
 use ranch_chaos::locks::check::LockHistory;
 use ranch_model::Feature;
 
-use super::{model, pairs};
+use super::{files, model, pairs, team};
 
 /// Paths in the servers: parts of their log messages, or the names that they pass to
 /// [`ranch_proto::host::reached`].
-const IN_SERVERS: [&str; 25] = [
+const IN_SERVERS: [&str; 34] = [
     "a known request id gets its first result",
     "a command is older than the window of request ids",
     "a command is postponed to a later entry",
     "a job takes several steps",
     "a request waits for a job",
+    "a job is checked again",
+    "a job has other changes in between",
+    "a leader continues an operation",
     "an export waits for a job",
     "a command meets the fence of a move",
     "a retry gets its first result after its tenant has moved",
     "a page of changes has a replaced write",
     "a request is relayed to the leader",
     "a command is sent in parts",
+    "a part is stored already",
+    "own rows are lent to contents",
+    "a lent row outlives its owner",
+    "the history drops a large version first",
+    "contents are freed in several entries",
+    "an idle upload expires",
     "a command expires in the queue",
     CLOCK_UNKNOWN,
     "a log is truncated",
@@ -148,7 +157,8 @@ impl Counts {
 /// The faults, operations and rare paths that are missing from the counts of a campaign.
 #[must_use]
 pub fn never_reached(total: &BTreeMap<String, u64>) -> Vec<String> {
-    let paths = IN_SERVERS.into_iter().chain(IN_CLIENTS).map(str::to_owned);
+    let in_clients = IN_CLIENTS.into_iter().chain(files::RARE_PATHS).chain(team::RARE_PATHS);
+    let paths = IN_SERVERS.into_iter().chain(in_clients).map(str::to_owned);
     pairs::events()
         .chain(paths)
         .filter(|name| total.get(name).is_none_or(|count| *count == 0))

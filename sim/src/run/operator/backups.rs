@@ -11,11 +11,11 @@ use ranch_backup::{
 use ranch_http_client::{Http, Trust};
 use ranch_proto::api_key::Secret;
 
+use super::Operator;
 use super::tenants::Tenant;
-use super::{Operator, ensure};
 use crate::cluster::Host;
 use crate::run::admin::{KEY, RETRY_INTERVAL, SUCCESS_TIMEOUT};
-use crate::run::failure::Failure;
+use crate::run::failure::{Failure, ensure};
 
 /// Short, so that faults interrupt commands and leave partial backups.
 const PATIENCE: Duration = Duration::from_secs(2);

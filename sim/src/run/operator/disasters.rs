@@ -8,12 +8,12 @@ use ranch_chaos::wait::until;
 use ranch_node::OfflineRecovery;
 use tokio::time::sleep;
 
+use super::Operator;
 use super::backups::{in_place, restore};
 use super::tenants::{PHEXT, Scrolls, read_scrolls};
-use super::{Operator, ensure};
 use crate::cluster::Host;
 use crate::run::admin::{KEY, get_json, insist};
-use crate::run::failure::Failure;
+use crate::run::failure::{Failure, ensure};
 use crate::run::fault::Fault;
 use crate::run::plan::pick;
 use crate::run::recovery::wait_until_healthy;

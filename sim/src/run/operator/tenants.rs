@@ -9,9 +9,9 @@ use ranch_chaos::client::escape;
 use ranch_chaos::wait::until;
 use serde_json::{Value, json};
 
-use super::{Operator, TENANTS_MAX, ensure};
+use super::{Operator, TENANTS_MAX};
 use crate::run::admin::{self, KEY, get_json, insist, items, text};
-use crate::run::failure::Failure;
+use crate::run::failure::{Failure, ensure};
 use crate::run::plan::{chance, pick};
 
 pub(super) const PHEXT: &str = "ledger";
@@ -19,7 +19,7 @@ const PATHS: [&str; 5] = ["a", "a.md", "b/a", "b/c", "1.2.3/b/c"];
 /// Maximum time until a router that has just reached the cluster rejects a key.
 const REVOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The texts by phext and address, without scrolls that expire. A file is described by its size.
+/// The contents by phext and address, without scrolls that expire. Bytes of files are escaped.
 pub(super) type Scrolls = BTreeMap<(String, String), String>;
 
 #[derive(Clone, Debug, Default)]
@@ -103,9 +103,7 @@ impl Operator<'_> {
             return Ok(false);
         }
         let (path, secret) = (pick(&mut self.rng, &PATHS), self.random_word());
-        // A text over 4 KiB has rows of its own.
-        let filler = ".".repeat(pick(&mut self.rng, &[0, 0, 5_000]));
-        let written = chance(&mut self.rng, 75).then(|| format!("{secret}{filler}"));
+        let written = chance(&mut self.rng, 75).then(|| self.text_with(&secret));
         self.set(id, path, written).await?;
         self.tenants.entry(id.to_owned()).or_default().secrets.insert(secret.clone());
         self.secrets.insert(secret);
@@ -118,12 +116,18 @@ impl Operator<'_> {
             return Ok(false);
         }
         let secret = self.random_word();
-        self.set(id, "password", Some(secret.clone())).await?;
+        let text = self.text_with(&secret);
+        self.set(id, "password", Some(text)).await?;
         self.set(id, "password", None).await?;
         let path = format!("history/password?p={PHEXT}");
         insist(&self.tenants[id].keys[0], Method::DELETE, &path, "", &[200]).await?;
         self.secrets.insert(secret);
         Ok(true)
+    }
+
+    /// A text over 4 KiB is stored in parts.
+    fn text_with(&mut self, secret: &str) -> String {
+        secret.to_owned() + &".".repeat(pick(&mut self.rng, &[0, 0, 5_000]))
     }
 
     /// Returns the revision of the change.
@@ -193,14 +197,22 @@ pub(super) async fn read_scrolls(key: &str) -> Result<Scrolls, Failure> {
         let texts: BTreeMap<_, _> =
             items(&exported).iter().map(|it| (text(&it["coord"]), text(&it["scroll"]))).collect();
         for scroll in list(key, &format!("list?{query}")).await? {
-            let (address, file) = (text(&scroll["coordinate"]), scroll["size"].to_string());
+            let address = text(&scroll["coordinate"]);
             if scroll["ttl_s"].is_null() {
-                let text = texts.get(address).map_or(file, |text| (*text).to_owned());
-                scrolls.insert((phext.to_owned(), address.to_owned()), text);
+                let contents = match texts.get(address) {
+                    Some(text) => (*text).to_owned(),
+                    None => download(key, &query, address).await?,
+                };
+                scrolls.insert((phext.to_owned(), address.to_owned()), contents);
             }
         }
     }
     Ok(scrolls)
+}
+
+async fn download(key: &str, query: &str, address: &str) -> Result<String, Failure> {
+    let path = format!("files/{}?{query}", escape(address).replace('/', "%2F"));
+    Ok(insist(key, Method::GET, &path, "", &[200]).await?.body.escape_ascii().to_string())
 }
 
 /// The results of all pages.
